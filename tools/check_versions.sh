@@ -8,7 +8,7 @@ set -euo pipefail
 
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
-tests=(tests/compat/test_public_api.py::test_released_commands_codes_packaging_and_protocol_still_exist
+tests=(tests/compat/test_public_api.py::test_commands_codes_packaging_and_protocol_of_earlier_releases_still_exist
        tests/unit/mesos_py/http/test_{binary,jsonpb}.py
        tests/unit/mesos_py/scheduler/test_client.py)
 case "${1:-}" in

@@ -27,7 +27,7 @@ def test_no_old_path_alias_shadows_a_real_module():
         assert not (path / "__init__.py").exists()
 
 
-def test_patching_an_old_path_patches_the_current_module():
+def test_patching_an_old_module_path_patches_the_current_module():
     current = importlib.import_module(MOVED["mesos_py.ids"])
     with mock.patch("mesos_py.ids.check_id") as patched:
         assert current.check_id is patched
@@ -63,7 +63,7 @@ def test_old_module_path_is_runnable_with_python_m():
     subprocess.run([sys.executable, "-m", "mesos_py.clock"], cwd=ROOT, check=True)
 
 
-def test_placeholder_module_resolves_attributes_during_a_concurrent_import(monkeypatch):
+def test_partly_imported_old_module_path_resolves_attributes_of_the_new_module(monkeypatch):
     current = importlib.import_module("mesos_py.clock")
     monkeypatch.delitem(sys.modules, "mesos_py.clock")
     spec = importlib.util.find_spec("mesos_py.clock")

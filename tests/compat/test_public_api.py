@@ -16,12 +16,12 @@ every_release = pytest.mark.parametrize("version", RELEASES)
 
 
 @pytest.mark.parametrize(("version", "module"), [(v, m) for v in API for m in API[v]])
-def test_released_python_api_is_still_supported(version, module):
+def test_python_api_of_earlier_releases_is_still_supported(version, module):
     broken = python_api.check(module, API[version][module])
     assert not broken, "\n".join(broken)
 
 
-def test_every_declared_module_exists_and_is_in_its_snapshot():
+def test_every_public_module_exists_and_is_in_the_api_snapshot_of_its_release():
     declared = python_api.declared_modules()
     assert declared
     for module, version in declared.items():
@@ -31,7 +31,7 @@ def test_every_declared_module_exists_and_is_in_its_snapshot():
 
 @every_release
 @pytest.mark.parametrize("name", interfaces.DESCRIPTIONS)
-def test_released_commands_codes_packaging_and_protocol_still_exist(version, name):
+def test_commands_codes_packaging_and_protocol_of_earlier_releases_still_exist(version, name):
     lost = snapshot.missing(snapshot.read(version, name), interfaces.DESCRIPTIONS[name]())
     assert not lost, "\n".join(lost)
 
@@ -49,7 +49,7 @@ def _literals(package: str) -> set[str]:
 
 
 @every_release
-def test_released_variables_labels_metrics_routes_and_json_keys_still_exist(version):
+def test_env_vars_labels_metrics_routes_and_json_keys_of_earlier_releases_still_exist(version):
     recorded = snapshot.read(version, "literals")
     current = {name: _literals(name.split()[0]) for name in recorded}
     # The frameworks read this variable through the one module that names it.
@@ -59,7 +59,7 @@ def test_released_variables_labels_metrics_routes_and_json_keys_still_exist(vers
     assert not lost, "\n".join(lost)
 
 
-def test_entry_points_load():
+def test_every_package_entry_point_resolves_to_a_callable():
     project = tomllib.loads((python_api.SOURCE / "pyproject.toml").read_text())["project"]
     for table in (project["scripts"], *project["entry-points"].values()):
         for target in table.values():
@@ -144,5 +144,5 @@ def test_api_checker_detects_breaking_changes(old, new, compatible):
     assert all(python_api.satisfies(changed, entry) for entry in entries) == compatible
 
 
-def test_snapshot_comparison_reports_removals_and_allows_additions():
+def test_api_snapshot_comparison_reports_removals_and_allows_additions():
     assert snapshot.missing({"a": ["x", "y"], "b": []}, {"a": ["x", "z"]}) == ["[a] y", "[b]"]

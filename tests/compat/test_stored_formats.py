@@ -106,7 +106,9 @@ def assert_retains(value: object, original: object) -> None:
 
 
 @pytest.mark.parametrize("backend", ["sqlite", "zookeeper"])
-async def test_released_registry_records_are_read_unchanged(fixtures, stored, backend):
+async def test_registry_records_from_an_earlier_release_are_read_unchanged(
+    fixtures, stored, backend
+):
     nodes = {
         path: (bytes.fromhex(data), 0)
         for path, data in load(fixtures / "cluster/zookeeper-nodes.json").items()
@@ -123,7 +125,9 @@ async def test_released_registry_records_are_read_unchanged(fixtures, stored, ba
 
 
 @since("0.2.0")
-async def test_released_registry_with_plans_and_owners_is_read_unchanged(stored):
+async def test_registry_with_resource_plans_and_owners_from_an_earlier_release_is_read_unchanged(
+    stored,
+):
     storage = SqliteStorage(stored / "plans")
     try:
         records = (await storage.claim()).records
@@ -135,14 +139,14 @@ async def test_released_registry_with_plans_and_owners_is_read_unchanged(stored)
 
 
 @since("0.2.0")
-def test_plan_file_of_the_release_is_readable(fixtures):
+def test_resource_plan_file_from_an_earlier_release_is_readable(fixtures):
     plan = load_plan((fixtures / "plans/departments.toml").read_text())
     assert plan.name == "departments"
     assert {"web", "research/training", "research/reports"} < set(plan.consumers)
 
 
 @since("0.2.0")
-def test_security_directory_of_the_release_is_readable(stored):
+def test_security_directory_from_an_earlier_release_is_readable(stored):
     authority = Authority(stored / "security")
     assert [(each.principal, each.kind, each.revoked) for each in authority.issued()] == [
         ("a1", "certificate", False),
@@ -160,7 +164,7 @@ def test_security_directory_of_the_release_is_readable(stored):
     assert Identity.from_directory(stored / "security/alice").uses_tls
 
 
-def test_zookeeper_candidate_node_format_is_compatible_with_the_release(fixtures):
+def test_zookeeper_candidate_node_format_is_compatible_with_earlier_releases(fixtures):
     node = fixtures / "cluster/json.info_0000000007"
     assert layout.sequence_of(node.name) == 7
     assert str(layout.decode(node.read_bytes())) == "127.0.0.1:5060"
@@ -170,37 +174,37 @@ def test_zookeeper_candidate_node_format_is_compatible_with_the_release(fixtures
 # ---- Agent
 
 
-def test_released_checkpoint_record_kinds_still_exist(fixtures):
+def test_checkpoint_record_kinds_of_earlier_releases_still_exist(fixtures):
     assert set(load(fixtures / "agent/checkpoint-kinds.json")) <= {kind.value for kind in Kind}
 
 
-def test_released_warden_exit_status_file_is_readable(stored):
+def test_warden_exit_status_file_from_an_earlier_release_is_readable(stored):
     assert read_results(str(stored / "agent")) == samples.WARDEN_RESULTS
 
 
-def test_released_sandbox_removal_record_is_readable(stored):
+def test_sandbox_removal_record_from_an_earlier_release_is_readable(stored):
     removal = Removals(stored / "agent/removed").of_container("container")
     assert_retains(removal, ["container", "framework", "executor", 1.5])
 
 
-def test_released_docker_labels_are_still_defined(fixtures):
+def test_docker_labels_of_earlier_releases_are_still_defined(fixtures):
     for label in load(fixtures / "agent/docker-labels.json"):
         assert label in vars(docker_settings).values()
 
 
-def test_docker_logs_resume_from_positions_saved_by_the_release(fixtures):
+def test_docker_logs_resume_from_positions_saved_by_an_earlier_release(fixtures):
     positions = Positions.resumed((fixtures / "agent/docker-positions.json").read_text(), [4, 4])
     positions.resume()
     assert positions.since() == "1767225601.000000000"
     assert positions.take([Entry(*entry) for entry in samples.DOCKER_LOG]) == [b"new\n", b""]
 
 
-def test_released_default_executor_limits_are_parsed_in_full(fixtures):
+def test_default_executor_limits_from_an_earlier_release_are_parsed_in_full(fixtures):
     text = (fixtures / "agent/executor-limits.json").read_text()
     assert_retains(limits_of(text), json.loads(text))
 
 
-def test_fetcher_runs_a_job_written_by_the_release(fixtures, tmp_path):
+def test_fetcher_runs_a_job_written_by_an_earlier_release(fixtures, tmp_path):
     (tmp_path / "input").write_text("content")
     job = load(fixtures / "agent/fetcher-job.json")
     job["items"][0]["uri"] = (tmp_path / "input").as_uri()
@@ -226,7 +230,7 @@ def test_fetcher_runs_a_job_written_by_the_release(fixtures, tmp_path):
 # ---- MapReduce
 
 
-def test_released_mapreduce_journal_is_read_in_full(stored):
+def test_mapreduce_journal_from_an_earlier_release_is_read_in_full(stored):
     written = [
         json.loads(line.partition(" ")[2])
         for path in sorted(stored.glob("mapreduce/state/journal/*/*"))
@@ -237,7 +241,7 @@ def test_released_mapreduce_journal_is_read_in_full(stored):
     assert_retains(decode_entries(entries), written)
 
 
-def test_released_mapreduce_state_files_are_read_in_full(fixtures, stored):
+def test_mapreduce_state_files_from_an_earlier_release_are_read_in_full(fixtures, stored):
     state = stored / "mapreduce/state"
     store = Store(str(state))
     assert store.framework_id() == load(fixtures / "mapreduce/state/framework.json")["id"]
@@ -250,7 +254,7 @@ def test_released_mapreduce_state_files_are_read_in_full(fixtures, stored):
 
 
 @since("0.2.0")
-def test_mapreduce_shuffle_token_of_the_release_is_readable(stored):
+def test_mapreduce_shuffle_token_from_an_earlier_release_is_readable(stored):
     token = Store(str(stored / "mapreduce/state")).shuffle_token()
     assert token == (stored / "mapreduce/shuffle-token.txt").read_text()
 
@@ -266,13 +270,15 @@ _MESSAGE_DECODERS: dict[str, Any] = {
 
 
 @pytest.mark.parametrize("name", _MESSAGE_DECODERS)
-def test_released_mapreduce_worker_messages_are_decoded_in_full(fixtures, name):
+def test_mapreduce_worker_messages_from_an_earlier_release_are_decoded_in_full(fixtures, name):
     for line in (fixtures / f"mapreduce/{name}.jsonl").read_bytes().splitlines():
         assert_retains(_MESSAGE_DECODERS[name](line), json.loads(line))
 
 
 @pytest.mark.parametrize("name", ["plain", "compressed"])
-def test_released_map_output_matches_what_a_current_worker_writes(fixtures, name, tmp_path):
+def test_map_output_from_an_earlier_release_matches_what_a_current_worker_writes(
+    fixtures, name, tmp_path
+):
     spec, segments = msgspec.convert(
         load(fixtures / f"mapreduce/map-{name}.json"), tuple[JobSpec, list[Segment]]
     )
@@ -288,21 +294,21 @@ def test_released_map_output_matches_what_a_current_worker_writes(fixtures, name
     output.close()
 
 
-def test_mapreduce_partition_hashes_match_the_release(fixtures):
+def test_mapreduce_partition_hashes_match_earlier_releases(fixtures):
     hashes = [[of_bytes(key), of_parts([key, b"x"])] for key in samples.BYTE_KEYS]
     assert hashes == load(fixtures / "mapreduce/hashes.json")
 
 
-def test_released_mapreduce_intermediate_values_are_decoded(fixtures):
+def test_mapreduce_intermediate_values_from_an_earlier_release_are_decoded(fixtures):
     lines = (fixtures / "mapreduce/values.txt").read_bytes().split(b"\n")
     assert [functions.decoded_value(line) for line in lines] == samples.MAP_VALUES
 
 
-def test_released_mapreduce_function_pickled_by_reference_loads(fixtures):
+def test_mapreduce_function_pickled_by_reference_in_an_earlier_release_loads(fixtures):
     assert functions.unpacked((fixtures / "mapreduce/count.pickle").read_bytes()) is functions.count
 
 
-def test_released_mapreduce_function_pickled_by_value_runs(fixtures, capsys):
+def test_mapreduce_function_pickled_by_value_in_an_earlier_release_runs(fixtures, capsys):
     path = fixtures / f"mapreduce/mapper.{sys.implementation.cache_tag}.pickle"
     if not path.exists():
         pytest.skip("the fixture contains bytecode of another Python version")
@@ -310,7 +316,7 @@ def test_released_mapreduce_function_pickled_by_value_runs(fixtures, capsys):
     assert capsys.readouterr().err == "reporter:status:mapping\nreporter:counter:demo,words,1\n"
 
 
-def test_released_location_manifest_is_readable(fixtures):
+def test_mapreduce_block_location_manifest_from_an_earlier_release_is_readable(fixtures):
     manifest = Manifest(f"manifest:{fixtures}/mapreduce/manifest.json", {})
     whole, blocks = manifest.hosts(
         [InputFile(f"file://{url}", 20, True) for url in ("/data/x", "/big")]
@@ -322,7 +328,7 @@ def test_released_location_manifest_is_readable(fixtures):
 # ---- RDD
 
 
-def test_released_rdd_pickle_files_are_readable(fixtures):
+def test_rdd_pickle_files_from_an_earlier_release_are_readable(fixtures):
     with SparkContext("local[1]", "compat") as context:
         grouped, results, values = (
             context.pickleFile(str(fixtures / "rdd" / name), 1).collect()
@@ -338,7 +344,7 @@ def test_released_rdd_pickle_files_are_readable(fixtures):
     assert list(mesos_py.volumes_in(values[1])) == ["orders"]
 
 
-def test_released_rdd_checkpoint_is_readable(fixtures):
+def test_rdd_checkpoint_from_an_earlier_release_is_readable(fixtures):
     directory = str(fixtures / "rdd/checkpoint")
     groups = {
         key: list(group) for part in (0, 1) for key, group in read_checkpoint(directory, part)
@@ -346,11 +352,11 @@ def test_released_rdd_checkpoint_is_readable(fixtures):
     assert groups == {"a": [1, 3], "b": [2]}
 
 
-def test_rdd_partition_hashes_match_the_release(fixtures):
+def test_rdd_partition_hashes_match_earlier_releases(fixtures):
     assert [portable_hash(key) for key in samples.RDD_KEYS] == load(fixtures / "rdd/hashes.json")
 
 
-def test_error_pickled_by_the_release_keeps_its_type_and_fields(fixtures):
+def test_error_pickled_by_an_earlier_release_keeps_its_type_and_fields(fixtures):
     error = pickle.loads((fixtures / "rdd/error.pickle").read_bytes())
     assert type(error) is mesos_py.NotFound
     assert error.fields.keys() == mesos_py.NotFound("task", "t1").fields.keys()
@@ -360,7 +366,7 @@ def test_error_pickled_by_the_release_keeps_its_type_and_fields(fixtures):
 
 
 @since("0.2.0")
-def test_flow_queue_of_the_release_is_readable(stored):
+def test_flow_scheduler_queue_from_an_earlier_release_is_readable(stored):
     with contextlib.closing(FlowStore(stored / "flow")) as queue:
         framework_id, jobs = queue.framework_id(), list(queue.jobs())
     rows = [
@@ -372,7 +378,7 @@ def test_flow_queue_of_the_release_is_readable(stored):
 
 
 @since("0.2.0")
-def test_spark_status_of_the_release_is_readable(stored, capsys):
+def test_spark_status_from_an_earlier_release_is_readable(stored, capsys):
     # The status counts only while `spark up` holds the lock.
     lock = DirectoryLock(stored / "spark")
     try:
@@ -387,7 +393,7 @@ def test_spark_status_of_the_release_is_readable(stored, capsys):
 # ---- Torque and the web farm
 
 
-def test_released_torque_state_files_are_read_in_full(fixtures, stored):
+def test_torque_state_files_from_an_earlier_release_are_read_in_full(fixtures, stored):
     state = stored / "torque"
     wrapper = asdict(read_wrapper_state(state / "wrapper.json"))
     assert_retains(
@@ -399,14 +405,16 @@ def test_released_torque_state_files_are_read_in_full(fixtures, stored):
     assert read_ports(TorqueOptions(master="", state_dir=state)) == (6817, 6818)
 
 
-def test_torque_status_command_reads_the_released_status_file(fixtures, stored, capsys):
+def test_torque_status_command_reads_a_status_file_from_an_earlier_release(
+    fixtures, stored, capsys
+):
     run_cli(["torque", "status", "--state-dir", str(stored / "torque"), "--json"])
     (status,) = json.loads(capsys.readouterr().out)
     # The command replaces `problem`, because the wrapper is not running.
     assert_retains(status, {**load(fixtures / "torque/status.json"), "problem": status["problem"]})
 
 
-def test_released_webfarm_state_files_are_read_in_full(fixtures, stored):
+def test_webfarm_state_files_from_an_earlier_release_are_read_in_full(fixtures, stored):
     state = StateDirectory(stored / "webfarm")
     farm = load(fixtures / "webfarm/farm.json")
     assert farm.pop("format") == 1
@@ -477,7 +485,7 @@ def test_new_state_files_record_their_format_version(tmp_path):
         assert json.JSONDecoder().raw_decode((tmp_path / name).read_text())[0]["format"] == 1
 
 
-def test_webfarm_request_file_has_the_same_keys_as_in_the_release(fixtures, tmp_path):
+def test_webfarm_request_file_has_the_same_keys_as_in_earlier_releases(fixtures, tmp_path):
     StateDirectory(tmp_path).submit_request(down=True)
     assert (
         json.loads((tmp_path / "wish.json").read_text()).keys()

@@ -38,7 +38,7 @@ def run_dask(cluster, directory):
 
 
 @pytest.mark.parametrize("run", [run_mapreduce, run_rdd, run_dask])
-def test_each_engine_gets_its_share_of_a_cluster_filled_by_another_role(tmp_path, run):
+def test_each_compute_engine_gets_its_share_of_a_cluster_filled_by_another_role(tmp_path, run):
     with Cluster(tmp_path, revocation_grace="1s") as cluster:
         cluster.start_agent("a", "cpus:2;mem:8192;disk:0")
         with filled(cluster, 2):
@@ -46,7 +46,7 @@ def test_each_engine_gets_its_share_of_a_cluster_filled_by_another_role(tmp_path
 
 
 @pytest.mark.extended
-def test_engines_run_on_resources_that_are_reserved_for_their_role(tmp_path):
+def test_compute_engines_run_on_resources_that_are_reserved_for_their_role(tmp_path):
     with Cluster(tmp_path) as cluster:
         cluster.start_agent("a", "cpus(late):0.5;cpus:0.5;mem(late):8192;disk:0")
         for run in (run_mapreduce, run_rdd):

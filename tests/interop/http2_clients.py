@@ -87,7 +87,7 @@ def master(request, tmp_path_factory):
     [[], ["--padding=200"], ["-w4", "-W4"], ["--header-table-size=0"], ["--trailer=a: b"]],
     ids=["plain", "padding", "tiny windows", "no header table", "trailers"],
 )
-def test_nghttp_reads_a_response(master, options):
+def test_nghttp_reads_a_response_from_the_built_in_http2_server(master, options):
     output = master.http2("nghttp", *options, *master.body(op.Call.GET_FLAGS))
     assert int.from_bytes(output[:5]) == len(output) - 5
     flags = {each.name: each.value for each in op.Response.FromString(output[5:]).get_flags.flags}
@@ -113,7 +113,7 @@ def test_nghttp_gets_an_http_error_for_a_get(master):
     [["-c1", "-m250"], ["-c500", "-m1"], ["-c2", "-m50", "-w10", "-W12"]],
     ids=["many streams", "many connections", "small windows"],
 )
-def test_h2load_completes_every_call(master, options):
+def test_h2load_completes_every_call_to_the_built_in_http2_server(master, options):
     calls = 15_000 if "-c1" in options else 2000
     output = master.http2("h2load", f"-n{calls}", *options, *master.body(op.Call.GET_FLAGS))
     assert f"{calls} succeeded, 0 failed, 0 errored, 0 timeout".encode() in output
@@ -162,7 +162,7 @@ def test_http2_server_with_tls_requires_a_client_certificate(tmp_path):
         assert b"grpc-status" not in run(*request).stdout
 
 
-def test_server_tolerates_frequent_grpcio_pings_and_mass_cancellation(tmp_path):
+def test_http2_server_tolerates_frequent_grpcio_pings_and_mass_cancellation(tmp_path):
     options = [("grpc.keepalive_time_ms", 50), ("grpc.http2.max_pings_without_data", 0)]
     request = op.Call(type=op.Call.GET_FLAGS).SerializeToString()
     with Cluster(tmp_path) as cluster, grpc.insecure_channel(cluster.address, options) as channel:

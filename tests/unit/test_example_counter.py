@@ -76,7 +76,9 @@ def accepted(driver):
     return given.agent_id.value, operations
 
 
-def test_counter_reserves_creates_and_launches_on_the_first_fitting_offer(notes, driver):
+def test_counter_example_reserves_creates_a_volume_and_launches_on_the_first_fitting_offer(
+    notes, driver
+):
     made = counter(notes, driver)
     small = offer("a", Resources.of(cpus=2, mem=256))
     made.resource_offers(driver, [small, offer("b"), offer("c")])
@@ -94,7 +96,7 @@ def test_counter_reserves_creates_and_launches_on_the_first_fitting_offer(notes,
     assert (written["agent_id"], written["attempt"], written["made"]) == ("b", 1, False)
 
 
-def test_counter_relaunches_only_on_its_existing_reservation_and_volume(notes, driver):
+def test_counter_example_relaunches_only_on_its_existing_reservation_and_volume(notes, driver):
     made = at_home(notes, driver)
     left = ROOMY + PLACE + VOLUME
     made.resource_offers(driver, [offer("b"), offer("a", left), offer("c")])
@@ -105,14 +107,14 @@ def test_counter_relaunches_only_on_its_existing_reservation_and_volume(notes, d
     assert Resources.from_proto("task", task.resources) == PLACE + VOLUME
 
 
-def test_counter_declines_offers_until_its_agent_offers_the_volume(notes, driver):
+def test_counter_example_declines_offers_until_its_agent_offers_the_volume(notes, driver):
     made = at_home(notes, driver)
     made.resource_offers(driver, [offer("a"), offer("b", ROOMY + VOLUME)])
     assert not driver.made("accept_offers")
     assert len(driver.made("decline_offers")) == 2
 
 
-def test_counter_relaunches_only_after_reconciliation_shows_the_task_is_gone(notes, driver):
+def test_counter_example_relaunches_only_after_reconciliation_shows_the_task_is_gone(notes, driver):
     notes.write(agent_id="a", attempt=3, made=True)
     made = counter(notes, driver)
     assert driver.made("reconcile_tasks") == [([("counter-3", "a")],)]
@@ -128,7 +130,7 @@ def test_counter_relaunches_only_after_reconciliation_shows_the_task_is_gone(not
 
 
 @pytest.mark.parametrize("state", [types_pb2.OPERATION_ERROR, types_pb2.OPERATION_UNKNOWN])
-def test_counter_picks_another_agent_if_its_volume_was_never_created(notes, driver, state):
+def test_counter_example_picks_another_agent_if_its_volume_was_never_created(notes, driver, state):
     """Allow for a scheduler that was killed between saving its state and sending the call."""
     notes.write(agent_id="a", attempt=1)
     made = counter(notes, driver)
@@ -139,7 +141,7 @@ def test_counter_picks_another_agent_if_its_volume_was_never_created(notes, driv
     assert (notes.agent_id, notes.attempt) == ("b", 2)
 
 
-def test_counter_keeps_its_created_volume_despite_later_operation_errors(notes, driver):
+def test_counter_example_keeps_its_created_volume_despite_later_operation_errors(notes, driver):
     notes.write(agent_id="a", attempt=1)
     made = counter(notes, driver)
     made.operation_update(driver, operation_status("make-1", types_pb2.OPERATION_FINISHED))
@@ -149,14 +151,14 @@ def test_counter_keeps_its_created_volume_despite_later_operation_errors(notes, 
     assert notes.agent_id == "a"
 
 
-def test_counter_picks_another_agent_if_its_agent_is_marked_gone(notes, driver):
+def test_counter_example_picks_another_agent_if_its_agent_is_marked_gone(notes, driver):
     made = at_home(notes, driver)
     made.status_update(driver, make_status("counter-1", mesos_py.TASK_GONE_BY_OPERATOR))
     made.resource_offers(driver, [offer("b")])
     assert accepted(driver)[0] == "b"
 
 
-def test_counter_gives_up_after_repeated_volume_creation_failures(notes, driver):
+def test_counter_example_gives_up_after_repeated_volume_creation_failures(notes, driver):
     made = counter(notes, driver)
     for attempt in range(1, MAX_FAILURES):
         made.resource_offers(driver, [offer("a")])
@@ -170,7 +172,9 @@ def test_counter_gives_up_after_repeated_volume_creation_failures(notes, driver)
         )
 
 
-def test_counter_remove_kills_the_task_and_releases_the_volume_and_reservations(notes, driver):
+def test_counter_example_removal_kills_the_task_and_releases_the_volume_and_reservations(
+    notes, driver
+):
     notes.write(agent_id="a", attempt=1, made=True)
     made = counter(notes, driver, remove=True)
     made.status_update(driver, make_status("counter-1", mesos_py.TASK_RUNNING))
@@ -188,14 +192,14 @@ def test_counter_remove_kills_the_task_and_releases_the_volume_and_reservations(
     assert not notes.file.exists()
 
 
-def test_counter_remove_stops_at_once_if_nothing_was_created(notes, driver):
+def test_counter_example_removal_stops_at_once_if_nothing_was_created(notes, driver):
     notes.write()
     counter(notes, driver, remove=True)
     assert driver.made("stop")
     assert not notes.file.exists()
 
 
-def test_counter_retries_a_failed_remove_operation_on_the_next_offer(notes, driver):
+def test_counter_example_retries_a_failed_remove_operation_on_the_next_offer(notes, driver):
     made = at_home(notes, driver, remove=True)
     made.resource_offers(driver, [offer("a", ROOMY + PLACE + VOLUME)])
     made.operation_update(driver, operation_status("remove-0", types_pb2.OPERATION_ERROR))
@@ -211,7 +215,7 @@ def test_counter_retries_a_failed_remove_operation_on_the_next_offer(notes, driv
 
 
 @pytest.mark.parametrize("content", [None, "[1", '{"other": 1}'])
-def test_unusable_state_file_exits_with_an_error_naming_it(tmp_path, content):
+def test_counter_example_exits_with_an_error_naming_an_unusable_state_file(tmp_path, content):
     file = tmp_path / "below" / "counter.json"
     if content is not None:
         file.parent.mkdir()

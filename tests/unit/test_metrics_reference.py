@@ -53,7 +53,7 @@ def master_counters() -> Iterator[str]:
                         yield part.value
 
 
-def test_master_metrics_match_the_reference():
+def test_master_metrics_match_the_reference_docs():
     cluster = World().cluster
     cluster.counters.update(master_counters())
     election = Mock(shell=Mock(core=SimpleNamespace(cluster=cluster)))
@@ -63,7 +63,7 @@ def test_master_metrics_match_the_reference():
     assert documented("Master") == exported(families, PREFIX)
 
 
-def test_agent_metrics_match_the_reference():
+def test_agent_metrics_match_the_reference_docs():
     metrics = Metrics()
     AgentHttp.count(Mock(), metrics)
     metrics.report_version()
@@ -78,11 +78,11 @@ def test_agent_metrics_match_the_reference():
     assert documented("Agent") == names
 
 
-def test_security_metrics_match_the_reference():
+def test_security_metrics_match_the_reference_docs():
     assert documented("Security") == exported(security_families("", Mock()), "security_")
 
 
-def test_container_metrics_match_the_reference():
+def test_container_metrics_match_the_reference_docs():
     assert documented("Containers") == {
         name + ("_total" if each.kind is Kind.COUNTER else "") for name, each in STATISTICS.items()
     }

@@ -25,7 +25,7 @@ from mesos_py.config import flags
         (webfarm.commands["up"], "--max-workers", "max", []),
     ],
 )
-def test_an_alias_sets_the_original_option(command, alias, name, rest):
+def test_command_line_option_alias_sets_the_original_option(command, alias, name, rest):
     with command.make_context("x", [alias, "7", *rest]) as context:
         assert context.params[name] == "7"
 

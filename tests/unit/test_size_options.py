@@ -140,7 +140,7 @@ def test_invalid_size_error_names_the_option_and_value_for_every_size_option():
         ("agent --fetcher-cache-size", 2048 / MB),
     ],
 )
-def test_a_bare_number_keeps_the_unit_of_its_option(name, size_mb):
+def test_size_without_a_unit_uses_its_options_default_unit(name, size_mb):
     assert read_mb(name, "2048") == size_mb
 
 
@@ -153,7 +153,7 @@ FIELDS: dict[str, Callable[[str], float]] = {
 
 
 @pytest.mark.parametrize("read", FIELDS.values(), ids=FIELDS)
-def test_sizes_inside_other_values_use_the_same_syntax(read):
+def test_sizes_inside_compound_option_values_accept_every_spelling(read):
     assert {text: read(text) for text in SPELLINGS_MB} == SPELLINGS_MB
     with pytest.raises(InvalidValue, match=r"12XB.*is not a size"):
         read("12XB")

@@ -149,7 +149,7 @@ def test_new_driver_takes_over_the_framework_and_its_tasks(cluster, master):
         assert third.wait("error") == ["Framework has been removed"]
 
 
-def test_abort_returns_offers_and_stop_still_tears_down(cluster, master):
+def test_v0_driver_abort_releases_offers_and_a_later_stop_removes_the_framework(cluster, master):
     with Driver(master) as driver:
         driver.offer()
         driver.call("abort")
@@ -253,7 +253,9 @@ def test_driver_advertising_another_address_still_gets_offers(cluster, master, m
         assert driver.offer()
 
 
-def test_driver_on_another_address_requires_v0_callback_networks(tmp_path, port, master):
+def test_v0_driver_on_another_ip_registers_only_if_listed_in_v0_callback_networks(
+    tmp_path, port, master
+):
     with Cluster(tmp_path, http_port=port) as cluster:
         with Driver(master, ip="127.0.0.2"):
             cluster.wait_until(lambda: "--v0-callback-networks" in cluster.master.log)

@@ -156,7 +156,7 @@ def test_framework_message_to_an_unknown_agent_is_refused_as_not_found(framework
 # --- an end ---------------------------------------------------------------------------
 
 
-def test_executor_shutdown_lets_it_kill_its_tasks_and_exit_cleanly(cluster, framework):
+def test_executor_asked_to_shut_down_kills_its_tasks_and_exits_cleanly(cluster, framework):
     running = start(framework, echo())
     framework.driver.shutdown_executor("echo", running.agent_id)
     assert framework.status("one", TASK_KILLED).message == "shut down"
@@ -193,7 +193,7 @@ def test_child_processes_of_a_killed_executor_are_killed(framework, tmp_path):
     assert gone(int((tmp_path / "pid").read_text()))
 
 
-def test_executor_exit_status_is_reported_and_a_new_task_restarts_it(cluster, framework):
+def test_executor_exit_status_is_reported_and_a_new_task_restarts_the_executor(cluster, framework):
     running = start(framework, echo())
     framework.driver.send_framework_message("echo", running.agent_id, b"exit 7")
     failed = framework.status("one", TASK_FAILED)

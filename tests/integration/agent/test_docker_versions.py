@@ -96,7 +96,7 @@ async def test_replies_of_each_supported_docker_version_are_parsed(connect, name
 @pytest.mark.parametrize(
     ("version", "oldest", "newest"), [("19.03.15", "1.12", "1.40"), ("99.0.0", "1.90", "1.99")]
 )
-async def test_unsupported_docker_version_fails_with_an_error_naming_it(
+async def test_unsupported_docker_version_fails_with_an_error_naming_the_version(
     connect, version, oldest, newest
 ):
     text = f"docker-socket: '.*': Docker {version} is not supported: .* {oldest} to {newest}, "
@@ -105,7 +105,7 @@ async def test_unsupported_docker_version_fails_with_an_error_naming_it(
 
 
 @pytest.mark.parametrize("name", ["20.10.24", "28.5.2", "29.0 with only 1.52"])
-async def test_mac_address_is_sent_in_the_field_that_the_api_version_expects(connect, name):
+async def test_mac_address_is_sent_in_the_field_that_the_docker_api_version_expects(connect, name):
     created, address = {}, "02:42:ac:11:00:63"
     engine = await connect(SUPPORTED[name], created)
     host = {"network_mode": "bridge", "log": {}}

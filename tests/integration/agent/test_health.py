@@ -57,7 +57,9 @@ async def healthy(master: FakeMaster, task_id: str, wanted: bool = True) -> pb.T
     return status
 
 
-async def test_command_check_runs_in_the_task_environment_and_marks_it_healthy(master, agent):
+async def test_command_health_check_runs_in_the_task_environment_and_marks_the_task_healthy(
+    master, agent
+):
     times = {**SOON, "grace_s": 60}
     check = health_command('test "$(pwd)" = "$MESOS_SANDBOX" && test -f up && test $X = 1', **times)
     variables = [pb.Environment.Variable(name="X", value="1")]

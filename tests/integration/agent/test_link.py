@@ -67,7 +67,9 @@ async def test_unacknowledged_updates_are_resent_to_the_restarted_master(master,
         assert master.states("t") == ["STARTING", "RUNNING", "FAILED"]
 
 
-async def test_reconciling_a_task_the_agent_never_received_reports_task_lost(master, tmp_path):
+async def test_agent_reports_task_lost_when_reconciling_a_task_that_it_never_received(
+    master, tmp_path
+):
     async with running_agent(master, tmp_path / "agent"):
         expected = Event.Reconcile.Expected(
             framework_id=pb.FrameworkID(value="F1"), task_id=pb.TaskID(value="lost")

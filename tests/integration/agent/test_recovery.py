@@ -118,7 +118,7 @@ async def test_signal_and_exit_code_stay_distinct_across_an_agent_restart(master
     assert (await master.status("b", pb.TASK_FAILED)).exit_status.exit_code == 137
 
 
-async def test_unacknowledged_updates_are_resent_in_order_after_a_restart(master, host):
+async def test_unacknowledged_updates_are_resent_in_order_after_an_agent_restart(master, host):
     master.acks = False
     await host.start()
     master.run(command("t", "exit 3"))

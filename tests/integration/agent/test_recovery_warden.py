@@ -88,7 +88,7 @@ async def test_hung_warden_is_killed_and_its_tasks_keep_running(master, host, mo
     assert processes_of("t") == [pid]
 
 
-async def test_attach_returns_none_if_the_warden_exits_while_connecting(tmp_path):
+async def test_attaching_to_a_warden_that_exits_during_the_connect_returns_none(tmp_path):
     listener = socket.socket(socket.AF_UNIX)
     listener.bind(str(tmp_path / "warden.sock"))
     listener.listen()
@@ -113,7 +113,7 @@ async def test_late_agent_startup_failure_leaves_tasks_running(master, host):
     await master.status("t", pb.TASK_KILLED)
 
 
-async def test_warden_kills_tasks_after_the_recovery_timeout(master, host):
+async def test_warden_kills_tasks_after_the_agent_recovery_timeout(master, host):
     agent = await host.start("--recovery-timeout", "300ms")
     master.run(command("t", "trap '' TERM; sleep 600 & wait"))
     await master.status("t", pb.TASK_RUNNING)

@@ -77,7 +77,7 @@ def test_custom_executor_runs_the_tasks_of_a_group_independently(cluster, framew
     assert executors(cluster) == ["echo"]
 
 
-def test_one_invalid_task_rejects_the_whole_group(framework):
+def test_one_invalid_task_rejects_the_whole_task_group(framework):
     offer = framework.offer()
     tasks = [
         executor_task(name, name, offer, echo(), cpus=cpus, mem=32)
@@ -155,7 +155,7 @@ def test_each_group_task_gets_its_own_sandbox_and_the_executor_exits_after_the_l
     until(lambda: executors(cluster) == [])
 
 
-def test_failed_task_kills_its_own_group_only(cluster, framework):
+def test_failed_task_kills_its_own_task_group_only(cluster, framework):
     launch(framework, {"stays": STAY})
     launch(framework, {"beside": STAY, "bad": "sleep 0.1; exit 3"})
     assert framework.status("bad", TASK_FAILED).message == "Command exited with status 3"
@@ -176,7 +176,7 @@ def test_killing_one_task_kills_its_group_after_the_grace_period(cluster, framew
 
 
 @pytest.mark.needs("root")
-def test_unhealthy_task_is_killed_with_its_group(cluster, framework):
+def test_unhealthy_task_is_killed_with_its_task_group(cluster, framework):
     # The check runs in the task's sandbox as its user. The task stays healthy until one check
     # passes.
     look = (

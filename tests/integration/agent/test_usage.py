@@ -88,7 +88,7 @@ def settled(rows: list[dict[str, Any]]) -> bool:
 
 
 @pytest.mark.extended
-def test_top_lists_container_usage_with_the_busiest_first(cluster, framework):
+def test_top_command_lists_container_usage_with_the_busiest_first(cluster, framework):
     busy = framework.run(BUSY, host="a", cpus=1, mem=100)
     idle = framework.run(IDLE, host="b")
     cluster.wait_until(lambda: settled(top(cluster)))
@@ -112,7 +112,7 @@ def test_top_lists_container_usage_with_the_busiest_first(cluster, framework):
     assert len(table) == 3
 
 
-def test_top_names_an_unresponsive_agent_and_shows_the_others(cluster, framework):
+def test_top_command_names_an_unresponsive_agent_and_shows_the_others(cluster, framework):
     task_id = framework.run(IDLE, host="a").task_id.value
     stopped = cluster.agents[1]
     stopped.pause()
@@ -192,7 +192,7 @@ def test_agent_operator_api_serves_containers_health_and_metrics(cluster, framew
         (("--sort", "size"), 2, "'size' is not one of"),
     ],
 )
-def test_top_rejects_invalid_arguments_with_an_error_message(cluster, args, code, words):
+def test_top_command_rejects_invalid_arguments_with_an_error_message(cluster, args, code, words):
     ended = cluster.cli("top", "--once", *args)
     assert ended.code == code
     assert words in ended.err
@@ -205,7 +205,7 @@ def test_master_exits_with_an_error_when_its_metrics_port_is_in_use(cluster):
     assert f"metrics-port: 127.0.0.1:{taken} cannot be bound" in ended.err
 
 
-def test_top_refreshes_on_a_terminal_until_interrupted(cluster, framework):
+def test_top_command_refreshes_on_a_terminal_until_interrupted(cluster, framework):
     task_id = framework.run(IDLE, host="a").task_id.value
     ours, theirs = pty.openpty()
     process = subprocess.Popen(

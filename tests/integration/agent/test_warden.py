@@ -37,7 +37,9 @@ def warden(tmp_path: Path) -> Iterator[Warden]:
 
 
 @ways
-def test_a_process_starts_in_its_sandbox_with_its_own_session_output_and_environment(warden, way):
+def test_warden_starts_a_process_in_its_sandbox_with_its_own_session_output_and_environment(
+    warden, way
+):
     script = "pwd; readlink /proc/self/fd/0; env; ps -o pid=,sid=,pgid= -p $$; echo oops >&2"
     pid, status = warden.run("t", *sh(script), **way)
     assert status == 0
@@ -51,7 +53,7 @@ def test_a_process_starts_in_its_sandbox_with_its_own_session_output_and_environ
 
 
 @ways
-def test_process_starts_with_default_signals_and_no_inherited_descriptors(warden, way):
+def test_container_process_starts_with_default_signals_and_no_inherited_descriptors(warden, way):
     script = "grep -E '^Sig(Blk|Ign)' /proc/self/status; ls /proc/self/fd"
     warden.run("t", *sh(script), **way)
     blocked, ignored, *fds = warden.output("t").split("\n")
@@ -133,7 +135,9 @@ def test_program_is_resolved_using_the_tasks_path_variable(warden, tmp_path):
 
 
 @pytest.mark.needs("root")
-def test_process_runs_with_only_the_uid_and_groups_of_the_requested_user(warden, tmp_path):
+def test_container_process_runs_with_only_the_uid_and_groups_of_the_requested_user(
+    warden, tmp_path
+):
     tmp_path.chmod(0o755)
     for parent in tmp_path.parents[:3]:
         parent.chmod(parent.stat().st_mode | 0o011)
@@ -155,7 +159,7 @@ def test_cgroup_namespace_and_rlimit_errors_name_the_failed_step(warden):
 
 
 @pytest.mark.needs("root")
-def test_process_joins_cgroups_and_gets_rlimits_before_exec(warden, tmp_path):
+def test_container_process_joins_cgroups_and_gets_rlimits_before_exec(warden, tmp_path):
     group = tmp_path / "cgroup.procs"
     group.touch()
     _, status = warden.run("t", *sh("ulimit -n"), enter=[str(group)], rlimits=[(7, 99, 99)])
@@ -165,7 +169,7 @@ def test_process_joins_cgroups_and_gets_rlimits_before_exec(warden, tmp_path):
 
 
 @pytest.mark.needs("root")
-def test_process_joins_the_requested_namespace(warden):
+def test_container_process_joins_the_requested_namespace(warden):
     with subprocess.Popen(
         ["unshare", "--uts", "sh", "-c", "echo; exec sleep 1000"], stdout=-1
     ) as other:

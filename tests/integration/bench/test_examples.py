@@ -100,7 +100,7 @@ def test_explain_shows_the_unsatisfiable_request_of_the_batch_example(cluster, t
     assert frameworks(cluster) == []
 
 
-def test_custom_executor_shares_a_process_among_tasks_and_exchanges_messages(cluster):
+def test_custom_executor_example_completes_its_tasks_and_prints_the_prime_count(cluster):
     ended = example(cluster, "custom_executor")
     assert ended.returncode == 0, ended.stderr
     assert "9,592 primes below 100,000" in ended.stdout

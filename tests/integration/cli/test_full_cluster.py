@@ -50,12 +50,12 @@ def cluster(idle_cluster: Cluster) -> Iterator[Cluster]:
         pytest.param("flow run", marks=pytest.mark.extended),
     ],
 )
-def test_run_commands_get_their_share_of_a_full_cluster(cluster, command):
+def test_run_commands_start_their_tasks_on_a_cluster_filled_by_another_role(cluster, command):
     ended = cluster.cli(*command.split(), "--role", "late", "-n", "2", "echo", "started")
     assert (ended.code, ended.out.count(b"started")) == (0, 2), ended.err
 
 
-def test_flow_queue_gets_its_share_of_a_full_cluster(cluster, tmp_path):
+def test_flow_scheduler_queue_gets_its_share_of_a_full_cluster(cluster, tmp_path):
     with Service(cluster, tmp_path, "--role", "late", "--solver", "ortools") as service:
         assert service.wait(service.submit("true")) == 0
 

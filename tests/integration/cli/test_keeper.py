@@ -79,7 +79,9 @@ def start(tmp_path) -> Iterator[Callable[..., Kept]]:
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT, signal.SIGHUP])
-def test_signal_stops_all_children_and_returns_the_supervisors_exit_code(start, number):
+def test_signalled_process_supervisor_stops_all_children_and_its_exit_code_is_returned(
+    start, number
+):
     kept = start(POLITE, POLITE)
     kept.front.send_signal(number)
     assert kept.front.wait() == 40
@@ -100,7 +102,7 @@ def test_daemonized_grandchild_is_killed_on_supervisor_shutdown(start):
     kept.all_gone()
 
 
-def test_sigkill_of_the_foreground_process_leaves_no_descendants(start):
+def test_sigkill_of_the_supervisors_foreground_process_leaves_no_descendants(start):
     kept = start(POLITE, STUBBORN, DAEMON)
     keeper = kept.keeper
     kept.front.kill()

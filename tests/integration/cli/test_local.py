@@ -288,7 +288,7 @@ def test_master_port_in_use_fails_with_an_error_naming_the_port(tmp_path):
 
 
 @pytest.mark.extended
-def test_second_cluster_on_a_work_dir_fails_without_harming_the_first(tmp_path):
+def test_second_local_cluster_on_a_work_dir_fails_without_harming_the_first(tmp_path):
     with Local(tmp_path, "--agents", "1") as first:
         ended = local(tmp_path, "--work-dir", str(first.work_dir), "--", "true")
         assert ended.code == 1
@@ -305,7 +305,7 @@ def test_local_cluster_with_an_invalid_agent_count_or_port_exits_2(tmp_path, arg
 
 
 @pytest.mark.extended
-def test_agent_is_reachable_by_hostname_and_selectable_by_alias(tmp_path):
+def test_local_cluster_agent_is_reachable_by_hostname_and_selectable_by_alias(tmp_path):
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = free.getsockname()[1]
     with Local(tmp_path, f"--agent-http-port={port}", "--agent-flag=gc_delay=3mins") as cluster:
@@ -328,7 +328,7 @@ def test_local_cluster_prints_daemon_flag_warnings_to_stderr(tmp_path):
     assert "quiet" in ended.err
 
 
-def test_agent_flag_managed_by_the_local_command_is_rejected(tmp_path):
+def test_local_cluster_rejects_an_agent_flag_that_it_sets_itself(tmp_path):
     ended = local(tmp_path, "--agent-flag", "http_port=1")
     assert ended.code == 2
     assert "use --agent-http-port" in ended.err

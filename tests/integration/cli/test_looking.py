@@ -193,7 +193,7 @@ def test_kill_sends_sigkill_after_the_given_grace_period(cluster, tmp_path):
 
 
 @pytest.mark.extended
-def test_kill_rejects_an_ambiguous_name_and_accepts_an_id_prefix(cluster, tmp_path, go):
+def test_kill_command_rejects_an_ambiguous_name_and_accepts_an_id_prefix(cluster, tmp_path, go):
     runs = [
         cluster.start("run", "--name", "twin", "--cpus", "0.1", f"touch {tmp_path}/{n}; {go}")
         for n in range(2)
@@ -256,7 +256,7 @@ def demo(*args: str, **options) -> subprocess.CompletedProcess[str]:
     return subprocess.run(argv, cwd=ROOT, capture_output=True, text=True, timeout=120, **options)
 
 
-def test_demo_matches_a_local_count_and_uses_every_agent(cluster):
+def test_demo_uses_every_agent_and_its_result_matches_a_local_computation(cluster):
     ended = demo("--tasks", "16", env=environment(cluster.master))
     assert (ended.returncode, ended.stderr) == (0, "")
     assert "counting: 16 of 16 tasks have finished" in ended.stdout

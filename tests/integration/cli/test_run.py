@@ -77,7 +77,7 @@ def test_no_prefix_flag_prints_output_lines_unchanged(cluster):
     assert sorted(ended.out.splitlines()) == [b"0 of 3", b"1 of 3", b"2 of 3"]
 
 
-def test_closed_output_pipe_kills_the_task_and_exits_141(cluster, tmp_path):
+def test_run_kills_its_task_and_exits_141_when_its_output_pipe_closes(cluster, tmp_path):
     command = f"echo $$ > {tmp_path}/pid; exec yes"
     process = cluster.start("run", command)
     assert process.stdout is not None
@@ -167,7 +167,7 @@ def test_run_retries_a_failed_command_until_it_succeeds(cluster):
     assert ended.err.count("mesos-py run: it: FAILED") == 2
 
 
-def test_exhausted_retries_return_the_commands_exit_code(cluster):
+def test_run_returns_the_commands_exit_code_when_retries_are_exhausted(cluster):
     ended = cluster.cli("run", "--retry", "1", "echo x; exit 9")
     assert (ended.code, ended.out) == (9, b"x\nx\n")
 
@@ -175,7 +175,7 @@ def test_exhausted_retries_return_the_commands_exit_code(cluster):
 # --- waiting ------------------------------------------------------------------
 
 
-def test_oversized_request_is_explained_while_run_waits(cluster):
+def test_run_explains_an_oversized_resource_request_while_waiting(cluster):
     process = cluster.start("run", "--cpus", "100", "true")
     assert process.stderr is not None
     line = process.stderr.readline().decode()
@@ -210,7 +210,7 @@ def test_waiting_task_starts_once_resources_are_freed(cluster, tmp_path):
     assert filling.returncode == 0
 
 
-def test_all_instances_run_even_if_they_exceed_cluster_capacity(cluster):
+def test_run_executes_all_instances_even_if_they_exceed_cluster_capacity(cluster):
     ended = cluster.cli("run", "-n", "12", "--cpus", "1", "--no-prefix", "echo x")
     assert (ended.code, ended.out) == (0, b"x\n" * 12)
 

@@ -64,7 +64,7 @@ def test_log_rotation_loses_no_run_output_for_a_slow_reader(cluster, tmp_path):
     assert out == numbers(900_000)
 
 
-def test_output_lost_to_log_rotation_is_reported_even_when_quiet(cluster, tmp_path):
+def test_run_reports_output_lost_to_log_rotation_even_with_the_quiet_flag(cluster, tmp_path):
     rotated = "until [ $(stat -c %s stdout) -lt 9000000 ]; do sleep 0.05; done"
     command = f"head -c 20000000 /dev/zero; {rotated}; echo; echo end; touch {tmp_path}/done"
     with run(cluster, "-q", "--name", "flood", command) as process:

@@ -60,7 +60,7 @@ def test_console_actions_take_effect_only_after_confirmation(connect, tmp_path):
             assert "removed" in str(framework.failure())
 
 
-def test_console_can_edit_dry_run_apply_and_roll_back_a_plan(connect, tmp_path):
+def test_console_can_edit_dry_run_apply_and_roll_back_a_resource_plan(connect, tmp_path):
     text = (
         plan_text({"web": "", "batch": 'reclaim_grace = "1h"'}, 'switch = "rebalance"')
         + "# A note.\n"

@@ -59,7 +59,7 @@ def example(language):
     return re.search(rf"```{language}\n(.*?)```", MANUAL.read_text(), re.DOTALL)[1]
 
 
-def test_flow_run_places_tasks_according_to_each_policy(cluster):
+def test_flow_run_command_places_tasks_according_to_each_scheduling_policy(cluster):
     def run(*args):
         cluster.wait_until(lambda: not cluster.used())
         return hosts(cluster.cli("flow", "run", *args, WHERE))
@@ -88,7 +88,9 @@ def test_flow_run_supports_the_options_and_exit_codes_of_plain_run(cluster):
         ("submit", "give a COMMAND or --file"),
     ],
 )
-def test_invalid_flow_option_exits_2_with_an_error_naming_it(cluster, args, message):
+def test_invalid_flow_command_option_exits_2_with_an_error_naming_the_option(
+    cluster, args, message
+):
     ended = cluster.cli("flow", *args.split())
     assert ended.code == 2
     assert message in ended.err
@@ -111,7 +113,9 @@ def test_missing_ortools_fails_with_an_install_hint():
     assert b"needs ortools; run `pip install '.[flow]'`" in ended.stderr
 
 
-def test_flow_queue_preempts_explains_waiting_tasks_and_rejects_invalid_jobs(cluster, tmp_path):
+def test_flow_scheduler_queue_preempts_explains_waiting_tasks_and_rejects_invalid_jobs(
+    cluster, tmp_path
+):
     with Service(cluster, tmp_path) as service:
         low = service.submit("-n", "6", "--restartable", "--name", "low", "sleep 1000")
         service.wait_for(low, *["running"] * 6)
@@ -180,7 +184,7 @@ def test_flow_jobs_survive_crashes_of_the_scheduler_solver_and_master(own_cluste
     assert sorted(started.read_text().split()) == expected
 
 
-def test_flow_queue_resumes_its_jobs_after_a_framework_teardown(cluster, tmp_path):
+def test_flow_scheduler_queue_resumes_its_jobs_after_a_framework_teardown(cluster, tmp_path):
     with Service(cluster, tmp_path, "--solver", "ortools") as service:
         job = service.submit("--restartable", gate(tmp_path / "go"))
         service.wait_for(job, "running")

@@ -314,7 +314,7 @@ async def test_duplicate_and_late_executor_updates_are_acknowledged_but_not_forw
     assert master.updates("never") == []
 
 
-async def test_executor_resubscription_replaces_the_stream_and_calls_need_no_open_stream(
+async def test_resubscribing_executor_replaces_its_stream_and_its_resent_updates_are_acknowledged(
     master, agent, executor
 ):
     await run(master, agent, "a")
@@ -365,7 +365,7 @@ async def test_undelivered_tasks_are_launched_after_the_executor_resubscribes(
     assert (await executor.event("LAUNCH"))["task"]["task_id"] == {"value": "b"}
 
 
-async def test_heartbeat_interval_flag_makes_the_agent_send_heartbeats(master, tmp_path):
+async def test_heartbeat_interval_flag_makes_the_agent_send_executor_heartbeats(master, tmp_path):
     flags = ("--executor-heartbeat-interval", "20ms")
     async with running_agent(master, tmp_path / "agent", *flags) as agent:
         await run(master, agent, "a")
@@ -376,7 +376,9 @@ async def test_heartbeat_interval_flag_makes_the_agent_send_heartbeats(master, t
     assert {"type": "HEARTBEAT"} in kinds
 
 
-async def test_heartbeat_after_event_flag_sends_a_heartbeat_after_each_event(master, tmp_path):
+async def test_heartbeat_after_event_flag_sends_a_heartbeat_after_each_executor_event(
+    master, tmp_path
+):
     async with running_agent(master, tmp_path / "agent", "--http-heartbeat-after-event") as agent:
         await run(master, agent, "a")
         async with HttpExecutor(port_of(master)) as executor:

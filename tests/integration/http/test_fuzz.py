@@ -60,7 +60,9 @@ async def test_random_scheduler_calls_cause_no_internal_errors(media: Media, see
 
 
 @pytest.mark.parametrize("seed", range(2))
-async def test_random_requests_without_a_stream_are_rejected_and_change_nothing(seed: int) -> None:
+async def test_fuzzed_scheduler_requests_without_a_subscription_are_rejected_and_change_nothing(
+    seed: int,
+) -> None:
     rng = random.Random(seed)
     fuzz = Fuzz(rng)
 

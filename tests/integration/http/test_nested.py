@@ -77,7 +77,7 @@ async def test_killing_a_task_kills_all_its_nested_containers(master, agent, cal
     assert (await calls.call("WAIT_CONTAINER", (outermost, "b")))[0] == 404
 
 
-async def test_nested_session_streams_stdin_stdout_and_stderr(master, agent, calls):
+async def test_nested_container_session_streams_stdin_stdout_and_stderr(master, agent, calls):
     task = command("t1", FOREVER)
     task.command.environment.variables.add(name="TASKS", value="1")
     names = (await running(master, calls, task), "s")
@@ -92,7 +92,7 @@ async def test_nested_session_streams_stdin_stdout_and_stderr(master, agent, cal
     assert await calls.wait(names) == 3 << 8
 
 
-async def test_nested_session_can_allocate_a_tty(master, agent, calls):
+async def test_nested_container_session_can_allocate_a_tty(master, agent, calls):
     names = (await running(master, calls, command("t1", FOREVER)), "s")
     size = {"window_size": {"rows": 33, "columns": 77}}
     terminal = {"type": "MESOS", "tty_info": size}
@@ -106,7 +106,9 @@ async def test_nested_session_can_allocate_a_tty(master, agent, calls):
     assert await calls.wait(names) == 0
 
 
-async def test_nested_session_ends_on_client_disconnect_or_task_kill(master, agent, calls):
+async def test_nested_container_session_ends_on_client_disconnect_or_task_kill(
+    master, agent, calls
+):
     outermost = await running(master, calls, command("t1", FOREVER))
     async with calls.session((outermost, "s"), "echo 1; exec sleep 1000") as output:
         await output.until(b"1\n")

@@ -180,7 +180,7 @@ async def test_update_framework_returns_200_on_success_and_400_on_error(media: M
         assert framework.info.name == "other"
 
 
-async def test_native_client_gets_a_refused_event_for_a_bad_update_framework() -> None:
+async def test_invalid_update_framework_sends_a_refused_event_to_a_versioned_client() -> None:
     async with serving() as master, master.client() as client:
         subscribe = {"framework_info": INFO, "protocol_version": 1}
         asked = {"type": "SUBSCRIBE", "subscribe": subscribe}

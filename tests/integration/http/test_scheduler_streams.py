@@ -92,7 +92,7 @@ async def test_scheduler_stream_sends_heartbeats_periodically(media: Media) -> N
                 assert await stream.next() == {"type": "HEARTBEAT"}
 
 
-async def test_heartbeat_after_event_flag_sends_a_heartbeat_after_each_event() -> None:
+async def test_heartbeat_after_event_flag_sends_a_heartbeat_after_each_scheduler_event() -> None:
     async with serving(http_heartbeat_after_event=True) as master, master.client() as client:
         async with client.subscribed() as stream:
             kinds = []
@@ -136,7 +136,7 @@ async def test_invalid_framework_info_gets_an_error_event_and_closes_the_stream(
         ({"offer_constraints": {"role_constraints": {"x": {}}}}, "offer_constraints"),
     ],
 )
-async def test_suppressing_or_constraining_a_foreign_role_fails_the_subscription(
+async def test_subscribe_fails_if_it_suppresses_or_constrains_a_role_the_framework_lacks(
     part: dict[str, Any], says: str
 ) -> None:
     async with serving() as master, master.client() as client:

@@ -151,7 +151,7 @@ async def test_master_generated_task_error_has_a_reason_and_no_uuid() -> None:
     ],
     ids=["not-aware", "partition-aware"],
 )
-async def test_task_lost_replaces_newer_states_for_frameworks_that_are_not_partition_aware(
+async def test_non_partition_aware_framework_gets_task_lost_instead_of_partition_aware_states(
     capabilities: list[dict[str, str]], states: list[str]
 ) -> None:
     async with serving() as master, master.client() as client:
@@ -228,7 +228,7 @@ async def test_reconciling_an_unknown_operation_reports_operation_unknown() -> N
         assert "uuid" not in status
 
 
-async def test_kill_and_messages_reach_the_agent() -> None:
+async def test_master_forwards_http_scheduler_kill_and_message_calls_to_the_agent() -> None:
     async with serving() as master, master.client() as client, client.subscribed() as stream:
         await welcomed(stream)
         agent = master.agent("a")

@@ -29,7 +29,9 @@ def cluster(tmp_path: Path, lacking: Callable[[str], NoReturn]) -> Iterator[Clus
         yield made
 
 
-def test_task_constraints_select_agents_by_attribute(cluster: Cluster, tmp_path: Path) -> None:
+def test_task_processing_library_constraints_select_agents_by_attribute(
+    cluster: Cluster, tmp_path: Path
+) -> None:
     cluster.start_agent("a", SIZE, attributes="pool:batch;rack:r1")
     cluster.start_agent("b", SIZE, attributes="pool:batch;rack:r2")
     cluster.start_agent("c", SIZE, attributes="pool:web;rack:r2")
@@ -58,7 +60,7 @@ def test_task_constraints_select_agents_by_attribute(cluster: Cluster, tmp_path:
     cluster.wait_until(lambda: not cluster.operator.frameworks().frameworks)
 
 
-def test_task_processing_retries_failed_tasks_and_tails_task_output(
+def test_task_processing_library_retries_failed_tasks_and_tails_task_output(
     cluster: Cluster, tmp_path: Path
 ) -> None:
     cluster.start_agent("a", SIZE)

@@ -103,7 +103,7 @@ def attempts(tmp_path):
     made.host.close()
 
 
-def test_finished_map_keeps_only_its_output_and_log(attempts):
+def test_finished_map_task_keeps_only_its_output_and_log(attempts):
     attempts.start("sh -c 'cat; echo hello >&2'", text="b\na\n")
     outcome = attempts.until(Finished).outcome
     assert isinstance(outcome, MapDone)
@@ -130,13 +130,13 @@ def test_killed_mapreduce_attempt_leaves_no_process_and_no_file(attempts):
     assert attempts.host.poll(0) == []
 
 
-def test_background_processes_are_killed_when_the_attempt_finishes(attempts):
+def test_background_processes_are_killed_when_the_mapreduce_attempt_finishes(attempts):
     attempts.start("bash -c 'cat; (setsid sleep 1000 </dev/null >/dev/null 2>&1 &)'")
     assert isinstance(attempts.until(Finished).outcome, MapDone)
     assert attempts.programs() == []
 
 
-def test_attempt_killed_immediately_after_start_leaves_no_process(attempts):
+def test_mapreduce_attempt_killed_immediately_after_start_leaves_no_process(attempts):
     for number in range(5):
         name = f"{ATTEMPT[:-1]}{number}"
         attempts.start("sleep 1000", name)
@@ -145,7 +145,7 @@ def test_attempt_killed_immediately_after_start_leaves_no_process(attempts):
     assert attempts.programs() == []
 
 
-def test_killing_one_attempt_does_not_affect_another(attempts):
+def test_killing_one_mapreduce_attempt_does_not_affect_another(attempts):
     work = "case $mapreduce_task_attempt_id in *_0) (setsid sleep 1000 &); sleep 1000;; esac"
     both = f"bash -c 'echo started >&2; {work}; (sleep 0.3 &); cat'"
     attempts.start(both)
@@ -157,7 +157,7 @@ def test_killing_one_attempt_does_not_affect_another(attempts):
     assert isinstance(ends[ATTEMPT[:-1] + "1"], MapDone)
 
 
-def test_externally_killed_attempt_is_blamed_on_the_host(attempts):
+def test_externally_killed_mapreduce_attempt_is_classified_as_a_host_failure(attempts):
     attempts.start(STUBBORN)
     attempts.until_log("started")
     (attempt,) = zygote().children()
@@ -217,7 +217,7 @@ def test_mapreduce_supervisor_raises_unavailable_after_its_zygote_dies(tmp_path)
         orphaned.host.close()
 
 
-def test_pending_events_are_delivered_before_the_zygote_death_is_raised(tmp_path):
+def test_mapreduce_supervisor_delivers_pending_events_before_reporting_a_dead_zygote(tmp_path):
     (tmp_path / "orphaned").mkdir()
     orphaned = Attempts(tmp_path / "orphaned")
     try:
@@ -233,7 +233,7 @@ def test_pending_events_are_delivered_before_the_zygote_death_is_raised(tmp_path
         orphaned.host.close()
 
 
-def test_closing_the_supervisor_kills_and_cleans_up_attempts(attempts):
+def test_closing_the_mapreduce_supervisor_kills_and_cleans_up_attempts(attempts):
     attempts.start(STUBBORN)
     attempts.until_log("started")
     attempts.host.close()
@@ -254,7 +254,9 @@ def test_running_mapreduce_attempt_reports_its_phase_and_progress(attempts):
 
 
 @pytest.mark.parametrize(("count", "progress"), [(0, 0.0), (50_000, 0.45), (100_000, 0.9)])
-def test_progress_tracks_input_read_by_the_program_up_to_90_percent(attempts, count, progress):
+def test_map_attempt_progress_follows_the_input_consumed_and_is_capped_at_90_percent(
+    attempts, count, progress
+):
     """Write all input at once, so that it waits in the pipe."""
     attempts.start(
         f"sh -c 'dd iflag=fullblock bs={count or 1} count={min(count, 1)} of=/dev/null "
@@ -286,7 +288,7 @@ def test_duplicate_start_runs_the_mapreduce_attempt_once(attempts):
     assert attempts.host.running == set()
 
 
-def test_sigkill_of_the_job_runner_leaves_no_processes(tmp_path):
+def test_sigkill_of_the_mapreduce_job_runner_leaves_no_processes(tmp_path):
     """Kill -9 the process that runs a local job."""
     mark = uuid.uuid4().hex
     program = (

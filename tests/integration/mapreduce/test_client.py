@@ -134,7 +134,7 @@ def test_failed_mapreduce_job_prints_the_traceback_first_and_removes_its_output(
 
 
 @pytest.mark.extended
-def test_failure_report_shows_the_root_cause_and_lists_killed_attempts(cluster, tmp_path):
+def test_mapreduce_failure_report_shows_the_root_cause_and_lists_killed_attempts(cluster, tmp_path):
     (tmp_path / "in").mkdir()
     for number in range(8):
         (tmp_path / "in" / f"{number}").write_text("poison\n" if number == 0 else "good\n")
@@ -261,7 +261,9 @@ def test_mapreduce_job_can_be_resumed_after_its_tracker_is_killed(cluster, tmp_p
 
 
 @pytest.mark.extended
-def test_job_on_a_standalone_tracker_appears_in_status_and_history(cluster, served, tmp_path):
+def test_mapreduce_job_on_a_standalone_tracker_appears_in_status_and_history(
+    cluster, served, tmp_path
+):
     env = {"MESOS_PY_MAPREDUCE_TRACKER": served.url}
     words = ["-input", "in", "-output", tmp_path / "out", *WORDS]
     done = run(cluster, *words, env=env)
@@ -308,7 +310,7 @@ def test_status_of_an_unknown_mapreduce_job_fails_with_an_error(cluster, served)
     assert done.err == "mesos-py: error: job 'job_1_0001': unknown\n"
 
 
-def test_unreachable_tracker_fails_with_an_error_naming_the_address(cluster):
+def test_unreachable_job_tracker_fails_with_an_error_naming_the_address(cluster):
     done = cluster.cli("mapreduce", "jobs", "--tracker", "http://127.0.0.1:1")
     assert done.code == 1
     assert "cannot reach the tracker at 127.0.0.1:1" in done.err
@@ -361,14 +363,14 @@ def tallied(output):
     return {word: int(count) for word, count in lines}
 
 
-def test_python_function_job_succeeds_locally(here):
+def test_mapreduce_job_of_python_functions_succeeds_locally(here):
     done = mapreduce.run(**asked(here), local=2)
     assert tallied(here / "out") == COUNTS
     assert done.counters["words"]["seen"] == 400
     assert done.state == "succeeded"
 
 
-def test_python_function_job_succeeds_on_a_cluster(cluster, here):
+def test_mapreduce_job_of_python_functions_succeeds_on_a_cluster(cluster, here):
     done = mapreduce.run(**asked(here), master=cluster.master)
     assert tallied(here / "out") == COUNTS
     assert done.counters["words"]["seen"] == 400
@@ -395,7 +397,7 @@ def test_exception_in_a_mapper_raises_job_failed_with_the_user_error(here):
     assert caught.value.failure.blame == "program"
 
 
-def test_missing_input_or_existing_output_raises_before_the_job_runs(here):
+def test_missing_input_or_existing_output_raises_before_the_mapreduce_job_runs(here):
     with pytest.raises(NotFound):
         mapreduce.run(**asked(here, inputs=str(here / "absent")), local=1)
     (here / "out").mkdir()

@@ -72,7 +72,7 @@ def all_failed(cluster, tracker, kind, count=1):
 
 @pytest.mark.parametrize("role", ["attempt", "zygote", "worker"])
 @pytest.mark.extended_except("worker")
-def test_attempts_are_retried_after_a_worker_process_is_killed(cluster, role):
+def test_mapreduce_attempts_are_retried_after_a_worker_process_is_killed(cluster, role):
     """Kill once during the map phase and once during the reduce phase."""
     spec = cluster.wordcount(*TEXTS, gated="map reduce", conf=NO_TWINS)
     tracker = cluster.active(cluster.tracker())
@@ -128,7 +128,9 @@ def test_agent_or_master_restart_fails_no_mapreduce_attempts(patient_cluster, wh
 
 
 @pytest.mark.extended
-def test_tracker_crash_during_commit_commits_each_part_once(tmp_path, monkeypatch):
+def test_job_tracker_crash_during_output_commit_still_commits_each_part_file_once(
+    tmp_path, monkeypatch
+):
     """Kill the tracker at two points of a commit.
 
     The first dies after it journals the chosen attempt and before the rename, while an unreachable
@@ -220,7 +222,9 @@ def lines_of(spec, part):
 
 @pytest.mark.parametrize("reduces", [0, 2])
 @pytest.mark.extended
-def test_stale_attempts_of_a_partitioned_agent_do_not_alter_committed_output(tmp_path, reduces):
+def test_stale_mapreduce_attempts_of_a_partitioned_agent_do_not_alter_committed_output(
+    tmp_path, reduces
+):
     """Rerun and commit the partitioned agent's tasks elsewhere, then release its attempts."""
     phase = "reduce" if reduces else "map"
     with MapReduce(tmp_path, **IMPATIENT) as cluster, Proxy(cluster.address) as way:
@@ -283,7 +287,7 @@ def test_only_maps_whose_output_was_on_a_lost_agent_are_rerun(tmp_path):
 
 
 @pytest.mark.extended
-def test_job_succeeds_on_other_agents_when_one_disk_is_full(cluster):
+def test_mapreduce_job_succeeds_on_other_agents_when_one_disk_is_full(cluster):
     """Start the workers with an earlier job, then fill one agent's disk."""
     tracker = cluster.active(cluster.tracker())
     warm = cluster.wordcount(*TEXTS, gated="map")

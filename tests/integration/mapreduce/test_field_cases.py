@@ -117,7 +117,7 @@ def total(key, values):
 
 
 @pytest.mark.extended
-def test_skewed_job_with_90_percent_on_one_key_counts_correctly(shared):
+def test_skewed_mapreduce_job_with_90_percent_on_one_key_counts_correctly(shared):
     here = shared.directory()
     (here / "in").mkdir()
     for number in range(4):
@@ -208,7 +208,7 @@ def test_each_key_is_reduced_once_despite_differing_hash_seeds(shared):
 
 
 @pytest.mark.parametrize("kind", ["frozenset", "object", "list", "nan"])
-def test_key_without_a_portable_encoding_fails_the_job(shared, kind):
+def test_mapreduce_key_without_a_portable_encoding_fails_the_job(shared, kind):
     here = shared.directory()
     (here / "in").write_text("x\n")
     keys = {"frozenset": frozenset("ab"), "object": object(), "list": [1], "nan": float("nan")}
@@ -330,7 +330,7 @@ def test_two_jobs_with_early_reduces_both_finish_on_a_full_cluster(tmp_path):
 
 
 @pytest.mark.extended
-def test_idle_tracker_releases_its_workers_and_launches_nothing(tmp_path):
+def test_idle_job_tracker_releases_its_workers_and_launches_nothing(tmp_path):
     with MapReduce(tmp_path) as cluster:
         cluster.start_agents("a", "b")
         tracker = cluster.active(cluster.tracker(idle="1s"))
@@ -359,7 +359,7 @@ STALL_S = 60.0
 
 
 @pytest.mark.extended
-def test_concurrently_submitted_and_randomly_killed_jobs_all_terminate(shared):
+def test_concurrently_submitted_and_randomly_killed_mapreduce_jobs_all_terminate(shared):
     """Submit jobs from several clients at once, and kill half of them at random points."""
     seed = random.randrange(1 << 30)
     sys.stderr.write(f"seed {seed}\n")

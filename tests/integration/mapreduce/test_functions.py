@@ -57,7 +57,7 @@ def test_word_count_with_python_functions_gives_correct_counts(jobs):
     assert counter(outcome, "REDUCE_INPUT_RECORDS") < 1000
 
 
-def test_python_functions_and_shell_commands_can_be_mixed_in_a_job(jobs):
+def test_python_functions_and_shell_commands_can_be_mixed_in_a_mapreduce_job(jobs):
     awk = "awk -F'\\t' '$1 != k {if (NR > 1) print k \"\\t\" n; k = $1; n = 0} {n += $2} "
     awk += 'END {if (NR) print k "\\t" n}\''
     outcome = jobs.run(TEXT, words(), awk)
@@ -84,7 +84,7 @@ def test_streaming_separators_do_not_affect_python_function_jobs(jobs):
 
 
 @pytest.mark.extended
-def test_keys_of_all_types_are_grouped_independently_of_the_hash_seed(tmp_path):
+def test_mapreduce_keys_of_all_types_are_grouped_independently_of_the_hash_seed(tmp_path):
     """Give each map a different hash seed, as on the machines of a cluster."""
     program = """
 import sys
@@ -135,7 +135,7 @@ print("".join(sorted(jobs.text.splitlines(keepends=True))), end="")
     }
 
 
-def test_lines_with_arbitrary_bytes_pass_through_a_function_job_unchanged(jobs):
+def test_lines_with_arbitrary_bytes_pass_through_python_mapreduce_functions_unchanged(jobs):
     lines = [b"\xff\xfe\t\x00\\n", b"", b"\r", "é".encode(), b"a\tb\\"]
 
     def mapper(line):
@@ -196,7 +196,7 @@ def test_mapper_function_keeps_its_state_within_an_attempt(jobs):
 # ---- How they fail ---------------------------------------------------------------------------
 
 
-def test_failure_traceback_shows_user_frames_and_the_input_record(jobs):
+def test_mapreduce_failure_traceback_shows_user_frames_and_the_input_record(jobs):
     def parse(text):
         return int(text)
 
@@ -248,7 +248,7 @@ def test_reducer_exception_fails_the_job_with_its_traceback(jobs):
     assert failure.message.startswith("reducer: function")
 
 
-def test_function_exit_code_or_signal_appears_in_the_failure_message(jobs):
+def test_mapreduce_function_exit_code_or_signal_appears_in_the_failure_message(jobs):
     def leave(line):
         sys.exit(7)
 
@@ -295,7 +295,7 @@ def test_mapreduce_function_calling_os_exit_0_fails_the_attempt(jobs, role):
     )
 
 
-def test_sys_exit_0_in_a_function_keeps_the_records_already_yielded(jobs):
+def test_sys_exit_0_in_a_mapreduce_function_keeps_the_records_already_yielded(jobs):
     def mapper(line):
         yield line, 1
         if line == "y":
@@ -306,7 +306,7 @@ def test_sys_exit_0_in_a_function_keeps_the_records_already_yielded(jobs):
     assert jobs.text == "x\t1\ny\t1\n"
 
 
-def test_reduce_input_groups_counts_distinct_keys_for_function_reducers(jobs):
+def test_reduce_input_groups_counter_equals_the_distinct_keys_of_a_python_reducer(jobs):
     conf = {"mapreduce.input.fileinputformat.split.maxsize": "20000"}
     outcome = jobs.run(TEXT, words(), total(), combiner=total(), conf=conf, reduces=3)
     assert outcome.failure is None

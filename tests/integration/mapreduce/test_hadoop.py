@@ -66,7 +66,7 @@ def test_streaming_record_formats_produce_the_expected_output(data, words, expec
     assert run(data, words) == expected
 
 
-def test_job_stored_without_a_record_format_passes_bytes_through_unchanged(tmp_path):
+def test_streaming_job_stored_without_a_record_format_passes_bytes_through_unchanged(tmp_path):
     jobs, data = Jobs(tmp_path), b"\xef\xbb\xbfa\t1\r\n"
     jobs.run(data, "cat", "cat", conf={"mapreduce.output.textoutputformat.separator": ","})
     assert jobs.parts == [data]
@@ -81,7 +81,7 @@ def test_streaming_programs_get_user_variables_but_not_the_internal_pythonpath(m
 
 
 @pytest.mark.extended
-def test_hadoop_command_adds_missing_tabs_and_ignores_shadowing_user_modules():
+def test_hadoop_command_appends_a_tab_to_keys_without_values_and_runs_no_module_in_the_cwd():
     for name in MODULES:
         Path(name).write_text("raise SystemExit('executed')")
     Path("in").write_text("a\n")
@@ -93,7 +93,7 @@ def test_hadoop_command_adds_missing_tabs_and_ignores_shadowing_user_modules():
     assert Path("out/part-00000").read_bytes() == b"a^I$\t\n"
 
 
-def test_functions_import_shipped_modules_named_like_built_in_packages():
+def test_mapreduce_functions_import_shipped_modules_named_like_built_in_packages():
     def mapper(line):
         mapreduce.count("modules", line)
         yield line, importlib.import_module(line).OWNER

@@ -47,7 +47,7 @@ def test_only_the_map_whose_output_was_lost_is_rerun(jobs):
     assert counter(outcome, "MAP_INPUT_RECORDS") == 16
 
 
-def test_concurrent_attempts_are_capped_by_the_parallel_setting(jobs):
+def test_concurrent_mapreduce_attempts_are_capped_by_the_parallel_setting(jobs):
     outcome = jobs.run(TEXT, "sh -c 'cat; sleep 0.1'", conf=SPLIT, parallel=3)
     assert outcome.failure is None
     running = most = 0
@@ -59,7 +59,7 @@ def test_concurrent_attempts_are_capped_by_the_parallel_setting(jobs):
     assert any(isinstance(event, Progressed) for event in jobs.events)
 
 
-def test_first_task_failure_fails_the_job_and_kills_other_attempts(jobs):
+def test_first_task_failure_fails_the_local_mapreduce_job_and_kills_other_attempts(jobs):
     cases = "1) sleep 0.5; echo me >&2; exit 9;; *) sleep 100;;"
     mapper = f"sh -c 'case $mapreduce_task_partition in {cases} esac'"
     conf = {**SPLIT, "mapreduce.map.maxattempts": "1"}

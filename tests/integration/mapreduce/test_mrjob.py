@@ -58,7 +58,7 @@ def here(tmp_path):
     ids=lambda value: value if isinstance(value, str) else "-".join(value[-2:]),
 )
 @pytest.mark.extended
-def test_hadoop_runner_output_matches_the_inline_runner(home, here, program, args):
+def test_mrjob_hadoop_runner_output_matches_the_inline_runner(home, here, program, args):
     found = run(program, "hadoop", *args, directory=here, home=home)
     inline = lines(run(program, "inline", *args, directory=here))
     # Unlike the inline runner, Hadoop appends a tab to a line that has none.

@@ -76,7 +76,7 @@ def write_old_state(state):
 
 
 @pytest.mark.parametrize("jobs_mode", [0o755, 0o1777], ids=oct)
-def test_tracker_state_from_an_earlier_release_is_hidden_from_other_users(shared, jobs_mode):
+def test_job_tracker_state_from_an_earlier_release_is_hidden_from_other_users(shared, jobs_mode):
     write_old_state(shared)
     (shared / "jobs").chmod(jobs_mode)
     assert leaks(shared) == {"journal", "history", "trackers", "jobs"}
@@ -84,7 +84,9 @@ def test_tracker_state_from_an_earlier_release_is_hidden_from_other_users(shared
     assert (leaks(shared), leaks(shared, "nobody")) == (set(), {"jobs"})
 
 
-def test_jobs_stay_readable_with_a_warning_if_the_workers_user_is_unknown(shared, caplog):
+def test_tracker_warns_and_leaves_job_files_exposed_if_the_worker_unix_user_is_unknown(
+    shared, caplog
+):
     write_old_state(shared)
     Store(str(shared), "only-on-agents").protect()
     assert leaks(shared) == {"jobs"}

@@ -94,21 +94,21 @@ def test_piped_line_longer_than_a_chunk_is_not_split(programs):
     written.close()
 
 
-def test_overlong_output_line_fails_the_attempt_as_a_program_error(programs, monkeypatch):
+def test_overlong_streaming_output_line_fails_the_attempt_as_a_program_error(programs, monkeypatch):
     monkeypatch.setattr(pump, "MAX_LINE", 5_000_000)
     with pytest.raises(AttemptFailed, match="without a newline") as caught:
         programs.run("tr '\\n' ' '", itertools.repeat(b"yes\n" * 10_000))
     assert caught.value.blame == "program"
 
 
-def test_input_feeding_stops_when_the_program_stops_reading(programs):
+def test_input_feeding_stops_when_the_piped_program_stops_reading(programs):
     taken = itertools.count()
     blocks = (b"%d\n" % number * 1000 for number in taken)
     assert programs.run("head -n 1", blocks) == (b"0\n", 0)
     assert next(taken) < 10_000
 
 
-def test_output_is_still_read_after_the_program_closes_stdin(programs):
+def test_output_is_still_read_after_the_piped_program_closes_stdin(programs):
     out, code = programs.run("sh -c 'exec <&-; sleep 0.2; echo late'", itertools.repeat(b"x\n"))
     assert (out, code) == (b"late\n", 0)
 
@@ -117,7 +117,7 @@ def test_exit_code_of_a_piped_program_is_awaited_after_it_closes_stdout(programs
     assert programs.run("sh -c 'exec >&- 2>&-; sleep 0.3; exit 5'", [b"x\n"]) == (b"", 5)
 
 
-def test_output_of_background_children_is_read_after_the_program_exits(programs, monkeypatch):
+def test_output_of_background_children_is_read_after_the_piped_program_exits(programs, monkeypatch):
     monkeypatch.setattr(pump, "_ORPHAN_IDLE_S", 2.0)
     monkeypatch.setattr(pump, "time", Turns())
     late = "(for i in 1 2 3 4 5; do sleep 0.6; echo $i; done; sleep 1000) &"
@@ -125,7 +125,7 @@ def test_output_of_background_children_is_read_after_the_program_exits(programs,
     assert (out, code) == (b"1\n2\n3\n4\n5\n", 0)
 
 
-def test_closing_the_output_iterator_kills_the_program(programs):
+def test_closing_the_output_iterator_kills_the_piped_program(programs):
     made = programs.start("sh -c 'cat; sleep 1000'")
     written = made.run(itertools.repeat(b"x\n" * 100_000))
     next(written)
@@ -135,7 +135,7 @@ def test_closing_the_output_iterator_kills_the_program(programs):
     assert made.code == -9
 
 
-def test_exception_in_the_input_iterator_propagates_and_kills_the_program(programs):
+def test_exception_in_the_input_iterator_propagates_and_kills_the_piped_program(programs):
     def broken():
         yield b"x\n"
         raise KeyError("fed")
@@ -169,7 +169,7 @@ def test_extra_descriptors_are_read_while_the_piped_program_runs(programs):
     assert received == [b"told", b""]
 
 
-def test_nonzero_exit_fails_only_in_strict_mode_but_a_signal_always_fails(programs):
+def test_mapper_fails_on_a_signal_always_and_on_a_nonzero_exit_only_in_strict_mode(programs):
     made = programs.start("sh -c 'echo why >&2; exit 3'")
     assert list(made.run(iter([]))) == []
     with pytest.raises(AttemptFailed, match="exit code 3: why"):

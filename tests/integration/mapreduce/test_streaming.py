@@ -47,7 +47,7 @@ def test_word_count_matches_the_equivalent_shell_pipeline(jobs):
 
 
 @pytest.mark.extended
-def test_parts_of_multiple_reducers_together_match_a_single_reducer(jobs):
+def test_part_files_of_multiple_reducers_together_match_a_single_reducer(jobs):
     script = jobs.script(
         "sum.py",
         "#!/usr/bin/env python3\n"
@@ -89,7 +89,7 @@ def test_map_only_job_writes_one_part_file_per_map(jobs):
     assert counter(outcome, "MAP_OUTPUT_BYTES") == len(text)
 
 
-def test_keys_with_arbitrary_bytes_are_sorted_and_preserved(jobs):
+def test_streaming_keys_with_arbitrary_bytes_are_sorted_and_preserved(jobs):
     rng = random.Random(7)
     usual = bytes(byte for byte in range(256) if byte != 10)
     lines = [
@@ -230,7 +230,7 @@ def test_streaming_attempt_does_not_wait_for_background_processes(jobs):
     assert jobs.text == "a\nend\n"
 
 
-def test_job_and_task_properties_are_exported_to_the_environment(jobs):
+def test_streaming_job_and_task_properties_are_exported_to_the_environment(jobs):
     jobs.run(
         "a\n",
         "env",
@@ -308,7 +308,7 @@ ONCE = {"mapreduce.map.maxattempts": "1", "mapreduce.reduce.maxattempts": "1"}
         ("sh -c 'sh -c \"kill -TERM \\$\\$\"; exit $?'", "exit code 143 (of a shell, for SIGTERM"),
     ],
 )
-def test_failure_message_describes_the_exit_code_or_signal(jobs, mapper, words):
+def test_streaming_failure_message_describes_the_exit_code_or_signal(jobs, mapper, words):
     outcome = jobs.run("a\n", mapper, conf=ONCE)
     assert outcome.failure.blame == "program"
     assert words in outcome.failure.message
@@ -317,7 +317,7 @@ def test_failure_message_describes_the_exit_code_or_signal(jobs, mapper, words):
     assert not jobs.output.exists()
 
 
-def test_failed_attempt_is_retried_without_duplicating_output(jobs):
+def test_failed_streaming_attempt_is_retried_without_duplicating_output(jobs):
     flaky = "sh -c 'cat; case $mapreduce_task_attempt_id in *_0) exit 1;; esac'"
     outcome = jobs.run("b\na\n", flaky, flaky)
     assert outcome.failure is None
@@ -338,7 +338,7 @@ def test_mapreduce_job_fails_after_max_attempts(jobs):
     assert len(jobs.ended) == 3
 
 
-def test_missing_streaming_program_is_blamed_on_the_host(jobs):
+def test_missing_streaming_program_is_classified_as_a_host_failure(jobs):
     outcome = jobs.run("a\n", "no-such-program -x")
     assert outcome.failure.blame == "place"
     assert outcome.failure.missing == "no-such-program"
@@ -347,7 +347,7 @@ def test_missing_streaming_program_is_blamed_on_the_host(jobs):
     assert len(jobs.ended) == 1
 
 
-def test_missing_shebang_blames_the_job_and_missing_interpreter_the_host(jobs):
+def test_mapper_without_a_shebang_is_a_job_error_and_a_missing_interpreter_a_host_failure(jobs):
     outcome = jobs.run("a\n", "plain", shipped=(jobs.script("plain", "cat\n"),))
     assert outcome.failure.blame == "job"
     assert "plain is not a binary" in outcome.failure.message
@@ -373,7 +373,7 @@ def test_script_syntax_error_fails_the_job_without_retries(jobs, broken):
     assert len(jobs.ended) == 1
 
 
-def test_failure_details_start_with_the_programs_traceback(jobs):
+def test_streaming_failure_details_start_with_the_programs_traceback(jobs):
     script = jobs.script(
         "fail.py",
         "import sys\n"
@@ -393,7 +393,7 @@ def test_failure_details_start_with_the_programs_traceback(jobs):
     assert jobs.log(outcome).startswith("at 1\n")
 
 
-def test_runtime_syntax_error_from_data_is_an_ordinary_program_failure(jobs):
+def test_syntax_error_raised_while_a_mapper_parses_data_is_classified_as_a_program_failure(jobs):
     script = jobs.script("evil.py", "import sys, ast\nfor l in sys.stdin: ast.literal_eval(l)\n")
     outcome = jobs.run("(\n", f"{PY} evil.py", shipped=(script,), conf=ONCE)
     assert outcome.failure.blame == "program"
@@ -408,7 +408,7 @@ def test_inactive_streaming_program_is_killed_after_the_task_timeout(jobs):
 
 
 @pytest.mark.extended
-def test_status_reports_reset_the_task_timeout(jobs):
+def test_streaming_program_status_reports_reset_the_task_timeout(jobs):
     conf = {**ONCE, "mapreduce.task.timeout": "5000"}
     patient = "sh -c 'for i in 1 2 3 4 5 6; do sleep 1; echo reporter:status:$i >&2; done'"
     assert jobs.run("a\n", patient, conf=conf).failure is None
@@ -424,7 +424,7 @@ def test_truncated_gzip_input_fails_the_job_as_a_data_error(jobs):
 
 
 @pytest.mark.parametrize("reduces", [0, 1])
-def test_full_disk_in_a_streaming_attempt_is_blamed_on_the_host(jobs, reduces, tmp_path):
+def test_full_disk_in_a_streaming_attempt_is_classified_as_a_host_failure(jobs, reduces, tmp_path):
     """Simulate a full disk with a file size limit of 300 kB."""
     program = (
         "import resource, sys\n"

@@ -43,7 +43,7 @@ def test_word_count_job_succeeds_on_a_cluster(cluster):
 
 @pytest.mark.parametrize("phase", ["map", "reduce"])
 @pytest.mark.extended_except("reduce")
-def test_restarted_tracker_adopts_running_attempts_and_finishes_the_job(cluster, phase):
+def test_restarted_job_tracker_adopts_running_attempts_and_finishes_the_job(cluster, phase):
     """Check that attempts of this phase keep running and are adopted, not rerun."""
     spec = cluster.wordcount(*TEXTS, gated=phase, conf=ALONE)
     tracker = cluster.active(cluster.tracker())
@@ -63,7 +63,7 @@ def test_restarted_tracker_adopts_running_attempts_and_finishes_the_job(cluster,
 
 
 @pytest.mark.extended
-def test_attempts_that_finish_while_the_tracker_is_down_are_not_rerun(cluster):
+def test_attempts_that_finish_while_the_job_tracker_is_down_are_not_rerun(cluster):
     spec = cluster.wordcount(*TEXTS, gated="map", conf=ALONE)
     tracker = cluster.active(cluster.tracker())
     tracker.client.submit(spec)
@@ -93,7 +93,7 @@ def test_restarted_tracker_cleans_up_the_files_of_a_finished_job(cluster):
 
 
 @pytest.mark.extended
-def test_min_slots_revoke_resources_from_a_framework_that_fills_the_cluster(tmp_path):
+def test_job_tracker_with_min_slots_gets_resources_on_a_cluster_filled_by_another_role(tmp_path):
     with MapReduce(tmp_path, revocation_grace="1s") as cluster:
         cluster.start_agent("a", "cpus:2;mem:2048")
         blocking = cluster.wordcount(*TEXTS, gated="map", conf=ALONE)
@@ -127,7 +127,7 @@ def test_standby_tracker_finishes_the_job_when_the_active_one_dies(cluster):
 
 
 @pytest.mark.extended
-def test_superseded_tracker_exits_without_changes_after_sigcont(cluster):
+def test_paused_and_replaced_job_tracker_exits_on_resume_without_changing_the_job_output(cluster):
     """Stop the tracker with SIGSTOP, let its successor finish the job, then resume it."""
     spec = cluster.wordcount(*TEXTS, gated="reduce")
     first = cluster.active(cluster.tracker("first"))
@@ -217,7 +217,7 @@ def test_returning_unreachable_agent_does_not_alter_the_job_output(tmp_path):
 
 
 @pytest.mark.extended
-def test_tracker_finishes_the_job_after_its_framework_was_torn_down(cluster):
+def test_mapreduce_tracker_finishes_the_job_after_its_framework_was_torn_down(cluster):
     """Tear down the framework, and thus its tasks, while the tracker is down."""
     spec = cluster.wordcount(*TEXTS, gated="reduce")
     tracker = cluster.active(cluster.tracker())
@@ -273,7 +273,7 @@ def test_three_hundred_mapreduce_jobs_from_ten_clients_all_succeed(tmp_path):
 
 
 @pytest.mark.extended
-def test_an_opportunistic_mapreduce_job_exceeds_its_slots_up_to_its_factor(cluster):
+def test_opportunistic_mapreduce_job_grows_to_the_configured_multiple_of_its_slots(cluster):
     policy = {"mesos.opportunistic.policy": "relative-job-size", "mesos.opportunistic.factor": "3"}
     spec = cluster.wordcount(
         *TEXTS, reduces=1, gated="map", conf={**ALONE, "mesos.slots": "1", **policy}

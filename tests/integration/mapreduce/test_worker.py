@@ -161,7 +161,7 @@ def test_worker_runs_maps_and_a_reduce_that_fetches_over_http(tracker):
     assert tracker.framework.all("executor lost") == []
 
 
-def test_killed_attempt_reports_task_killed_and_the_worker_keeps_running(tracker):
+def test_killed_mapreduce_attempt_reports_task_killed_and_the_worker_keeps_running(tracker):
     job = tracker.job("sh -c 'cat; case $mapreduce_task_partition in 0) sleep 1000;; esac'")
     stuck = tracker.map(0, job, tracker.split("a.txt", "a\n"))
     tracker.framework.status(stuck, mesos_py.TASK_RUNNING)
@@ -171,7 +171,7 @@ def test_killed_attempt_reports_task_killed_and_the_worker_keeps_running(tracker
     assert fetched(tracker.done(other).url) == b"b\n"
 
 
-def test_failed_attempt_reports_blame_message_input_split_and_log(tracker):
+def test_failed_mapreduce_attempt_reports_its_failure_class_message_input_split_and_log(tracker):
     job = tracker.job("sh -c 'echo so it is >&2; exit 3'")
     attempt = tracker.map(0, job, tracker.split("a.txt", "a\n"))
     failure = tracker.failed(attempt)
@@ -181,7 +181,7 @@ def test_failed_attempt_reports_blame_message_input_split_and_log(tracker):
     assert fetched(failure.log) == b"so it is\n"
 
 
-def test_invalid_work_description_fails_the_attempt(tracker):
+def test_mapreduce_worker_fails_an_attempt_with_invalid_task_data(tracker):
     tracker.launch("attempt_20261128141500_0001_m_000000_0", b"{}")
     assert tracker.failed("attempt_20261128141500_0001_m_000000_0").blame == "job"
     other = codec.encode(Work(attempt="../../x", job_url="/nowhere"))
@@ -189,7 +189,7 @@ def test_invalid_work_description_fails_the_attempt(tracker):
     assert "../../x" in tracker.failed("attempt_20261128141500_0001_m_000001_0").message
 
 
-def test_worker_reports_the_progress_of_running_attempts(tracker):
+def test_mapreduce_worker_reports_the_progress_of_running_attempts(tracker):
     go = tracker.directory / "go"
     wait = f"while [ ! -e {go} ]; do sleep 0.05; done"
     job = tracker.job(f"sh -c 'cat; echo reporter:status:nearly there >&2; {wait}'")
@@ -203,7 +203,7 @@ def test_worker_reports_the_progress_of_running_attempts(tracker):
     tracker.done(attempt)
 
 
-def test_purging_a_job_kills_its_attempts_and_deletes_its_files(tracker):
+def test_purging_a_mapreduce_job_kills_its_attempts_and_deletes_its_files(tracker):
     job = tracker.job("sh -c 'cat; case $mapreduce_task_partition in 1) sleep 1000;; esac'")
     done = tracker.done(tracker.map(0, job, tracker.split("a.txt", "a\n")))
     stuck = tracker.map(1, job, tracker.split("b.txt", "b\n"))

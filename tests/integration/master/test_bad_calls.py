@@ -300,7 +300,9 @@ def test_registering_an_existing_agent_id_from_another_host_is_refused(cluster):
         (NEWER, f"protocol version {NEWER}"),
     ],
 )
-def test_unexpected_or_newer_protocol_executor_is_refused(cluster, version, expected):
+def test_agent_refuses_an_executor_that_it_never_launched_or_that_has_a_newer_protocol(
+    cluster, version, expected
+):
     """Subscribe as an executor that was never launched, or with a newer protocol."""
     text = (
         'calls { type: SUBSCRIBE framework_id { value: "f" } executor_id { value: "e" } '

@@ -151,7 +151,9 @@ def test_task_waiting_for_two_resources_launches_once_both_are_free(cluster, fra
         filled(other, "cpus:2;ports:[21600-21600]", "waiter")
 
 
-def test_attribute_constraint_is_met_when_a_matching_agent_registers(cluster, framework):
+def test_framework_with_an_attribute_constraint_launches_once_a_matching_agent_registers(
+    cluster, framework
+):
     constraint = AttributeConstraint()
     constraint.selector.attribute_name = "gpu"
     constraint.predicate.exists.SetInParent()

@@ -120,7 +120,7 @@ def leave(agent: RawAgent) -> None:
     agent.ended()
 
 
-def test_wrong_or_duplicate_acknowledgements_are_ignored(cluster):
+def test_wrong_or_duplicate_status_acknowledgements_are_ignored(cluster):
     """Check that each update still arrives once and in order."""
     explicit = {"implicit_acknowledgements": False}
     with Framework(cluster.address, driver=explicit) as framework:

@@ -72,7 +72,7 @@ def test_framework_reregisters_after_a_disconnect_and_keeps_its_tasks(cluster):
         assert not gone(pid_of(running))
 
 
-def test_while_disconnected_kills_are_queued_and_launches_are_dropped(cluster):
+def test_disconnected_scheduler_driver_queues_kills_and_drops_launches(cluster):
     """Check that a kill is sent later, and that a launch fails at once on its dead offer."""
     with Proxy(cluster.address) as way, Framework(way.address) as framework:
         running = framework.run("exec sleep 600")
@@ -89,7 +89,7 @@ def test_while_disconnected_kills_are_queued_and_launches_are_dropped(cluster):
         framework.status(running.task_id.value, TASK_KILLED)
 
 
-def test_missed_heartbeats_reveal_a_blackholed_connection(tmp_path):
+def test_scheduler_detects_a_blackholed_connection_by_missed_heartbeats_and_reregisters(tmp_path):
     """Drop packets without refusing or closing the connection."""
     with Cluster(tmp_path, heartbeat="500ms") as cluster, Proxy(cluster.address) as way:
         with Framework(way.address) as framework:

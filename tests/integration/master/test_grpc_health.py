@@ -63,7 +63,7 @@ def test_a_secure_cluster_reports_health_to_a_principal_without_rights(tmp_path,
 
 
 @pytest.mark.parametrize("front", ["lean", "grpc"])
-def test_anonymous_checks_are_answered_without_reading_a_large_request(tmp_path, front):
+def test_anonymous_grpc_health_check_is_served_but_a_large_request_is_never_parsed(tmp_path, front):
     credentials = tmp_path / "credentials"
     credentials.touch(0o600)
     credentials.write_text(json.dumps({"credentials": [{"principal": "a", "secret": "s"}]}))

@@ -173,7 +173,7 @@ def test_a_task_starts_with_no_signal_ignored_or_blocked(cluster, framework):
 # --- several tasks ------------------------------------------------------------
 
 
-def test_tasks_of_one_accept_share_the_offer_and_the_rest_is_reoffered(framework):
+def test_tasks_launched_together_share_one_offer_and_unused_resources_are_reoffered(framework):
     offer = framework.offer()
     tasks = [framework.task("exec sleep 600", offer, cpus=1, mem=100) for _ in range(3)]
     framework.driver.launch_tasks(offer, tasks, filters=0)

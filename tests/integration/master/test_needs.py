@@ -62,7 +62,7 @@ def asked(framework: Framework):
     return found
 
 
-def test_declared_need_preempts_tasks_of_a_framework_above_its_share(cluster):
+def test_declared_resource_need_preempts_tasks_of_a_framework_above_its_fair_share(cluster):
     with Framework(cluster.address, "greedy") as greedy, Framework(cluster.address, "f") as needy:
         fill(greedy)
         need(needy, 2)

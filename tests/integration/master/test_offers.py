@@ -207,7 +207,7 @@ def test_host_filter_limits_offers_to_the_listed_hosts(framework, host):
         framework.driver.decline_offers(offer, filters=0)
 
 
-def test_min_free_filter_withholds_offers_until_enough_is_free(framework):
+def test_min_free_filter_withholds_offers_until_enough_resources_are_free(framework):
     """Check that an agent below the minimum is offered only once more is freed."""
     task_id = framework.launch("exec sleep 600", host="a", cpus=1)
     framework.status(task_id, TASK_RUNNING)
@@ -256,7 +256,7 @@ def test_clearing_filters_restores_offers_from_all_agents(framework):
 # --- accepting ----------------------------------------------------------------------
 
 
-def test_several_offers_of_one_agent_are_merged(framework):
+def test_task_can_launch_on_the_combined_resources_of_two_offers_from_one_agent(framework):
     """Launch a task that fits in neither offer alone."""
     task_id = framework.launch("exec sleep 600", host="a", cpus=1, mem=512)
     framework.status(task_id, TASK_RUNNING)

@@ -29,7 +29,7 @@ def offers_of(cluster: Cluster, framework: Framework) -> list[Offer]:
     return sorted(framework.live_offers(), key=lambda offer: offer.HasField("max_task_duration"))
 
 
-def test_short_task_share_is_offered_separately_and_its_time_limit_enforced(cluster):
+def test_capacity_for_short_tasks_is_offered_separately_with_an_enforced_time_limit(cluster):
     with Framework(cluster.address) as framework:
         long, short = offers_of(cluster, framework)
         assert (offer_resources(long).scalar("cpus"), offer_resources(short).scalar("cpus")) == (
@@ -48,7 +48,7 @@ def test_short_task_share_is_offered_separately_and_its_time_limit_enforced(clus
         assert framework.states("long")[-1] == "RUNNING"
 
 
-def test_run_avoids_short_task_offers_for_a_command_of_unknown_duration(cluster):
+def test_run_avoids_time_limited_offers_for_a_command_of_unknown_duration(cluster):
     ended = cluster.cli("run", "-n", "2", "--cpus", "1", "--timeout", "40s", "sleep 2; echo done")
     assert ended.code == 0
     assert ended.out.count(b"done") == 2

@@ -49,7 +49,7 @@ def waiting_for(gate):
     return f"echo started; until [ -e {gate} ]; do sleep 0.1; done"
 
 
-def test_shared_state_run_launches_all_instances_without_offers(cluster):
+def test_run_with_shared_state_scheduling_launches_all_instances_without_offers(cluster):
     offers = cluster.metrics().get("master/offers_sent", 0)
     args = "--scheduling", "shared", "-n", "6", "--ports", "1", "--host", "b", "--no-prefix"
     ended = cluster.cli("run", *args, "echo $MESOS_PY_INSTANCE")
@@ -69,7 +69,7 @@ def test_gang_waits_until_all_its_instances_fit(cluster, tmp_path):
     assert gang.read_text().count("ran") == 4
 
 
-def test_higher_precedence_preempts_a_task_that_then_reruns(cluster, tmp_path):
+def test_task_preempted_by_a_higher_precedence_task_is_rerun(cluster, tmp_path):
     low, gate = tmp_path / "low", tmp_path / "gate"
     with background(cluster, low, "-n", "4", waiting_for(gate)) as process:
         until(lambda: low.read_text().count("started") == 4)
@@ -88,7 +88,7 @@ def test_task_precedence_above_the_limit_is_a_usage_error(cluster):
 
 
 @pytest.mark.parametrize("transport", transports.TRANSPORTS)
-def test_best_fit_example_packs_one_agent(cluster, transport):
+def test_best_fit_example_places_all_its_tasks_on_one_agent(cluster, transport):
     port = Path(cluster.master.flags["http_port_file"]).read_text().strip()
     master = cluster.address if transport == "grpc" else f"http://127.0.0.1:{port}"
     argv = [sys.executable, "-m", "examples.best_fit"]

@@ -59,7 +59,7 @@ def test_two_mpi_jobs_that_each_need_the_whole_cluster_run_in_turn(cluster, prog
 
 
 @pytest.mark.extended
-def test_mpi_job_regathers_offers_that_expire_while_the_launcher_is_slow(
+def test_mpi_job_succeeds_when_its_offers_expire_during_a_slow_launcher_start(
     cluster, program, tmp_path
 ):
     """Mimic a starved machine, and check that the launcher runs once for the same agents."""

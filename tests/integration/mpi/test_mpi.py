@@ -104,7 +104,7 @@ def test_stdin_goes_to_rank_0_and_stdout_and_stderr_are_kept_apart(cluster, mpi)
     assert sorted(ended.err.splitlines()) == ["[0] err 0", "[1] err 1"]
 
 
-def test_no_prefix_flag_passes_output_bytes_through_unchanged(cluster, mpi):
+def test_mpi_run_no_prefix_flag_passes_output_bytes_through_unchanged(cluster, mpi):
     script = r"""printf 'a\n%s\n%s\377' "$HERE" "${MINE-none}"; [ "$PWD" = "$MESOS_SANDBOX" ]"""
     options = ("-n", "1", "--no-prefix", "-e", "HERE=there")
     argv = ("mpi", "run", "--backend", mpi.name, *options, "sh", "-c", script)
@@ -125,7 +125,9 @@ ENDS = {
 
 
 @pytest.mark.parametrize("mpi", KILLABLE_MPIS, indirect=True, ids=lambda mpi: mpi.name)
-def test_rank_failure_ends_its_job_with_an_error_naming_the_rank(cluster, mpi, program, tmp_path):
+def test_mpi_rank_failure_ends_its_job_with_an_error_naming_the_rank(
+    cluster, mpi, program, tmp_path
+):
     """Run concurrent jobs from one host. One keeps running long after a rank has finalized MPI."""
     tmp_path.chmod(0o777)
 
@@ -214,7 +216,9 @@ def test_sighup_terminates_the_mpi_job_with_exit_code_129(parts):
 
 
 @pytest.mark.extended_except("openmpi")
-def test_program_built_for_the_other_mpi_fails_with_a_backend_hint(cluster, mpi, tmp_path):
+def test_program_built_for_another_mpi_implementation_fails_with_a_backend_hint(
+    cluster, mpi, tmp_path
+):
     other = OPENMPI if mpi is MPICH else MPICH
     program = str(build(tmp_path, other.compiler))
     ended = end_of(lambda: end(run(cluster, mpi, "-n", "2", *SMALL, "env", program))[0])
@@ -223,7 +227,7 @@ def test_program_built_for_the_other_mpi_fails_with_a_backend_hint(cluster, mpi,
 
 
 @pytest.mark.extended_except("mpich")
-def test_shared_scheduling_claims_all_ranks_in_one_transaction(cluster, mpi, program):
+def test_mpi_job_with_shared_state_scheduling_launches_through_a_transaction(cluster, mpi, program):
     before = cluster.metrics().get("master/commits/committed", 0)
     options = ("-n", "7", "--scheduling", "shared")
     ended = end_of(lambda: end(run(cluster, mpi, *options, program))[0])

@@ -122,7 +122,7 @@ def cluster(tmp_path):
 # --- Lending and reclaim -------------------------------------------------------------------------
 
 
-def test_resource_plan_owner_reclaims_exactly_the_slots_that_it_lent(cluster):
+def test_resource_plan_consumer_reclaims_exactly_the_slots_that_it_lent(cluster):
     apply(cluster, plan_text())
     with Workers(cluster, "batch", 4) as batch:
         started = batch.wait_until_running()
@@ -156,7 +156,7 @@ def test_resource_plan_owner_reclaims_exactly_the_slots_that_it_lent(cluster):
             assert "batch in group compute" in plan(cluster, "explain", "batch/sub")
 
 
-def test_plan_dry_run_lists_exactly_the_tasks_that_apply_then_reclaims(cluster):
+def test_resource_plan_dry_run_lists_exactly_the_tasks_that_applying_the_plan_preempts(cluster):
     apply(cluster, plan_text())
     stricter = write(cluster, plan_text(lend=False, switch="rebalance"))
     with Workers(cluster, "batch", 4) as batch:
@@ -180,7 +180,7 @@ def test_plan_dry_run_lists_exactly_the_tasks_that_apply_then_reclaims(cluster):
 # --- Versions ------------------------------------------------------------------------------------
 
 
-def test_applied_plans_are_versioned_and_can_be_diffed_and_rolled_back(cluster):
+def test_applied_resource_plans_are_versioned_and_can_be_diffed_and_rolled_back(cluster):
     first, second = plan_text(owned=2), plan_text(owned=1)
     assert apply(cluster, first, "--if-version", "0", "-m", "first") == "applied as version 1\n"
     assert plan(cluster, "diff", write(cluster, first)) == "no changes\n"
@@ -214,7 +214,7 @@ def test_rejected_resource_plan_changes_nothing(cluster):
         assert (cluster.operator.plan(), cluster.operator.plan_status()) == before
 
 
-def test_master_without_the_plan_allocator_refuses_plans(tmp_path):
+def test_master_without_the_plan_allocator_refuses_resource_plans(tmp_path):
     with Cluster(tmp_path, allocator="drf") as cluster:
         cluster.start_agent("a", "cpus:8;mem:4096")
         for options in ((), ("--dry-run",)):

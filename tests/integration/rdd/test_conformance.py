@@ -120,7 +120,7 @@ def test_rdd_key_hashes_are_the_same_in_every_process():
     assert found.pop().count(",") == 24
 
 
-def test_all_executors_use_the_same_python_hash_seed(sc):
+def test_all_rdd_executors_use_the_same_python_hash_seed(sc):
     """Guard against sets of strings changing order when a partition is recomputed."""
     seeds = sc.range(2, numSlices=2).map(lambda _: os.environ["PYTHONHASHSEED"]).collect()
     assert seeds == [os.environ.get("PYTHONHASHSEED", "0")] * 2

@@ -29,7 +29,7 @@ def test_large_rdd_task_result_is_returned_intact(driver):
     assert driver.call(lambda: bytes(3 << 20)) == bytes(3 << 20)
 
 
-def test_task_exception_is_reported_with_user_frames_only(driver):
+def test_rdd_task_exception_is_reported_with_user_frames_only(driver):
     def divides(_split, elements):
         return [1 // x for x in elements]
 
@@ -42,7 +42,7 @@ def test_task_exception_is_reported_with_user_frames_only(driver):
     assert "frameworks/rdd" not in outcome.traceback
 
 
-def test_pairs_are_combined_on_both_sides_of_a_shuffle_and_sorted(driver):
+def test_rdd_pairs_are_combined_on_both_sides_of_a_shuffle_and_sorted(driver):
     pairs = slices([[("b", 1), ("a", 2), ("b", 3)], [("c", 4), ("a", 5)]])
     adding = Aggregator(lambda x: x, lambda x, y: x + y, lambda x, y: x + y)
     needs = dependency(pairs, aggregator=adding, ordering=Ordering())

@@ -101,7 +101,7 @@ def test_rdd_blocks_are_cached_evicted_and_spilled_by_storage_level(driver):
     driver.kept.clear()
 
 
-def test_mutating_a_cached_element_does_not_affect_later_tasks(driver):
+def test_mutating_a_cached_rdd_element_does_not_affect_later_tasks(driver):
     node = mapped(slices([[1]]), 8, lambda _, xs: ({"number": x} for x in xs))
     node.storage = StorageLevel.MEMORY_ONLY
 
@@ -116,7 +116,7 @@ def test_mutating_a_cached_element_does_not_affect_later_tasks(driver):
         assert driver.value(driver.run(key, 0, payloads(node, 0))) == {"number": 1}
 
 
-def test_block_that_cannot_be_fetched_from_a_peer_is_recomputed(driver):
+def test_rdd_block_that_cannot_be_fetched_from_a_peer_is_recomputed(driver):
     with Driver(1, CONF) as other:
         assert driver.hello is not None
         kept = Arrays(driver, 6, 1, StorageLevel.MEMORY_ONLY)
@@ -129,7 +129,7 @@ def test_block_that_cannot_be_fetched_from_a_peer_is_recomputed(driver):
         assert [in_memory for _, in_memory in there.kept()] == [True, True]
 
 
-def test_broadcast_is_fetched_for_tasks_and_served_to_peers_until_removed(driver):
+def test_rdd_broadcast_is_fetched_for_tasks_and_served_to_peers_until_removed(driver):
     array = numpy.arange(1_500_000)
     value = {"array": array, "text": "x"}
     chunks = list(split_broadcast(frames.encode_value(value)))
@@ -158,7 +158,7 @@ def test_broadcast_is_fetched_for_tasks_and_served_to_peers_until_removed(driver
     assert "broadcast 7" in outcome.message
 
 
-def test_failed_task_leaves_no_partial_block_files(driver):
+def test_failed_rdd_task_leaves_no_partial_block_files(driver):
     def exits(_split, _elements):
         yield 1
         os._exit(1)
@@ -187,7 +187,7 @@ def test_each_rdd_task_gets_a_new_worker_when_reuse_is_disabled():
         assert outcome.metrics.records == 100
 
 
-def test_block_fetch_with_the_wrong_secret_is_refused(driver):
+def test_rdd_block_fetch_with_the_wrong_secret_is_refused(driver):
     Arrays(driver, 7, 1, StorageLevel.MEMORY_ONLY).use()
     assert driver.hello is not None
     address = driver.hello.block_address

@@ -98,7 +98,9 @@ def test_dead_rdd_worker_is_reported_and_replaced(driver, act, expected):
         (lambda: (each for each in [1]), "TypeError", "cannot pickle 'generator'"),
     ],
 )
-def test_system_exit_and_similar_errors_are_reported_as_task_exceptions(driver, act, kind, text):
+def test_system_exit_and_similar_errors_are_reported_as_rdd_task_exceptions(
+    driver, act, kind, text
+):
     outcome = driver.outcome(driver.start(act))
     assert isinstance(outcome, Raised)
     assert outcome.kind == kind
@@ -112,7 +114,7 @@ def raising(error):
     return raises
 
 
-def test_unpicklable_exception_is_reported_as_message_and_traceback(driver):
+def test_unpicklable_rdd_task_exception_is_reported_as_message_and_traceback(driver):
     def unpicklable():
         raise Unpicklable("a text")
 
@@ -205,7 +207,7 @@ def test_queued_rdd_task_is_cancelled_immediately(driver, tmp_path):
     assert driver.call(lambda: 1) == 1
 
 
-def test_child_processes_of_a_task_die_with_its_worker(driver):
+def test_child_processes_of_an_rdd_task_die_with_its_worker(driver):
     def leaves():
         return os.getpid(), subprocess.Popen(["sleep", "1000"]).pid
 

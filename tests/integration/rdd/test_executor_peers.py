@@ -162,7 +162,7 @@ async def test_rdd_connection_with_a_wrong_secret_or_no_hello_is_refused(ends, s
     assert ends.hellos.empty()
 
 
-async def test_duplicate_executor_id_is_refused_while_the_first_is_connected(ends):
+async def test_duplicate_rdd_executor_id_is_refused_while_the_first_is_connected(ends):
     hello = Hello("a", "here", 1, "127.0.0.1:1", (3, 11, 0))
     async with grpc.aio.insecure_channel(ends.link.address) as channel:
         method: Any = channel.stream_stream(f"/{wire.SERVICE}/{wire.CONNECT}")
@@ -188,7 +188,7 @@ async def test_duplicate_executor_id_is_refused_while_the_first_is_connected(end
     assert await asyncio.to_thread(ends.gone.get, timeout=TIMEOUT_S) == ("a", "it is not wanted")
 
 
-async def test_channel_to_an_executor_is_dropped_when_it_disconnects(ends):
+async def test_channel_to_a_disconnected_rdd_executor_is_dropped(ends):
     link = ends.link
     link.put(("broadcast", 1, 0), b"content")
     # The driver's own block service stands in for the executor's.
@@ -213,7 +213,7 @@ async def test_channel_to_an_executor_is_dropped_when_it_disconnects(ends):
     assert await asyncio.wrap_future(found) == []
 
 
-def test_pending_block_fetches_fail_when_the_link_shuts_down(ends):
+def test_pending_rdd_block_fetches_fail_when_the_transport_shuts_down(ends):
     link, block = ends.link, ("broadcast", 1, 0)
     loop = link._loop
     late = []

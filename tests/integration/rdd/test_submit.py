@@ -54,7 +54,9 @@ def master(request, tmp_path):
         yield cluster.address
 
 
-def test_user_modules_and_pyspark_resolve_in_driver_and_executors(tmp_path, master):
+def test_rdd_submit_makes_user_modules_and_pyspark_importable_in_driver_and_executors(
+    tmp_path, master
+):
     work = tmp_path / "user"
     files = {
         "job.py": PROGRAM,

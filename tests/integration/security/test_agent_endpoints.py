@@ -406,7 +406,7 @@ async def test_rejected_exec_reports_the_tls_login_or_permission_cause(world):
                 await agent.run(Asked(launch.container_id, launch.command), Input(None), print)
 
 
-def test_only_users_field_restricts_file_access_even_for_an_admin(world):
+def test_sandbox_request_restricted_to_other_unix_users_is_denied_even_for_an_admin(world):
     admin, methods = world.cluster.identity("admin"), all_methods()
     for users, expected in ((["daemon"], 403), (["daemon", "nobody"], 200)):
         common = {"framework_id": {"value": world.alice.id}, "only_users": users}

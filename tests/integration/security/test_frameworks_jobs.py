@@ -209,7 +209,7 @@ def test_standalone_mapreduce_tracker_enforces_logins_and_hides_its_token(cluste
 
 
 @pytest.mark.extended
-def test_opportunistic_mapreduce_runs_without_the_cell_state_permission(cluster):
+def test_opportunistic_mapreduce_job_succeeds_without_permission_to_watch_cluster_state(cluster):
     carol = User(cluster, "carol")
     (carol.home / "in").write_text("a\n")
     policy = ("-D", "mesos.slots=1", "-D", "mesos.opportunistic.policy=global-cap")
@@ -237,11 +237,11 @@ def test_mpi_job_runs_on_a_secure_cluster_without_leaking_secrets(alice, backend
     assert "MESOS_PY_IDENTITY" not in out
 
 
-def test_flow_run_on_a_secure_cluster_runs_as_the_tenants_user(alice):
+def test_flow_run_command_on_a_secure_cluster_runs_as_the_tenants_user(alice):
     assert "nobody" in alice.output("flow", "run", "--cpus", "0.1", "--", "id", "-un")
 
 
-def test_flow_queue_has_a_private_socket_and_runs_jobs_as_the_tenants_user(alice):
+def test_flow_scheduler_queue_has_a_private_socket_and_runs_jobs_as_the_tenants_user(alice):
     queue = alice.home / "flow/queue.sock"
     state = ("--state-dir", queue.parent)
     with alice.serving("flow", "serve", *state, "--solver", "ortools", ready=queue.exists):

@@ -104,7 +104,7 @@ def application(tmp_path_factory):
 @pytest.mark.parametrize(
     ("port", "method"), [("driver", wire.CONNECT), ("driver", wire.FETCH), ("executor", wire.FETCH)]
 )
-def test_rdd_ports_unpickle_only_with_the_right_certificate_and_secret(
+def test_rdd_servers_unpickle_requests_only_with_the_right_certificate_and_secret(
     application, tmp_path, port, method
 ):
     tls, addresses = application
@@ -148,7 +148,9 @@ def test_rdd_does_not_fetch_from_another_application(application):
 
 
 @pytest.mark.parametrize("secure", [False, True])
-def test_rdd_uses_secret_variables_only_on_a_secure_cluster(authority, monkeypatch, secure):
+def test_rdd_secret_is_passed_as_a_secret_environment_variable_only_on_a_secure_cluster(
+    authority, monkeypatch, secure
+):
     if secure:
         monkeypatch.setenv("MESOS_PY_IDENTITY", str(authority.directory / "alice"))
     backend = MesosBackend(f"{LOOPBACK}:1", {"spark.driver.host": LOOPBACK})
@@ -196,7 +198,7 @@ def tracker(authority):
         yield tracker, server.start(LOOPBACK, 0), server._service.app()
 
 
-def test_every_tracker_route_needs_an_allowed_principal(authority, tracker):
+def test_every_job_tracker_route_needs_an_allowed_principal(authority, tracker):
     mock, port, app = tracker
     ca_file = authority.directory / "alice/ca.pem"
     routes = [(each.method, each.resource.canonical) for each in app.router.routes()]
@@ -217,7 +219,7 @@ def test_every_tracker_route_needs_an_allowed_principal(authority, tracker):
     assert request(identity(authority, "admin"), port, "/v1/jobs")[0] == 403
 
 
-def test_tracker_client_errors_explain_tls_and_permission_failures(authority, tracker):
+def test_job_tracker_client_errors_explain_tls_and_permission_failures(authority, tracker):
     address, alice = f"{LOOPBACK}:{tracker[1]}", identity(authority, "alice")
     assert RemoteClient(f"https://{address}", alice).views() == []
     assert RemoteClient(address, alice).views() == []
@@ -231,7 +233,7 @@ def test_tracker_client_errors_explain_tls_and_permission_failures(authority, tr
         RemoteClient(f"https://{address}", Identity()).views()
 
 
-def test_tracker_on_a_secure_cluster_requires_tls_and_logins(authority):
+def test_job_tracker_on_a_secure_cluster_requires_tls_and_logins(authority):
     def check(name, flags):
         own, access = configure(flags, "", {"MESOS_PY_IDENTITY": str(authority.directory / name)})
         access.check(own)
@@ -253,7 +255,9 @@ def test_tracker_on_a_secure_cluster_requires_tls_and_logins(authority):
     assert "INSECURE" in TrackerAccess().warning("0.0.0.0")
 
 
-def test_restarted_tracker_reuses_the_shuffle_token_for_secure_workers_only(authority, tmp_path):
+def test_shuffle_token_survives_a_tracker_restart_and_is_given_only_to_secure_workers(
+    authority, tmp_path
+):
     token = Store(str(tmp_path)).shuffle_token()
     assert Store(str(tmp_path)).shuffle_token() == token
     plain, secure = (

@@ -85,7 +85,9 @@ def test_tenant_task_and_its_output_survive_a_ca_rotation(tmp_path):
             assert (job.wait(local.LIMIT_S), job.stdout.read()) == (0, "done\n")
 
 
-async def test_scheduler_takes_master_role_and_user_from_its_identity(tmp_path, monkeypatch):
+async def test_scheduler_gets_its_default_master_address_role_and_user_from_its_identity(
+    tmp_path, monkeypatch
+):
     monkeypatch.delenv("MESOS_PY_MASTER", raising=False)
     with SecureCluster(tmp_path) as cluster:
         cluster.authority.set_defaults("admin", Defaults(cluster.address, "eng", "nobody"))
@@ -114,7 +116,7 @@ def test_tenant_manages_reservations_and_volumes_only_in_its_role(tmp_path):
 
 
 @pytest.mark.parametrize("front", ["lean", "grpc"])
-def test_master_refuses_clients_of_a_revoked_intermediate(tmp_path, front):
+def test_master_refuses_clients_of_a_revoked_intermediate_ca(tmp_path, front):
     root = pki.issue("root", ca=True)
     issuers = {name: pki.issue(f"{name}-ca", root, ca=True) for name in ("master", "ann", "bob")}
     for name, issuer in issuers.items():

@@ -329,7 +329,7 @@ def test_every_master_operator_call_enforces_its_access_rule(scene, running, tra
     assert scene.cluster.audit(action="login", outcome="denied", principal=None)
 
 
-def test_every_plan_call_enforces_its_access_rule(tmp_path):
+def test_every_resource_plan_call_enforces_its_access_rule(tmp_path):
     cluster = SecureCluster(tmp_path, allocator="plan", tls_require_client_cert="never")
     scene = Scene(cluster)
     with cluster:
@@ -345,7 +345,7 @@ def test_every_plan_call_enforces_its_access_rule(tmp_path):
     assert "schema" not in (tmp_path / "master.audit").read_text()
 
 
-def test_plan_calls_require_quota_and_role_permissions_on_all_roles(tmp_path):
+def test_resource_plan_calls_require_quota_and_role_permissions_on_all_roles(tmp_path):
     read = (Action.VIEW_ROLES, Action.GET_QUOTAS)
     write = (Action.UPDATE_QUOTAS, Action.UPDATE_WEIGHTS)
     everything = dict.fromkeys((*read, *write))

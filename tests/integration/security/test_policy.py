@@ -75,7 +75,7 @@ def test_applied_security_policy_reaches_the_agent_and_survives_restarts(tmp_pat
         until(lambda: policies(cluster) == [(3, True)])
 
 
-def test_applying_a_stale_security_policy_directory_is_refused_until_it_is_fetched(tmp_path):
+def test_outdated_security_policy_cannot_be_applied_until_the_current_one_is_fetched(tmp_path):
     cluster = SecureCluster(tmp_path)
     detach(cluster, cluster.master)
     with cluster:

@@ -103,7 +103,7 @@ def reveals(data: bytes) -> bool:
     return SECRET.encode() in data or b64encode(SECRET.encode()) in data
 
 
-def test_secret_files_belong_to_the_task_and_are_not_served(world):
+def test_secret_files_are_private_to_the_task_user_and_are_not_served_over_http(world):
     for task, user in (("plain", "nobody"), ("custom", "nobody"), ("member", "daemon")):
         link = world.sandbox(task) / "keys/api"
         assert (link.read_text(), link.owner(), link.stat().st_mode & 0o777) == (

@@ -177,7 +177,7 @@ def naming_requests(world, framework_id, task_id, container_id, volume_id):
     yield agent, "/api/v1", call("ATTACH_CONTAINER_OUTPUT", nested)
 
 
-def test_hidden_object_gets_the_same_response_as_an_unknown_one(world):
+def test_request_for_another_tenants_object_gets_the_same_response_as_for_an_unknown_one(world):
     def answers(*names):
         found = []
         for port, path, body in naming_requests(world, *names):

@@ -122,7 +122,9 @@ def test_tasks_survive_an_upgrade(tmp_path, release):
 
 @pytest.mark.extended
 @pytest.mark.parametrize("version", list(RELEASES)[1:])
-def test_tasks_and_plan_survive_the_upgrade_of_a_secure_cluster(tmp_path, release, monkeypatch):
+def test_tasks_and_resource_plan_survive_the_upgrade_of_a_secure_cluster(
+    tmp_path, release, monkeypatch
+):
     def create_with_release(directory, hosts):
         argv = [release.python, "-m", "mesos_py.cli", "security", "init", directory, "--host"]
         subprocess.run([*argv, *hosts], cwd=tmp_path, check=True)
@@ -190,7 +192,7 @@ def test_resource_plans_stored_by_an_earlier_release_are_in_effect_after_an_upgr
 
 
 @pytest.mark.extended
-def test_a_new_tracker_finishes_a_job_on_old_workers(tmp_path, release):
+def test_upgraded_job_tracker_finishes_a_job_on_workers_of_an_earlier_release(tmp_path, release):
     (tmp_path / "input").write_text("b\t1\na\t2\n")
     started = tmp_path / "started"
     reducer = f"sh -c 'echo once >> {started}; {wait_for_file(tmp_path / 'upgraded')}; cat'"
@@ -214,7 +216,7 @@ def test_a_new_tracker_finishes_a_job_on_old_workers(tmp_path, release):
 
 @pytest.mark.extended
 @pytest.mark.parametrize("name", ["framework.json", "journal/000001/00000000"])
-def test_resume_refuses_and_preserves_job_state_from_a_newer_release(tmp_path, name):
+def test_mapreduce_resume_refuses_and_preserves_job_state_from_a_newer_release(tmp_path, name):
     state = tmp_path / f".mesos-py-{samples.JOB_ID}"
     (state / name).parent.mkdir(parents=True)
     (state / name).write_text('{"format": 2}\n')

@@ -69,7 +69,7 @@ def test_every_example_of_the_previous_release_is_importable(cluster):
         extended("stdlib_census --tasks 4", "4 of 4 tasks have finished"),
     ],
 )
-def test_released_example_prints_its_expected_output(cluster, command, expected):
+def test_example_from_an_earlier_release_prints_its_expected_output(cluster, command, expected):
     assert expected in " ".join(run(cluster, f"examples.{command}").split())
 
 
@@ -84,14 +84,14 @@ def test_released_example_prints_its_expected_output(cluster, command, expected)
         extended("wordsearch.py commands.txt done", "done: 1 lines"),
     ],
 )
-def test_released_rdd_example_prints_its_expected_output(cluster, command, expected):
+def test_rdd_example_from_an_earlier_release_prints_its_expected_output(cluster, command, expected):
     assert expected in run(
         cluster, f"mesos_py.cli rdd submit --master local[1] examples/rdd/{command}"
     )
 
 
 @pytest.mark.extended
-def test_released_counter_example_starts_and_can_be_removed(cluster):
+def test_counter_example_from_an_earlier_release_starts_and_can_be_removed(cluster):
     command = "examples.counter --state counter.json"
     output = cluster.directory / "counter.out"
     with live.background(cluster, output, sys.executable, "-m", *command.split()):
@@ -101,7 +101,7 @@ def test_released_counter_example_starts_and_can_be_removed(cluster):
 
 @pytest.mark.extended
 @pytest.mark.needs(*NEEDS)
-def test_released_standby_scheduler_example_runs_its_job(cluster, tmp_path):
+def test_standby_scheduler_example_from_an_earlier_release_runs_its_job(cluster, tmp_path):
     (cluster.directory / "jobs.txt").write_text(f"touch {tmp_path}/ran\n")
     with Ensemble(tmp_path, 1) as zookeeper:
         run(cluster, f"examples.standby_scheduler jobs.txt --state {zookeeper.hosts}/jobs")

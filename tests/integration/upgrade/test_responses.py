@@ -6,7 +6,7 @@ from tests.compat import responses, snapshot
 from tests.compat.release import RELEASES
 
 
-def test_responses_keep_every_key_of_the_previous_release(tmp_path):
+def test_api_responses_keep_every_json_key_metric_and_route_of_earlier_releases(tmp_path):
     current = responses.collect(tmp_path, sys.executable)
     lost = [
         f"{version}: {entry}"

@@ -101,13 +101,13 @@ async def test_master_calls_back_a_v0_driver_in_an_allowed_network():
             assert await driver.subscribe()
 
 
-async def test_master_calls_back_the_source_address_instead_of_the_advertised_one():
+async def test_master_connects_to_a_v0_drivers_source_address_instead_of_its_advertised_one():
     async with serving() as master, fake_driver(master.port) as driver:
         driver.pid = driver.pid.replace("127.0.0.1", "127.0.1.1")
         assert await driver.subscribe()
 
 
-async def test_invalid_callback_network_fails_master_startup():
+async def test_invalid_v0_driver_callback_network_fails_master_startup():
     with pytest.raises(InvalidValue, match="--v0-callback-networks: 'x'"):
         async with serving(v0_callback_networks=("x",)):
             pass

@@ -78,7 +78,7 @@ async def test_repeated_v0_subscribes_make_one_framework_and_keep_its_offers():
         assert (set(cluster_of(master).offers), driver.callbacks) == (offers, 1)
 
 
-async def test_resubscribing_to_the_same_master_replaces_offers_and_updates_info():
+async def test_resubscribing_v0_driver_gets_new_offers_and_updates_its_framework_info():
     async with serving() as master, fake_driver(master.port) as driver:
         master.agent("a")
         await driver.subscribe(failover_timeout=0)

@@ -62,7 +62,9 @@ async def until_well(one: Haproxy) -> None:
             await asyncio.sleep(0.05)
 
 
-async def test_haproxy_server_slot_moves_through_held_open_and_free_states(tmp_path):
+async def test_haproxy_server_slot_can_be_assigned_enabled_taken_out_of_service_and_reused(
+    tmp_path,
+):
     # Longer than the path limit of a Unix socket.
     directory = tmp_path / ("d" * 120)
     directory.mkdir()

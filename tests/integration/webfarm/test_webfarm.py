@@ -88,7 +88,7 @@ def ids(farm: Farm) -> set[str]:
 
 
 @pytest.mark.extended
-def test_farm_scales_up_and_down_with_load(farm, users):
+def test_webfarm_scales_up_and_down_with_load(farm, users):
     farm.up("--max", "3", *QUICK)
     farm.until_serving(1)
     users.per_s = 150
@@ -164,7 +164,7 @@ def test_webfarm_servers_move_gracefully_on_revocation_maintenance_and_drain(
 
 
 @pytest.mark.extended
-def test_no_request_fails_when_server_wrapper_agent_or_master_is_killed():
+def test_no_webfarm_request_fails_when_a_server_scheduler_agent_or_master_is_killed():
     with FarmCluster(agents=4) as ground, ground.farm() as farm:
         users = LoadGenerator(farm.port)
         with users.in_background():
@@ -250,7 +250,7 @@ def test_killed_haproxy_is_restarted_with_its_servers(farm):
 
 
 @pytest.mark.extended
-def test_port_conflict_and_missing_site_are_reported_and_fail_no_requests(farm, users):
+def test_webfarm_reports_a_port_conflict_and_a_missing_site_and_keeps_serving(farm, users):
     """Occupy the first server's port on every agent, and serve the sites over HTTP."""
     good = farm.site("good", "good")
     with contextlib.ExitStack() as held, web_server(farm.directory) as files:
@@ -314,7 +314,7 @@ async def test_webfarm_serves_pages_with_custom_server_and_balancer_classes(grou
 
 
 @pytest.mark.extended
-def test_webfarm_up_reregisters_after_teardown_and_serves_unusual_paths(farm, operator):
+def test_webfarm_up_registers_a_new_framework_after_a_teardown(farm, operator):
     site = farm.directory / 'a "b" ${HOME} [x]* #\\\nListen 1'
     site.mkdir()
     (site / "it's$ok").write_text("ok")
@@ -327,7 +327,7 @@ def test_webfarm_up_reregisters_after_teardown_and_serves_unusual_paths(farm, op
     farm.until_serving(1)
 
 
-def test_a_farm_starts_on_a_full_cluster_and_uses_its_reserved_ports():
+def test_webfarm_starts_on_a_full_cluster_and_uses_its_reserved_ports():
     ground = FarmCluster(0)
     ground.cluster.master.flags["revocation_grace"] = "1s"
     port = FIRST_PORT + AGENTS * PORTS_EACH

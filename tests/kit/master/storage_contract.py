@@ -33,17 +33,19 @@ class StorageContract:
 
     # ---- Claims ----------------------------------------------------------------------
 
-    async def test_first_registry_claim_returns_epoch_1_and_no_records(self, opened):
+    async def test_first_leader_to_claim_the_registry_gets_epoch_1_and_no_records(self, opened):
         claimed = await opened().claim()
         assert (claimed.epoch, claimed.records) == (1, {})
 
-    async def test_each_registry_claim_increments_the_epoch(self, opened):
+    async def test_each_registry_claim_increments_the_leader_epoch(self, opened):
         first, second = opened(), opened()
         assert (await first.claim()).epoch == 1
         assert (await second.claim()).epoch == 2
         assert (await first.claim()).epoch == 3
 
-    async def test_registry_claim_exceeds_the_given_epoch_and_never_decreases(self, opened):
+    async def test_claiming_the_registry_returns_an_epoch_above_both_the_given_and_the_stored_one(
+        self, opened
+    ):
         storage = opened()
         assert (await storage.claim(41)).epoch == 42
         assert (await storage.claim(7)).epoch == 43
@@ -61,7 +63,7 @@ class StorageContract:
 
     # ---- Writes ----------------------------------------------------------------------
 
-    async def test_next_registry_claim_returns_written_records(self, opened):
+    async def test_next_leader_to_claim_the_registry_gets_the_written_records(self, opened):
         storage = opened()
         await storage.claim()
         await storage.write([{"agent/1": b"one", "weight/a": b""}, {"agent/2": b"two"}])
@@ -115,7 +117,7 @@ class StorageContract:
         expected = {f"agent/{n}": bytes([n % 256]) * (n % 700) for n in range(1, 3000, 2)}
         assert (await opened().claim()).records == expected
 
-    async def test_registry_write_without_a_claim_is_rejected(self, opened):
+    async def test_registry_write_without_a_leadership_claim_is_rejected(self, opened):
         storage = opened()
         with pytest.raises(InternalError, match="not claimed"):
             await storage.write([{"agent/1": b"a"}])
@@ -126,7 +128,7 @@ class StorageContract:
 
     # ---- Fencing ---------------------------------------------------------------------
 
-    async def test_superseded_leader_cannot_write_or_raise_the_epoch(self, opened):
+    async def test_superseded_leader_cannot_write_to_the_registry_or_raise_the_epoch(self, opened):
         first, second = opened(), opened()
         await first.claim()
         await first.write([{"agent/1": b"first"}])
@@ -141,7 +143,7 @@ class StorageContract:
         assert claimed.epoch == 3
         assert claimed.records == {"agent/1": b"first", "agent/3": b"second"}
 
-    async def test_superseded_leader_is_rejected_even_for_no_op_writes(self, opened):
+    async def test_superseded_leader_is_rejected_even_for_no_op_registry_writes(self, opened):
         first, second = opened(), opened()
         await first.claim()
         await first.write([{"agent/1": b"first"}])
@@ -163,7 +165,7 @@ class StorageContract:
         await first.write([{"agent/1": b"first"}])
         assert (await opened().claim()).records == {"agent/1": b"first"}
 
-    async def test_leader_can_write_after_raising_its_epoch(self, opened):
+    async def test_leader_can_write_to_the_registry_after_raising_its_epoch(self, opened):
         first, second = opened(), opened()
         await first.claim()
         assert await first.raise_epoch(40) == 41

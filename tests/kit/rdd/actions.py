@@ -33,7 +33,7 @@ class ActionsContract:
         assert numbers.take(0) == numbers.take(-1) == []
         assert sc.parallelize(range(100), 20).filter(lambda x: x > 90).take(3) == [91, 92, 93]
 
-    def test_take_computes_only_the_needed_elements(self, sc):
+    def test_rdd_take_computes_only_the_needed_elements(self, sc):
         computed = sc.accumulator(0)
 
         def seen(x):
@@ -95,12 +95,12 @@ class ActionsContract:
             with pytest.raises(ValueError, match="Depth cannot be smaller than 1"):
                 sc.parallelize([1]).treeAggregate(0, add, add, depth)
 
-    def test_fold_applies_zero_per_partition_and_once_to_merge(self, sc):
+    def test_rdd_fold_applies_the_zero_value_once_per_partition_and_once_in_the_merge(self, sc):
         assert sc.parallelize([1, 2, 3, 4, 5]).fold(0, add) == 15
         assert sc.parallelize([1, 2], 4).fold(10, add) == 3 + 5 * 10
         assert sc.emptyRDD().fold(7, add) == 7
 
-    def test_aggregate_combines_the_results_of_all_partitions(self, sc):
+    def test_rdd_aggregate_combines_the_results_of_all_partitions(self, sc):
         def seq(acc, x):
             return acc[0] + x, acc[1] + 1
 
@@ -110,7 +110,7 @@ class ActionsContract:
         assert sc.parallelize([1, 2, 3, 4]).aggregate((0, 0), seq, comb) == (10, 4)
         assert sc.parallelize([]).aggregate((0, 0), seq, comb) == (0, 0)
 
-    def test_aggregation_functions_may_mutate_their_first_argument(self, sc):
+    def test_rdd_aggregation_functions_may_mutate_their_first_argument(self, sc):
         def seq(acc, x):
             acc.append(x)
             return acc
@@ -128,7 +128,7 @@ class ActionsContract:
         ]  # fmt: skip
         assert zero == []
 
-    def test_for_each_visits_every_element_and_partition(self, sc):
+    def test_rdd_for_each_visits_every_element_and_partition(self, sc):
         total = sc.accumulator(0)
         parts = sc.accumulator(0)
 
@@ -169,7 +169,7 @@ class ActionsContract:
 
     # ---- Jobs ------------------------------------------------------------------------------
 
-    def test_run_job_applies_a_function_to_partitions(self, sc):
+    def test_rdd_run_job_applies_a_function_to_partitions(self, sc):
         numbers = sc.parallelize(range(6), 3)
 
         def squares(part):

@@ -28,7 +28,9 @@ class ElementsContract:
             ([None, [], {}], 1, [[None, [], {}]]),
         ],
     )
-    def test_parallelize_slices_like_pyspark(self, sc, elements, count, slices):
+    def test_rdd_parallelize_splits_data_into_partitions_like_pyspark(
+        self, sc, elements, count, slices
+    ):
         rdd = sc.parallelize(elements, count)
         assert rdd.getNumPartitions() == count
         assert rdd.glom().collect() == slices
@@ -37,7 +39,7 @@ class ElementsContract:
         letters = sc.parallelize((x for x in "abc"), 2)
         assert letters.glom().collect() == letters.glom().collect() == [["a"], ["b", "c"]]
 
-    def test_default_partition_count_equals_the_slot_count(self, sc):
+    def test_default_rdd_partition_count_equals_the_default_parallelism(self, sc):
         assert sc.defaultParallelism == sc.parallelize([]).getNumPartitions() == 2
         assert sc.defaultMinPartitions == 2
 
@@ -69,7 +71,7 @@ class ElementsContract:
         assert numbers.coalesce(9).getNumPartitions() == 3
         assert numbers.coalesce(9, shuffle=True).getNumPartitions() == 9
 
-    def test_repartition_spreads_evenly(self, sc):
+    def test_rdd_repartition_spreads_elements_evenly(self, sc):
         numbers = sc.parallelize(range(100), 1).repartition(4)
         sizes = numbers.glom().map(len).collect()
         assert sizes == [25] * 4
@@ -114,7 +116,7 @@ class ElementsContract:
 
         assert sc.parallelize([0], 1).flatMap(endless).map(lambda x: x * x).take(3) == [0, 1, 4]
 
-    def test_keys_and_values_select_the_parts_of_pairs(self, sc):
+    def test_rdd_keys_and_values_select_the_parts_of_pairs(self, sc):
         pairs = sc.parallelize([(1, 2), (3, 4)])
         assert pairs.keys().collect() == [1, 3]
         assert pairs.values().collect() == [2, 4]
@@ -139,7 +141,7 @@ class ElementsContract:
         three = sc.union([sc.parallelize([each], 2) for each in "abc"])
         assert (three.getNumPartitions(), three.collect()) == (6, ["a", "b", "c"])
 
-    def test_cartesian_yields_every_pair(self, sc):
+    def test_rdd_cartesian_yields_every_pair(self, sc):
         numbers = sc.parallelize([1, 2])
         assert numbers.cartesian(numbers).collect() == [(1, 1), (1, 2), (2, 1), (2, 2)]
         many, few = sc.range(1010, numSlices=1), sc.range(3, numSlices=1)
@@ -150,7 +152,7 @@ class ElementsContract:
         assert numbers.cartesian(sc.parallelize([], 3)).getNumPartitions() == 6
         assert numbers.cartesian(sc.parallelize([], 3)).collect() == []
 
-    def test_zip_pairs_elements_and_requires_equal_partitions(self, sc):
+    def test_rdd_zip_pairs_elements_and_requires_equal_partitions(self, sc):
         left, right = sc.parallelize(range(5)), sc.parallelize(range(1000, 1005))
         assert left.zip(right).collect() == [(i, 1000 + i) for i in range(5)]
         assert left.zip(left.map(str)).count() == 5
@@ -160,7 +162,7 @@ class ElementsContract:
             with pytest.raises(JobFailed, match="same number of elements"):
                 sc.parallelize(range(5), 1).zip(sc.parallelize(fewer, 1)).collect()
 
-    def test_zip_with_index_and_unique_id_number_the_elements(self, sc):
+    def test_rdd_zip_with_index_and_unique_id_number_the_elements(self, sc):
         letters = sc.parallelize("abcde", 3)
         assert letters.zipWithUniqueId().collect() == [
             ("a", 0), ("b", 1), ("c", 4), ("d", 2), ("e", 5),
@@ -177,13 +179,13 @@ class ElementsContract:
         assert sc.parallelize([], 2).pipe("wc -l").map(int).collect() == [0, 0]
         assert sc.parallelize([0], 1).pipe("sh -c 'echo $WHO'", {"WHO": "me"}).collect() == ["me"]
 
-    def test_pipe_tolerates_partly_read_input_and_output(self, sc):
+    def test_rdd_pipe_tolerates_partly_read_input_and_output(self, sc):
         lines = sc.parallelize(["x" * 100] * 20_000, 1)
         assert lines.pipe("head -n 2").count() == 2
         assert lines.pipe("cat").count() == 20_000
         assert lines.pipe("cat").take(1) == ["x" * 100]
 
-    def test_pipe_checks_the_exit_code_only_with_check_code(self, sc):
+    def test_rdd_pipe_checks_the_exit_code_only_with_check_code(self, sc):
         failing = sc.parallelize([1], 1)
         assert failing.pipe("false").collect() == []
         with pytest.raises(JobFailed, match="exited with error code 1"):
@@ -191,13 +193,13 @@ class ElementsContract:
         with pytest.raises(JobFailed, match="no-such-program"):
             failing.pipe("no-such-program").collect()
 
-    def test_error_in_pipe_input_fails_the_job_with_that_error(self, sc):
+    def test_error_in_rdd_pipe_input_fails_the_job_with_that_error(self, sc):
         with pytest.raises(JobFailed, match="ZeroDivisionError"):
             sc.parallelize([1, 0], 1).map(lambda x: 1 // x).pipe("cat").collect()
 
     # ---- Names -----------------------------------------------------------------------------
 
-    def test_debug_string_shows_names_and_lineage(self, sc):
+    def test_rdd_debug_string_shows_names_and_lineage(self, sc):
         numbers = sc.range(5)
         assert numbers.name() is None
         assert numbers.setName("numbers") is numbers
@@ -218,7 +220,7 @@ class ElementsContract:
 
     # ---- Errors ----------------------------------------------------------------------------
 
-    def test_job_failure_has_the_user_exception_as_its_cause(self, sc):
+    def test_rdd_job_failure_has_the_user_exception_as_its_cause(self, sc):
         def fails(x):
             raise LookupError(f"no {x}")
 
@@ -226,7 +228,7 @@ class ElementsContract:
             sc.parallelize([7]).map(fails).collect()
         assert isinstance(failed.value.__cause__, LookupError)
 
-    def test_error_inside_a_generator_fails_the_job(self, sc):
+    def test_error_inside_a_generator_fails_the_rdd_job(self, sc):
         def breaks(elements):
             yield from elements
             raise OSError("torn")
@@ -235,7 +237,7 @@ class ElementsContract:
             sc.parallelize([1, 2]).mapPartitions(breaks).collect()
 
     @pytest.mark.parametrize("operator", ["map", "filter", "flatMap", "mapValues", "keyBy"])
-    def test_stop_iteration_in_user_code_fails_the_job(self, sc, operator):
+    def test_stop_iteration_in_user_code_fails_the_rdd_job(self, sc, operator):
         def stops(x):
             raise StopIteration
 
@@ -243,7 +245,7 @@ class ElementsContract:
         with pytest.raises(JobFailed, match="StopIteration"):
             rdd.collect()
 
-    def test_closure_variables_and_local_classes_reach_tasks(self, sc):
+    def test_closure_variables_and_local_classes_reach_rdd_tasks(self, sc):
         class Local:
             factor = 3
 

@@ -21,7 +21,7 @@ def names(directory: Path) -> list[str]:
 class FilesContract:
     # ---- Text ------------------------------------------------------------------------------
 
-    def test_text_file_accepts_all_line_endings(self, sc, tmp_path):
+    def test_rdd_text_file_accepts_all_line_endings(self, sc, tmp_path):
         file = tmp_path / "text"
         file.write_bytes(b"one\ntwo\r\nthree\rfour\n\nfive")
         assert sc.textFile(str(file), 1).collect() == ["one", "two", "three", "four", "", "five"]
@@ -30,7 +30,7 @@ class FilesContract:
         file.write_bytes(b"")
         assert sc.textFile(str(file)).collect() == []
 
-    def test_each_line_is_read_once_for_any_partition_count(self, sc, tmp_path):
+    def test_rdd_text_file_reads_each_line_once_for_any_partition_count(self, sc, tmp_path):
         file = tmp_path / "text"
         file.write_bytes(b"a\nbb\r\n\r\rccc\n" * 3 + b"end")
         lines = ["a", "bb", "", "", "ccc"] * 3 + ["end"]
@@ -39,13 +39,13 @@ class FilesContract:
             assert rdd.getNumPartitions() >= min(parts, file.stat().st_size)
             assert rdd.collect() == lines
 
-    def test_invalid_utf_8_is_replaced_or_returned_as_bytes(self, sc, tmp_path):
+    def test_invalid_utf_8_in_rdd_input_is_replaced_or_returned_as_bytes(self, sc, tmp_path):
         (tmp_path / "text").write_bytes("größe\u2028x\x85\n".encode() + b"\xff\n")
         path = str(tmp_path / "text")
         assert sc.textFile(path, 1).collect() == ["größe\u2028x\x85", "\ufffd"]
         assert sc.textFile(path, 1, use_unicode=False).collect()[1] == b"\xff"
 
-    def test_text_file_resolves_directories_globs_and_lists(self, sc, tmp_path):
+    def test_rdd_text_file_resolves_directories_globs_and_lists(self, sc, tmp_path):
         for name in ("a1.txt", "a2.txt", "b.txt", "_hidden", ".hidden"):
             (tmp_path / name).write_text(name)
         here = str(tmp_path)
@@ -76,7 +76,7 @@ class FilesContract:
 
     # ---- Whole files and records -------------------------------------------------------------
 
-    def test_whole_text_and_binary_files_yield_one_element_per_file(self, sc, tmp_path):
+    def test_whole_text_and_binary_files_yield_one_rdd_element_per_file(self, sc, tmp_path):
         (tmp_path / "1.txt").write_text("123")
         (tmp_path / "2.txt").write_bytes(b"x\ny\xff")
         texts = sc.wholeTextFiles(str(tmp_path)).collect()
@@ -89,7 +89,7 @@ class FilesContract:
         assert sc.wholeTextFiles(str(tmp_path), use_unicode=False).values().first() == b"123"
         assert sc.binaryFiles(str(tmp_path), 1).getNumPartitions() == 1
 
-    def test_binary_records_splits_by_record_length(self, sc, tmp_path):
+    def test_rdd_binary_records_splits_by_record_length(self, sc, tmp_path):
         file = tmp_path / "records"
         file.write_bytes(b"".join(b"%03d" % i for i in range(100)))
         rdd = sc.binaryRecords(str(file), 3)
@@ -181,7 +181,7 @@ class FilesContract:
 
     # ---- Checkpoints -----------------------------------------------------------------------
 
-    def test_checkpoint_truncates_the_lineage(self, sc, tmp_path):
+    def test_rdd_checkpoint_truncates_the_lineage(self, sc, tmp_path):
         computed = sc.accumulator(0)
 
         def counted(x):
@@ -206,7 +206,7 @@ class FilesContract:
         assert doubled.take(1) == [0]
         assert computed.value == 4
 
-    def test_checkpoint_after_a_shuffle_removes_it_from_the_lineage(self, sc, tmp_path):
+    def test_rdd_checkpoint_removes_an_earlier_shuffle_from_the_lineage(self, sc, tmp_path):
         sc.setCheckpointDir(str(tmp_path))
         counts = sc.parallelize([(1, 1), (2, 1), (1, 1)], 2).reduceByKey(lambda a, b: a + b)
         counts.checkpoint()
@@ -220,7 +220,7 @@ class FilesContract:
         with pytest.raises(Conflict, match="Checkpoint directory has not been set"):
             sc.parallelize([1]).checkpoint()
 
-    def test_local_checkpoint_has_no_checkpoint_file(self, sc):
+    def test_rdd_local_checkpoint_has_no_checkpoint_file(self, sc):
         numbers = sc.range(5)
         assert not numbers.isLocallyCheckpointed()
         numbers.localCheckpoint()

@@ -32,7 +32,7 @@ class SortingContract:
         few = sc.parallelize([(x, x) for x in (4, 3, 2, 1)], 2)
         assert few.sortByKey(numPartitions=2).keys().glom().collect() == [[1, 2, 3], [4]]
 
-    def test_sort_by_orders_by_the_key_function(self, sc):
+    def test_rdd_sort_by_orders_by_the_key_function(self, sc):
         pairs = sc.parallelize([("a", 1), ("b", 2), ("1", 3), ("d", 4), ("2", 5)])
         assert pairs.sortBy(lambda x: x[1]).values().collect() == [1, 2, 3, 4, 5]
         assert pairs.sortBy(lambda x: x[1], ascending=False).first() == ("2", 5)
@@ -74,7 +74,7 @@ class SamplingContract:
         numbers = sc.parallelize(range(1000), 4)
         assert numbers.sample(False, 0.1, 3).collect() == numbers.sample(False, 0.1, 3).collect()
 
-    def test_random_split_divides_all_elements_by_weight(self, sc):
+    def test_rdd_random_split_divides_all_elements_by_weight(self, sc):
         numbers = sc.parallelize(range(500), 1)
         first, second = numbers.randomSplit([2, 3], 17)
         assert sorted(first.collect() + second.collect()) == list(range(500))
@@ -86,7 +86,7 @@ class SamplingContract:
         with pytest.raises(ValueError, match="Sum of weights must be positive"):
             numbers.randomSplit([0, 0])
 
-    def test_take_sample_returns_the_requested_number(self, sc):
+    def test_rdd_take_sample_returns_the_requested_number_of_elements(self, sc):
         numbers = sc.parallelize(range(10))
         assert len(numbers.takeSample(True, 20, 1)) == 20
         found = numbers.takeSample(False, 5, 2)
@@ -121,7 +121,7 @@ class StatisticsContract:
             with pytest.raises(ValueError, match="empty RDD"):
                 empty.max()
 
-    def test_sum_mean_variance_and_stdev_are_correct(self, sc):
+    def test_rdd_sum_mean_variance_and_stdev_are_correct(self, sc):
         numbers = sc.parallelize([1, 2, 3])
         assert (numbers.sum(), numbers.mean(), numbers.count()) == (6, 2.0, 3)
         assert sc.parallelize([1.0, 2.0, 3.0]).sum() == 6.0
@@ -152,12 +152,12 @@ class StatisticsContract:
             ((60, 70, 80), (60, 70, 80), [0, 0]),
         ],
     )
-    def test_histograms_return_bounds_and_counts(self, sc, buckets, bounds, counts):
+    def test_rdd_histograms_return_bounds_and_counts(self, sc, buckets, bounds, counts):
         found = sc.parallelize(range(51)).histogram(buckets)
         assert found == (bounds, counts)
         assert type(found[0]) is type(bounds)
 
-    def test_histogram_counts_strings_and_skips_none_and_nan(self, sc):
+    def test_rdd_histogram_counts_strings_and_skips_none_and_nan(self, sc):
         words = sc.parallelize(["ab", "ac", "b", "bd", "ef"])
         assert words.histogram(("a", "b", "c")) == (("a", "b", "c"), [2, 2])
         assert words.histogram(1) == (["ab", "ef"], [5])
@@ -181,11 +181,11 @@ class StatisticsContract:
             (2.5, TypeError, "list or tuple or number"),
         ],
     )
-    def test_histogram_rejects_invalid_buckets(self, sc, buckets, error, text):
+    def test_rdd_histogram_rejects_invalid_buckets(self, sc, buckets, error, text):
         with pytest.raises(error, match=text):
             sc.parallelize([1, 2, 3]).histogram(buckets)
 
-    def test_histogram_cannot_derive_buckets_from_empty_or_infinite_data(self, sc):
+    def test_rdd_histogram_cannot_derive_buckets_from_empty_or_infinite_data(self, sc):
         with pytest.raises(ValueError, match="empty RDD"):
             sc.parallelize([]).histogram(2)
         with pytest.raises(ValueError, match="infinite"):

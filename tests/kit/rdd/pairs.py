@@ -119,7 +119,7 @@ class PairsContract:
             sc.parallelize([(thing, 1)]).reduceByKey(add).collect()
         assert isinstance(failed.value.__cause__, Unstable)
 
-    def test_key_with_many_values_is_reduced_and_grouped(self, sc):
+    def test_rdd_reduce_by_key_and_group_by_key_lose_no_values_of_a_hot_key(self, sc):
         pairs = sc.parallelize(range(20_000), 4).map(lambda x: ("same", x))
         assert pairs.reduceByKey(add).collect() == [("same", sum(range(20_000)))]
         ((key, values),) = pairs.groupByKey(3).collect()
@@ -169,7 +169,7 @@ class PairsContract:
 
     # ---- Joins -----------------------------------------------------------------------------
 
-    def test_joins_pair_the_values_of_matching_keys(self, sc):
+    def test_rdd_joins_pair_the_values_of_matching_keys(self, sc):
         left = sc.parallelize([("a", 1), ("b", 4)])
         right = sc.parallelize([("a", 2), ("a", 3), ("c", 8)])
         both = [("a", (1, 2)), ("a", (1, 3))]
@@ -184,7 +184,7 @@ class PairsContract:
             ("a", (1, None)), ("b", (4, None)),
         ]  # fmt: skip
 
-    def test_join_keeps_none_keys_and_values(self, sc):
+    def test_rdd_join_keeps_none_keys_and_values(self, sc):
         left = sc.parallelize([(None, None), (None, 0)])
         assert sorted(left.join(left).values().collect(), key=str) == [
             (0, 0), (0, None), (None, 0), (None, None),
@@ -222,7 +222,9 @@ class PairsContract:
 
     # ---- Set operations --------------------------------------------------------------------
 
-    def test_distinct_intersection_and_subtract_compare_elements(self, sc):
+    def test_rdd_distinct_intersection_and_subtract_return_unique_common_and_remaining_elements(
+        self, sc
+    ):
         assert sorted(sc.parallelize([1, 1, 2, 3]).distinct().collect()) == [1, 2, 3]
         left = sc.parallelize([1, 10, 2, 3, 4, 5])
         right = sc.parallelize([1, 6, 2, 3, 7, 8, 1])
@@ -230,7 +232,7 @@ class PairsContract:
         assert sorted(left.subtract(right).collect()) == [4, 5, 10]
         assert sc.parallelize([1, 1, 2]).subtract(sc.parallelize([2])).collect() == [1, 1]
 
-    def test_subtract_and_intersect_by_key_compare_keys(self, sc):
+    def test_rdd_subtract_by_key_drops_and_intersect_by_key_keeps_pairs_with_shared_keys(self, sc):
         left = sc.parallelize([("a", 1), ("b", 4), ("b", 5), ("a", 2)])
         right = sc.parallelize([("a", 3), ("c", None)])
         assert sorted(left.subtractByKey(right).collect()) == [("b", 4), ("b", 5)]

@@ -68,13 +68,13 @@ class SharingContract:
         with pytest.raises(TypeError, match="No default accumulator param"):
             sc.accumulator([])
 
-    def test_accumulators_support_custom_params(self, sc):
+    def test_rdd_accumulators_support_custom_params(self, sc):
         vector = sc.accumulator([1.0, 2.0], Vectors())
         found = sc.accumulator(set(), Sets())
         sc.parallelize([1, 2, 3], 3).foreach(lambda x: (vector.add([x, 0]), found.add({x})))
         assert (vector.value, found.value) == ([7.0, 2.0], {1, 2, 3})
 
-    def test_accumulators_support_locally_defined_classes(self, sc):
+    def test_rdd_accumulators_support_locally_defined_classes(self, sc):
         class Amount:
             def __init__(self, number):
                 self.number = number
@@ -116,7 +116,7 @@ class SharingContract:
 
     # ---- Tasks -----------------------------------------------------------------------------
 
-    def test_task_context_exposes_ids_and_local_properties(self, sc):
+    def test_rdd_task_context_exposes_ids_and_local_properties(self, sc):
         assert TaskContext.get() is None
         sc.setLocalProperty("color", "blue")
         sc.setLocalProperty("gone", "x")
@@ -144,7 +144,7 @@ class SharingContract:
         sc.setLocalProperty("color", None)
         assert sc.getLocalProperty("color") is None
 
-    def test_added_files_and_modules_reach_tasks(self, sc, tmp_path):
+    def test_added_files_and_modules_reach_rdd_tasks(self, sc, tmp_path):
         (tmp_path / "factor.txt").write_text("100")
         (tmp_path / "a_module_of_the_users.py").write_text("def twice(x):\n    return 2 * x\n")
         sc.addFile(str(tmp_path / "factor.txt"))
@@ -170,7 +170,7 @@ class SharingContract:
             with pytest.raises(InvalidValue, match="path"):
                 sc.addFile(bad)
 
-    def test_added_archives_are_unpacked_for_tasks(self, sc, tmp_path):
+    def test_added_archives_are_unpacked_for_rdd_tasks(self, sc, tmp_path):
         (tmp_path / "value.txt").write_text("100")
         with zipfile.ZipFile(tmp_path / "one.zip", "w") as archive:
             archive.write(tmp_path / "value.txt", "value.txt")
@@ -196,7 +196,7 @@ class SharingContract:
 
     # ---- Jobs ------------------------------------------------------------------------------
 
-    def test_status_tracker_reports_the_jobs_of_a_group(self, sc, tmp_path):
+    def test_rdd_status_tracker_reports_the_jobs_of_a_group(self, sc, tmp_path):
         group = str(tmp_path)
         sc.setJobGroup(group, "why")
         assert sc.parallelize([1, 2], 2).count() == 2
@@ -213,7 +213,7 @@ class SharingContract:
         assert sc.parallelize([1, 2], 2).reduce(functools.partial(max)) == 2
         assert len(tracker.getJobIdsForGroup(group)) == 1
 
-    def test_job_tags_can_be_added_removed_and_cleared(self, sc):
+    def test_rdd_job_tags_can_be_added_removed_and_cleared(self, sc):
         sc.addJobTag("one")
         sc.addJobTag("two")
         sc.removeJobTag("one")
@@ -226,7 +226,7 @@ class SharingContract:
             with pytest.raises(ValueError, match="tag"):
                 sc.addJobTag(bad)
 
-    def test_only_inheritable_threads_inherit_local_properties(self, sc):
+    def test_only_inheritable_threads_inherit_rdd_local_properties(self, sc):
         seen = {}
 
         def look(name):

@@ -58,7 +58,7 @@ def sure(ask: GangRequest, gang: Gang, held: dict[str, GangOffer]) -> None:
 
 
 @given(asks, steps)
-def test_gang_completes_only_within_held_offers_and_releases_them_all(ask, steps):
+def test_gang_is_placed_only_on_offers_that_it_holds_and_release_returns_every_offer(ask, steps):
     gang = Gang(ask)
     held: dict[str, GangOffer] = {}
     for now, step in enumerate(steps):

@@ -123,7 +123,7 @@ def test_flow_scheduler_placements_always_fit_and_no_task_waits_needlessly(
         assert all(job.exit_code is not None for job in cell.queue.jobs.values())
 
 
-def test_flow_network_skipped_as_settled_would_have_moved_no_task(monkeypatch):
+def test_flow_scheduler_skips_the_solver_only_if_the_placement_is_already_optimal(monkeypatch):
     is_settled, skipped = rounds.Round._is_settled, []
 
     def solve_anyway(self, *args):

@@ -98,7 +98,9 @@ def test_dimacs_dump_of_a_flow_network_has_the_same_optimum():
         assert nx.network_simplex(graph)[0] == cost == int(comment[-1])
 
 
-def test_far_too_high_starting_prices_make_the_flow_solver_activate_few_rows(monkeypatch):
+def test_flow_solver_with_inflated_starting_prices_finds_the_optimum_on_a_small_subnetwork(
+    monkeypatch,
+):
     driver = Driver(Quincy(), Workload(machines=200), lambda n, _: incremental.solve(n, ints()))
     driver.fill(1.05)
     driver.churn(16, keep=True)

@@ -19,7 +19,7 @@ AFTER_S, LONGEST_S, LARGE_MB = 5, 10, 900
     lasts_s=st.lists(st.integers(1, LONGEST_S), min_size=1, max_size=9),
     begun_s=st.integers(0, 12),
 )
-def test_large_mapreduce_task_starts_in_bounded_time_while_holding_at_most_one_agent(
+def test_large_mapreduce_task_starts_in_bounded_time_while_reserving_at_most_one_agent(
     agents: int, small_mb: int, lasts_s: list[int], begun_s: int
 ) -> None:
     shell = Shell(options(hold_after_s=AFTER_S, hold_s=2 * LONGEST_S))

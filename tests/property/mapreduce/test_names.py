@@ -41,7 +41,7 @@ def test_making_a_path_absolute_is_idempotent(path):
 
 
 @given(st.lists(st.text("ab{},\\*[", max_size=12), max_size=4).map(",".join))
-def test_comma_lists_and_brace_alternatives_expand_fully(text):
+def test_input_path_comma_lists_and_brace_alternatives_expand_fully(text):
     try:
         parts = listing.split_list(text)
     except InvalidValue:

@@ -77,7 +77,7 @@ def through(sorter: Sorter, lines: list[bytes]) -> bytes:
 
 
 @given(LINES, st.lists(st.integers(0, 70_000), min_size=30, max_size=30))
-def test_mapreduce_lines_are_ordered_by_group_and_then_by_bytes(lines, numbers):
+def test_mapreduce_sort_orders_lines_by_group_number_and_then_bytewise(lines, numbers):
     found = Lines.of(block(lines))
     assert b"".join(gather(found, order(found))) == block(sorted(lines))
     groups = np.array(numbers[: len(lines)], np.uint32)
@@ -105,14 +105,14 @@ def test_mapreduce_lines_are_sorted_by_key_and_then_by_line(keys, lines):
 
 
 @given(st.sampled_from((b"\t", b",", b"a", b"\xff")), st.integers(1, 3), LINES)
-def test_sort_order_matches_gnu_sort(separator, fields, lines):
+def test_mapreduce_sort_order_matches_gnu_sort(separator, fields, lines):
     with tempfile.TemporaryDirectory() as directory:
         found = through(Sorter(Keys(separator, fields), 10**9, Path(directory)), lines)
     assert found == gnu_sort(lines, b"-t", separator, b"-k1,%d" % fields)
 
 
 @given(KEYS, LINES)
-def test_sort_result_is_independent_of_the_memory_limit(keys, lines):
+def test_mapreduce_sort_result_is_independent_of_the_memory_limit(keys, lines):
     with tempfile.TemporaryDirectory() as directory:
         due = through(Sorter(keys, 10**9, Path(directory)), lines)
         for memory in (1, 400):
@@ -137,7 +137,7 @@ def test_key_field_options_sort_like_gnu_sort(separator, parts, lines):
 
 
 @given(KEYS, PARTS, st.integers(1, 5), LINES)
-def test_each_line_goes_to_the_partition_of_its_key(keys, parts, count, lines):
+def test_each_mapreduce_line_goes_to_the_partition_of_its_key(keys, parts, count, lines):
     partitioner = Partitioner(keys, count, parts)
     due = [
         [line for line in lines if partition_of(partitioner, keys.key(line)) == number]

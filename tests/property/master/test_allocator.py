@@ -97,7 +97,7 @@ class FairHarness(AllocatorHarness):
     unfair=st.sampled_from([frozenset(), frozenset({"gpus"}), frozenset({"cpus", "mem"})]),
     explain=st.booleans(),
 )
-def test_each_grant_goes_to_the_lowest_weighted_share_that_can_use_it(
+def test_allocator_offers_to_the_eligible_framework_with_the_lowest_weighted_share(
     name, seed, steps, unfair, explain
 ):
     RandomRun(FairHarness(name, seed, unfair), random.Random(seed), explain=explain).go(steps)
@@ -105,7 +105,7 @@ def test_each_grant_goes_to_the_lowest_weighted_share_that_can_use_it(
 
 @pytest.mark.parametrize("name", BY_SHARES)
 @pytest.mark.extended_except("drf")
-def test_grants_in_small_clusters_match_the_fairness_model_including_ties(name):
+def test_allocations_in_small_clusters_match_the_fairness_model_including_ties(name):
     checked = 0
     clusters = (20 if _WHOLE else 5) * settings().max_examples  # 2,000 in the full profile
     for seed in range(clusters):
@@ -242,7 +242,9 @@ def expected_wait(role: str, all_roles: list[str], policies: dict[str, RolePolic
 
 @pytest.mark.parametrize("name", EVERYBODY)
 @pytest.mark.parametrize("seed", range(5))
-def test_fast_path_for_unrestricted_agents_does_not_change_grants(name, seed, monkeypatch):
+def test_allocator_fast_path_for_unrestricted_agents_does_not_change_allocations(
+    name, seed, monkeypatch
+):
     def run():
         grants = []
 

@@ -65,7 +65,7 @@ class PlainAllocator(DrfAllocator):
 
 
 @pytest.mark.parametrize("seed", range(8))
-def test_without_policies_grants_match_an_allocator_without_headroom(seed):
+def test_quota_headroom_does_not_change_allocations_when_no_role_has_a_quota(seed):
     histories = []
     steps = min(1000, 15 * settings().max_examples)  # 1,000 in the full profile
     for make in (DrfAllocator, PlainAllocator):
@@ -155,7 +155,9 @@ def test_allocating_up_to_the_quota_cap_violates_no_limit_or_guarantee(policies,
     agents=st.lists(st.integers(1, 8), min_size=1, max_size=4),
     items=st.lists(st.integers(1, 8), min_size=1, max_size=5),
 )
-def test_packing_admits_a_feasible_set_and_any_need_that_fits_an_empty_cluster(agents, items):
+def test_admitted_mandatory_resource_needs_fit_together_and_a_lone_feasible_one_is_admitted(
+    agents, items
+):
     rows = {
         f"a{n}": AgentRow(f"a{n}", Host(f"a{n}", {}), Resources.of(cpus=cpus))
         for n, cpus in enumerate(agents)

@@ -53,7 +53,7 @@ def _note(run: Run) -> None:
 
 
 @pytest.mark.parametrize("part", range(_PARTS))
-def test_random_master_histories_keep_the_ledger_consistent_and_terminate(part):
+def test_master_resource_accounting_stays_consistent_under_random_event_sequences(part):
     if _ONE:
         seed, _, steps = _ONE.partition(":")
         _played(int(seed), int(steps or _STEPS))
@@ -62,7 +62,7 @@ def test_random_master_histories_keep_the_ledger_consistent_and_terminate(part):
         _note(_played(_FIRST + number, _STEPS))
 
 
-def test_random_master_histories_cover_all_required_events(lacking):
+def test_random_master_simulations_exercise_every_required_kind_of_event(lacking):
     if _met["histories"] < _HISTORIES:
         lacking("all histories in one process")  # xdist workers split them
     meant = histories.MEANT + (histories.RARE if _HISTORIES >= 100 else ())
@@ -76,11 +76,11 @@ def digest(seed: int, steps: int) -> str:
     return run.digest.hexdigest()
 
 
-def test_replaying_a_master_history_produces_identical_events():
+def test_replaying_a_master_simulation_produces_identical_events():
     assert digest(1, _STEPS) == digest(1, _STEPS)
 
 
-def test_replaying_a_master_history_in_another_process_produces_identical_events():
+def test_replaying_a_master_simulation_in_another_process_produces_identical_events():
     # A different hash seed changes the iteration order of string sets.
     code = f"from {__name__} import digest; print(digest(2, {_STEPS}))"
     hash_seed = "1" if os.environ.get("PYTHONHASHSEED") != "1" else "2"

@@ -25,11 +25,11 @@ _MEANT: Final = (
 
 
 @pytest.mark.parametrize("part", range(PARTS))
-def test_random_failovers_lose_no_confirmed_state_and_terminate(part):
+def test_random_master_failovers_lose_no_confirmed_state(part):
     _CAMPAIGN.play_part(part)
 
 
-def test_random_failover_histories_cover_all_required_events(lacking):
+def test_random_failover_simulations_exercise_every_required_kind_of_event(lacking):
     if _CAMPAIGN.met["histories"] < _CAMPAIGN.histories:
         lacking("all histories in one process")  # xdist workers split them
     assert [what for what in _MEANT if not _CAMPAIGN.met[what]] == []

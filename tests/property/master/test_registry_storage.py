@@ -254,7 +254,7 @@ def test_sqlite_storage_keeps_confirmed_writes_after_a_crash_at_any_statement(st
         asyncio.run(run(first))
 
 
-def test_sqlite_crash_images_capture_intermediate_states(tmp_path):
+def test_simulated_sqlite_registry_crashes_capture_intermediate_database_states(tmp_path):
     """Check that the images differ from the final state, or the test above proves nothing."""
 
     async def run() -> list[dict[str, bytes]]:

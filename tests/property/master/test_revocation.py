@@ -343,7 +343,7 @@ def roles_policies(rng):
 @example(
     seed=1_168_335_813, make=PriorityAllocator, min_offer_share=0.0, preempt=False, short_share=0.25
 )
-def test_revoked_resources_are_granted_to_the_beneficiary(
+def test_revoked_resources_are_offered_to_the_framework_that_they_were_revoked_for(
     seed, make, min_offer_share, preempt, short_share
 ):
     rng = random.Random(seed)
@@ -391,7 +391,7 @@ def test_revoked_resources_are_granted_to_the_beneficiary(
 
 @given(seed=st.integers(0, 2**32), steps=st.integers(1, 400))
 @settings(max_examples=min(30, settings().max_examples))
-def test_without_needs_grants_are_the_same_as_with_revocation_off(seed, steps):
+def test_enabling_revocation_changes_no_allocation_without_declared_resource_needs(seed, steps):
     histories = []
     for victims in ("youngest", "off"):
         options = AllocatorOptions(victims=victims, seed=seed, policies=POLICIES)

@@ -241,7 +241,7 @@ def lone_world():
 
 
 @pytest.mark.parametrize("versions", [False, True])
-def test_lone_shared_state_scheduler_never_conflicts_despite_releases_and_a_stale_view(versions):
+def test_sole_shared_state_scheduler_gets_no_commit_conflicts_even_with_a_stale_view(versions):
     rng = random.Random(1)
     _, agents, f, _ = lone_world()
     f.view()
@@ -260,7 +260,7 @@ def test_lone_shared_state_scheduler_never_conflicts_despite_releases_and_a_stal
             running.append((agent, str(number)))
 
 
-def test_incremental_commit_is_greedy_and_version_checks_reject_a_superset():
+def test_incremental_commit_accepts_each_task_that_fits_and_version_checks_only_reject_more():
     for seed in range(settings().max_examples):
         rejected = {}
         for versions in (False, True):

@@ -22,7 +22,7 @@ CLOCK_CHANGES = [
 ]
 
 
-def test_framework_that_declines_everything_causes_at_most_five_reclaim_rounds(seed):
+def test_framework_that_declines_every_offer_causes_at_most_five_preemption_rounds(seed):
     rng = random.Random(seed)
     sizes = [rng.randint(1, 6) for _ in range(rng.randint(1, 4))]
     borrower = f"borrow = true, reclaim_grace = {rng.randint(0, 20)}"
@@ -40,7 +40,7 @@ def test_framework_that_declines_everything_causes_at_most_five_reclaim_rounds(s
     assert 1 <= len({each.ended_s for each in victim.killed}) <= 5
 
 
-def test_borrowers_lose_their_tasks_in_the_order_of_their_ranks(seed):
+def test_resource_plan_borrowers_are_preempted_in_rank_order(seed):
     rng = random.Random(seed)
     ranks = {f"b{number}": rng.randint(0, 3) for number in range(rng.randint(2, 5))}
     consumers = {path: f"borrow = true, rank = {rank}" for path, rank in ranks.items()}
@@ -59,7 +59,7 @@ def test_borrowers_lose_their_tasks_in_the_order_of_their_ranks(seed):
     assert (len(order), order) == (held, sorted(order))
 
 
-def test_clock_steps_cause_one_plan_switch_per_interval_boundary(seed):
+def test_resource_plan_switches_once_per_scheduled_interval_boundary_despite_clock_jumps(seed):
     rng = random.Random(seed)
     zone, day = CLOCK_CHANGES[seed % len(CLOCK_CHANGES)]
     start = rng.randrange(0, 240, 15)
@@ -93,7 +93,7 @@ def busy_world(rng):
     return world, agents, needs
 
 
-def test_new_leader_computes_the_same_plan_targets(seed):
+def test_new_leader_computes_the_same_resource_plan_allocation_targets(seed):
     rng = random.Random(seed)
     world, agents, needs = busy_world(rng)
     before, leader = column(world, "target"), successor(world)
@@ -109,7 +109,7 @@ def test_new_leader_computes_the_same_plan_targets(seed):
     assert any(before.values())
 
 
-def test_reregistered_agents_restore_the_plan_targets(seed):
+def test_resource_plan_targets_are_restored_when_disconnected_agents_reregister(seed):
     rng = random.Random(seed)
     world, agents, _ = busy_world(rng)
     before, lost = column(world, "target"), rng.sample(agents, rng.randint(1, 4))

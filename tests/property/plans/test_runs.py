@@ -71,7 +71,7 @@ class Scene:
         return sum(len(load.killed) for load in self.loads.values())
 
 
-def test_plan_capacity_and_limit_invariants_hold_under_task_churn(seed):
+def test_resource_plan_capacity_and_limit_invariants_hold_under_task_churn(seed):
     scene = Scene(seed, sizes=(1, 1, 2, 3), task_s=7.0)
     for _ in range(5):
         scene.shuffle_demand()
@@ -79,7 +79,7 @@ def test_plan_capacity_and_limit_invariants_hold_under_task_churn(seed):
     assert any(load.finished for load in scene.loads.values())
 
 
-def test_allocations_converge_to_plan_targets_without_further_kills(seed):
+def test_allocations_converge_to_resource_plan_targets_without_further_kills(seed):
     scene = Scene(seed, restricted=False)
     for _ in range(2):
         scene.shuffle_demand()
@@ -94,7 +94,7 @@ def test_allocations_converge_to_plan_targets_without_further_kills(seed):
 
 
 @pytest.mark.extended_except("4", "5", "7", "9")
-def test_reclaim_kills_eventually_stop_with_large_tasks(seed):
+def test_resource_plan_preemptions_stop_under_steady_demand_even_with_large_tasks(seed):
     scene = Scene(seed, sizes=(1, 2, 3, 6))
     for _ in range(2):
         scene.shuffle_demand()
@@ -105,7 +105,7 @@ def test_reclaim_kills_eventually_stop_with_large_tasks(seed):
         assert scene.kills == kills
 
 
-def test_owner_regains_its_slots_within_the_reclaim_time_bound(seed):
+def test_resource_plan_lender_regains_its_slots_within_the_reclaim_time_bound(seed):
     scene = Scene(seed, stated=1.0)
     book = scene.book
     owners = [each for each in book.tree.leaves if book.rooms[0].column.owned[each.index]]
@@ -119,7 +119,9 @@ def test_owner_regains_its_slots_within_the_reclaim_time_bound(seed):
         assert len(scene.loads[owner.path].running) >= owned
 
 
-def test_every_reclaim_kill_follows_a_notice_and_respects_the_victims_floor(seed, monkeypatch):
+def test_resource_plan_preemption_gives_notice_and_leaves_the_victim_its_entitled_slots(
+    seed, monkeypatch
+):
     scene, begin = Scene(seed, sizes=(1, 1, 2, 4)), revocation.begin
 
     def checked_begin(c, plan, now, **options):
@@ -152,7 +154,7 @@ def test_every_reclaim_kill_follows_a_notice_and_respects_the_victims_floor(seed
     assert len(live) == len(set(live))
 
 
-def test_a_reclaim_frees_no_more_than_its_claimant_needs(seed):
+def test_resource_plan_preempts_no_more_borrower_tasks_than_the_lender_needs(seed):
     rng = random.Random(seed)
     size, count = rng.randint(1, 6), rng.randint(1, 2)
     cluster = planned([16, 16], {"owner": "owned = 16, lend = true", "guest": "borrow = true"})
@@ -164,7 +166,7 @@ def test_a_reclaim_frees_no_more_than_its_claimant_needs(seed):
     assert 0 <= len(guest.killed) * guest_size - count * size < count * guest_size
 
 
-def test_applying_a_plan_touches_no_task_and_can_be_undone(seed):
+def test_applying_a_resource_plan_touches_no_task_and_can_be_undone(seed):
     scene = Scene(seed, stated=1.0)
     for load in scene.loads.values():
         load.set_want(1000)
@@ -179,7 +181,7 @@ def test_applying_a_plan_touches_no_task_and_can_be_undone(seed):
     assert {path: set(load.running) for path, load in scene.loads.items()} == running
 
 
-def test_plan_consumer_reports_a_waiting_reason_exactly_when_it_has_unmet_demand(seed):
+def test_resource_plan_consumer_reports_a_waiting_reason_exactly_when_it_has_unmet_demand(seed):
     scene = Scene(seed, stated=1.0)
     for seconds in (1, 3, 30):
         scene.shuffle_demand()

@@ -50,7 +50,7 @@ def cases(seed, options=None, **features):
         yield Case(rng, tree, tree.columns([capacity], 1)[0], want)
 
 
-def test_plan_targets_respect_capacity_demand_limits_and_ownership(seed):
+def test_resource_plan_targets_respect_capacity_demand_limits_and_ownership(seed):
     for case in cases(seed):
         target, column = case.compute(), case.column
         assert sum(target.total) + sum(target.kept) <= column.capacity
@@ -63,7 +63,7 @@ def test_plan_targets_respect_capacity_demand_limits_and_ownership(seed):
             assert sum(target.share[node.index : node.end]) <= column.share_limit[node.index]
 
 
-def test_plan_loans_balance_and_respect_lender_and_borrower_limits(seed):
+def test_resource_plan_loans_balance_and_respect_lender_and_borrower_limits(seed):
     for case in cases(seed):
         target, column, graph = case.compute(), case.column, networkx.DiGraph()
         assert sum(target.borrow) == sum(target.lent)
@@ -88,7 +88,7 @@ def _names(paths, node):
     return not paths or any(f"{node.path}/".startswith(f"{path}/") for path in paths)
 
 
-def test_no_pool_or_lendable_slots_stay_idle_while_demand_is_unmet(seed):
+def test_resource_plan_leaves_no_pooled_or_lendable_slots_idle_while_demand_is_unmet(seed):
     for case in cases(seed, capped=False):
         target, column = case.compute(), case.column
         pool = column.capacity - sum(column.owned[i] for i in case.leaves)
@@ -103,7 +103,7 @@ def test_no_pool_or_lendable_slots_stay_idle_while_demand_is_unmet(seed):
                     assert target.lent[j] == min(column.owned[j] - target.own[j], column.lend[j])
 
 
-def test_plan_branch_serves_its_own_leaves_before_lending_outside(seed):
+def test_resource_plan_subtree_satisfies_its_own_consumers_before_lending_to_others(seed):
     for case in cases(seed, restricted=False, capped=False):
         target, column = case.compute(), case.column
         for node in case.tree.branches[:-1]:
@@ -116,7 +116,7 @@ def test_plan_branch_serves_its_own_leaves_before_lending_outside(seed):
                 assert all(target.share[i] == column.share_limit[i] for i in unmet)
 
 
-def test_plan_slots_are_divided_by_share_ratio_to_within_one_unit(seed):
+def test_resource_plan_slots_are_divided_by_share_ratio_to_within_one_unit(seed):
     rng = random.Random(seed)
     for _ in range(500):
         weights = [rng.randint(1, 9) for _ in range(rng.randint(1, 6))]
@@ -129,7 +129,7 @@ def test_plan_slots_are_divided_by_share_ratio_to_within_one_unit(seed):
             assert got[j] / weights[j] - got[i] / weights[i] <= 1 / weights[i] + 1 / weights[j]
 
 
-def test_plan_consumer_with_zero_share_ratio_gets_only_what_siblings_leave(seed):
+def test_resource_plan_consumer_with_zero_share_ratio_gets_only_what_siblings_leave(seed):
     for case in cases(seed, "", capped=False):
         target, column = case.compute(), case.column
         for branch in case.tree.branches:
@@ -140,7 +140,7 @@ def test_plan_consumer_with_zero_share_ratio_gets_only_what_siblings_leave(seed)
                     assert not any(target.share[j] for j in zero)
 
 
-def test_plan_targets_are_stable_and_higher_demand_never_lowers_a_target(seed):
+def test_resource_plan_targets_are_stable_and_higher_demand_never_lowers_a_target(seed):
     for case in cases(seed, restricted=False, capped=False):
         target = case.compute()
         assert case.compute().total == target.total
@@ -151,7 +151,7 @@ def test_plan_targets_are_stable_and_higher_demand_never_lowers_a_target(seed):
         assert case.compute(want=more).total[i] >= target.total[i]
 
 
-def test_capacity_shortage_cuts_the_least_important_rank_first(seed):
+def test_capacity_shortage_cuts_the_least_important_resource_plan_consumers_first(seed):
     for case in cases(seed):
         capacity = case.rng.randint(0, case.column.capacity)
         target, column = case.compute(capacity=capacity), case.column
@@ -167,7 +167,9 @@ def test_capacity_shortage_cuts_the_least_important_rank_first(seed):
 
 
 @pytest.mark.parametrize("shortage", [False, True])
-def test_plan_admission_rules_allow_reaching_the_targets_in_any_order(seed, shortage):
+def test_resource_plan_limits_let_consumers_reach_their_target_allocations_in_any_order(
+    seed, shortage
+):
     # In a shortage, the rules for lenders with lend_to are stricter than the targets.
     for case in cases(seed, restricted=not shortage):
         capacity = case.rng.randint(0, case.column.capacity) if shortage else case.column.capacity
@@ -180,7 +182,7 @@ def test_plan_admission_rules_allow_reaching_the_targets_in_any_order(seed, shor
             room.change(leaf, 1)
 
 
-def test_plan_admission_rules_allow_exactly_the_feasible_allocations(seed):
+def test_resource_plan_admission_rules_allow_exactly_the_feasible_allocations(seed):
     for case in itertools.islice(cases(seed, restricted=False, capped=False), 25):
         room = Room(case.tree, LenderSets(case.tree), case.column, [0] * len(case.tree.nodes))
         for _ in range(12):
@@ -233,7 +235,7 @@ def test_multi_resource_plan_targets_neither_overcommit_nor_waste_capacity(seed)
                 assert any(left[d] <= 0.002 * capacity[d] for d in needed)
 
 
-def test_plan_slot_cost_is_subadditive_and_covers_the_metered_resources(seed):
+def test_converting_resources_to_plan_slots_is_subadditive_and_never_undercharges(seed):
     rng = random.Random(seed)
     for _ in range(500):
         size = {"cpus": rng.randint(100, 64_000), "mem": rng.randint(1000, 10**8)}

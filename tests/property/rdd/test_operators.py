@@ -67,7 +67,7 @@ def repr_of(each):
 
 
 @given(pairs=PAIRS, parts=PARTS, out=PARTS)
-def test_by_key_aggregations_and_lookup_match_plain_python(pairs, parts, out):
+def test_rdd_by_key_aggregations_and_lookup_match_plain_python(pairs, parts, out):
     groups = grouped(pairs)
     with contexts() as sc:
         made = sc.parallelize(pairs, parts)
@@ -129,7 +129,7 @@ def test_joins_and_cogroup_match_plain_python(left, right, parts, out, placed):
 
 
 @given(left=st.lists(KEYS, max_size=20), right=st.lists(KEYS, max_size=20), parts=PARTS)
-def test_set_operations_match_plain_python(left, right, parts):
+def test_rdd_set_operations_match_plain_python(left, right, parts):
     here, there = grouped((k, 1) for k in left), grouped((k, 1) for k in right)
     with contexts() as sc:
         a, b = sc.parallelize(left, parts), sc.parallelize(right, 2)
@@ -147,7 +147,7 @@ def test_set_operations_match_plain_python(left, right, parts):
 
 
 @given(numbers=NUMBERS, parts=PARTS, out=PARTS, ascending=st.booleans())
-def test_sort_operators_match_python_sorted(numbers, parts, out, ascending):
+def test_rdd_sort_operators_match_python_sorted(numbers, parts, out, ascending):
     pairs = [(number // 3, i) for i, number in enumerate(numbers)]
     with contexts() as sc:
         made = sc.parallelize(numbers, parts)
@@ -198,7 +198,7 @@ def test_parallelize_makes_the_requested_partitions_in_order(elements, count):
 
 
 @given(numbers=NUMBERS, parts=PARTS, depth=st.integers(1, 4))
-def test_reduce_fold_and_aggregate_match_plain_python(numbers, parts, depth):
+def test_rdd_reduce_fold_and_aggregate_match_plain_python(numbers, parts, depth):
     with contexts() as sc:
         made = sc.parallelize(numbers, parts)
         assert made.fold(0, add) == made.aggregate(0, add, add) == made.sum() == sum(numbers)
@@ -214,7 +214,7 @@ def test_reduce_fold_and_aggregate_match_plain_python(numbers, parts, depth):
 
 
 @given(numbers=NUMBERS, parts=PARTS)
-def test_stats_mean_and_variance_match_the_statistics_module(numbers, parts):
+def test_rdd_stats_mean_and_variance_match_the_statistics_module(numbers, parts):
     with contexts() as sc:
         stats = sc.parallelize(numbers, parts).stats()
     assert stats.count() == len(numbers)
@@ -231,7 +231,7 @@ def test_stats_mean_and_variance_match_the_statistics_module(numbers, parts):
     bounds=st.lists(st.integers(-25, 25), min_size=2, max_size=6, unique=True).map(sorted),
     even=st.integers(2, 7),
 )
-def test_histogram_counts_match_plain_python(numbers, parts, bounds, even):
+def test_rdd_histogram_counts_match_plain_python(numbers, parts, bounds, even):
     plain = [number for number in numbers if number is not None]
 
     def model(edges):
@@ -264,7 +264,9 @@ def test_histogram_counts_match_plain_python(numbers, parts, bounds, even):
     weights=st.lists(st.floats(0.1, 9), min_size=1, max_size=4),
     some=st.integers(0, 40),
 )
-def test_samples_and_random_splits_draw_only_from_the_input(numbers, parts, seed, weights, some):
+def test_rdd_samples_and_random_splits_draw_only_from_the_input(
+    numbers, parts, seed, weights, some
+):
     with contexts() as sc:
         made = sc.parallelize(numbers, parts)
         split = [each.collect() for each in made.randomSplit(weights, seed)]
@@ -287,7 +289,9 @@ def test_samples_and_random_splits_draw_only_from_the_input(numbers, parts, seed
     content=st.lists(st.sampled_from([b"a", b"\n", b"\r", b"\r\n", b"bc"]), max_size=30),
     parts=PARTS,
 )
-def test_text_file_yields_the_same_lines_for_any_partition_count(tmp_path_factory, content, parts):
+def test_rdd_text_file_yields_the_same_lines_for_any_partition_count(
+    tmp_path_factory, content, parts
+):
     file = tmp_path_factory.getbasetemp() / "lines"
     file.write_bytes(b"".join(content))
     with contexts() as sc:

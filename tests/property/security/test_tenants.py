@@ -209,7 +209,7 @@ def run(seed, monkeypatch):
 
 
 @pytest.mark.parametrize("seed", range(SEEDS))
-def test_tenants_stay_isolated_and_agents_end_with_the_latest_policy(seed, monkeypatch):
+def test_tenants_stay_isolated_and_agents_end_with_the_latest_security_policy(seed, monkeypatch):
     cluster = run(seed, monkeypatch).cluster
     for node in cluster.nodes:
         node.connect()
@@ -246,7 +246,7 @@ def let_a_reused_id_inherit_containers(monkeypatch):
         (let_a_reused_id_inherit_containers, r"reaches (through its framework|an update of)"),
     ],
 )
-def test_tenant_checks_detect_a_reverted_security_fix(revert, expected, monkeypatch):
+def test_tenant_isolation_checks_detect_a_reverted_security_fix(revert, expected, monkeypatch):
     revert(monkeypatch)
     pattern, messages = re.compile(expected), []
     for seed in range(200):

@@ -34,22 +34,24 @@ def newcomer_scenario(**job):
         (1, [(2, 4), (1, 5)], 4),
     ],
 )
-def test_max_min_fairness_gives_unused_shares_to_the_others(weight, rivals, share):
+def test_max_min_fairness_gives_unused_shares_to_competitors_with_unmet_demand(
+    weight, rivals, share
+):
     assert max_min(12, weight, rivals) == share
 
 
-def test_fairness_oracle_accepts_revocation_for_a_fair_share():
+def test_fairness_checker_accepts_preemption_that_gives_a_new_framework_its_share():
     result = run(newcomer_scenario())
 
     assert not result.failures, report.details(result)
     assert result.applied["2 kill"] == 4
 
 
-def test_fairness_oracle_reports_starvation_when_revocation_is_off():
+def test_fairness_checker_reports_starvation_when_revocation_is_off():
     assert "1 starved-fair-share" in run(newcomer_scenario(), victims="off").failures
 
 
-def test_fairness_oracle_reports_kills_for_work_that_cannot_run(monkeypatch):
+def test_fairness_checker_reports_preemption_on_behalf_of_unplaceable_tasks(monkeypatch):
     request = ModelScheduler._request
 
     def without_hosts(*args):
@@ -62,13 +64,13 @@ def test_fairness_oracle_reports_kills_for_work_that_cannot_run(monkeypatch):
     assert "2 kill-for-nobody" in run(newcomer_scenario(hosts=("typo",))).failures
 
 
-def test_fairness_oracle_reports_resources_left_idle_without_a_rule():
+def test_fairness_checker_reports_resources_left_idle_despite_demand():
     scenario = Scenario(0, "drf", 60, AGENTS, (replace(FILLER, kind="old"),))
 
     assert "3 idle" in run(scenario, short_share=0.5).failures
 
 
-def test_fairness_oracle_reports_a_false_explanation(monkeypatch):
+def test_fairness_checker_reports_explain_output_that_wrongly_cites_a_role_limit(monkeypatch):
     monkeypatch.setattr(Cluster, "explain", lambda *_: ["role 'a' is at its limit (limit)"])
     greedy = replace(FILLER, jobs=(Job((1, 1, 0), 9),))
 
@@ -84,5 +86,5 @@ def test_scenario_shrinking_drops_frameworks_and_policies_unrelated_to_the_failu
     assert (len(small.frameworks), small.policies) == (1, ())
 
 
-def test_same_seed_produces_the_same_scenario_timeline():
+def test_same_seed_produces_the_same_fairness_scenario_timeline():
     assert run(generate(1)).timeline == run(generate(1)).timeline

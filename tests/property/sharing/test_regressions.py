@@ -45,7 +45,7 @@ def test_regression_scenario_passes_all_fairness_checks(seed):
     assert not result.failures, report.details(result)
 
 
-def test_consumer_without_a_target_cannot_take_resources_held_for_a_gang():
+def test_zero_weight_role_cannot_take_resources_held_for_a_gang():
     def framework(role, count, start_s, keep_s=0.0, **job):
         jobs = (Job((1, 1, 0), count, start_s, **job),)
         return Framework(role, role, "offers", jobs, keep_s=keep_s)

@@ -207,7 +207,7 @@ STEPS = st.tuples(
 
 
 @given(st.lists(STEPS, min_size=40, max_size=40))
-def test_batch_server_wrapper_stays_within_its_share_and_recovers_for_any_event_order(steps):
+def test_torque_framework_never_exceeds_its_share_and_runs_waiting_jobs_in_any_event_order(steps):
     with tempfile.TemporaryDirectory() as directory:
         play = Play(Path(directory))
         for actions, after_s, offers, smoothly in steps:

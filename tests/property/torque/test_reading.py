@@ -81,7 +81,7 @@ def test_malformed_slurm_job_records_do_not_hide_valid_jobs(records):
 
 
 @given(changed(NODE))
-def test_slurm_node_record_is_parsed_consistently_or_rejected(record):
+def test_slurm_node_record_is_rejected_or_has_free_resources_within_its_totals(record):
     with contextlib.suppress(BatchError):
         for node in slurm.read_nodes(answer("nodes", record)):
             assert 0 <= node.free_cpus <= node.cpus

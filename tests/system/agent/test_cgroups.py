@@ -88,7 +88,7 @@ def test_oom_kill_of_a_child_is_reported_as_non_fatal_while_the_task_runs(h, iso
     assert h.finish(isolator, running) is None
 
 
-def test_shell_exiting_after_its_childs_oom_kill_gets_a_fatal_limitation(h, isolator):
+def test_oom_kill_of_a_child_is_reported_as_fatal_if_its_shell_then_exits(h, isolator):
     running = h.start(isolator, h.container(), TAKE.format(mb=200, then="0") + " || exit 5")
     assert running.wait() == 5
     limitation = isolator.end("c1")
@@ -104,7 +104,7 @@ def test_exit_code_137_or_manual_sigkill_is_not_reported_as_oom(h, isolator, scr
     assert isolator.end("c1") is None
 
 
-def test_oom_kill_before_the_watch_starts_is_still_reported(h, isolator):
+def test_oom_kill_before_the_isolator_starts_monitoring_is_still_reported(h, isolator):
     script = TAKE.format(mb=200, then="0") + "; echo $? > status; sleep 1000"
     preparation_over = isolator.watch
     isolator.watch = lambda *_: None
@@ -141,7 +141,7 @@ def test_memory_limit_is_not_lowered_below_current_usage(h, isolator):
     assert running.told == []
 
 
-def test_clean_page_cache_does_not_stop_a_limit_from_shrinking(h, isolator):
+def test_clean_page_cache_does_not_stop_a_memory_limit_from_shrinking(h, isolator):
     script = "dd if=/dev/zero of=file bs=1M count=80 conv=fsync 2>/dev/null; echo $? > done"
     running = h.start(isolator, h.container(resources="cpus:1;mem:100"), f"{script}; sleep 1000")
     assert running.note("done") == "0"

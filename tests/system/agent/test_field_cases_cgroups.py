@@ -106,7 +106,7 @@ async def test_oom_kill_of_a_child_is_reported_while_the_task_keeps_running(mast
     assert master.states("t") == ["STARTING", "RUNNING", "RUNNING", "FINISHED"]
 
 
-async def test_later_failure_message_mentions_the_earlier_oom_kill(master, agent):
+async def test_task_failure_message_mentions_an_earlier_oom_kill_of_a_child(master, agent):
     master.run(task("t", f"{HOG}; until [ -e go ]; do sleep 0.02; done; exit 4"))
     await master.until(lambda: any(s.reason == MEMORY for s in master.updates("t")))
     (agent.sandbox("t") / "go").touch()

@@ -175,7 +175,7 @@ async def test_task_stays_reachable_during_agent_restart_and_is_recovered(here, 
 
 
 @pytest.mark.extended
-async def test_recover_cleanup_removes_all_devices_and_port_mappings(here, master, tmp_path):
+async def test_agent_cleanup_removes_all_network_devices_and_port_mappings(here, master, tmp_path):
     flags = (*FLAGS, "--tasks-on-exit", "keep")
     agent = AgentProcess(master.address, tmp_path / "agent", *flags)
     await master.registered()

@@ -181,7 +181,7 @@ def test_network_of_a_container_from_an_earlier_agent_run_is_cleaned_up_by_id_al
     assert device_names() == PLAIN
 
 
-def test_recovery_rejects_a_new_address_range_while_the_old_one_is_in_use(here):
+def test_network_recovery_rejects_a_new_address_range_while_the_old_one_is_in_use(here):
     with running(isolator(), container("c1"), cleanup=False):
         later = isolator(network_range="10.99.0.0/24")
         with pytest.raises(InvalidValue, match=r"c1 still runs with the address 10\.213\.0\.2"):
@@ -212,7 +212,7 @@ def test_foreign_device_with_the_bridge_name_is_an_error_and_is_kept(here):
 # ---- What the machine lacks ---------------------------------------------------------
 
 
-def test_address_range_overlapping_a_host_device_is_rejected(here):
+def test_container_address_range_overlapping_a_host_device_is_rejected(here):
     add_device("other", kind="bridge")
     set_up("other", "10.213.7.1")
     with pytest.raises(InvalidValue, match=r"overlaps with 10\.213\.7\.1/24 of the device other"):
@@ -236,7 +236,7 @@ def test_disabled_ip_forwarding_raises_an_error_with_a_sysctl_hint(here):
         isolator()
 
 
-def test_exhausted_address_range_raises_a_descriptive_error(here):
+def test_exhausted_container_address_range_raises_a_descriptive_error(here):
     network = isolator(network_range="10.99.0.0/29")
     with running(network, *(container(f"c{n}") for n in range(5))):
         with pytest.raises(MesosPyError, match=r"all 5 addresses of 10\.99\.0\.0/29 are taken"):

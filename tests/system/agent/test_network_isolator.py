@@ -100,7 +100,7 @@ def test_network_named_none_has_only_loopback(here):
     assert device_names() == PLAIN
 
 
-def test_joining_process_gets_the_containers_network_namespace(here):
+def test_process_joining_a_container_gets_the_containers_network_namespace(here):
     network = isolator()
     with running(network, container("c1")) as [inside]:
         first = inside.do(lambda: subprocess.Popen(["/bin/sleep", "600"]))
@@ -211,7 +211,7 @@ def test_port_in_use_on_the_host_is_rejected_without_leftovers(here):
     assert device_names() == PLAIN
 
 
-def test_cleanup_of_an_old_container_keeps_its_reassigned_port_mapped(here):
+def test_container_cleanup_keeps_the_mapping_of_a_port_reassigned_to_a_new_container(here):
     network = isolator()
     with running(network, container("old", 31000), cleanup=False):
         pass

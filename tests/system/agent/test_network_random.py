@@ -118,7 +118,7 @@ class Lives:
 
 @pytest.mark.parametrize("seed", range(3))
 @pytest.mark.extended_except("0")
-def test_random_lifecycles_keep_ports_devices_and_addresses_consistent(here, seed):
+def test_random_container_lifecycles_keep_ports_devices_and_addresses_consistent(here, seed):
     lives = Lives(seed)
     steps = [lives.start, lives.start, lives.end, lives.cleanup, lives.update, lives.restart]
     try:

@@ -64,7 +64,7 @@ def test_one_way_and_two_way_partitions_drop_packets_until_healed(network):
     assert (arrived(a, b), arrived(b, a)) == (1, 1)
 
 
-def test_port_block_drops_connections_to_that_port_only(network):
+def test_simulated_port_block_drops_connections_to_that_port_only(network):
     a, b = network.host("a"), network.host("b")
     wires = Wires(network)
     wires.add([Drop(a.address, b.address, port=2181)])
@@ -91,7 +91,7 @@ def test_simulated_network_drops_packets_at_the_given_rate(network):
     assert SENT - 200 < arrived(a, b, SENT) < SENT - 20
 
 
-def test_throttled_link_is_slow_until_the_throttle_is_removed(network):
+def test_throttled_simulated_network_link_is_slow_until_the_throttle_is_removed(network):
     a, b = network.host("a"), network.host("b")
     wires = Wires(network)
     wires.slow(a, 100_000)

@@ -37,7 +37,7 @@ async def test_docker_task_and_plain_task_both_run_on_one_agent(master, agent, d
     await eventually(lambda: not dockerd.ids(agent_id="A1"))
 
 
-async def test_container_has_id_labels_and_task_user_and_is_killed_after_grace(
+async def test_docker_task_is_labelled_runs_as_its_user_and_gets_sigkill_after_the_grace_period(
     master, agent, dockerd
 ):
     master.framework = framework_info(CAPABILITY.TASK_KILLING_STATE)
@@ -156,7 +156,9 @@ async def test_containers_survive_agent_sigkill_and_exits_are_reported_once(
     dockerd.client.remove_container(stranger, force=True)
 
 
-async def test_recover_cleanup_removes_the_containers_of_a_dead_agent(master, dockerd, tmp_path):
+async def test_agent_cleanup_removes_the_docker_containers_of_a_dead_agent(
+    master, dockerd, tmp_path
+):
     flags = (*dockerd.flags, "--tasks-on-exit", "keep")
     agent = AgentProcess(master.address, tmp_path / "agent", *flags)
     await master.registered()

@@ -251,7 +251,7 @@ async def test_missing_docker_image_is_pulled(here, dockerd):
     dockerd.client.remove_image(image, force=True)
 
 
-async def test_stalled_pull_times_out_and_reports_its_progress(dockerd, tmp_path):
+async def test_stalled_image_pull_times_out_and_reports_its_progress(dockerd, tmp_path):
     async with rig(dockerd, tmp_path / "agent", pull_timeout_s=1.0) as here:
         with dockerd.registry("stall") as address:
             image = f"{address}/tiny:1"
@@ -295,7 +295,7 @@ async def test_mapped_docker_ports_are_reached_from_the_host(here, dockerd):
     await eventually(lambda: "hello" in dockerd.inside("nc", "-w", "1", address, "80"))
 
 
-async def test_network_none_has_only_loopback_and_host_has_the_hosts_devices(here):
+async def test_docker_none_network_has_only_loopback_and_host_network_has_the_hosts_devices(here):
     for container_id, network in (("c1", Docker.NONE), ("c2", Docker.HOST)):
         container = container_info(network)
         spec = container_spec("ls /sys/class/net", container_id=container_id, container=container)
@@ -331,7 +331,7 @@ async def test_docker_launcher_executes_a_command_inside_the_running_container(h
     assert await here.launcher.run_in("unknown", ["true"], {}) is None
 
 
-async def test_cancelling_a_command_run_inside_a_docker_container_kills_it(here, dockerd):
+async def test_cancelled_command_inside_a_docker_container_is_killed(here, dockerd):
     here.launcher.launch(container_spec("sleep 1000"))
     await here.listener.until("started")
     running = asyncio.create_task(here.launcher.run_in("c1", ["sleep", "987"], {}))

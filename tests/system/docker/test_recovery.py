@@ -166,7 +166,9 @@ async def test_docker_container_removal_requested_just_before_launcher_close_com
     assert not dockerd.ids()
 
 
-async def test_kill_issued_before_recovery_completes_is_applied(first, dockerd, tmp_path):
+async def test_docker_container_is_killed_even_if_the_kill_arrives_during_recovery(
+    first, dockerd, tmp_path
+):
     await started(first, "sleep 1000", "c1")
     await first.crash()
     async with rig(dockerd, tmp_path / "agent") as second:
@@ -214,7 +216,7 @@ async def test_docker_recovery_reports_vanished_and_never_started_containers(
 # ---- dockerd ------------------------------------------------------------------------------
 
 
-async def test_no_exit_is_reported_while_dockerd_is_frozen(dockerd, tmp_path):
+async def test_no_container_exit_is_reported_while_dockerd_is_frozen(dockerd, tmp_path):
     """Cover a field case: a hanging stop raises the orphan gauge and gives no final state until
     verified.
     """
@@ -234,7 +236,7 @@ async def test_no_exit_is_reported_while_dockerd_is_frozen(dockerd, tmp_path):
         await eventually(lambda: not dockerd.ids())
 
 
-async def test_detach_does_not_wait_for_a_frozen_dockerd(dockerd, tmp_path):
+async def test_docker_launcher_detach_does_not_wait_for_a_frozen_dockerd(dockerd, tmp_path):
     here = Rig(dockerd, tmp_path / "agent", timeout_s=60)
     await here.launcher.start()
     await started(here, "sleep 1000", "c1")

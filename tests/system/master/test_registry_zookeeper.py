@@ -193,7 +193,9 @@ async def test_expired_zookeeper_session_is_replaced(zk, path) -> None:
     assert await stored(zk.url(path)) == {"agent/1": b"a"}
 
 
-async def test_write_over_a_blackholed_connection_times_out_as_unavailable(zk, path) -> None:
+async def test_registry_write_over_a_blackholed_connection_times_out_as_unavailable(
+    zk, path
+) -> None:
     with Proxy(zk.hosts) as way:
         async with opened(f"zk://{way.address}{path}") as storage:
             await storage.claim()

@@ -56,7 +56,9 @@ def _dotted(address: str) -> str:
 
 
 @pytest.mark.parametrize("mpi", KILLABLE_MPIS, ids=lambda mpi: mpi.name)
-def test_ranks_connect_across_hosts_and_a_partitioned_host_fails_the_job(cluster, mpi, tmp_path):
+def test_mpi_ranks_connect_across_hosts_and_a_partitioned_host_fails_the_job(
+    cluster, mpi, tmp_path
+):
     program = str(build(tmp_path, mpi.compiler))
     hosts = {name: host.address for name, host in cluster.network.hosts.items()}
     files = tmp_path / "ranks"

@@ -68,7 +68,7 @@ def admin(zk: Ensemble) -> Iterator[KazooClient]:
 # ---- Who leads ------------------------------------------------------------------------------
 
 
-async def test_exactly_one_of_three_contenders_leads_and_the_next_takes_over(
+async def test_exactly_one_of_three_election_contenders_leads_and_the_next_takes_over(
     zk, path, admin
 ) -> None:
     async with AsyncExitStack() as stack:
@@ -214,7 +214,9 @@ async def test_leader_keeps_leadership_across_a_zookeeper_restart(path, tmp_path
                 assert admin.get_children(path) == ["json.info_0000000000"]
 
 
-async def test_lease_uses_the_negotiated_session_timeout_not_the_requested_one(zk, path) -> None:
+async def test_leader_lease_uses_the_negotiated_session_timeout_not_the_requested_one(
+    zk, path
+) -> None:
     async with contending(zk.url(path), 0.05) as leader:
         # The server's minimum is two ticks.
         await until(lambda: leader.lease_s == 0.4)
@@ -286,7 +288,9 @@ async def test_leadership_is_lost_when_a_foreign_znode_replaces_the_leaders(
         await leader.wait_for(LOST)
 
 
-async def test_lost_election_create_response_leaves_exactly_one_znode(zk, path, admin) -> None:
+async def test_lost_zookeeper_create_response_leaves_exactly_one_election_znode(
+    zk, path, admin
+) -> None:
     with ResponseDroppingProxy(zk.hosts) as proxy:
         async with contending(f"zk://{proxy.address}{path}", 10.0) as leader:
             await leader.wait_for(LEADING)
@@ -294,7 +298,7 @@ async def test_lost_election_create_response_leaves_exactly_one_znode(zk, path, 
             assert admin.get_children(path) == ["json.info_0000000000"]
 
 
-async def test_resigning_as_a_candidate_fails_the_wait_and_removes_the_znode(
+async def test_resigning_candidate_stops_waiting_for_election_and_removes_its_znode(
     zk, path, admin
 ) -> None:
     async with contending(zk.url(path)) as leader:
@@ -349,7 +353,9 @@ async def test_election_acl_rejects_other_credentials_and_passwords_are_not_logg
     assert "wr0ng" not in shown
 
 
-async def test_detector_retries_an_unreadable_path_until_the_acl_allows_it(zk, path, admin) -> None:
+async def test_leader_detector_retries_an_unreadable_path_until_the_acl_allows_reading(
+    zk, path, admin
+) -> None:
     acl = make_digest_acl("me", "hunter2", all=True)
     with operator_of(zk.hosts, "me:hunter2") as owner:
         owner.create(path, b"", [acl], makepath=True)
@@ -366,7 +372,7 @@ async def test_detector_retries_an_unreadable_path_until_the_acl_allows_it(zk, p
 # ---- Detecting ------------------------------------------------------------------------------
 
 
-async def test_detector_started_before_any_master_sees_each_leader_change(zk, path) -> None:
+async def test_leader_detector_started_before_any_master_sees_each_leader_change(zk, path) -> None:
     detector = parse_master(zk.url(path))
     seen: list[Address | None] = []
 
@@ -443,7 +449,9 @@ async def test_detector_does_not_treat_an_unparsable_znode_as_leader(zk, path, a
     await detector.close()
 
 
-async def test_detector_ignores_hints_and_rereads_zookeeper_after_a_failure(zk, path) -> None:
+async def test_leader_detector_ignores_redirects_and_rereads_zookeeper_after_a_failed_connection(
+    zk, path
+) -> None:
     detector = detecting(zk.url(path))
     async with contending(zk.url(path)) as leader:
         address = Address("127.0.0.1", leader.port)

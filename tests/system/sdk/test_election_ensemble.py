@@ -61,7 +61,9 @@ async def test_leader_steps_down_during_an_ensemble_pause_and_elections_resume(z
 
 
 @pytest.mark.extended
-async def test_resign_returns_in_bounded_time_while_all_servers_are_paused(zk, path) -> None:
+async def test_resigning_leadership_takes_bounded_time_while_all_zookeeper_servers_are_paused(
+    zk, path
+) -> None:
     async with contending(zk.url(path), SESSION_S) as leader:
         await leader.wait_for(LEADING)
         zk.pause()
@@ -75,7 +77,7 @@ async def test_resign_returns_in_bounded_time_while_all_servers_are_paused(zk, p
             await until(lambda: candidates(admin, path) == [])
 
 
-async def test_zookeeper_server_without_quorum_does_not_extend_the_lease(zk, path) -> None:
+async def test_zookeeper_server_without_quorum_does_not_extend_the_leader_lease(zk, path) -> None:
     """Cover the period in which it still answers reads while the others may elect a new leader."""
     alone, *others = sorted(zk.servers, key=lambda each: each.mode == "leader")
     with operator_of(alone.hostport) as admin:

@@ -104,7 +104,7 @@ def test_jobs_run_once_although_the_active_scheduler_is_killed_repeatedly(
     work.assert_each_ran_once()
 
 
-def test_successor_scheduler_reconciles_the_running_task_before_launching_any(
+def test_successor_scheduler_reconciles_the_running_task_before_launching_new_tasks(
     running: Cluster, zk: Ensemble, directory: Path
 ) -> None:
     work = Work(running, zk, directory, [until_told(directory, 1), *["true"] * 3])

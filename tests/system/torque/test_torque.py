@@ -140,7 +140,7 @@ def test_slurm_job_wider_than_the_running_nodes_completes(batch):
 
 
 @pytest.mark.extended
-def test_slurm_node_with_a_deadline_runs_only_jobs_that_end_before_it(batch):
+def test_slurm_node_with_a_deadline_runs_only_jobs_that_end_before_the_deadline(batch):
     machines = ("--machine", "one.example.org", "--machine", "two")
     assert batch.cluster.cli("maintenance", "schedule", *machines, "--start", "+1h").code == 0
     endless = batch.sleeper("endless", 0)

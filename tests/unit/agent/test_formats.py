@@ -22,12 +22,12 @@ REMOVAL = Removal("c", "f", "e", 1.5)
 
 
 @pytest.mark.parametrize("header", [[], [["format", 1]]])
-def test_warden_results_of_format_1_are_read_with_or_without_header(tmp_path, header):
+def test_container_exit_status_file_of_format_1_is_read_with_or_without_a_header(tmp_path, header):
     (tmp_path / "warden.ends").write_bytes(protocol.pack([*header, EXIT]))
     assert from_results_file(str(tmp_path)).results == {"c": EXIT}
 
 
-def test_warden_results_of_a_newer_format_stop_recovery(tmp_path):
+def test_container_exit_status_file_of_a_newer_format_is_rejected_and_left_unchanged(tmp_path):
     path, content = tmp_path / "warden.ends", protocol.pack([["format", 2], EXIT])
     path.write_bytes(content)
     with pytest.raises(UnsupportedFormat, match=r"warden\.ends.*newer"):

@@ -11,18 +11,20 @@ from mesos_py.v1 import types_pb2 as pb
     ("total", "kept", "left"),
     [(16384, 1024, 15360), (2048, 1024, 1024), (2047, 1024, 1023), (1000, 1024, 500)],
 )
-def test_usable_size_is_the_total_minus_the_system_reserve_or_half(total, kept, left):
+def test_usable_host_capacity_is_the_total_minus_a_reserve_or_half_on_small_hosts(
+    total, kept, left
+):
     assert usable_mb(total, kept) == left
 
 
-def test_detect_finds_cpus_memory_and_the_default_port_range(tmp_path):
+def test_resource_detection_finds_cpus_memory_and_the_default_port_range(tmp_path):
     found = detect(tmp_path)
     assert found.scalar("cpus") >= 1
     assert found.scalar("mem") > 0
     assert found.ranges["ports"] == ((31000, 32000),)
 
 
-def test_flag_overrides_detected_resources_per_name(tmp_path):
+def test_resources_flag_overrides_detected_resources_per_name(tmp_path):
     merged = offered("cpus:2.5;gpus:1;ports:[1-9]", tmp_path)
     found = detect(tmp_path)
     assert (merged.scalar("cpus"), merged.scalar("gpus")) == (2.5, 1.0)

@@ -100,7 +100,9 @@ def test_http2_trailers_end_the_stream_once():
     assert transport.written == b""
 
 
-async def test_offers_count_as_resumed_only_after_all_peers_have_reconnected(tmp_path):
+async def test_failover_benchmark_records_offer_recovery_once_agents_and_frameworks_reregister(
+    tmp_path,
+):
     marker = tmp_path / "leader"
     marker.write_text("127.0.0.1:1")
     world = FailoverWorld(FileDetector(marker), PeerGroup(2), PeerGroup(1))
@@ -122,7 +124,7 @@ def offers(world: FailoverWorld) -> tuple[bool, bool]:
     return world.first_offer_s is not None, world.resumed_s is not None
 
 
-async def test_file_detector_follows_changes_to_its_file(tmp_path):
+async def test_file_based_leader_detector_follows_changes_to_its_file(tmp_path):
     marker = tmp_path / "leader"
     marker.write_text("127.0.0.1:1")
     detector = FileDetector(marker)

@@ -21,20 +21,20 @@ from bench.flow.workload import SLOTS
 from frameworks.flow.core.jobs import Input
 
 
-def test_tasks_share_the_bandwidth_left_by_background_traffic():
+def test_simulated_tasks_share_the_bandwidth_left_by_background_traffic():
     link = Link(inbound_mbps=8000, remaining_mbit={1: 1000, 2: 3000})
     assert link.advance(0.5) == []
     assert link.advance(10) == [(1, pytest.approx(0.5)), (2, pytest.approx(1.5))]
 
 
-def test_link_measurement_is_the_mean_rate_of_the_busier_direction():
+def test_simulated_network_link_reports_the_mean_rate_of_its_busier_direction():
     link = Link(outbound_mbps=4000, remaining_mbit={1: 12_000})
     link.advance(2)
     assert link.measure(2) == pytest.approx(6000)
     assert link.measure(2) == 4000
 
 
-def test_arrivals_are_deterministic_and_reach_the_target_utilization():
+def test_simulated_arrivals_are_deterministic_and_reach_the_target_utilization():
     arrivals = make_arrivals(0.8, 2000)
     assert arrivals == make_arrivals(0.8, 2000)
     background_mbps = sum(link.inbound_mbps for link in make_links())
@@ -55,7 +55,7 @@ def test_baseline_schedulers_pick_the_busier_machine_at_the_expected_rate(rule, 
     assert sum(rule([0, 5], rng) for _ in range(2000)) / 2000 == pytest.approx(share, abs=0.04)
 
 
-def test_response_times_include_the_wait_for_a_slot():
+def test_simulated_response_times_include_the_wait_for_a_slot():
     links, arrivals = [Link()], [Arrival(0, LINK_MBPS)] * (SLOTS + 1)
     response_s, queued_s = simulate(RulePlacer(pick_random, links), links, arrivals)
     assert response_s == pytest.approx([SLOTS] * SLOTS + [SLOTS + 1], abs=0.11)
@@ -67,12 +67,12 @@ def test_data_locality_share_is_weighted_by_input_size():
     assert local_share([(inputs, "b"), (inputs, "d"), ((), "a")]) == 37.5
 
 
-def test_shortest_ideal_task_duration_is_the_last_duration_before_responses_slow_down():
+def test_flow_benchmark_finds_the_shortest_task_duration_with_near_ideal_response_time():
     assert shortest_ideal([(4, 4.1), (2, 2.1), (1, 1.5), (0.5, 0.5)]) == 2
     assert shortest_ideal([(4, 9)]) is None
 
 
-def test_recovery_rounds_count_until_a_fast_round_without_a_backlog():
+def test_flow_benchmark_counts_recovery_rounds_until_one_is_fast_and_has_no_backlog():
     rounds = [(0, 0.1, 2), (1, 2.0, 900), (2, 1.0, 0), (2, 0.1, 50), (2, 0.1, 1)]
     keys = ("phase", "total_s", "waiting")
     assert recovery_rounds([dict(zip(keys, each, strict=True)) for each in rounds]) == 2

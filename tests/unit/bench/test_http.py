@@ -160,7 +160,7 @@ def hear(made, event):
     made.received(b"record", [event_to_dict(event)])
 
 
-def test_scheduler_declines_offers_in_one_call_or_accepts_each():
+def test_benchmark_scheduler_batches_declines_and_sends_one_accept_per_offer():
     made, line = scheduler()
     hear(made, offers("o1", "o2"))
     assert [call["type"] for call in line.calls] == ["DECLINE"]
@@ -171,7 +171,7 @@ def test_scheduler_declines_offers_in_one_call_or_accepts_each():
     assert (made.launched, made.offers, made.offer_events) == (4, 4, 2)
 
 
-def test_scheduler_acknowledges_only_updates_with_a_uuid():
+def test_benchmark_scheduler_acknowledges_only_updates_with_a_uuid():
     made, line = scheduler()
     hear(made, update())
     hear(made, update(pb.TASK_FINISHED))
@@ -182,7 +182,7 @@ def test_scheduler_acknowledges_only_updates_with_a_uuid():
     assert made.errors
 
 
-def test_scheduler_reconciles_again_once_all_tasks_are_answered():
+def test_benchmark_scheduler_reconciles_again_once_all_tasks_are_answered():
     made, line = scheduler()
     made.reconcile()
     asked = len(line.calls[0]["reconcile"]["tasks"])
@@ -201,7 +201,7 @@ def test_http_benchmark_baseline_request_has_first_record_and_at_once_fields():
     assert BaselineServer()._streams == {}
 
 
-async def test_poller_reads_whole_responses_and_counts_refusals():
+async def test_benchmark_http_poller_reads_whole_responses_and_counts_refusals():
     seen, transport = PollStats(), Transport()
     poller = Poller(b"GET", 1000.0, seen, lambda: True)
     poller.connection_made(transport)
@@ -251,7 +251,7 @@ def test_benchmark_rate_rows_report_rates_cpu_costs_and_ratios():
     ]
 
 
-def test_latency_baseline_rows_use_the_windows_without_polling():
+def test_http_benchmark_takes_its_latency_baseline_from_periods_without_polling():
     windows = [
         {"on": on, "took_ms": took, "cpu_s": 1.0, "seconds": 4.0}
         for on, took in ((False, [1.0, 2.0]), (True, [3.0, 4.0]))

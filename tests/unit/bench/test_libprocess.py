@@ -96,7 +96,7 @@ def cluster():
     return first, incoming, telling, wire
 
 
-def test_each_agent_registers_under_its_own_process_name(cluster):
+def test_each_emulated_agent_registers_under_its_own_libprocess_name(cluster):
     first, *_ = cluster
     assert [(sender, to, name) for sender, to, name, _ in first] == [
         (f"slave({number})@127.0.0.1:{PORT}", "master", "RegisterSlaveMessage") for number in (1, 2)
@@ -107,7 +107,7 @@ def test_each_agent_registers_under_its_own_process_name(cluster):
     assert amounts == {"cpus": 4.0, "mem": 512.0}
 
 
-def test_ping_is_answered_with_a_pong_to_its_sender(cluster):
+def test_libprocess_ping_is_answered_with_a_pong_to_its_sender(cluster):
     _, incoming, _, wire = cluster
     ping = message("slave(2)", "PingSlaveMessage", b"", sender="slave-observer(5)")
     incoming.data_received(ping)
@@ -115,7 +115,7 @@ def test_ping_is_answered_with_a_pong_to_its_sender(cluster):
     assert pong == (f"slave(2)@127.0.0.1:{PORT}", "slave-observer(5)", "PongSlaveMessage", b"")
 
 
-def test_agent_sends_running_updates_until_stopped_then_task_finished(cluster):
+def test_emulated_agent_sends_running_updates_until_stopped_then_task_finished(cluster):
     _, incoming, telling, wire = cluster
     framework = field(2, an_id(3, "F"))
     run = framework + field(4, field(1, b"name") + an_id(2, "T"))

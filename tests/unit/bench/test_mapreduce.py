@@ -32,7 +32,9 @@ def stage(tmp_path):
 
 
 @pytest.mark.parametrize("files", [1, 3])
-def test_corpus_repeats_its_sources_and_splits_files_at_line_ends(tmp_path, sources, files):
+def test_benchmark_corpus_repeats_its_sources_and_splits_files_at_line_ends(
+    tmp_path, sources, files
+):
     found = corpus.write(tmp_path / "text", 1000, files)
     texts = [path.read_bytes() for path in found.files]
     assert b"".join(texts) == (sources * 1000)[: found.size]
@@ -60,12 +62,12 @@ ORDERED = Variant("one", lambda out: {})
 UNORDERED = Variant("one", lambda out: {}, in_order=False)
 
 
-def test_sorted_parts_that_merge_to_the_expected_output_pass_the_check(stage):
+def test_sorted_parts_that_merge_to_the_expected_output_pass_the_benchmark_check(stage):
     out, wanted = result(stage, part_0=b"a\t1\nc\t3\n", part_1=b"b\t2\n")
     variants.check(ORDERED, out, wanted, stage)
 
 
-def test_unsorted_output_passes_only_for_an_unordered_variant(stage):
+def test_mapreduce_benchmark_accepts_unsorted_output_only_if_order_is_not_required(stage):
     out, wanted = result(stage, part_0=b"c\t3\na\t1\n", part_1=b"b\t2\n")
     variants.check(UNORDERED, out, wanted, stage)
     with pytest.raises(BenchFailed, match="differ"):
@@ -81,14 +83,14 @@ def test_missing_extra_or_changed_output_line_fails_the_benchmark_check(stage, p
         variants.check(ORDERED, out, wanted, stage)
 
 
-def test_pipeline_reports_cpu_time_per_stage(tmp_path):
+def test_benchmark_pipeline_reports_cpu_time_per_stage(tmp_path):
     busy = [sys.executable, "-S", "-c", "import time\nwhile time.process_time() < 0.2: pass"]
     used = pipelines.run([["echo", "a"], busy, ["cat"]], tmp_path / "out", tmp_path / "log")
     assert used[1] >= 0.2 > max(used[0], used[2])
 
 
 @pytest.mark.parametrize("at", [0, 1, 2])
-def test_pipeline_fails_if_any_stage_fails(tmp_path, at):
+def test_benchmark_pipeline_fails_if_any_stage_fails(tmp_path, at):
     stages = [["echo", "a"], ["cat"], ["cat"]]
     stages[at] = ["sh", "-c", "cat; echo because >&2; exit 3"]
     with pytest.raises(BenchFailed, match="exited with 3:\nbecause"):
@@ -106,7 +108,7 @@ def test_cpu_time_of_an_orphaned_process_is_metered():
         assert took.wall_s > 0
 
 
-def test_cluster_overhead_is_computed_per_round():
+def test_mapreduce_benchmark_computes_cluster_overhead_against_each_rounds_local_run():
     def job(text):
         return Variant(text, lambda out: {})
 
@@ -133,7 +135,7 @@ def test_cluster_overhead_is_computed_per_round():
     assert (spread.low, spread.median, spread.high) == pytest.approx((0, 10, 20))
 
 
-def test_excluding_third_party_engines_keeps_baselines_and_cluster_overhead_pairs(stage):
+def test_mapreduce_benchmark_without_third_party_engines_keeps_baseline_and_built_in_runs(stage):
     everybody = throughput.workloads(stage, "127.0.0.1:5050", slow_once=True)
     kept = throughput.without_third_party(everybody)
     assert throughput.pairs(kept) == throughput.pairs(everybody)
@@ -145,6 +147,6 @@ def test_excluding_third_party_engines_keeps_baselines_and_cluster_overhead_pair
     assert all(name.startswith("ours, ") for each in names.values() for name in each[1:])
 
 
-def test_reported_locality_is_the_median_over_rounds():
+def test_mapreduce_benchmark_locality_is_the_median_over_rounds():
     rounds = [locality.Round(here=here, elsewhere=10 - here) for here in (9, 2, 7)]
     assert locality.percent({locality.setting(1.0): rounds}, 1.0) == 70.0

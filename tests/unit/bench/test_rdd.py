@@ -29,7 +29,7 @@ def test_tiny_benchmark_size_still_writes_one_point_per_file(tmp_path):
     assert sizes == [points.LINE] * 4
 
 
-def test_parsed_block_has_one_row_per_point():
+def test_parsed_benchmark_input_block_has_one_row_per_point():
     block = gradient.block_of_text(points.lines(10, 15))
     assert block.shape == (5, gradient.FEATURES + 1)
     assert set(block[:, 0]) <= {-1.0, 1.0}
@@ -38,7 +38,7 @@ def test_parsed_block_has_one_row_per_point():
     assert np.array_equal(same, block)
 
 
-def test_gradient_matches_the_numerical_derivative_of_the_loss():
+def test_logistic_regression_gradient_matches_the_numerical_derivative_of_the_loss():
     block = gradient.block_of_text(points.lines(0, 50))
     weights = np.linspace(-1, 1, gradient.FEATURES)
 
@@ -62,7 +62,7 @@ def test_partial_gradients_sum_to_the_full_gradient():
     assert gradient.step(weights, whole) == pytest.approx(weights - gradient.RATE * whole[:-1] / 70)
 
 
-def test_generated_records_are_the_same_for_any_partition_count():
+def test_generated_benchmark_records_are_the_same_for_any_partition_count():
     whole = records.summary([records.checksum(records.generate(0, 1, 100))])
     parts = [records.checksum(records.generate(part, 3, 100)) for part in range(3)]
     assert records.summary(parts) == whole
@@ -88,13 +88,13 @@ def test_generated_benchmark_pairs_cover_every_key():
         ([], True),
     ],
 )
-def test_output_counts_as_ordered_only_if_sorted_within_and_across_partitions(parts, ordered):
+def test_rdd_benchmark_order_check_requires_sorting_within_and_across_partitions(parts, ordered):
     reported = [records.checksum((key, b"") for key in part) for part in parts]
     assert records.summary(reported)["ordered"] is ordered
 
 
 @pytest.mark.parametrize("weights", [[1.0, 2.0 + 2e-9], [float("nan"), 2.0]])
-def test_weights_outside_the_tolerance_fail_the_benchmark(weights):
+def test_regression_weights_outside_the_tolerance_fail_the_benchmark(weights):
     one = Variant("one", [])
     logistic.check(one, [1.0, 2.0 + 5e-10], [1.0, 2.0])
     with pytest.raises(BenchFailed, match="one computed"):
@@ -116,7 +116,7 @@ def test_wrong_count_keys_or_order_fail_the_benchmark(what, bad):
         shuffles.check(what, Variant("one", []), {**wanted, **bad}, wanted)
 
 
-def test_order_is_not_checked_for_the_reduce_workload():
+def test_rdd_benchmark_does_not_check_output_order_for_the_reduce_workload():
     wanted = {"count": 3, "keys": 5, "ordered": False}
     shuffles.check(shuffles.REDUCE, Variant("one", []), {**wanted, "ordered": True}, wanted)
 
@@ -141,7 +141,7 @@ def test_program_without_timings_fails_the_benchmark(stage):
         variants.run(stage, Variant("one", [sys.executable, "-c", script]), Runs())
 
 
-def test_variants_omit_unavailable_engines_and_all_peers_in_quick_mode(stage, tmp_path):
+def test_rdd_benchmark_skips_third_party_engines_if_unavailable_or_in_quick_mode(stage, tmp_path):
     assert [one.name for one in tasks.make_variants(stage, tasks.Load(5, 1))] == [
         "plain Python, a pool",
         "ours",
@@ -155,7 +155,7 @@ def test_variants_omit_unavailable_engines_and_all_peers_in_quick_mode(stage, tm
     assert len(tasks.make_variants(alone, tasks.Load(5, 1))) == 2
 
 
-def test_rdd_and_pyspark_variants_differ_only_in_the_engine(stage, tmp_path):
+def test_rdd_and_pyspark_benchmark_variants_differ_only_in_the_engine(stage, tmp_path):
     beside = Environment(stage.running, 2, tmp_path / "python", quick=False, timeout_s=1.0)
     each = shuffles.make_variants(beside, shuffles.Load(10, 2))[shuffles.SORT]
     ours, theirs = (list(one.argv[1:]) for one in each[1:3])
@@ -164,13 +164,13 @@ def test_rdd_and_pyspark_variants_differ_only_in_the_engine(stage, tmp_path):
     assert ours == theirs
 
 
-def test_per_task_time_is_the_lap_time_divided_by_the_task_count():
+def test_benchmark_per_task_time_is_the_lap_time_divided_by_the_task_count():
     runs = Runs(laps_s=[[2.0, 3.0, 6.0]])
     spread = tasks.per_task_ms(runs, 1000)
     assert (spread.low, spread.median, spread.high) == (1.0, 2.0, 3.0)
 
 
-def test_speedup_uses_cluster_runs_only_if_both_variants_have_them():
+def test_rdd_speedup_over_mapreduce_uses_cluster_timings_only_if_both_have_them():
     load = logistic.Load(1, 2, 1)
     assert load.marks == [1, 2]
     found = {logistic.CACHED: Runs(laps_s=[[1.0, 2.0]])}

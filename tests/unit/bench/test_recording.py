@@ -4,7 +4,7 @@ from bench.master_cpu.recording import AGENT, FRAMEWORK, Script, load, save
 from mesos_py.v1 import agent_pb2, scheduler_pb2
 
 
-def test_recorded_scripts_round_trip_and_their_traffic_is_counted(tmp_path):
+def test_benchmark_traffic_recording_is_saved_with_message_counts_and_loaded_for_replay(tmp_path):
     pong = agent_pb2.Calls(calls=[agent_pb2.Call(type=agent_pb2.Call.PONG)] * 3)
     ping = agent_pb2.Events(events=[agent_pb2.Event(type=agent_pb2.Event.PING)], epoch=1)
     script = Script(AGENT, [(False, ping), (True, pong), (False, ping)])

@@ -23,7 +23,7 @@ def mean(values):
 
 @pytest.mark.parametrize(("scenario", "reading"), CASES)
 @pytest.mark.extended
-def test_without_revocation_the_reactive_framework_waits_for_greedy_tasks(scenario, reading):
+def test_without_revocation_a_latency_sensitive_framework_waits_for_a_greedy_one(scenario, reading):
     story = run(scenario, reading, revocation=False)
     least, average, most = EXPECTED[scenario, reading].without
     latencies = story.latencies()
@@ -36,7 +36,9 @@ def test_without_revocation_the_reactive_framework_waits_for_greedy_tasks(scenar
 
 @pytest.mark.parametrize(("scenario", "reading"), CASES)
 @pytest.mark.extended
-def test_with_revocation_reactive_latency_is_close_to_running_alone(scenario, reading):
+def test_revocation_keeps_a_frameworks_mean_latency_within_10_percent_of_running_alone(
+    scenario, reading
+):
     story = run(scenario, reading)
     alone = run(scenario, reading, greedy=False).latencies()
     assert set(alone) == {REACTIVE_S}
@@ -47,7 +49,9 @@ def test_with_revocation_reactive_latency_is_close_to_running_alone(scenario, re
 
 
 @pytest.mark.parametrize(("scenario", "reading"), CASES)
-def test_revocation_kills_only_the_needed_tasks_in_the_first_round(scenario, reading):
+def test_revocation_kills_only_enough_greedy_framework_tasks_to_meet_the_initial_demand(
+    scenario, reading
+):
     story = run(scenario, reading)
     expected = EXPECTED[scenario, reading]
     killed = story.killed()
@@ -72,7 +76,7 @@ def test_revocation_grace_period_delays_only_the_first_tasks(grace_s):
 @pytest.mark.parametrize("response_s", [0.5, 1.0, 5.0])
 @pytest.mark.parametrize(("scenario", "reading"), CASES)
 @pytest.mark.extended
-def test_slow_offer_responses_cause_no_extra_kills(scenario, reading, response_s):
+def test_slow_offer_responses_cause_no_extra_revocation_kills(scenario, reading, response_s):
     story = run(scenario, reading, response_s=response_s)
     assert len(story.killed()) == EXPECTED[scenario, reading].kills
     assert mean(story.latencies()) <= 1.1 * REACTIVE_S

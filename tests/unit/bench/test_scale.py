@@ -32,7 +32,7 @@ def frames(connection):
     return found
 
 
-async def test_each_stream_gets_its_own_messages(connection):
+async def test_interleaved_http2_streams_each_receive_only_their_own_messages(connection):
     receivers = {
         connection.open("/s/M", receiver): receiver for receiver in (Receiver(), Receiver())
     }

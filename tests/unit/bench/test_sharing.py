@@ -36,7 +36,7 @@ def work_s(workload):
     return sum(sum(stage) for job in workload.jobs for stage in job.stages)
 
 
-def test_the_full_workloads_have_the_published_job_sizes(full):
+def test_unscaled_sharing_benchmark_workloads_have_the_published_job_sizes(full):
     sizes = {name: Counter(len(job.stages[0]) for job in full[name].jobs) for name in NAMES}
     assert sizes == {
         FACEBOOK: {1: 38, 2: 18, 10: 14, 50: 12, 100: 6, 200: 6, 400: 6},
@@ -49,11 +49,11 @@ def test_the_full_workloads_have_the_published_job_sizes(full):
 
 
 @pytest.mark.parametrize(("name", "cpus"), [(LARGE, 96), (ALS, 96), (MPI, 24)])
-def test_task_durations_add_up_to_the_published_static_times(full, name, cpus):
+def test_sharing_benchmark_work_matches_the_published_static_partitioning_times(full, name, cpus):
     assert work_s(full[name]) / cpus == pytest.approx(PUBLISHED_S[name][0], rel=0.01)
 
 
-def test_scaling_down_keeps_the_arrivals_and_the_work_per_node(full):
+def test_scaling_down_the_sharing_benchmark_keeps_the_arrivals_and_the_work_per_node(full):
     assert sharing.REAL.nodes == 8
     for small in generate(sharing.REAL, 0):
         assert [job.gap_s for job in small.jobs] == [job.gap_s for job in full[small.name].jobs]
@@ -69,7 +69,7 @@ def test_same_seed_generates_the_same_workloads():
 
 
 @pytest.mark.parametrize("shrink", [0, 5, 48])
-def test_shrink_factor_that_leaves_partial_partitions_is_rejected(shrink):
+def test_benchmark_shrink_factor_that_leaves_partial_cluster_partitions_is_rejected(shrink):
     with pytest.raises(ValueError, match=f"shrink: {shrink}"):
         Scale(shrink=shrink)
 
@@ -79,7 +79,7 @@ def workload(name, *jobs, serial=False):
     return Workload(name, [Job(n, gap, stages) for n, (gap, stages) in enumerate(jobs)], serial)
 
 
-def test_a_serial_schedule_counts_gaps_from_the_end_of_the_previous_job():
+def test_serial_benchmark_workload_delays_each_job_from_the_end_of_the_previous_one():
     schedule = Schedule(workload(ALS, (0, ()), (120, ()), serial=True))
     first = schedule.submit(1)
     assert schedule.next_s == math.inf
@@ -90,7 +90,7 @@ def test_a_serial_schedule_counts_gaps_from_the_end_of_the_previous_job():
     assert schedule.spans() == [(1, 50), (171, 200)]
 
 
-def test_a_late_submission_does_not_delay_the_next_arrival():
+def test_late_benchmark_job_submission_does_not_delay_the_next_arrival():
     schedule = Schedule(workload(FACEBOOK, (0, ()), (10, ())))
     first = schedule.submit(3)
     assert schedule.next_s == 10
@@ -107,7 +107,7 @@ def recorded(end_s, *samples):
     return run
 
 
-def test_allocation_is_time_weighted_up_to_the_end_of_the_shorter_run():
+def test_static_and_shared_cluster_allocation_is_averaged_over_the_shorter_benchmark_run():
     found = Comparison(
         static=recorded(210, (0, 0.25), (150, 0.0)), shared=recorded(100, (0, 0.75), (80, 0.25))
     )
@@ -122,12 +122,12 @@ def test_allocation_is_time_weighted_up_to_the_end_of_the_shorter_run():
 
 
 @pytest.mark.parametrize(("middle_end_s", "met"), [(199, True), (197, False)])
-def test_speedup_target_is_checked_against_the_median(middle_end_s, met):
+def test_sharing_benchmark_meets_its_target_only_if_the_median_speedup_does(middle_end_s, met):
     found = [Comparison(recorded(end_s), recorded(100)) for end_s in (100, middle_end_s, 900)]
     assert sharing.meets_target(found) is met
 
 
-def test_with_workload_replaces_one_workload_from_another_run():
+def test_benchmark_run_can_take_the_results_of_one_workload_from_another_run():
     first, other = recorded(40, (0, 0.25), (30, 0.125)), recorded(25, (5, 0.5))
     combined = first.with_workload(LARGE, other)
     assert combined.jobs == {**first.jobs, LARGE: other.jobs[LARGE]}
@@ -151,14 +151,14 @@ def test_mapreduce_jobs_in_one_framework_share_its_slots_fairly():
     assert run.jobs[FACEBOOK] == [(0, 40), (1, 20)]
 
 
-def test_revoked_rdd_executor_leaves_when_its_task_ends():
+def test_simulated_rdd_executor_is_released_after_revocation_when_its_task_ends():
     stages = ((5, 10, 10, 10), (10, 1, 1, 1))
     workloads = [workload(ALS, (0, stages), serial=True), workload(FACEBOOK, (1, ((5,),)))]
     run = simulated.simulate(workloads, 1, shared=True)
     assert run.jobs == {ALS: [(0, 20)], FACEBOOK: [(1, 10)]}
 
 
-def test_mapreduce_demand_revokes_an_executor_whose_task_is_rerun():
+def test_simulated_mapreduce_demand_revokes_an_rdd_executor_whose_task_is_rerun():
     workloads = [workload(ALS, (0, ((100,) * 4,)), serial=True), workload(FACEBOOK, (1, ((5,),)))]
     run = simulated.simulate(workloads, 1, shared=True)
     # The map starts after the revocation delay of 1 s and the grace period of 5 s.

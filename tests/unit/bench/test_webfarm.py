@@ -13,7 +13,7 @@ def sample(at_s, serving, offered=100.0):
     return Sample(at_s, offered, rate=None, wanted=2, serving=serving, rates=[])
 
 
-def test_longest_period_matching_a_condition_includes_one_poll_interval():
+def test_webfarm_benchmark_adds_one_poll_interval_to_the_longest_matching_sample_period():
     few = [sample(at, serving) for at, serving in enumerate([1, 2, 1, 1, 2, 1])]
     assert longest(few, lambda s: s.serving < 2) == pytest.approx(1 + POLL_S)
     assert longest(few, lambda s: s.serving < 1) == 0
@@ -21,7 +21,7 @@ def test_longest_period_matching_a_condition_includes_one_poll_interval():
 
 
 @pytest.mark.parametrize(("load", "servers"), [(0, 1), (40, 1), (40.1, 2), (80, 2), (260, 7)])
-def test_servers_for_keeps_the_load_per_server_within_the_target(load, servers):
+def test_webfarm_server_count_keeps_the_load_per_server_within_the_target(load, servers):
     assert servers_for(load) == servers
 
 
@@ -34,7 +34,7 @@ def test_webfarm_timeline_keeps_only_the_first_last_and_changed_rows():
     assert changes([]) == []
 
 
-def test_csv_table_has_one_column_per_server(tmp_path):
+def test_webfarm_benchmark_csv_table_has_one_column_per_server(tmp_path):
     rows: list[dict[str, Any]] = [
         {"at_s": 0.0, "offered": 5.0, "rate": None, "wanted": 1, "serving": 0, "rates": []},
         {"at_s": 0.5, "offered": 7.5, "rate": 7, "wanted": 2, "serving": 2, "rates": [3.5, 4]},

@@ -41,7 +41,7 @@ def test_example_config_loads_unmodified(daemon):
 
 
 @pytest.mark.parametrize("daemon", DAEMONS)
-def test_commented_out_settings_equal_the_flag_defaults(daemon):
+def test_commented_out_example_config_settings_equal_the_flag_defaults(daemon):
     declared = {each.name: each for each in flags_of(DAEMONS[daemon])}
     lines = DEFAULT.findall(text_of(daemon))
     assert len(lines) > 5
@@ -53,7 +53,7 @@ def test_commented_out_settings_equal_the_flag_defaults(daemon):
 
 
 @pytest.mark.parametrize("daemon", DAEMONS)
-def test_example_values_in_comments_are_valid(daemon):
+def test_example_values_in_config_file_comments_are_valid(daemon):
     lines = EXAMPLE.findall(text_of(daemon))
     assert lines
     for line in lines:
@@ -61,7 +61,7 @@ def test_example_values_in_comments_are_valid(daemon):
 
 
 @pytest.mark.parametrize("daemon", DAEMONS)
-def test_commented_out_settings_all_use_the_syntax_for_default_values(daemon):
+def test_commented_out_example_config_settings_all_use_the_same_syntax(daemon):
     """Catch comments that look like settings but would escape the other checks."""
     for line in text_of(daemon).splitlines():
         if re.match(r"#\s*[a-z][a-z-]* = ", line):

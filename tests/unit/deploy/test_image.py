@@ -24,7 +24,7 @@ def context() -> set[str]:
     return sent
 
 
-def test_build_context_contains_only_the_files_needed_to_install():
+def test_docker_build_context_contains_only_the_files_needed_to_install():
     sent = context()
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())
     packages = project["tool"]["setuptools"]["packages"]["find"]["include"]

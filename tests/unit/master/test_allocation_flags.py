@@ -120,7 +120,7 @@ def test_empty_min_offer_allows_any_max_offer():
         ("first_offer_timeout", "-1s", "must not be negative"),
     ],
 )
-def test_invalid_flag_value_is_rejected_with_a_reason(name, text, reason):
+def test_invalid_allocator_flag_value_is_rejected_with_a_reason(name, text, reason):
     with pytest.raises(InvalidValue) as caught:
         flags(**{name: text})
     assert reason in caught.value.message
@@ -153,7 +153,7 @@ def test_invalid_flag_value_is_rejected_with_a_reason(name, text, reason):
         ),
     ],
 )
-def test_error_for_conflicting_flags_names_both(given, message):
+def test_error_for_conflicting_allocator_flags_names_both(given, message):
     with pytest.raises(InvalidValue) as caught:
         make_allocator(flags(**given), {})
     assert caught.value.message == message

@@ -194,7 +194,7 @@ async def test_lost_leadership_ends_the_term_and_the_next_term_starts_fresh(scen
     assert len(ids) >= 3  # ids from different terms must not collide
 
 
-async def test_stored_state_is_recovered_in_the_next_term(scene):
+async def test_stored_state_is_recovered_in_the_next_leader_term(scene):
     election = await scene.lead()
     core, done = scene.terms[0].shell.core, asyncio.Event()
     core.update_roles(weight_changes({"web": 3.0}), scene.terms[0].shell.now(), done.set)
@@ -206,7 +206,7 @@ async def test_stored_state_is_recovered_in_the_next_term(scene):
     assert scene.terms[1].shell.core.cluster.weights == {"web": 3.0}
 
 
-async def test_failing_write_callback_does_not_block_later_callbacks(scene):
+async def test_failing_registry_write_callback_does_not_block_later_callbacks(scene):
     await scene.lead()
     term, done = scene.terms[0], asyncio.Event()
 
@@ -221,7 +221,7 @@ async def test_failing_write_callback_does_not_block_later_callbacks(scene):
     assert (term.shell.failures, registry.has_pending) == (1, False)
 
 
-async def test_superseded_term_ends_without_confirming_the_write(
+async def test_superseded_leader_steps_down_without_confirming_its_registry_write(
     scene,
 ):
     await scene.lead()
@@ -252,7 +252,7 @@ async def test_damaged_registry_stops_the_master_with_its_error(scene):
     assert election.resigned.is_set()
 
 
-async def test_epoch_is_raised_above_a_newer_epoch_reported_by_an_agent(scene):
+async def test_leader_epoch_is_raised_above_a_newer_epoch_reported_by_an_agent(scene):
     await scene.lead()
     term = scene.terms[0]
     term.links.newer_epoch(41)
@@ -266,7 +266,7 @@ async def test_epoch_is_raised_above_a_newer_epoch_reported_by_an_agent(scene):
     assert scene.shelf.epoch == 42
 
 
-async def test_term_ends_if_the_registry_confirms_an_agents_newer_epoch(scene):
+async def test_leader_steps_down_if_the_registry_confirms_a_newer_epoch_seen_by_an_agent(scene):
     await scene.lead()
     await MemoryStorage(scene.shelf).claim()
     scene.terms[0].links.newer_epoch(2)
@@ -274,7 +274,7 @@ async def test_term_ends_if_the_registry_confirms_an_agents_newer_epoch(scene):
     assert scene.shelf.epoch == 2
 
 
-async def test_stop_during_candidacy_resigns_without_starting_a_term(scene):
+async def test_master_stopped_during_candidacy_resigns_without_starting_a_term(scene):
     election = await scene.candidacy(0)
     await scene.leadership.stop()
     async with asyncio.timeout(5):
@@ -282,7 +282,7 @@ async def test_stop_during_candidacy_resigns_without_starting_a_term(scene):
     assert (election.resigned.is_set(), scene.terms) == (True, [])
 
 
-async def test_stop_while_leading_closes_links_and_resigns(scene):
+async def test_master_stopped_while_leading_closes_its_connections_and_resigns(scene):
     election = await scene.lead()
     term = scene.terms[0]
     await scene.leadership.stop()
@@ -292,7 +292,7 @@ async def test_stop_while_leading_closes_links_and_resigns(scene):
     assert (term.lease.ended.is_set(), election.resigned.is_set()) == (True, True)
 
 
-async def test_pending_operator_call_fails_with_unavailable_when_the_term_ends(scene):
+async def test_pending_operator_call_fails_with_unavailable_when_the_leader_term_ends(scene):
     election = await scene.lead()
     term = scene.terms[0]
     term.links.on_store = lambda: None  # nothing is ever stored

@@ -64,7 +64,7 @@ def rule(*groups):
         ("text_not_matches", "r", True, False),
     ],
 )
-def test_each_predicate_evaluates_present_and_missing_text_attributes(
+def test_each_constraint_predicate_evaluates_present_and_missing_text_attributes(
     kind, operand, on_host, on_bare
 ):
     constraint = rule([on("rack", kind, operand)])
@@ -73,11 +73,11 @@ def test_each_predicate_evaluates_present_and_missing_text_attributes(
 
 
 @pytest.mark.parametrize("kind", ["exists", "text_equals", "text_not_equals", "text_matches"])
-def test_non_text_attribute_passes_the_text_predicates(kind):
+def test_non_text_attribute_passes_the_text_constraint_predicates(kind):
     assert rule([on("cores", kind, "no")]).allows(HOST)
 
 
-def test_non_text_attribute_counts_as_existing():
+def test_non_text_attribute_fails_a_not_exists_constraint():
     assert not rule([on("cores", "not_exists")]).allows(HOST)
 
 
@@ -113,7 +113,7 @@ def test_constraint_str_is_a_readable_expression():
     assert str(constraint) == "rack equals r1 and gpu not exists or hostname not matches db.*"
 
 
-def test_hosts_only_allows_only_the_listed_hosts():
+def test_hosts_only_constraint_allows_only_the_listed_hosts():
     wire = sched.OfferConstraints(role_constraints={"*": hosts_only(["web1", "web2"])})
     constraint = from_proto("offer_constraints", wire, ("*",))["*"]
     assert constraint.allows(HOST)

@@ -90,7 +90,7 @@ def lead(follower: fake.FakeMaster, leader: fake.FakeMaster) -> None:
 # --- finding the leader -------------------------------------------------------
 
 
-def test_client_follows_a_not_leader_redirect_and_remembers_the_leader(make_master):
+def test_operator_client_follows_a_not_leader_redirect_and_remembers_the_leader(make_master):
     first, second = make_master(), make_master()
     lead(first, second)
     second.agents.append(fake.agent(0))
@@ -116,12 +116,12 @@ def test_master_without_a_known_leader_raises_master_unreachable(master, client)
         client.agents()
 
 
-def test_client_falls_back_to_the_next_address_if_one_refuses(master, nobody):
+def test_operator_client_falls_back_to_the_next_address_if_one_refuses(master, nobody):
     with OperatorClient(f"{nobody},127.0.0.1:{master.port}") as client:
         assert client.version().version == "9.9.9"
 
 
-def test_client_falls_back_to_the_next_address_if_one_hangs(master, black_hole):
+def test_operator_client_falls_back_to_the_next_address_if_one_hangs(master, black_hole):
     address = f"{black_hole},127.0.0.1:{master.port}"
     with OperatorClient(address, timeout_s=0.4) as client:
         assert client.version().version == "9.9.9"
@@ -135,7 +135,7 @@ def test_unreachable_error_names_every_address(nobody, black_hole):
     assert black_hole in str(caught.value)
 
 
-def test_client_follows_repeated_leader_changes(make_master):
+def test_operator_client_follows_repeated_leader_changes(make_master):
     first, second = make_master(), make_master()
     with OperatorClient(f"127.0.0.1:{first.port},127.0.0.1:{second.port}") as client:
         client.agents()
@@ -255,7 +255,7 @@ def test_interrupted_log_read_resumes_without_loss_or_duplication(
     assert read(client, follow=follow, **options) == wanted
 
 
-def test_read_without_follow_fails_at_once_if_the_agent_is_unavailable(master, client):
+def test_log_read_without_follow_fails_at_once_if_the_agent_is_unavailable(master, client):
     master.files["t", "stdout"] = b"x"
     master.before_chunk = raise_away
     with pytest.raises(Unavailable, match="agent S0 is away"):
@@ -316,7 +316,9 @@ def test_invalid_grace_periods_name_the_field(client, seconds):
 # --- elections ----------------------------------------------------------------
 
 
-def test_client_polls_through_an_election_before_repeating_the_call(master, nobody, no_pauses):
+def test_operator_client_polls_through_an_election_before_repeating_the_call(
+    master, nobody, no_pauses
+):
     def sleep(seconds):
         no_pauses.now += seconds
         if no_pauses.now > 45:

@@ -12,7 +12,7 @@ import mesos_py
 FORKING = "GRPC_ENABLE_FORK_SUPPORT"
 
 
-def test_every_exported_name_resolves():
+def test_every_exported_sdk_name_resolves():
     for name in mesos_py.__all__:
         assert getattr(mesos_py, name) is not None
     assert set(mesos_py.__all__) <= set(dir(mesos_py))
@@ -35,7 +35,7 @@ def test_importing_errors_or_resources_does_not_load_grpc():
 
 
 @pytest.mark.parametrize(("given", "there"), [({}, "0"), ({FORKING: "1"}, "1")])
-def test_import_disables_grpc_fork_support_unless_it_is_set(given, there):
+def test_sdk_import_disables_grpc_fork_support_unless_the_environment_configures_it(given, there):
     """Prevent gRPC's fork handlers from aborting about one in thirty `preexec_fn` subprocesses
     before `exec`.
     """

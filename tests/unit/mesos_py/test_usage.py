@@ -54,7 +54,7 @@ def only(before: Usage | None, after: Usage):
 # ---- Rates ------------------------------------------------------------------------------
 
 
-def test_rate_is_the_counter_increase_per_second_of_container_time():
+def test_usage_rate_is_the_counter_increase_per_second_of_container_time():
     before = busy(100, 10, cpus_system_time_secs=1, io_read_bytes=1000)
     after = busy(104, 11, cpus_system_time_secs=4, io_read_bytes=5000)
     row = only(before, after)
@@ -69,33 +69,33 @@ def test_first_usage_sample_has_gauges_but_no_rates():
     assert (row["cpu"], row["memory"], row["pids"]) == (None, 5, 2)
 
 
-def test_counter_reset_gives_a_zero_rate():
+def test_usage_counter_reset_gives_a_zero_rate():
     assert only(busy(100, 50), busy(102, 3))["cpu"] == 0
 
 
 @pytest.mark.parametrize("at", [100, 99])
-def test_rate_is_none_if_the_timestamp_did_not_advance(at):
+def test_usage_rate_is_none_if_the_timestamp_did_not_advance(at):
     assert only(busy(100, 1), busy(at, 2))["cpu"] is None
 
 
-def test_counter_missing_from_either_sample_has_no_rate():
+def test_usage_counter_missing_from_either_sample_has_no_rate():
     assert only(busy(100, 1), busy(101, 2, io_read_bytes=5))["io_read"] is None
     assert only(busy(100, 1, io_read_bytes=5), busy(101, 2))["io_read"] is None
 
 
-def test_new_container_has_no_rates_and_exited_container_has_no_row():
+def test_new_container_has_no_rates_and_exited_container_has_no_usage_row():
     before = look(h=[container("old", timestamp=1, cpus_user_time_secs=1)])
     after = look(h=[container("new", timestamp=2, cpus_user_time_secs=9)])
     row = only(before, after)
     assert (row["container_id"], row["cpu"]) == ("new", None)
 
 
-def test_container_without_statistics_still_has_a_row():
+def test_container_without_statistics_still_has_a_usage_row():
     row = only(None, look(h=[container("c")]))
     assert (row["cpu"], row["memory"], row["cpus"], row["mem"]) == (None, None, 1, 64)
 
 
-def test_throttled_is_the_fraction_of_throttled_periods_between_samples():
+def test_cpu_throttling_is_the_fraction_of_throttled_periods_between_samples():
     before = busy(1, 0, cpus_nr_periods=100, cpus_nr_throttled=10)
     after = busy(2, 0, cpus_nr_periods=110, cpus_nr_throttled=15)
     assert only(before, after)["throttled"] == 0.5

@@ -64,7 +64,7 @@ class Unready:
         await self.ready.wait()
 
 
-async def test_leader_lookup_waits_until_the_agent_may_register():
+async def test_agent_looks_up_the_leader_only_when_it_is_ready_to_register():
     detector, agent = Asked(), Unready()
     link = MasterLink(detector, agent, Backoff(1, 1, lambda: 0.5), "this run")  # type: ignore[arg-type]
     running = asyncio.create_task(link.run())

@@ -130,7 +130,7 @@ async def test_kill_is_ordered_after_a_launch_that_waits_for_the_checkpoint(shel
     assert launcher.done == ["launch", "kill"]
 
 
-async def test_registration_waits_until_reservations_are_checkpointed(shell, disk):
+async def test_agent_registration_waits_until_reservations_are_checkpointed(shell, disk):
     """Keep them out of REGISTER too, or the agent would report what its next run forgets."""
     await shell.may_register()
     disk.full = True

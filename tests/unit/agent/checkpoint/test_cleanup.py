@@ -31,7 +31,7 @@ def read(work_dir):
         checkpoint.close()
 
 
-def test_cleanup_reads_the_agent_id_from_a_checkpoint_with_reservations(tmp_path):
+def test_agent_cleanup_reads_the_agent_id_from_a_checkpoint_with_reservations(tmp_path):
     """Cover that cleanup is given no resources to which the reservations could apply."""
     write(tmp_path, AGENT, KEPT)
     assert cleanup._read(tmp_path) == ("A1", {})
@@ -56,19 +56,21 @@ def test_agent_cleanup_keeps_a_corrupt_reservation_record(tmp_path):
 
 
 @pytest.mark.parametrize("kept", [True, False], ids=["reserved", "not"])
-def test_cleanup_without_keep_reserved_deletes_the_whole_checkpoint(tmp_path, kept):
+def test_agent_cleanup_deletes_the_whole_checkpoint_unless_asked_to_keep_reservations(
+    tmp_path, kept
+):
     write(tmp_path, AGENT, *([KEPT] if kept else []))
     cleanup._forget(tmp_path, keep_reserved=False)
     assert list(tmp_path.iterdir()) == []
 
 
-def test_cleanup_deletes_a_checkpoint_without_reservations(tmp_path):
+def test_agent_cleanup_deletes_a_checkpoint_without_reservations(tmp_path):
     write(tmp_path, AGENT)
     cleanup._forget(tmp_path, keep_reserved=True)
     assert list(tmp_path.iterdir()) == []
 
 
-def test_unreadable_checkpoint_is_kept_and_the_error_suggests_recover_forget(tmp_path):
+def test_unreadable_checkpoint_is_kept_and_the_error_suggests_the_recover_forget_option(tmp_path):
     """Keep the file, because it may hold reservations."""
     (tmp_path / store.NAME).write_bytes(b"rubbish " * 1000)
     with pytest.raises(

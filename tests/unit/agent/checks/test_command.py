@@ -53,7 +53,7 @@ class Scene:
         return self.ended[-1][1]
 
 
-def test_probe_inherits_the_containers_settings_and_has_its_own_id():
+def test_command_probe_inherits_the_containers_settings_and_has_its_own_id():
     scene = Scene()
     given = pb.Environment.Variable(name="A", value="2")
     scene.probe(value="look", environment=pb.Environment(variables=[given]))
@@ -94,7 +94,7 @@ def test_probe_that_the_warden_could_not_attempt_is_inconclusive():
     assert scene.ended == [(1, Outcome(None, None, "OSError: Too many open files"))]
 
 
-def test_next_probe_waits_until_the_stopped_one_has_exited():
+def test_next_command_probe_waits_until_the_cancelled_probe_has_exited():
     scene = Scene()
     scene.probe(1)
     scene.probes.stop_probe("c", "health")
@@ -119,7 +119,9 @@ def test_stop_probe_also_cancels_the_queued_probe():
 
 
 @pytest.mark.parametrize(("stopped", "expected"), [(False, [1]), (True, [])])
-def test_warden_loss_makes_running_probes_inconclusive_unless_stopped(stopped, expected):
+def test_warden_loss_reports_running_probes_as_inconclusive_except_cancelled_ones(
+    stopped, expected
+):
     scene = Scene()
     scene.probe(1)
     scene.probes.on_warden_message("probing", "c.health", 77)
@@ -142,7 +144,7 @@ def test_warden_loss_also_ends_the_queued_probe():
     assert [number for number, _ in scene.ended] == [2]
 
 
-def test_probe_after_agent_restart_leaves_container_settings_to_the_warden():
+def test_probe_request_after_an_agent_restart_omits_the_containers_launch_settings():
     scene = Scene(known=False)
     scene.probe()
     request = scene.sent[0][1]
@@ -150,7 +152,7 @@ def test_probe_after_agent_restart_leaves_container_settings_to_the_warden():
     assert request["env"] == {"MESOS_CONTAINER_ID": "c.health"}
 
 
-def test_start_settings_are_stored_only_for_containers_with_command_checks():
+def test_launch_settings_are_stored_only_for_containers_with_command_checks():
     scene = Scene(known=False)
     plain, tcp = base(), base()
     scene.probes.about_to_start(plain, [pb.TaskInfo()])

@@ -163,7 +163,7 @@ async def test_group_task_probe_uses_the_user_of_the_tasks_command(scene):
     assert scene.users.asked == ["somebody"]
 
 
-async def test_warden_response_is_reported_as_the_group_probes_outcome(scene):
+async def test_task_group_probe_that_exits_0_is_reported_as_successful(scene):
     scene.run()
     scene.probe(number=3)
     _, request, _ = await scene.asked()
@@ -226,7 +226,7 @@ async def test_blocked_user_lookups_do_not_exhaust_the_thread_pool(scene, slow):
     assert slow.most_inside <= MAX_LOOKUPS
 
 
-async def test_probe_with_an_unknown_owner_does_not_run_as_the_agents_user(scene):
+async def test_probe_of_a_framework_with_an_unknown_owner_does_not_run_as_the_agents_user(scene):
     scene.run()
     for executor in scene.world.core.state.executors.values():
         executor.framework = Framework(pb.FrameworkInfo(), owner_known=False)
@@ -258,7 +258,7 @@ async def test_stopping_a_running_probe_sends_sigkill(scene):
     assert scene.sent[-1] == ["signal", request["id"], 9]
 
 
-async def test_command_task_probes_use_the_launchers_start_settings(scene):
+async def test_command_task_probe_inherits_the_tasks_launch_environment(scene):
     info = command("t", health_check=health_command("true"))
     scene.world.run(info)
     scene.world.started("t")
@@ -278,7 +278,7 @@ async def test_command_task_probes_use_the_launchers_start_settings(scene):
     assert (request["id"], request["env"]["A"]) == (f"{container_id}.health", "1")
 
 
-async def test_default_executors_start_settings_are_never_stored_for_probes(scene):
+async def test_privileged_launch_settings_of_the_default_executor_are_not_stored_for_probes(scene):
     """Never reuse them, because the default executor runs with the agent's privileges."""
     health = health_command("true")
     request: Any = {"id": "c"}

@@ -173,7 +173,7 @@ def test_draining_executor_is_shut_down_after_its_last_task_ends(world):
     assert world.kills()[-1] == (world.container("ex"), "KILL")
 
 
-def test_idle_executor_is_shut_down_at_once_and_killed_at_the_drain_grace(world):
+def test_drain_shuts_down_an_idle_executor_and_kills_it_after_the_grace_period(world):
     on_executor(world, "t", shutdown_grace_period=pb.DurationInfo(nanoseconds=60 * 10**9))
     killed(world, "t")
     assert "SHUTDOWN" not in world.executor_event_types("ex")

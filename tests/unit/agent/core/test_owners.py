@@ -103,7 +103,7 @@ def test_an_executor_refuses_tasks_that_were_authorized_for_another_user(world):
     assert "was started for a user other than 'bin'" in world.last("t3").message
 
 
-def test_a_finished_sandbox_keeps_its_user_when_the_id_is_reused(world):
+def test_finished_container_keeps_its_user_when_the_framework_changes_user(world):
     container_id = world.container("t1")
     world.ended("t1")
     launch_as(world, owned("bin", "bob"))

@@ -346,20 +346,20 @@ def saved(world: AgentWorld):
     return world.core.saved_containers()
 
 
-def test_restart_with_an_added_attribute_is_accepted(world):
+def test_agent_restart_with_an_added_attribute_is_accepted(world):
     attribute = pb.Attribute(name="rack", type=pb.Value.TEXT, text=pb.Value.Text(value="r1"))
     more = changed(attributes=[attribute])
     require_compatible(agent_info(), more, saved(world))
 
 
-def test_restart_with_fewer_resources_is_accepted_if_running_tasks_fit(world):
+def test_agent_restart_with_fewer_resources_is_accepted_if_running_tasks_fit(world):
     less = agent_info()
     del less.resources[:]
     less.resources.extend(Resources.of(cpus=6, mem=10).to_proto())
     require_compatible(agent_info(), less, saved(world))
 
 
-def test_restart_with_too_few_resources_for_running_tasks_is_rejected(world):
+def test_agent_restart_with_too_few_resources_for_running_tasks_is_rejected(world):
     less = agent_info()
     del less.resources[:]
     less.resources.extend(Resources.of(cpus=5, mem=1024).to_proto())
@@ -389,7 +389,7 @@ def test_changed_hostname_is_rejected_with_a_recover_cleanup_hint(world):
 # ---- What is written --------------------------------------------------------------------
 
 
-def test_step_without_state_changes_writes_no_checkpoint_records(world):
+def test_agent_step_without_state_changes_writes_no_checkpoint_records(world):
     world.collect()
     world.core.on_executor_message((FRAMEWORK, "nobody"), b"")
     assert world.core.take_changes() == []

@@ -112,7 +112,7 @@ def test_executor_environment_has_the_recovery_timeout_and_backoff():
     assert environment["MESOS_SUBSCRIPTION_BACKOFF_MAX"] == "2secs"
 
 
-def test_executor_gets_no_recovery_variables_if_tasks_end_with_the_agent():
+def test_executor_gets_no_recovery_variables_if_agent_recovery_is_off():
     world = AgentWorld()
     world.framework.checkpoint = True
     world.run(for_executor("a"))

@@ -171,7 +171,7 @@ def test_reconciliation_reports_dropped_to_a_partition_aware_framework():
     assert world.last("lost").state == pb.TASK_DROPPED
 
 
-def test_update_framework_applies_to_known_frameworks_only():
+def test_agent_applies_a_framework_info_update_and_drops_one_for_an_unknown_framework():
     world = AgentWorld()
     world.run(command("t"))
     world.started("t")

@@ -67,7 +67,7 @@ def test_command_user_overrides_the_framework_user():
     assert description.user_of(task(user="u"), framework) == "u"
 
 
-def test_executor_command_line_passes_fetch_limits_without_a_cache():
+def test_default_executor_gets_the_fetcher_limits_with_the_cache_disabled():
     limits = Limits(max_bytes=7, frameworks_home="/h")
     assert limits_of(command_line(limits, "/srv")[-2]) == Limits(
         cache_bytes=0, max_bytes=7, frameworks_home="/h"

@@ -84,7 +84,7 @@ async def test_failed_download_fails_all_waiters_and_is_not_cached(cache):
     (await cache.get(key("a"), filler)).release()
 
 
-async def test_waiter_takes_over_when_the_download_is_cancelled(cache):
+async def test_waiting_fetcher_cache_request_takes_over_a_cancelled_download(cache):
     first, second = Filler(10, open=False), Filler(20)
     filling = asyncio.create_task(cache.get(key("a"), first))
     await asyncio.sleep(0)

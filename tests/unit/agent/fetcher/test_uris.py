@@ -26,7 +26,7 @@ URI = pb.CommandInfo.URI
         ("hdfs:///user/data", "hdfs:///user/data", ["data"]),
     ],
 )
-def test_uri_is_normalized_and_its_basename_is_the_target(value, uri, target):
+def test_fetch_uri_is_normalized_and_its_basename_is_the_target(value, uri, target):
     item = parse_item(URI(value=value), "/home/frameworks")
     assert (item["uri"], item["target"]) == (uri, target)
     assert item["extract"]
@@ -34,7 +34,7 @@ def test_uri_is_normalized_and_its_basename_is_the_target(value, uri, target):
     assert item["checksum"] is None
 
 
-def test_plain_path_is_not_percent_decoded():
+def test_plain_fetch_path_is_not_percent_decoded():
     item = parse_item(URI(value="/data/100%25#1?"))
     assert path_of(item["uri"]) == "/data/100%25#1?"
 
@@ -92,7 +92,7 @@ def test_invalid_uri_is_rejected_with_a_reason(value, why):
 @pytest.mark.parametrize(
     "name", ["/etc/x", "../x", "a/../../x", "a//b", "", "a/", "x\0", "y" * 256]
 )
-def test_invalid_or_escaping_output_file_is_rejected(name):
+def test_invalid_or_escaping_uri_output_file_is_rejected(name):
     with pytest.raises(InvalidValue, match=r"uris\.output_file"):
         parse_item(URI(value="http://h/a", output_file=name))
 

@@ -46,7 +46,7 @@ class LimitationRecorder:
         (Resources.of(disk=0.001), 1048),
     ],
 )
-def test_quota_equals_the_allocated_disk_resource(resources, limit):
+def test_disk_quota_equals_the_allocated_disk_resource(resources, limit):
     assert limit_of(resources) == limit
 
 

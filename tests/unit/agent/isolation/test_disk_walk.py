@@ -238,7 +238,7 @@ STEPS = st.lists(st.tuples(KINDS, st.integers(0, 9), st.integers(0, 40)), max_si
     suppress_health_check=[HealthCheck.function_scoped_fixture],
 )
 @given(steps=STEPS)
-def test_measured_size_matches_du_for_any_tree(box, steps):
+def test_measured_disk_usage_matches_du_for_any_tree(box, steps):
     top = Path(tempfile.mkdtemp(dir=box))
     places, files = [top], [fill(top / "first", 1)]
     for number, (kind, where, size_kb) in enumerate(steps):

@@ -17,7 +17,7 @@ def test_namespace_thread_propagates_exceptions():
         in_thread(lambda: int("x"))
 
 
-def test_held_namespace_descriptor_can_be_opened_by_its_path():
+def test_open_namespace_descriptor_can_be_opened_by_its_path():
 
     held = own()
     try:

@@ -49,7 +49,7 @@ def test_arbitrary_text_is_a_valid_cidr_range_or_is_rejected(text):
         pass
 
 
-def test_first_address_is_the_gateway_and_is_never_allocated():
+def test_first_ip_address_of_the_pool_is_the_gateway_and_is_never_allocated():
     pool = Pool(SMALL)
     assert pool.gateway == IPv4Address("10.0.0.1")
     taken = [pool.take(str(n)) for n in range(5)]
@@ -64,7 +64,7 @@ def test_exhausted_ip_address_pool_raises_insufficient_resources():
         pool.take("one too many")
 
 
-def test_released_address_is_reused_last():
+def test_released_ip_address_is_reused_last():
     pool = Pool(SMALL)
     first = pool.take("a")
     pool.release(first, "a")
@@ -79,7 +79,7 @@ def test_ip_address_in_use_is_not_allocated_again():
     assert len(pool) == 5
 
 
-def test_only_the_holder_can_release_an_address():
+def test_ip_address_can_be_released_only_by_the_container_it_is_allocated_to():
     pool = Pool(SMALL)
     address = pool.take("a")
     pool.release(address, "b")
@@ -99,14 +99,14 @@ def test_only_the_holder_can_release_an_address():
         ("192.0.2.1/24", False),
     ],
 )
-def test_overlap_with_another_devices_address_is_detected(other, overlaps):
+def test_container_ip_range_overlapping_a_host_interface_is_detected(other, overlaps):
     others = [("lo", IPv4Interface("127.0.0.1/8")), ("eth0", IPv4Interface(other))]
     found = overlap(IPv4Network("10.213.0.0/16"), others)
     assert found == (("eth0", IPv4Interface(other)) if overlaps else None)
 
 
 @given(st.lists(st.tuples(st.booleans(), st.integers(0, 9)), max_size=80))
-def test_no_address_ever_has_two_holders(steps):
+def test_ip_address_is_never_allocated_to_two_containers(steps):
     pool = Pool(IPv4Network("10.0.0.0/28"))
     held: dict[str, IPv4Address] = {}
     for take, number in steps:

@@ -184,7 +184,7 @@ def test_arbitrary_text_is_a_bandwidth_rate_within_bounds_or_is_rejected(text):
         pass
 
 
-def test_bandwidth_resource_limits_both_directions_and_labels_lower_it():
+def test_bandwidth_resource_limits_ingress_and_egress_unless_a_lower_rate_is_requested():
     given = Resources.of(network_bandwidth=100)
     assert rates_of(NetworkRequest(Kind.BRIDGED), given) == (100_000_000, 100_000_000)
     less = NetworkRequest(Kind.BRIDGED, egress=5_000_000)

@@ -13,7 +13,7 @@ def facts(**flags: object) -> AgentFacts:
     return AgentFacts("A1", "/nowhere", Resources(), flags)
 
 
-def test_isolator_declares_the_networks_feature():
+def test_network_isolator_declares_support_for_container_networks():
     assert NetworkIsolator.provides == {NETWORKS}
 
 

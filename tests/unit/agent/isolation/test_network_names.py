@@ -15,7 +15,7 @@ ADDRESS = IPv4Address("10.213.0.2")
 IDS = st.text("abcXYZ019._-", min_size=1, max_size=60)
 
 
-def test_device_names_fit_the_kernels_15_character_limit():
+def test_network_device_names_fit_the_kernels_15_character_limit():
     long = "a" * 200
     made = (names.bridge(long), names.veth(long, long), names.shaper(long, long))
     assert {len(name) for name in made} == {15}

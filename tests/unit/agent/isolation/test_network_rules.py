@@ -55,7 +55,7 @@ def test_adding_or_removing_no_nftables_entries_produces_no_messages():
     assert rules.add("t", []) == rules.remove("t", []) == []
 
 
-def test_set_elements_are_encoded_as_nft_encodes_them():
+def test_nftables_set_elements_are_encoded_as_nft_encodes_them():
     (message,) = rules.add("t", [Entry("tcp", 31000, ADDRESS, 80)])
     (element,) = through_the_wire(message).get_attr("NFTA_SET_ELEM_LIST_ELEMENTS")
     key = element.get_attr("NFTA_SET_ELEM_KEY").get_attr("NFTA_DATA_VALUE")

@@ -62,7 +62,7 @@ async def closing() -> AsyncIterator[list[IsolatorRunner]]:
         await each.close()
 
 
-async def test_joining_a_container_merges_the_preparations_of_all_isolators(closing):
+async def test_process_joining_a_container_gets_the_merged_settings_of_all_isolators(closing):
     first, second = Scripted(), Scripted()
     first.needs = Preparation({"A": "1", "B": "1"}, ("g1",), (), ((7, 1, 2),))
     second.needs = Preparation({"B": "2"}, ("g2",), ("n",), ())

@@ -95,19 +95,19 @@ def test_process_without_a_container_id_belongs_to_no_container(start):
     assert processes.marked_container(start(SLEEP, {"A": "x"}).pid) == ""
 
 
-def test_zombie_process_is_unidentifiable_and_not_waited_for(start):
+def test_container_lookup_for_a_zombie_process_returns_none_without_waiting(start):
     pid = ended(start(["/bin/true"], {"MESOS_CONTAINER_ID": "c-1"}))
     assert processes.container_of(pid) is None
     assert processes._identify_timeout_s(pid) == 0
 
 
-def test_process_without_environment_is_unidentified_with_a_short_timeout(start):
+def test_container_lookup_for_a_process_without_environment_has_a_short_timeout(start):
     pid = start(SLEEP, {}).pid
     assert processes.container_of(pid) is None
     assert 0 < processes._identify_timeout_s(pid) < 1
 
 
-def test_container_exit_is_deferred_while_a_child_is_unidentified(start):
+def test_container_exit_report_is_deferred_while_a_child_process_has_no_known_container(start):
     """Rescan once more, because the child's own children may be about to be reparented to us."""
     first = start(["/bin/true"], {"MESOS_CONTAINER_ID": "c-1"})
     stranger = start(["/bin/true"], {"A": "x"})
@@ -137,7 +137,9 @@ def test_both_exits_are_reported_when_a_container_id_is_reused(start):
         process.returncode = 0  # reaped outside Popen
 
 
-def test_unidentifiable_child_delays_only_the_first_container_exit(start, monkeypatch):
+def test_child_process_with_no_known_container_delays_only_the_first_exit_report(
+    start, monkeypatch
+):
     """Use a child that belongs to no container and never has an environment."""
     monkeypatch.setattr(processes, "_NO_ENVIRONMENT_S", 0.0)
     start(SLEEP, {})
@@ -181,7 +183,7 @@ def test_container_exit_kills_all_process_groups_in_its_session(tmp_path):
     assert done.stdout.split() == [b"c-1", b"left:", b"[]"]
 
 
-def test_reap_collects_container_orphans_but_not_foreign_children(start):
+def test_reaper_collects_orphaned_container_processes_but_not_unrelated_children(start):
     """Include orphans queued behind a foreign zombie, which the kernel reports first."""
     somebodys = start(["/bin/true"], {})
     orphans = [start(["/bin/true"], {}) for _ in range(3)]
@@ -203,7 +205,7 @@ def test_reap_collects_container_orphans_but_not_foreign_children(start):
         process.returncode = 0  # reaped outside Popen
 
 
-def test_leads_session_is_true_for_a_leader_until_it_is_reaped(start):
+def test_process_is_detected_as_a_session_leader_until_reaped(start):
     leader = start(["/bin/true"], {})
     assert processes.leads_session(ended(leader))
     assert not processes.leads_session(start(SLEEP, {}, 0).pid)

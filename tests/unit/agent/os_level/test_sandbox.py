@@ -91,7 +91,7 @@ def test_fifo_in_place_of_stdout_is_rejected_without_blocking(root, tmp_path):
             sandbox.open_output(fd, "stdout", os.getuid(), os.getgid())
 
 
-def test_symlink_in_place_of_a_parent_directory_is_not_followed(root, tmp_path):
+def test_symlink_in_place_of_a_sandbox_parent_directory_is_not_followed(root, tmp_path):
     (tmp_path / "agents").mkdir()
     (tmp_path / "elsewhere").mkdir()
     (tmp_path / "agents/A").symlink_to(tmp_path / "elsewhere")
@@ -155,7 +155,7 @@ def test_make_directory_sets_the_owner_and_follows_no_symlink(root, tmp_path):
                 sandbox.make_directory(fd, parts, 65534, 65534)
 
 
-def test_swapping_a_file_for_a_symlink_never_exposes_the_target(root, tmp_path, canary):
+def test_swapping_a_sandbox_file_for_a_symlink_never_exposes_the_target(root, tmp_path, canary):
     place = tmp_path / "agents/A/runs/c1"
     with sandbox.closing(make(root)) as fd:
         (place / "plain").write_text("mine")

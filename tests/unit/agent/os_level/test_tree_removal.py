@@ -80,7 +80,7 @@ def test_name_collision_in_the_trash_does_not_block_removal(root, tmp_path):
     assert not list((tmp_path / "trash").iterdir())
 
 
-def test_users_of_one_trash_directory_get_distinct_names_and_delete_only_their_own(root, tmp_path):
+def test_removals_sharing_a_trash_directory_delete_only_their_own_entries(root, tmp_path):
     for above in ("a", "b"):
         (tmp_path / above / "same" / "dir").mkdir(parents=True)
     first, second = Trash(root, "trash"), Trash(root, "trash")

@@ -46,7 +46,7 @@ def opened(place: Path) -> Iterator[int]:
         ("/".join(["d"] * MAX_DEPTH), ("d",) * MAX_DEPTH),
     ],
 )
-def test_relative_path_is_split_into_normalized_components(path, names):
+def test_relative_volume_path_is_split_into_normalized_components(path, names):
     assert split_relative_path("path", path) == names
 
 
@@ -194,7 +194,7 @@ needs_root = pytest.mark.usefixtures("root")
 
 
 @needs_root
-def test_new_directories_belong_to_the_task_and_existing_ones_keep_owners(opened, place):
+def test_new_volume_directories_belong_to_the_task_and_existing_ones_keep_owners(opened, place):
     (place / "old").mkdir()
     os.chown(place / "old", 4711, 4712)
     volume_links.link_volume(opened, "old/new/data", "/v", 1234, 1235)

@@ -184,7 +184,7 @@ def test_sandbox_with_published_files_still_expires_by_age(world):
     assert world.sweep() == 1
 
 
-def test_gc_between_rescans_removes_only_already_scanned_or_just_exited_sandboxes(tmp_path):
+def test_sandbox_gc_between_scans_removes_only_scanned_or_just_exited_sandboxes(tmp_path):
     world = World(tmp_path, rescan_s=3600)
     old = world.sandbox("old", 1)
     world.sweep()

@@ -73,7 +73,7 @@ def test_file_owner_without_a_name_is_listed_by_numeric_id(sandbox, fd, monkeypa
     assert (found.uid, found.gid) == (str(owner.st_uid), str(owner.st_gid))
 
 
-def test_listing_limit_keeps_the_alphabetically_first_names(sandbox, fd):
+def test_sandbox_listing_limit_keeps_the_alphabetically_first_names(sandbox, fd):
     touch(sandbox, "d", "b", ".hidden", "c", "a")
     assert paths(list_directory("", fd, 3)) == [".hidden", "a", "b"]
 

@@ -68,7 +68,7 @@ def host(monkeypatch, tmp_path):
         (["203.0.113.9", "0.0.0.0"], "wan0"),
     ],
 )
-def test_default_interface_has_the_agent_address_or_the_default_route(addresses, expected):
+def test_default_network_interface_has_the_agent_address_or_the_default_route(addresses, expected):
     assert default_interface(addresses) == expected
 
 
@@ -79,7 +79,7 @@ def test_unknown_interface_error_lists_the_available_ones():
         check_interface("eth9")
 
 
-async def test_sampling_resumes_after_a_counter_reset_or_missing_interface(host):
+async def test_network_sampling_resumes_after_a_counter_reset_or_missing_interface(host):
     reports = []
     sampler = NetworkSampler("eth0", [], None, reports.append)
     for megabytes in (10, 11, 1, 3, None, 50, 53):
@@ -91,7 +91,7 @@ async def test_sampling_resumes_after_a_counter_reset_or_missing_interface(host)
     assert [usage and usage.received_mbps for usage in reports] == [8, 16, None, 24]
 
 
-async def test_default_interface_is_selected_again_if_it_disappears(host):
+async def test_default_network_interface_is_reselected_when_the_current_one_disappears(host):
     reports = []
     sampler = NetworkSampler(None, ["192.0.2.1"], None, reports.append)
     await sampler.sample()
@@ -101,7 +101,7 @@ async def test_default_interface_is_selected_again_if_it_disappears(host):
     assert [usage.received_mbps for usage in reports] == [8]
 
 
-async def test_host_without_a_suitable_interface_has_no_usage():
+async def test_host_without_a_suitable_interface_has_no_network_usage():
     network.ROUTE_TABLE.write_text(ROUTES.splitlines()[0])
     reports = []
     await NetworkSampler(None, ["0.0.0.0"], None, reports.append).sample()

@@ -39,7 +39,7 @@ def start() -> Iterator[Callable[[str, str], int]]:
         process.communicate()
 
 
-def test_sample_attributes_each_process_to_its_own_container(start):
+def test_usage_sample_attributes_each_process_to_its_own_container(start):
     leaders = {"c1": start("c1", START), "c2": start("c2", CHILD)}
     found = sample(leaders)
     assert {cid: numbers["pids"] for cid, numbers in found.items()} == {"c1": 1, "c2": 2}

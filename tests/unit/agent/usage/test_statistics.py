@@ -18,7 +18,7 @@ from mesos_py.resources import Resources
 from mesos_py.v1 import types_pb2 as pb
 
 
-def test_every_statistic_maps_to_a_distinct_protobuf_field():
+def test_every_usage_statistic_maps_to_a_distinct_protobuf_field():
     fields = [number.field for number in STATISTICS.values()]
     assert len(set(fields)) == len(fields)
     assert set(fields) <= set(pb.ResourceStatistics.DESCRIPTOR.fields_by_name)
@@ -62,7 +62,7 @@ def test_soft_limits_are_the_sum_of_the_allocated_resources():
     assert not message.HasField("mem_limit_bytes")
 
 
-def test_as_mesos_fills_in_the_mesos_memory_field_aliases():
+def test_usage_statistics_conversion_fills_in_the_mesos_memory_field_aliases():
     given = pb.ResourceStatistics(mem_rss_bytes=1, mem_cache_bytes=2, mem_soft_limit_bytes=3)
     found = as_mesos(given)
     assert (found.mem_anon_bytes, found.mem_file_bytes, found.mem_limit_bytes) == (1, 2, 3)

@@ -56,7 +56,7 @@ def test_missed_sample_does_not_recount_a_containers_lifetime_cpu_time():
     assert cpus([container("a", 100)], [container("a")], [container("a", 105)]) == [0, 0.5]
 
 
-def test_memory_usage_is_the_resident_size_or_else_the_total():
+def test_agent_memory_usage_sums_container_rss_with_a_fallback_to_total_bytes():
     totals = Totals()
     totals.add([container("old", mem_rss_bytes=64 * MIB)], 0.0)
     sample = [

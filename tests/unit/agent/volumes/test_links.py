@@ -55,7 +55,9 @@ def test_linking_chowns_the_volume_root_to_the_sandbox_owner_not_its_files(
     assert (volume / "file").stat().st_uid == 0
 
 
-def test_symlink_planted_by_a_task_is_neither_followed_nor_removed(links, here, tmp_path):
+def test_volume_linking_neither_follows_nor_removes_a_symlink_planted_by_a_task(
+    links, here, tmp_path
+):
     elsewhere = tmp_path / "elsewhere"
     elsewhere.mkdir()
     (here / "deep").symlink_to(elsewhere)

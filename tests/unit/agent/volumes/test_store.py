@@ -36,7 +36,7 @@ def test_each_volume_gets_a_directory_under_its_role(store, tmp_path, place):
     assert store.recover({KEY, BELOW}, 1) == []
 
 
-def test_store_creates_no_directories_until_the_first_volume(store, tmp_path):
+def test_volume_store_creates_no_directories_until_the_first_volume(store, tmp_path):
     assert store.recover(set(), 0) == []
     assert store.erase([0]) == []
     assert list(tmp_path.iterdir()) == []
@@ -362,7 +362,9 @@ def test_volume_destroy_retries_a_denied_rename_after_making_it_removable(
     assert not place.exists()
 
 
-def test_read_only_file_system_is_reported_as_such_not_as_a_conflict(store, place, monkeypatch):
+def test_volume_create_on_a_read_only_file_system_raises_unavailable_with_the_cause(
+    store, place, monkeypatch
+):
     place.parent.mkdir(parents=True)
 
     def read_only(*_args, **_places):

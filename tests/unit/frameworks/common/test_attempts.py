@@ -1,7 +1,7 @@
 from frameworks.common.attempts import Attempts
 
 
-def test_attempt_numbers_continue_after_an_adopted_attempt():
+def test_new_task_attempt_is_numbered_after_the_highest_known_attempt():
     attempts = Attempts()
     assert attempts.begin("a") == 0
     attempts.seen(4, "b")

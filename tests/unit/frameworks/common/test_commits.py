@@ -4,7 +4,7 @@ from frameworks.common.commits import Commits
 from mesos_py.errors import InternalError
 
 
-def test_first_attempt_to_request_the_commit_wins():
+def test_first_attempt_to_request_the_output_commit_wins():
     commits = Commits()
     assert commits.choose(7, 1)
     assert not commits.choose(7, 0)
@@ -16,7 +16,7 @@ def test_first_attempt_to_request_the_commit_wins():
     assert (commits.unconfirmed(), commits.confirmed_count, commits.chosen_count) == ([], 1, 1)
 
 
-def test_commit_can_be_confirmed_only_for_the_chosen_attempt():
+def test_output_commit_can_be_confirmed_only_for_the_chosen_attempt():
     commits = Commits()
     with pytest.raises(InternalError):
         commits.confirm(7, 1)
@@ -26,7 +26,7 @@ def test_commit_can_be_confirmed_only_for_the_chosen_attempt():
     assert not commits.confirmed(7)
 
 
-def test_voiding_the_chosen_attempt_lets_another_commit():
+def test_cancelling_one_attempts_output_commit_lets_another_attempt_commit():
     commits = Commits()
     commits.choose(7, 1)
     commits.confirm(7, 1)

@@ -24,7 +24,7 @@ def test_without_racks_locality_relaxes_from_host_directly_to_any():
     assert delay.allowed(1.0, racks=False) == "any"
 
 
-def test_allowed_locality_stays_at_the_level_of_the_last_launch():
+def test_delay_scheduling_restarts_from_the_locality_level_of_the_last_launch():
     delay = Delay(1.0, 2.0)
     delay.launched("any")
     assert delay.allowed(0.0) == "any"

@@ -76,7 +76,7 @@ def test_pool_without_work_declines_and_suppresses_offers(scene):
     assert scene.schedule() == PoolCommands()  # sent once
 
 
-def test_executors_start_as_far_as_demand_and_offers_allow(scene):
+def test_pool_starts_only_the_executors_that_are_needed_and_fit_the_offers(scene):
     scene.pool.request_slots(5)
     assert scene.schedule().needs_offers is True
     assert scene.started(cpus=4, mem=2999) == ["job-1", "job-2"]
@@ -118,7 +118,7 @@ def test_rescinded_offers_and_offers_from_a_lost_master_are_not_used(scene):
     assert scene.schedule() == PoolCommands(needs_offers=True)  # resent for the new master
 
 
-def test_known_executor_joins_and_an_unknown_one_is_rejected(scene):
+def test_pool_accepts_registration_only_from_executors_that_it_launched(scene):
     scene.pool.request_slots(2)
     (executor_id,) = scene.started()
     assert scene.join(executor_id)
@@ -131,7 +131,9 @@ def test_known_executor_joins_and_an_unknown_one_is_rejected(scene):
     ("state", "lost", "blame"),
     [(TASK_FAILED, False, True), (TASK_LOST, True, False), (TASK_UNREACHABLE, True, False)],
 )
-def test_executor_loss_is_reported_once_with_output_loss_and_blame_flags(scene, state, lost, blame):
+def test_executor_loss_is_reported_once_with_its_cause_and_whether_outputs_were_lost(
+    scene, state, lost, blame
+):
     scene.pool.request_slots(2)
     (executor_id,) = scene.started()
     scene.join(executor_id)
@@ -144,7 +146,7 @@ def test_executor_loss_is_reported_once_with_output_loss_and_blame_flags(scene, 
     assert scene.schedule().needs_offers is True  # needs a replacement
 
 
-def test_dropped_executor_is_killed_without_blaming_its_agent(scene):
+def test_executor_removed_from_the_pool_is_killed_and_not_reported_as_a_failure(scene):
     scene.pool.request_slots(2)
     (executor_id,) = scene.started()
     scene.join(executor_id)
@@ -162,7 +164,7 @@ def test_unreachable_executor_that_reappears_is_killed(scene):
     assert scene.status(executor_id, TASK_RUNNING).kills == [(executor_id, "a")]
 
 
-def test_repeated_start_failures_are_fatal_and_report_the_last_reason(scene):
+def test_repeated_executor_start_failures_are_fatal_and_report_the_last_reason(scene):
     scene.pool.request_slots(2)
     for count in range(1, MAX_FAILED_STARTS + 1):
         (executor_id,) = scene.started()
@@ -204,7 +206,7 @@ def test_executor_that_does_not_register_in_time_is_killed_and_retried():
     assert scene.started() == ["job-2"]
 
 
-def test_waiting_message_gives_the_executor_count_and_size(scene):
+def test_executor_pool_waiting_message_gives_the_executor_count_and_size(scene):
     scene.pool.request_slots(3)
     assert scene.pool.waiting(scene.now_s) == (
         "2 more executors are needed, each with 2 cpus and 1000 MB: no offer is large enough"
@@ -213,7 +215,7 @@ def test_waiting_message_gives_the_executor_count_and_size(scene):
     assert scene.pool.waiting(scene.now_s) == "2 executors are starting"
 
 
-def test_max_size_counts_executors_that_are_still_terminating():
+def test_pool_max_size_counts_executors_that_are_still_terminating():
     scene = Scene(max_size=1)
     scene.pool.request_slots(10)
     (executor_id,) = scene.started(cpus=8, mem=8000)
@@ -223,7 +225,7 @@ def test_max_size_counts_executors_that_are_still_terminating():
     assert scene.started() == ["job-2"]
 
 
-def test_revocation_request_marks_the_named_executor_as_leaving(scene):
+def test_revocation_request_marks_only_the_named_executor_for_release(scene):
     scene.pool.request_slots(4)
     first, _ = scene.started(cpus=4, mem=2000)
     asked = AskedBack("o", "a", SHAPE.resources, (first, "other"), 5.0, "for others", "*")
@@ -238,7 +240,7 @@ def test_executors_are_listed_for_reconciliation_until_they_end(scene):
     assert scene.pool.tasks() == []
 
 
-def test_evacuation_drains_only_the_executors_on_that_agent(scene):
+def test_agent_evacuation_drains_only_that_agents_executors(scene):
     scene.pool.request_slots(2)
     [executor] = scene.started()
     assert scene.pool.evacuate("b", scene.now_s).leaving == []
@@ -249,7 +251,7 @@ def declared(scene):
     return [(need.count, set(need.avoid)) for need in scene.pool.needs(scene.now_s)]
 
 
-def test_declared_needs_list_running_executors_first_and_exclude_idle_ones(scene):
+def test_declared_demand_lists_running_executors_first_and_excludes_idle_ones(scene):
     scene.pool.request_slots(6)
     assert declared(scene) == [(3, set())]
     scene.started(cpus=4, mem=2000)
@@ -260,7 +262,7 @@ def test_declared_needs_list_running_executors_first_and_exclude_idle_ones(scene
     assert declared(scene) == []
 
 
-def test_declared_needs_respect_the_pool_size_limit_and_the_launch_backoff():
+def test_declared_demand_respects_the_pool_size_limit_and_the_launch_backoff():
     scene = Scene(max_size=2, backoff_first_s=5, settled_s=10)
     scene.pool.request_slots(100)
     assert declared(scene) == [(2, set())]

@@ -15,7 +15,7 @@ def test_fair_order_sorts_jobs_by_weighted_usage():
     assert list(turns("fair", *JOBS)) == [4, 2, 3, 1]
 
 
-def test_fair_order_breaks_ties_by_the_secondary_usage():
+def test_fair_job_order_breaks_ties_by_the_secondary_usage():
     made = JobQueue("fair")
     made.add(1, "normal", 2.0, 2)
     made.add(2, "normal", 2.0, 1)

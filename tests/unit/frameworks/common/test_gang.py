@@ -81,7 +81,7 @@ def test_withdrawn_offer_no_longer_counts_toward_the_gang():
 # --- giving back ------------------------------------------------------------------------------
 
 
-def test_all_held_offers_are_released_at_the_first_offers_deadline():
+def test_incomplete_gang_releases_all_offers_when_the_first_offers_hold_time_expires():
     gang = Gang(ask(3))
     gang.offered(GangOffer("o1", "a", room(1)), 10.0, 1.5)
     gang.offered(GangOffer("o2", "b", room(1)), 11.0, 9.0)
@@ -91,7 +91,7 @@ def test_all_held_offers_are_released_at_the_first_offers_deadline():
     assert (gang.held, gang.due_s) == (0, None)
 
 
-def test_gang_hold_deadline_restarts_with_the_next_offer_after_all_are_gone():
+def test_gang_that_lost_all_its_offers_restarts_its_hold_timeout_at_the_next_offer():
     gang = gang_with(ask(3), ("a", 1))
     gang.gone("o0")
     assert not gang.due(99.0)
@@ -120,7 +120,7 @@ def test_one_per_agent_placement_needs_a_distinct_agent_for_each_slot():
     assert slots_of(gang) == {"a": 1, "b": 1}
 
 
-def test_per_agent_limit_caps_the_slots_on_each_agent():
+def test_per_agent_limit_caps_the_gang_slots_on_each_agent():
     assert slots_of(gang_with(ask(4, per_agent=2), ("a", 9))) is None
     assert slots_of(gang_with(ask(4, per_agent=2), ("a", 9), ("b", 9))) == {"a": 2, "b": 2}
 
@@ -128,7 +128,7 @@ def test_per_agent_limit_caps_the_slots_on_each_agent():
 # --- what can never be ------------------------------------------------------------------------
 
 
-def test_never_fits_explains_a_gang_too_large_for_the_empty_cluster():
+def test_gang_too_large_for_the_empty_cluster_gets_an_explanation():
     assert never_fits(ask(4), [room(2), room(2)]) == ""
     reported = never_fits(ask(5), [room(2), room(2)])
     assert reported == "needs 5 x (cpus:1;mem:100); 2 agents have room for 4 when empty"
@@ -139,7 +139,7 @@ def test_never_fits_explains_a_gang_too_large_for_the_empty_cluster():
     assert "0 agents have room for 0" in never_fits(ask(1), [])
 
 
-def test_exceeds_limit_explains_a_gang_above_the_resource_limit():
+def test_gang_above_the_resource_limit_gets_an_explanation():
     assert exceeds_limit(ask(4), Resources.of(cpus=4), "it has") == ""
     assert (
         exceeds_limit(ask(4), Resources.of(cpus=3.5), "it has") == "needs 4 cpus in all; it has 3.5"
@@ -159,7 +159,7 @@ def test_gang_request_with_ports_is_rejected():
 
 
 @pytest.mark.parametrize(("per_agent", "declared"), [(None, 0), (2, 2), (9, 0)])
-def test_declared_need_is_a_gang_with_its_effective_per_agent_limit(per_agent, declared):
+def test_gang_request_is_declared_as_gang_demand_with_its_per_agent_limit(per_agent, declared):
     need = GangRequest(4, Resources.of(cpus=1), per_agent).need("rank")
     assert (need.count, need.gang, need.per_agent) == (4, True, declared)
 

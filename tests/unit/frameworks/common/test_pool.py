@@ -61,7 +61,7 @@ def test_pool_rejects_a_duplicate_task_id():
         pool.begin("t", "b", "h", SIZE, 0.0)
 
 
-def test_pool_shortfall_respects_min_size_max_size_and_leaving_members():
+def test_pool_scale_up_respects_size_bounds_and_counts_terminating_members_toward_the_max():
     pool = pool_of(min_size=1, max_size=4)
     assert pool.missing(0, 0.0) == 1
     assert pool.missing(9, 0.0) == 4
@@ -75,7 +75,7 @@ def test_pool_shortfall_respects_min_size_max_size_and_leaving_members():
     assert pool.missing(4, 0.0) == 2
 
 
-def test_pool_surplus_lists_starting_then_idle_then_youngest_busy_members():
+def test_pool_scale_down_picks_starting_then_idle_then_youngest_busy_members():
     pool = pool_of(min_size=1)
     serving(pool, "old", "idle", "idler", at_s=0.0)
     serving(pool, "young", at_s=5.0)
@@ -143,7 +143,7 @@ def test_pool_member_that_misses_the_start_timeout_counts_as_one_failure():
     assert pool.allows("a", 12.0)
 
 
-def test_agent_with_crashing_members_gets_capped_exponential_backoff():
+def test_agent_with_crashing_pool_members_gets_capped_exponential_backoff():
     pool = pool_of(backoff_first_s=2.0, backoff_cap_s=10.0)
     serving(pool, "settled")
     now_s, pauses = 100.0, []
@@ -222,7 +222,7 @@ def test_one_per_agent_limit_counts_pool_members_that_are_still_terminating():
     assert pool.allows("a", 2.0)
 
 
-def test_adopted_members_count_toward_the_pool_and_can_become_idle():
+def test_recovered_pool_members_are_subject_to_max_size_and_the_idle_timeout():
     pool = pool_of(max_size=1)
     for name, phase in (("s", Phase.SERVING), ("d", Phase.DRAINING)):
         pool.adopt(Member(name, "a", "h", SIZE, phase, 5.0, served_s=5.0, idle_since_s=5.0))

@@ -34,7 +34,7 @@ def test_attempt_without_progress_is_a_straggler_at_twice_the_usual_time():
     assert stragglers([AttemptProgress(0, 0.0, 20.0, 20.0)], [10.0] * 3, after_s=5.0) == [0]
 
 
-def test_stalled_attempt_is_a_straggler_by_twice_the_usual_time():
+def test_stalled_attempt_becomes_a_straggler_within_twice_the_usual_task_duration():
     """Cover stalls after reading all input at once, at the last line and halfway."""
     for stopped_s, progress, at_s in ((1, 0.9, 20), (9.9, 0.99, 20), (9.9, 1, 20), (5, 0.5, 11)):
         found = [
@@ -60,7 +60,7 @@ def test_short_attempt_is_stuck_only_after_stalling_for_the_minimum_time():
     assert stragglers([AttemptProgress(0, 0.9, 5.2, 5.0)], [1.0] * 3, after_s=5.0) == [0]
 
 
-def test_stuck_attempts_come_first_ordered_by_stall_time():
+def test_straggler_list_puts_the_longest_stalled_attempts_before_merely_slow_ones():
     paces = [
         AttemptProgress(0, 0.01, 30.0),
         AttemptProgress(1, 0.5, 30.0, 15.0),
@@ -77,7 +77,7 @@ def test_attempt_younger_than_the_minimum_time_is_not_a_straggler():
     assert stragglers([AttemptProgress(0, 0.01, 4.9)], [1.0] * 3, after_s=5.0) == []
 
 
-def test_remaining_time_is_extrapolated_from_progress():
+def test_attempts_remaining_time_is_extrapolated_from_progress():
     assert AttemptProgress(0, 0.25, 10.0).left_s == 30.0
     assert AttemptProgress(0, 0.0, 10.0).left_s == math.inf
 

@@ -84,7 +84,7 @@ def test_scaling_down_removes_a_lost_worker_before_a_live_one(lost, live):
     assert scene.offer() == ([], [lost])
 
 
-def test_a_worker_that_the_engine_lost_is_replaced_unless_it_returns():
+def test_worker_missing_from_its_scheduler_is_replaced_unless_it_returns_in_time():
     scene = Scene(2)
     scene.offer()
     scene.observe({"w-1": True, "w-2": True})

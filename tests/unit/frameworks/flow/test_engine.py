@@ -101,7 +101,7 @@ def test_launch_stored_but_not_sent_before_a_restart_is_retried(service):
     ]
 
 
-def test_kills_and_preemptions_that_were_never_sent_are_repeated(service):
+def test_flow_queue_sends_unsent_kills_and_preemptions_after_a_restart(service):
     low, doomed = service.submit("low", restartable=True), service.submit("doomed", instances=2)
     service.cell.add("b", "cpus:1")
     service.run()

@@ -21,14 +21,14 @@ def occupy(cell, host, **amounts):
 
 
 @pytest.mark.parametrize("policy", [Spread, Quincy, NetworkAware, Policy])
-def test_identical_agents_get_equal_task_counts(policy):
+def test_placement_gives_identical_agents_equal_task_counts(policy):
     cell = Cell(policy(), a="cpus:8", b="cpus:8", c="cpus:8", d="cpus:8")
     cell.submit("j", instances=8)
     cell.settle()
     assert cell.counts() == {"a": 2, "b": 2, "c": 2, "d": 2}
 
 
-def test_spread_accounts_for_agent_size_and_other_frameworks_usage():
+def test_spread_policy_accounts_for_agent_size_and_other_frameworks_usage():
     cell = Cell(Spread(), a="cpus:4;mem:512", b="cpus:12;mem:1536", c="cpus:4;mem:512")
     occupy(cell, "c", cpus=2, mem=256)
     cell.submit("j", instances=8)
@@ -55,7 +55,7 @@ def test_placement_respects_every_resource_type():
     assert (cell.state(job)["waiting"], cell.rejected) == (5, 0)
 
 
-def test_inactive_and_excluded_agents_are_not_used():
+def test_inactive_and_excluded_agents_are_not_used_for_placement():
     cell = Cell(Spread(), a="cpus:4", b="cpus:4", c="cpus:4", d="cpus:4")
     cell.round()
     cell.agents["a"] = cell.agents["a"]._replace(inactive="draining")
@@ -191,7 +191,7 @@ def test_resources_are_held_for_the_preemptor_while_the_victim_exits():
     assert set(cell.running) == {"urgent.0"}
 
 
-def test_preemptors_hold_expires_if_another_framework_takes_the_resources():
+def test_preempting_task_is_placed_elsewhere_if_another_framework_takes_the_freed_resources():
     cell = Cell(Quincy(), a="cpus:1")
     cell.submit("low", restartable=True)
     cell.settle()

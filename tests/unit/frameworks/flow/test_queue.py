@@ -71,7 +71,7 @@ def test_transactions_are_limited_in_claim_count_size_and_number_in_flight(monke
     assert [len(each.message.claims) for each in transactions] == [7] * (queue.MAX_OPEN_COMMITS - 2)
 
 
-def test_unanswered_claims_count_against_the_agents_capacity(cell):
+def test_unanswered_transaction_claims_count_against_the_agents_capacity(cell):
     cell.submit("first", instances=2)
     assert schedule(cell)
     cell.submit("second")
@@ -125,7 +125,7 @@ def test_task_failures_are_retried_after_a_pause(cell):
         ({}, TASK_KILLED, TaskStatus.REASON_CONTAINER_PREEMPTED, True),
     ],
 )
-def test_restart_after_exit_depends_on_state_reason_retries_and_restartable(
+def test_task_restart_depends_on_its_terminal_status_and_the_jobs_retry_settings(
     cell, fields, state, reason, again
 ):
     job = cell.submit("j", **fields)
@@ -168,7 +168,7 @@ def test_job_can_be_killed_while_its_launch_transaction_is_in_flight(cell):
     assert (cell.state(job)["state"], cell.running) == ("killed", {})
 
 
-def test_planner_tables_stay_bounded_over_many_jobs(cell):
+def test_flow_planner_tables_stay_bounded_over_many_jobs(cell):
     for number in range(1200):
         job = cell.submit("j", mem=number + 1, inputs=reads("1GB", "a"))
         if number % 50 == 0:

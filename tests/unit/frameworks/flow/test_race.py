@@ -26,7 +26,7 @@ def solver():
     assert set(psutil.Process().children()) <= before
 
 
-def test_or_tools_solves_until_the_incremental_kernel_is_compiled(solver, monkeypatch):
+def test_or_tools_solves_until_the_incremental_solver_is_compiled(solver, monkeypatch):
     compiled, load_kernel = threading.Event(), race.load_kernel
     monkeypatch.setattr(race, "load_kernel", lambda: compiled.wait() and load_kernel())
     solver.compile()
@@ -39,7 +39,7 @@ def test_or_tools_solves_until_the_incremental_kernel_is_compiled(solver, monkey
     assert solver.wins == {"ortools": 1, "incremental": 1}
 
 
-def test_or_tools_solves_if_the_incremental_kernel_cannot_be_loaded(solver, monkeypatch):
+def test_or_tools_solves_if_the_incremental_solver_cannot_be_loaded(solver, monkeypatch):
     monkeypatch.setattr(race, "start_module", lambda *_: __import__("no_such_compiler"))
     solver.compile(block=True)
     assert (solver(NETWORK, 0).cost, solver.kernel) == (COST, "failed")
@@ -63,7 +63,9 @@ def test_or_tools_overtakes_a_slow_incremental_solver_and_stops_it(solver, monke
     assert [flag.tolist() for flag in flags] == [[True]]
 
 
-def test_incremental_kernel_wins_and_kills_a_stuck_solver_process(solver, monkeypatch):
+def test_stuck_or_tools_process_is_killed_when_the_incremental_solver_finishes_first(
+    solver, monkeypatch
+):
     expected, racing = incremental.solve(NETWORK, ints()), threading.Event()
     start, process = solver._start_from_scratch, solver._process
     monkeypatch.setattr(incremental, "solve", lambda *_: racing.wait() and expected)

@@ -50,7 +50,7 @@ def take(cell, host, resources):
 
 @pytest.mark.parametrize("policy", [Quincy, Spread])
 @pytest.mark.parametrize("priority", [0, 20])
-def test_large_task_starts_on_held_resources_once_the_running_tasks_end(policy, priority):
+def test_large_task_starts_on_resources_set_aside_for_it_as_running_tasks_end(policy, priority):
     cell = busy(policy)
     big = cell.submit("big", cpus=4, priority=priority)
     cell.settle(5)
@@ -63,7 +63,7 @@ def test_large_task_starts_on_held_resources_once_the_running_tasks_end(policy, 
     assert list(cell.running) == ["big.0"]
 
 
-def test_higher_priority_task_may_use_held_resources():
+def test_higher_priority_task_may_use_resources_set_aside_for_a_waiting_task():
     cell = busy()
     cell.submit("big", cpus=4, priority=5)
     end_one(cell, "small")
@@ -72,7 +72,7 @@ def test_higher_priority_task_may_use_held_resources():
     assert running(cell, "urgent")
 
 
-def test_tasks_blocked_by_a_hold_use_other_machines_and_surplus_resources():
+def test_small_tasks_use_only_resources_not_set_aside_for_a_waiting_large_task():
     cell = Cell(Spread(), a="cpus:8;gpus:1", b="cpus:1")
     cell.submit("first", gpus=1)
     cell.settle()
@@ -96,7 +96,7 @@ def test_only_tasks_ending_before_the_blocked_task_can_start_are_backfilled():
 
 
 @pytest.mark.parametrize("foreign", [False, True])
-def test_resource_hold_is_abandoned_if_a_blocking_task_never_ends(foreign):
+def test_resources_set_aside_for_a_task_are_released_if_a_blocking_task_never_ends(foreign):
     cell = Cell(Quincy(), a="cpus:4")
     if foreign:
         take(cell, "a", "cpus:1")
@@ -113,7 +113,7 @@ def test_resource_hold_is_abandoned_if_a_blocking_task_never_ends(foreign):
         assert len(running(cell, "small")) == 3
 
 
-def test_large_task_does_not_starve_when_tasks_outlast_its_first_hold():
+def test_large_task_does_not_starve_behind_long_running_small_tasks():
     cell = busy()
     cell.submit("big", cpus=4, priority=1)
     for _ in range(8):
@@ -124,7 +124,7 @@ def test_large_task_does_not_starve_when_tasks_outlast_its_first_hold():
     pytest.fail("the large task starved")
 
 
-def test_unplaceable_task_holds_no_resources():
+def test_no_resources_are_set_aside_for_an_unplaceable_task():
     cell = busy()
     cell.submit("huge", cpus=5, priority=9)
     cell.submit("typo", cpus=4, priority=9, hosts=["nowhere"])
@@ -195,7 +195,7 @@ def test_task_started_by_fair_share_is_not_preempted_by_an_older_job():
     assert (len(running(cell, "urgent")), cell.queue.preemptions) == (1, 1)
 
 
-def test_backfilled_task_is_not_preempted_by_the_task_with_the_hold():
+def test_backfilled_task_is_not_preempted_by_the_large_task_waiting_for_its_agent():
     cell = Cell(Quincy(), a="cpus:4")
     cell.submit("first", instances=2, time_limit="2000s")
     cell.settle()
@@ -230,7 +230,9 @@ def test_running_task_migrates_to_a_contended_slot_only_for_a_large_gain(size, h
 
 
 @pytest.mark.parametrize(("priority", "migrations"), [(0, 0), (1, 1)])
-def test_host_pinned_task_forces_a_migration_by_priority_but_not_by_share(priority, migrations):
+def test_host_pinned_task_forces_a_migration_only_with_priority_over_other_waiting_jobs(
+    priority, migrations
+):
     cell = contended(priority=priority)
     for _ in range(3):
         end_one(cell, "filler")
@@ -272,7 +274,7 @@ def test_in_flight_transactions_claim_distinct_reservations_of_the_role():
     assert claimed == ["cpus(edge):1", "cpus:1"]
 
 
-def test_shorter_time_limit_is_tried_on_an_agent_that_refused_a_longer_one():
+def test_agent_that_refused_a_task_time_limit_gets_only_tasks_with_a_shorter_one():
     cell = Cell(Quincy(), a="cpus:4")
     cell.settle()
     cell.queue.planner.avoid("a", cell.now_s, 60.0)
@@ -282,7 +284,7 @@ def test_shorter_time_limit_is_tried_on_an_agent_that_refused_a_longer_one():
     assert list(cell.running) == ["short.0"]
 
 
-def test_declared_needs_list_running_tasks_and_then_waiting_ones_by_priority():
+def test_declared_demand_lists_running_tasks_and_then_waiting_ones_by_priority():
     cell = Cell(Quincy(), a="cpus:2")
     cell.submit("any", name="any", instances=1)
     cell.submit("tied", name="tied", hosts=["a"])
@@ -299,7 +301,7 @@ def test_declared_needs_list_running_tasks_and_then_waiting_ones_by_priority():
     ]
 
 
-def test_declared_needs_omit_tasks_and_agents_the_queue_would_not_use():
+def test_declared_demand_omits_tasks_and_agents_that_the_flow_queue_would_not_use():
     cell = Cell(NetworkAware(), a="cpus:4", b="cpus:1")
     cell.submit("failing", name="failing", retries=9, hosts=["b"])
     for _ in range(4):

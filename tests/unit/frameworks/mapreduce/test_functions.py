@@ -35,7 +35,7 @@ VALUES = st.recursive(
 
 
 @given(KEYS, KEYS)
-def test_keys_encode_identically_if_and_only_if_they_are_equal(one, other):
+def test_mapreduce_keys_encode_identically_if_and_only_if_they_are_equal(one, other):
     assert (functions.encoded_key(one) == functions.encoded_key(other)) == (one == other)
 
 
@@ -62,7 +62,7 @@ def test_surrogate_escaped_bytes_round_trip_as_a_key(data):
     assert functions.decoded_key(functions.encoded_key(text)) == text
 
 
-def test_plain_strings_are_encoded_verbatim():
+def test_plain_strings_are_encoded_verbatim_in_mapreduce_records():
     assert functions.encoded_key("Zoë") == "Zoë".encode()
     assert functions.encoded_value("3") == b"3"
     assert functions.encoded_value(3) == b"\\=3"

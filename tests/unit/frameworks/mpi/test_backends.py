@@ -17,7 +17,7 @@ LAUNCH = Launch(
 )
 
 
-def test_launcher_argv_lists_hosts_in_order_and_the_launcher_address(monkeypatch):
+def test_mpi_launcher_argv_lists_hosts_in_order_and_the_launcher_address(monkeypatch):
     monkeypatch.setattr(Mpich, "program", lambda self: "mpiexec")
     monkeypatch.setattr(OpenMpi, "program", lambda self: "mpirun")
     argv = " ".join(Mpich().argv(LAUNCH))
@@ -66,14 +66,14 @@ def test_rank_output_is_not_mistaken_for_a_launcher_state_line():
     assert (backend.entered(line), backend.failed(line)) == (None, None)
 
 
-def test_open_mpi_launch_request_for_a_placeholder_host_becomes_a_proxy():
+def test_open_mpi_launch_request_for_a_placeholder_host_becomes_a_proxy_command():
     words = ["orted", "-mca", "ess", "env", "-mca", "oob_tcp_if_include", '"192.0.2.9/32"']
     asked = OpenMpi().asked("mesos-py-1", words)
     assert asked == Proxy(1, 'export TMPDIR="$PWD"; orted -mca ess env')
     assert OpenMpi().asked("elsewhere", words) is None
 
 
-def test_open_mpi_accepts_the_subshell_that_it_uses_for_an_sh_login_shell(tmp_path):
+def test_open_mpi_proxy_command_runs_when_wrapped_in_a_subshell(tmp_path):
     proxy = OpenMpi().asked("mesos-py-0", ["( test ! -r ./.profile;", "printenv", "TMPDIR", ")"])
     output = subprocess.check_output(proxy.command, shell=True, cwd=tmp_path, text=True)
     assert output == f"{tmp_path}\n"

@@ -58,7 +58,7 @@ def test_invalid_option_value_is_rejected_with_an_explanation(words, expected):
     assert expected in str(raised.value)
 
 
-def test_two_files_with_the_same_name_are_rejected(tmp_path):
+def test_two_shipped_mpi_files_with_the_same_name_are_rejected(tmp_path):
     (tmp_path / "sub").mkdir()
     files = [tmp_path / "ring", tmp_path / "sub" / "ring"]
     for file in files:

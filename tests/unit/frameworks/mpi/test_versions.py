@@ -79,18 +79,18 @@ def test_hydra_prints_proxy_commands_and_tagged_output(version):
         (Mpich(), "HYDRA build details:\n Version: 1.4.1p1", "1.4.1p1 is not supported: MPICH 3.0"),
     ],
 )
-def test_unsupported_launcher_version_is_named_in_the_error(backend, text, message):
+def test_unsupported_mpi_launcher_version_is_named_in_the_error(backend, text, message):
     with pytest.raises(MesosPyError, match=message):
         backend.for_version(text)
 
 
-def test_untested_launcher_versions_are_accepted():
+def test_untested_mpi_launcher_versions_are_accepted():
     assert type(OpenMpi().for_version("mpirun (Open MPI) 6.0.0a1")) is OpenMpi5
     assert type(Mpich().for_version("HYDRA build details:\n Version: 12.0")) is Mpich
     assert type(Mpich().for_version("A vendor's launcher, Version 2.3")) is Mpich
 
 
-def test_prted_command_sets_home_and_drops_the_launchers_interface():
+def test_open_mpi_5_daemon_command_sets_home_and_omits_the_launchers_network_interface():
     words = ["prted", "--prtemca", "ess", '"env"', "--prtemca", "prte_if_include", '"eth0"']
     proxy = OpenMpi5().asked("mesos-py-3", words)
     assert proxy is not None
@@ -98,7 +98,7 @@ def test_prted_command_sets_home_and_drops_the_launchers_interface():
     assert 'HOME="${HOME:-$PWD}"' in proxy.command
 
 
-def test_open_mpi_5_needs_a_local_address():
+def test_open_mpi_5_rejects_a_launcher_address_of_another_machine():
     assert "prte_if_include" not in OpenMpi5().runtime_options(LAUNCH)
     with pytest.raises(InvalidValue, match=r"--address.*not an address of this machine"):
         OpenMpi5().runtime_options(replace(LAUNCH, address="192.0.2.9"))

@@ -66,7 +66,7 @@ def test_unreferenced_broadcasts_are_released():
         assert list(runner.shared) == [2]
 
 
-def test_second_active_context_is_rejected(sc):
+def test_second_active_spark_context_is_rejected(sc):
     with pytest.raises(ValueError, match="multiple SparkContexts"):
         SparkContext("local", "second", runner=PlainRunner())
     assert SparkContext.getOrCreate() is sc

@@ -24,7 +24,7 @@ def run(*words: str) -> tuple[int, str]:
     return result.exit_code, result.output + error
 
 
-def test_submit_execs_the_launcher_with_options_as_properties(become, tmp_path):
+def test_rdd_submit_execs_the_launcher_with_options_as_properties(become, tmp_path):
     script, module = tmp_path / "job.py", tmp_path / "helper.py"
     script.write_text("")
     module.write_text("")
@@ -92,14 +92,14 @@ def test_invalid_submit_option_is_named_and_nothing_is_started(become, words, ex
     assert become == []
 
 
-def test_missing_script_is_a_usage_error(become):
+def test_rdd_submit_with_a_missing_script_is_a_usage_error(become):
     code, output = run("submit", "absent.py")
     assert code == 2
     assert "absent.py" in output
     assert become == []
 
 
-def test_missing_extra_error_names_the_package_to_install(become, monkeypatch):
+def test_missing_rdd_dependency_error_names_the_package_to_install(become, monkeypatch):
     monkeypatch.setitem(sys.modules, "cloudpickle", None)
     assert "pip install 'mesos-py[rdd]'" in run("shell")[1]
     assert become == []
@@ -116,7 +116,9 @@ def test_executor_memory_option_accepts_a_fractional_size(become):
     assert json.loads(become[0][1][CONF_VARIABLE])["spark.executor.memory"] == "1536m"
 
 
-def test_spark_defaults_load_only_with_the_flag_and_warn_otherwise(become, tmp_path, monkeypatch):
+def test_spark_defaults_file_is_skipped_with_a_warning_without_load_spark_defaults(
+    become, tmp_path, monkeypatch
+):
     (tmp_path / "spark-defaults.conf").write_text("spark.cores.max 3")
     monkeypatch.setenv("SPARK_CONF_DIR", str(tmp_path))
     assert "is read only with --load-spark-defaults" in run("shell")[1]

@@ -83,7 +83,7 @@ def test_progress_bars_tolerate_missing_stdout_and_stderr(terminal, monkeypatch)
 
 
 @pytest.mark.long
-def test_progress_thread_exits_with_the_engine_and_stop_is_idempotent(terminal):
+def test_progress_bar_thread_exits_when_the_rdd_engine_stops(terminal):
     (stage,) = stages(busy())
     asked = threading.Event()
 

@@ -16,7 +16,7 @@ def test_submitted_properties_round_trip_through_the_environment():
 
 
 @pytest.mark.parametrize("text", ["{", "[]", '{"a": 1}', "3"])
-def test_malformed_conf_variable_is_rejected(text):
+def test_malformed_rdd_conf_environment_variable_is_rejected(text):
     with pytest.raises(InvalidValue, match=submission.CONF_VARIABLE):
         submission.defaults({submission.CONF_VARIABLE: text})
 

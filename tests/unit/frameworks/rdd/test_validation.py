@@ -27,7 +27,7 @@ def test_unimplemented_spark_features_are_refused_unless_disabled(name, caplog):
     assert caplog.text == ""
 
 
-def test_ignored_properties_are_reported_without_their_values(caplog):
+def test_ignored_spark_properties_are_reported_without_their_values(caplog):
     conf = {"spark.executor.memroy": "1g", "spark.x.password": "hunter2", "spark.cores.max": "1"}
     validation.check_and_report(conf)
     assert "did_you_mean=spark.executor.memory" in caplog.text
@@ -38,7 +38,7 @@ def test_ignored_properties_are_reported_without_their_values(caplog):
     assert "spark.cores.max" in caplog.text
 
 
-def test_properties_set_on_a_running_context_are_logged_or_rejected(caplog):
+def test_spark_properties_set_on_a_running_context_are_logged_or_rejected(caplog):
     with SparkContext(runner=PlainRunner()):
         spark = SparkSession.builder.config("spark.speculation", True).getOrCreate()
         assert "spark.speculation" in caplog.text

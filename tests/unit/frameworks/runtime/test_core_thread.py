@@ -53,7 +53,7 @@ def test_core_thread_runs_queued_calls_in_order_in_one_round(world):
     assert world.settled == [["a", "b", "c", "d"]]
 
 
-def test_core_thread_call_returns_only_after_the_settle_callback_runs(world):
+def test_core_thread_call_returns_only_after_the_end_of_round_callback_runs(world):
     world.rounds.start()
     assert world.rounds.call(lambda: world.done.append("a") or 7, 30) == 7
     assert world.settled == [["a"]]
@@ -70,7 +70,7 @@ def test_call_error_goes_to_the_caller_and_the_core_thread_keeps_running(world):
     assert world.rounds.call(lambda: 1, 30) == 1
 
 
-def test_core_thread_wakes_after_the_delay_from_its_settle_callback(world):
+def test_core_thread_wakes_after_the_delay_returned_by_its_end_of_round_callback(world):
     rounds = threading.Semaphore(0)
 
     def settle() -> float | None:

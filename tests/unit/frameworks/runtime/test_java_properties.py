@@ -30,7 +30,7 @@ def test_properties_line_without_a_key_is_reported_with_its_line_number(tmp_path
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
 @pytest.mark.parametrize("newline", ["\n", "\r\n", "\r"])
-def test_escapes_and_continuations_parse_in_any_encoding_and_newline_style(
+def test_properties_escapes_and_continuations_parse_in_any_encoding_and_newline_style(
     tmp_path, encoding, newline
 ):
     lines = ["a 1,\\", "  #2", "! no\\", r"b\ c\:d = =\u00e9\ud83d\ude00\\", r"e x\ty", "f g\\"]

@@ -34,7 +34,7 @@ def test_restricting_a_directory_removes_access_from_non_writers(tmp_path, befor
 
 
 @pytest.mark.needs("root")
-def test_grants_open_a_directory_to_named_users_and_accumulate(tmp_path):
+def test_directory_access_grants_accumulate_and_admit_only_the_named_users(tmp_path):
     tmp_path.chmod(0o755)
     restrict(tmp_path, {READER: READ})
     restrict(tmp_path, {WRITER: WRITE})

@@ -152,7 +152,7 @@ def test_invalid_option_error_names_the_option_and_value(run, args):
     assert (caught.value.field, str(caught.value.value)) == tuple(args[1:3])
 
 
-def test_submit_uses_the_shared_cluster_of_the_same_master(run, state):
+def test_spark_submit_reuses_a_shared_spark_cluster_only_on_the_same_master(run, state):
     conf, _, _ = run("submit", "--num-executors", "3", "x.py")
     assert (conf["spark.master"], conf["spark.cores.max"]) == ("spark://h:1", "6")
     assert run("submit", "--master", "other:5060", "x.py")[2]["master"] == "other:5060"
@@ -176,12 +176,12 @@ def test_submit_rejects_options_unsupported_on_a_shared_spark_cluster(
         run("submit", "--state-dir", str(state), option, value, "x.py")
 
 
-def test_status_shows_why_an_application_cannot_run(run, state):
+def test_status_shows_why_a_spark_application_cannot_run(run, state):
     assert "[b]job" in run("status")
     assert json.loads(run("status", "--json"))[0]["applications"][0]["problem"] == "too large"
 
 
-def test_stale_status_of_a_killed_cluster_is_reported_as_not_running(run, state):
+def test_stale_status_of_a_killed_spark_cluster_is_reported_as_not_running(run, state):
     (state / "lock").unlink()
     (state / "lock").touch()
     for name in ("status", "down"):

@@ -15,7 +15,7 @@ def page(request):
     return lambda name: (FIXTURES / request.param / name).read_text()
 
 
-def test_parse_state_reads_workers_and_applications(page):
+def test_spark_master_state_parser_reads_workers_and_applications(page):
     state = parse_state(page("state.json"))
     assert state.url.startswith("spark://127.0.0.1:")
     assert sorted(each.name for each in state.workers) == ["spark-worker-1", "spark-worker-2"]
@@ -29,11 +29,11 @@ def test_parse_state_reads_workers_and_applications(page):
 @pytest.mark.parametrize(
     "change", [('"ALIVE"', '"DEAD"'), ('"ALIVE"', '"DECOMMISSIONED"'), ('"task" :', '"gpu" :')]
 )
-def test_parse_state_omits_dead_decommissioned_and_foreign_workers(page, change):
+def test_spark_master_state_parser_omits_dead_decommissioned_and_foreign_workers(page, change):
     assert parse_state(page("state.json").replace(*change)).workers == ()
 
 
-def test_parse_request_reads_limits_from_the_application_page(page):
+def test_limits_are_parsed_from_the_spark_application_page(page):
     assert parse_request(page("limited.html")) == Request(1, 2, 0)
     assert parse_request(page("unlimited.html")) == Request(0, None, None)
     assert parse_request(page("gone.html")) is None

@@ -20,14 +20,16 @@ def worker(name, *, busy=False, host=None, memory_mb=1024):
     ("executors_left", "cores_left", "count"),
     [(0, None, 1), (3, None, 4), (None, None, 10), (None, 3, 3), (5, 2, 2), (99, 0, 1)],
 )
-def test_demand_is_busy_workers_plus_unmet_application_requests(executors_left, cores_left, count):
+def test_spark_worker_demand_is_busy_workers_plus_unmet_application_requests(
+    executors_left, cores_left, count
+):
     requests = {APP: Request(1, executors_left, cores_left)}
     decision = scaler().decide([worker("a", busy=True)], requests, 0)
     assert (decision.count, decision.needed, decision.retire) == (count, count, [])
 
 
 @pytest.mark.parametrize("minimum", [0, 1])
-def test_idle_workers_retire_after_the_timeout(minimum):
+def test_idle_spark_workers_retire_after_the_timeout(minimum):
     subject, workers = scaler(min_workers=minimum), [worker("a"), worker("b")]
     for now_s in (0, 9):
         decision = subject.decide(workers, {}, now_s)
@@ -36,13 +38,13 @@ def test_idle_workers_retire_after_the_timeout(minimum):
     assert (decision.count, len(decision.retire)) == (minimum, 2 - minimum)
 
 
-def test_busy_worker_resets_its_idle_timeout():
+def test_busy_spark_worker_resets_its_idle_timeout():
     subject = scaler()
     for now_s, busy in ((0, False), (5, True), (10, False), (19, False)):
         assert subject.decide([worker("a", busy=busy)], {}, now_s).retire == []
 
 
-def test_an_idle_worker_stays_revocable_while_its_host_may_hold_shuffle_output():
+def test_idle_spark_worker_is_kept_longer_if_its_host_may_hold_shuffle_output():
     subject = scaler()
     workers = [worker("a", host="h", busy=True), worker("b", host="h"), worker("c")]
     subject.decide(workers, {}, 0)
@@ -51,7 +53,7 @@ def test_an_idle_worker_stays_revocable_while_its_host_may_hold_shuffle_output()
     assert subject.decide(workers[:2], {}, SHARED_HOST_IDLE_S).retire == ["b"]
 
 
-def test_larger_heap_request_is_reported_unschedulable_or_replaces_small_workers():
+def test_spark_heap_request_above_the_worker_heap_is_unschedulable_unless_workers_may_grow():
     requests = {Application("app-1", "job", 0, 4096): Request(0, 2, None)}
     fixed = scaler().decide([], requests, 0)
     assert (fixed.count, fixed.heap_mb) == (0, 1024)
@@ -60,7 +62,7 @@ def test_larger_heap_request_is_reported_unschedulable_or_replaces_small_workers
     assert (grown.count, grown.heap_mb, grown.retire, grown.unfit) == (2, 4096, ["small"], {})
 
 
-def test_application_that_leaves_a_worker_unused_no_longer_adds_demand():
+def test_spark_application_that_leaves_a_worker_unused_gets_no_more_workers():
     subject, requests = scaler(), {APP: Request(0, None, None)}
     assert subject.decide([worker("a")], requests, 0).count == 10
     decision = subject.decide([worker("a")], requests, UNFIT_AFTER_S)
@@ -69,7 +71,7 @@ def test_application_that_leaves_a_worker_unused_no_longer_adds_demand():
     assert subject.decide([], requests, 1000).count == 0
 
 
-def test_unusable_leftover_cores_add_no_demand_until_an_executor_is_lost():
+def test_unusable_remainder_of_a_spark_core_request_adds_no_worker():
     subject, workers = scaler(), [worker("a", busy=True), worker("b")]
     subject.decide(workers, {APP: Request(1, None, 1)}, 0)
     decision = subject.decide(workers, {APP: Request(1, None, 1)}, UNFIT_AFTER_S)
@@ -77,7 +79,7 @@ def test_unusable_leftover_cores_add_no_demand_until_an_executor_is_lost():
     assert subject.decide([], {APP: Request(0, None, 3)}, 20).count == 2
 
 
-def test_application_waiting_for_workers_is_not_reported_unschedulable():
+def test_spark_application_waiting_for_workers_is_not_reported_unschedulable():
     subject, requests = scaler(), {APP: Request(0, 1, None)}
     # The two pages are read at different times, so one poll can show a free worker.
     subject.decide([worker("a")], requests, 0)
@@ -94,7 +96,7 @@ _POLLS = st.tuples(
 
 
 @given(st.lists(_POLLS, max_size=8))
-def test_scaling_decisions_respect_the_limits_and_spare_busy_workers(polls):
+def test_spark_scaling_decisions_respect_the_limits_and_spare_busy_workers(polls):
     subject = scaler(min_workers=1, max_workers=6)
     for number, (shapes, requests) in enumerate(polls):
         workers = [worker(str(n), busy=busy, host=host) for n, (busy, host) in enumerate(shapes)]

@@ -19,7 +19,7 @@ def cluster_conf(conf, *, secure=False, release=(4, 3)):
         ({"memory.offHeap.enabled": "true", "memory.offHeap.size": "1g"}, 1, 2048 + 384),
     ],
 )
-def test_task_resources_cover_the_executor_and_the_worker_daemon(conf, cpus, mem):
+def test_task_resources_cover_the_spark_executor_and_the_worker_daemon(conf, cpus, mem):
     sizing = settings.Sizing.of({f"spark.{name}": value for name, value in conf.items()})
     expected = Resources.of(cpus=cpus, mem=mem + settings.DAEMON_MB)
     assert sizing.task_size(sizing.heap_mb).resources == expected
@@ -31,7 +31,7 @@ def test_user_spark_properties_override_the_defaults():
     assert cluster_conf({name: "false"})[name] == "false"
 
 
-def test_executor_instances_is_converted_to_cores_max():
+def test_spark_executor_instances_is_converted_to_cores_max():
     conf = cluster_conf({"spark.executor.instances": "3", "spark.executor.cores": "2"})
     assert (conf["spark.cores.max"], conf["spark.dynamicAllocation.initialExecutors"]) == ("6", "3")
 

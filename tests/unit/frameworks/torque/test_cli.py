@@ -25,7 +25,7 @@ def served(monkeypatch):
         (("--master", "h:3"), {"MESOS_PY_MASTER": "h:1", "MESOS_PY_TORQUE_MASTER": "h:2"}, "h:3"),
     ],
 )
-def test_master_comes_from_the_option_then_environment_then_default(
+def test_torque_cli_master_address_comes_from_the_option_then_environment_then_default(
     served, tmp_path, words, environment, master
 ):
     none = {"MESOS_PY_MASTER": None, "MESOS_PY_TORQUE_MASTER": None}

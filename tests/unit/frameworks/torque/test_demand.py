@@ -13,7 +13,7 @@ def declared(scene):
     return [(need.resources.scalar("cpus"), need.count, need.gang) for need in scene.cluster.needs]
 
 
-def test_missing_nodes_of_a_job_are_declared_as_a_gang_after_running_nodes(tmp_path):
+def test_batch_job_requests_its_missing_nodes_as_a_gang(tmp_path):
     scene = Scene(tmp_path)
     scene.idle_node()
     assert declared(scene) == []
@@ -21,7 +21,7 @@ def test_missing_nodes_of_a_job_are_declared_as_a_gang_after_running_nodes(tmp_p
     assert declared(scene) == [(1, 1, False), (1, 2, True)]
 
 
-def test_declared_batch_needs_stay_within_the_share_and_the_node_limit(tmp_path):
+def test_batch_resource_needs_stay_within_the_share_and_the_node_limit(tmp_path):
     scene = Scene(tmp_path)
     scene.cluster.share = Resources.of(cpus=7, mem=10_000)
     scene.batch.submit("1", nodes=2, cpus=2)
@@ -30,13 +30,13 @@ def test_declared_batch_needs_stay_within_the_share_and_the_node_limit(tmp_path)
     assert declared(scene) == [(2, 2, True), (1, 2, False)]
 
 
-def test_packable_job_slots_are_packed_into_needs_within_the_node_limit(tmp_path):
+def test_batch_job_slots_that_may_share_nodes_are_requested_as_fewer_larger_nodes(tmp_path):
     scene = Scene(tmp_path)
     scene.batch.submit("1", nodes=8, packable=True)
     assert declared(scene) == [(2, 4, True)]
 
 
-def test_gang_avoids_agents_with_a_node_when_limited_to_one_per_agent(tmp_path):
+def test_one_node_per_agent_mode_requests_only_agents_without_a_batch_node(tmp_path):
     scene = Scene(tmp_path, one_per_agent=True)
     scene.batch.runs("1", scene.node())
     scene.batch.submit("2", nodes=2)
@@ -52,7 +52,7 @@ def offer(scene, resources):
     scene.round()
 
 
-def test_reserved_resources_are_used_first_and_do_not_count_against_the_share(tmp_path):
+def test_batch_nodes_use_reserved_resources_first_without_consuming_the_share(tmp_path):
     scene = Scene(tmp_path)
     scene.share = scene.cluster.share = Resources.of(cpus=2, mem=1000)
     scene.engine.cluster_info = ClusterInfo(reserved=Size(2, 0))
@@ -71,7 +71,7 @@ def test_reserved_resources_are_used_first_and_do_not_count_against_the_share(tm
     assert Resources.from_proto("task", task.resources).scalar("cpus") == 1
 
 
-def test_job_longer_than_a_nodes_deadline_gets_a_new_node_even_after_restart(tmp_path):
+def test_batch_job_that_would_outlast_a_nodes_deadline_gets_a_new_node(tmp_path):
     scene = Scene(tmp_path)
     scene.batch.submit("1", walltime_s=60.0)
     scene.round()

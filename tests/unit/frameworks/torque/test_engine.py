@@ -21,7 +21,7 @@ def scene(tmp_path) -> Scene:
     return Scene(tmp_path)
 
 
-def test_offers_are_declined_when_there_are_no_jobs(scene):
+def test_offers_are_declined_when_there_are_no_batch_jobs(scene):
     scene.offer()
     scene.round()
     assert not scene.cluster.wants
@@ -29,7 +29,7 @@ def test_offers_are_declined_when_there_are_no_jobs(scene):
     assert scene.cluster.launched == []
 
 
-def test_queued_job_launches_a_node_of_matching_size(scene):
+def test_queued_job_launches_a_batch_node_of_matching_size(scene):
     scene.batch.submit("1", cpus=2, mem_mb=300)
     scene.round()
     assert scene.cluster.wants
@@ -46,7 +46,7 @@ def test_queued_job_launches_a_node_of_matching_size(scene):
     assert scene.cluster.waiting == []
 
 
-def test_new_offer_revives_a_declined_one_when_a_job_needs_both(scene):
+def test_batch_framework_revives_offers_when_a_job_needs_a_new_and_a_declined_offer(scene):
     """Send the second offer just after the first one was declined."""
     scene.batch.submit("1", nodes=2, cpus=2)
     scene.round()
@@ -64,7 +64,7 @@ def test_new_offer_revives_a_declined_one_when_a_job_needs_both(scene):
 
 
 @pytest.mark.parametrize(("cpus", "mem"), [(0.5, 4000), (1, 4000), (4, 305)])
-def test_an_offer_that_fits_no_node_is_declined_at_once(scene, cpus, mem):
+def test_an_offer_that_fits_no_batch_node_is_declined_at_once(scene, cpus, mem):
     """Guard against holding it, which raises the dominant share and starves the job on a busy
     cluster.
     """
@@ -81,7 +81,7 @@ def test_an_offer_that_fits_no_node_is_declined_at_once(scene, cpus, mem):
     assert scene.cluster.revived == revived
 
 
-def test_a_smaller_job_revives_offers_that_were_too_small(scene):
+def test_a_smaller_batch_job_revives_offers_that_were_too_small(scene):
     scene.batch.submit("1", cpus=2)
     scene.round()
     scene.offer(cpus=1)
@@ -112,7 +112,7 @@ def test_time_limited_offer_is_used_only_for_jobs_that_finish_in_time(scene):
     assert len(scene.cluster.launched) == 1
 
 
-def test_idle_nodes_are_drained_before_they_are_killed(scene):
+def test_idle_batch_nodes_are_drained_before_they_are_killed(scene):
     name = scene.idle_node()
     scene.round(after_s=9.0)
     assert scene.batch.known[name].state == "up"
@@ -130,7 +130,7 @@ def test_idle_nodes_are_drained_before_they_are_killed(scene):
     assert scene.engine.view.nodes == []
 
 
-def test_draining_node_is_not_killed_while_a_late_job_runs_on_it(scene):
+def test_draining_batch_node_is_killed_only_after_its_job_ends(scene):
     name = scene.idle_node()
     scene.batch.submit("2")
     scene.batch.runs("2", name)
@@ -142,7 +142,7 @@ def test_draining_node_is_not_killed_while_a_late_job_runs_on_it(scene):
     assert scene.cluster.killed == [name]
 
 
-def test_draining_node_is_resumed_for_a_new_job(scene):
+def test_draining_batch_node_is_resumed_for_a_new_job(scene):
     name = scene.node()
     scene.batch.runs("1", name)
     scene.batch.change(name, state="draining")
@@ -182,7 +182,7 @@ def test_min_nodes_keeps_nodes_running_without_jobs(tmp_path):
     assert scene.cluster.killed == []
 
 
-def test_nodes_are_not_launched_beyond_the_guaranteed_share(scene):
+def test_batch_nodes_are_not_launched_beyond_the_guaranteed_share(scene):
     scene.cluster.share = Resources.of(cpus=1, mem=1000)
     scene.batch.submit("1", cpus=1)
     scene.batch.submit("2", cpus=1)
@@ -193,7 +193,7 @@ def test_nodes_are_not_launched_beyond_the_guaranteed_share(scene):
     assert "0 cpus and 890 MB of the guaranteed share are left" in scene.engine.view.waits_for
 
 
-def test_no_node_is_launched_without_a_guaranteed_share(scene):
+def test_no_batch_node_is_launched_without_a_guaranteed_share(scene):
     scene.cluster.share = Resources()
     scene.batch.submit("1")
     scene.round()
@@ -220,7 +220,7 @@ def test_batch_status_explains_what_queued_jobs_are_waiting_for(scene):
     assert not scene.engine.needs_cluster_info
 
 
-def test_cluster_info_keeps_being_requested_while_a_job_is_infeasible(scene):
+def test_batch_framework_keeps_polling_cluster_info_while_a_job_is_infeasible(scene):
     scene.engine.cluster_info = ClusterInfo([Size(1, 4000)])
     scene.batch.submit("1", cpus=2)
     scene.round()
@@ -247,7 +247,7 @@ def test_role_limit_includes_the_limits_of_ancestor_roles(roles, limit):
     assert role_limit("a/b", roles) == limit
 
 
-def test_beyond_guarantee_option_launches_nodes_without_a_share(tmp_path):
+def test_beyond_guarantee_option_launches_batch_nodes_without_a_guaranteed_share(tmp_path):
     scene = Scene(tmp_path, beyond_guarantee=True)
     scene.cluster.share = Resources()
     scene.batch.submit("1")
@@ -257,7 +257,7 @@ def test_beyond_guarantee_option_launches_nodes_without_a_share(tmp_path):
     assert len(scene.cluster.launched) == 1
 
 
-def test_infeasible_job_gets_a_comment_and_requests_no_offers(scene):
+def test_infeasible_batch_job_gets_a_comment_and_requests_no_offers(scene):
     scene.engine.cluster_info = ClusterInfo([Size(4, 4000)])
     scene.batch.submit("1", cpus=5)
     scene.round()
@@ -272,7 +272,7 @@ def test_infeasible_job_gets_a_comment_and_requests_no_offers(scene):
     assert scene.cluster.wants
 
 
-def test_job_comments_written_by_others_are_preserved(scene):
+def test_batch_job_comments_written_by_others_are_preserved(scene):
     scene.batch.submit("1")
     scene.batch.tell("1", "ask me before you hold it")
     scene.round()
@@ -280,7 +280,7 @@ def test_job_comments_written_by_others_are_preserved(scene):
 
 
 @pytest.mark.parametrize("state", [TASK_LOST, TASK_FAILED, TASK_DROPPED])
-def test_node_whose_task_terminated_is_removed_exactly_once(scene, state):
+def test_batch_node_whose_task_terminated_is_removed_exactly_once(scene, state):
     name = scene.node()
     scene.batch.runs("1", name)
     scene.status(name, state)
@@ -291,7 +291,7 @@ def test_node_whose_task_terminated_is_removed_exactly_once(scene, state):
     assert scene.book.nodes == {}
 
 
-def test_repeated_node_failures_pause_launches(scene):
+def test_repeated_batch_node_failures_pause_launches(scene):
     scene.batch.submit("1")
     scene.round()
     for number in range(1, 30):
@@ -306,7 +306,7 @@ def test_repeated_node_failures_pause_launches(scene):
     assert not scene.cluster.wants
 
 
-def test_node_that_does_not_register_in_time_is_killed(scene):
+def test_batch_node_that_does_not_register_in_time_is_killed(scene):
     scene.batch.submit("1")
     scene.round()
     scene.offer()
@@ -317,7 +317,7 @@ def test_node_that_does_not_register_in_time_is_killed(scene):
     assert scene.cluster.killed == ["a-n1"]
 
 
-def test_node_that_stays_down_is_killed_after_a_timeout(scene):
+def test_batch_node_that_stays_down_is_killed_after_a_timeout(scene):
     name = scene.node()
     scene.batch.change(name, state="down")
     scene.round()
@@ -347,7 +347,7 @@ def test_restarted_torque_wrapper_reconciles_and_keeps_existing_nodes(scene):
     assert [task.task_id.value for task in scene.cluster.launched] == ["b-n2"]
 
 
-def test_recorded_node_that_was_never_launched_is_forgotten_after_restart(scene):
+def test_recorded_batch_node_that_was_never_launched_is_forgotten_after_restart(scene):
     """Simulate a wrapper killed between writing the state file and launching."""
     scene.batch.submit("1")
     scene.round()
@@ -396,7 +396,7 @@ def test_unresponsive_batch_server_is_reported_but_not_restarted(scene):
     assert scene.batch.starts == 0
 
 
-def test_resubscribing_discards_held_offers(scene):
+def test_resubscribing_batch_framework_discards_held_offers(scene):
     scene.batch.submit("1")
     scene.round()
     scene.offer()
@@ -410,7 +410,7 @@ def test_resubscribing_discards_held_offers(scene):
 @pytest.mark.parametrize("after_s", [0.2, 3.0])
 @pytest.mark.long
 @pytest.mark.extended_except("3.0-True")
-def test_crashing_nodes_are_relaunched_with_exponential_backoff(scene, after_s, come_first):
+def test_crashing_batch_nodes_are_relaunched_with_exponential_backoff(scene, after_s, come_first):
     """Back off on any agent, even if the nodes register briefly before they fail."""
     scene.batch.submit("1")
     began_s = scene.now_s

@@ -52,7 +52,7 @@ def test_pbs_job_id_name_owner_and_state_are_parsed():
         ("2:ppn=4", "<procs>5</procs>", (4, 4, 0, None)),
     ],
 )
-def test_resource_list_is_parsed_into_nodes_cpus_memory_and_walltime(nodes, more, expected):
+def test_pbs_resource_list_is_parsed_into_nodes_cpus_memory_and_walltime(nodes, more, expected):
     read = job(nodes=nodes, more=more)
     assert (read.nodes, read.cpus, read.mem_mb, read.walltime_s) == expected
 
@@ -61,7 +61,7 @@ def test_resource_list_is_parsed_into_nodes_cpus_memory_and_walltime(nodes, more
     ("letter", "state"),
     [("Q", "waiting"), ("H", "held"), ("W", "held"), ("R", "running"), ("E", "running")],
 )
-def test_job_state_letters_map_to_waiting_held_or_running(letter, state):
+def test_pbs_job_state_letters_map_to_waiting_held_or_running(letter, state):
     assert job(letter).state == state
 
 
@@ -97,7 +97,7 @@ def test_unparsable_qstat_output_raises_batch_error(text):
         read_jobs(text)
 
 
-def test_free_node_is_parsed_with_its_cpus_and_memory():
+def test_free_pbs_node_is_parsed_with_its_cpus_and_memory():
     free = Node("host7-n3", "up", 4, 2048, 4, 2048, busy=False)
     assert node() == [("host7.example.org", free, [])]
 
@@ -116,12 +116,12 @@ def test_pbs_nodes_without_mesos_py_properties_are_ignored():
         "0,2/12.server+3/13.server",
     ],
 )
-def test_node_job_list_gives_free_cpus_and_job_ids(there):
+def test_pbs_node_job_list_gives_free_cpus_and_job_ids(there):
     ((_, seen, jobs_there),) = node(state="job-exclusive", there=there)
     assert (seen.free_cpus, seen.busy, jobs_there) == (1, True, ["12.server", "13.server"])
 
 
-def test_comma_separated_processor_ranges_belong_to_one_job():
+def test_comma_separated_pbs_processor_ranges_belong_to_one_job():
     ((_, seen, jobs_there),) = node(there="0-1,3/12.server")
     assert (seen.free_cpus, jobs_there) == (1, ["12.server"])
 
@@ -139,7 +139,7 @@ def test_comma_separated_processor_ranges_belong_to_one_job():
         ("", "down"),
     ],
 )
-def test_node_states_map_to_up_draining_or_down(state, expected):
+def test_pbs_node_states_map_to_up_draining_or_down(state, expected):
     ((_, seen, _),) = node(state=state)
     assert seen.state == expected
 

@@ -70,7 +70,7 @@ def test_pbs_node_registration_is_idempotent(torque):
     assert torque.calls() == [made]
 
 
-def test_drain_and_resume_address_the_node_by_hostname(torque):
+def test_drain_and_resume_address_the_pbs_node_by_hostname(torque):
     torque.says("pbsnodes", NODE.format(state="free", jobs=""))
     torque.server.drain("host7-n3", "idle")
     torque.server.resume("host7-n3")
@@ -113,7 +113,7 @@ def test_pbs_connection_failure_raises_batch_error(torque):
     assert not torque.server.alive()
 
 
-def test_array_members_and_procs_requests_get_the_right_sizes(torque):
+def test_pbs_array_jobs_and_procs_requests_are_parsed_into_nodes_cpus_and_memory(torque):
     torque.says("qstat", reply("qstat.xml"))
     torque.says("qstat-t", reply("qstat-t.xml"))
     waiting = [job for job in torque.server.jobs() if job.state == "waiting"]

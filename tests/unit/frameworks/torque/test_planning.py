@@ -21,19 +21,19 @@ def starts(made: Plan) -> list[tuple[str, int, int]]:
     return [(s.capacity.hostname, s.size.cpus, s.size.mem_mb) for s in made.starts]
 
 
-def test_node_plan_is_empty_without_waiting_jobs():
+def test_batch_node_plan_is_empty_without_waiting_jobs():
     made = planned([], rooms=[room("a", 4)])
     assert made == Plan()
 
 
-def test_jobs_share_one_new_node_sized_for_all_of_them():
+def test_batch_jobs_share_one_new_node_sized_for_all_of_them():
     jobs = [job("1", cpus=1), job("2", cpus=2)]
     made = planned(jobs, rooms=[room("a", 4), room("b", 4)])
     assert starts(made) == [("a", 3, 200)]
     assert made.unplaced == []
 
 
-def test_existing_nodes_are_used_before_new_ones():
+def test_existing_batch_nodes_are_used_before_new_ones():
     made = planned([job("1"), job("2")], there={"n": Size(1, 100)}, rooms=[room("a", 1)])
     assert made.used == {"n"}
     assert starts(made) == [("a", 1, 100)]
@@ -50,7 +50,7 @@ def test_multi_node_job_gets_several_nodes_per_agent_when_agents_are_few():
     assert starts(made) == [("a", 1, 100), ("b", 1, 100), ("a", 1, 100)]
 
 
-def test_job_that_does_not_fully_fit_reserves_nothing():
+def test_unplaced_batch_job_takes_no_capacity_from_later_jobs():
     """Check that an unplaced job takes nothing from the jobs behind it."""
     jobs = [job("big", nodes=3, cpus=2), job("small", cpus=4)]
     made = planned(jobs, there={"n": Size(1, 800)}, rooms=[room("a", 4)])
@@ -77,7 +77,7 @@ def test_job_needing_more_than_the_node_limit_is_not_placed():
     assert len(made.unplaced) == 1
 
 
-def test_plan_stays_within_the_share_including_node_overhead():
+def test_batch_node_plan_stays_within_the_share_including_node_overhead():
     rooms = [room("a", 4), room("b", 4)]
     limits = {"size": Size(8, 250), "overhead": Size(0, 50)}
     made = planned([job("1", nodes=2)], rooms=rooms, **limits)
@@ -88,12 +88,12 @@ def test_plan_stays_within_the_share_including_node_overhead():
     assert [each.job_id for each in made.unplaced] == ["3"]
 
 
-def test_node_overhead_counts_against_the_offered_resources():
+def test_batch_node_overhead_counts_against_the_offered_resources():
     made = planned([job(mem_mb=1000)], rooms=[room("a", 4, 1000)], overhead=Size(0, 1))
     assert made.unplaced != []
 
 
-def test_node_takes_the_whole_offer_when_limited_to_one_per_agent():
+def test_batch_node_takes_the_whole_offer_in_one_node_per_agent_mode():
     rooms = [room("a", 4, 1000), room("b", 4, 1000)]
     limits = {"one_per_agent": True, "overhead": Size(0, 48), "size": Size(6, 10_000)}
     made = planned([job("1", nodes=2)], rooms=rooms, **limits)
@@ -109,7 +109,7 @@ def test_time_limited_offer_takes_only_jobs_that_finish_in_time():
     assert starts(planned([job(walltime_s=600.0)], rooms=rooms)) == [("short", 1, 100)]
 
 
-def test_packable_slots_share_nodes_and_are_placed_all_or_none():
+def test_batch_job_slots_that_may_share_nodes_are_placed_all_or_none():
     rooms = [room("a", 4), room("b", 4)]
     fits, too_large = job(nodes=6, packable=True), job(nodes=9, packable=True)
     made = planned([too_large, fits], rooms=rooms, one_per_agent=True)

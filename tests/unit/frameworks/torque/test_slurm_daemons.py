@@ -24,7 +24,7 @@ def test_slurm_daemon_is_found_before_its_command_line_is_readable(tmp_path, mon
     assert own.find() is None
 
 
-def test_unreaped_adopted_daemon_counts_as_stopped(tmp_path):
+def test_adopted_slurm_daemon_is_considered_stopped_once_it_is_a_zombie(tmp_path):
     parent, adopter = daemon(tmp_path), daemon(tmp_path)
     parent.start()
     try:

@@ -57,13 +57,13 @@ def node(**changes) -> Node:
     return read
 
 
-def test_pending_job_is_parsed_with_its_reason():
+def test_pending_slurm_job_is_parsed_with_its_reason():
     assert job() == Job(
         "8", "hello", "root", "waiting", cpus=4, why="ReqNodeNotAvail, UnavailableNodes:room"
     )
 
 
-def test_job_resources_array_size_and_comment_are_parsed():
+def test_slurm_job_resources_array_size_and_comment_are_parsed():
     asked = job(node_count=3, cpus=7, memory_per_cpu=20, time_limit=10)
     assert (asked.nodes, asked.cpus, asked.mem_mb, asked.walltime_s) == (3, 3, 60, 600.0)
     assert job(cpus=4, memory_per_node=30).mem_mb == 30
@@ -95,7 +95,7 @@ def test_job_resources_array_size_and_comment_are_parsed():
         ("COMPLETING", "None", "running"),
     ],
 )
-def test_job_state_and_reason_map_to_waiting_held_or_running(state, reason, expected):
+def test_slurm_job_state_and_reason_map_to_waiting_held_or_running(state, reason, expected):
     assert job(job_state=state, state_reason=reason, state_description="").state == expected
 
 
@@ -107,7 +107,7 @@ def test_finished_slurm_jobs_are_omitted(state):
     assert read_jobs(answer("jobs", {**PENDING, "job_state": state, "cpus": None})) == []
 
 
-def test_jobs_are_sorted_by_priority_and_then_by_age():
+def test_slurm_jobs_are_sorted_by_priority_and_then_by_age():
     records = [
         {**PENDING, "job_id": number, "priority": priority}
         for number, priority in ((1, 5), (2, 7), (3, 5))
@@ -144,15 +144,15 @@ def test_unparsable_squeue_output_raises_batch_error(text):
     ("text", "count"),
     [("", 1), ("7", 1), ("1-10", 10), ("1-10%2", 10), ("0,3,5-7", 5), ("0-8:4", 3), ("1-5,...", 5)],
 )
-def test_array_size_counts_the_tasks_in_an_array_expression(text, count):
+def test_slurm_array_size_counts_the_tasks_in_an_array_expression(text, count):
     assert array_size(text) == count
 
 
-def test_idle_node_is_parsed_as_up_with_all_resources_free():
+def test_idle_slurm_node_is_parsed_as_up_with_all_resources_free():
     assert node() == Node("one-n2", "up", 2, 64, 2, 64, busy=False)
 
 
-def test_node_with_a_job_is_busy_with_reduced_free_resources():
+def test_slurm_node_with_a_job_is_busy_with_reduced_free_resources():
     seen = node(state="mixed", alloc_cpus=1, alloc_memory=40)
     assert (seen.state, seen.free_cpus, seen.free_mem_mb, seen.busy) == ("up", 1, 24, True)
     assert node(state_flags=["COMPLETING"]).busy
@@ -172,7 +172,7 @@ def test_node_with_a_job_is_busy_with_reduced_free_resources():
         ("allocated", [], "up"),
     ],
 )
-def test_node_state_and_flags_map_to_up_draining_or_down(state, flags, expected):
+def test_slurm_node_state_and_flags_map_to_up_draining_or_down(state, flags, expected):
     assert node(state=state, state_flags=flags).state == expected
 
 

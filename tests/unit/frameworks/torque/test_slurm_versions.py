@@ -105,7 +105,7 @@ def test_slurm_startup_timeout_reports_the_last_probe_error(tmp_path, monkeypatc
         server.Slurm._wait(probe, daemon)
 
 
-def test_new_nodes_on_one_machine_register_with_a_port_and_a_deadline():
+def test_slurm_node_registers_dynamically_with_its_port_and_deadline():
     settings = config.Settings("c", "h", "127.0.0.1", 1, 2, "/m", "root", "/d", 256, 9)
     slurm = server.Slurm(settings, own_munge=False)
     slurm._version = parse_version(recorded("24.11", "version.txt"))

@@ -38,7 +38,7 @@ def test_infeasible_job_gets_a_reason_and_a_feasible_one_does_not(job, bounds, w
     assert bool(message) == bool(why)
 
 
-def test_unknown_agents_or_share_do_not_make_a_job_infeasible():
+def test_batch_job_is_not_reported_infeasible_while_agents_or_share_are_unknown():
     assert verdict({"cpus": 5}, agents=None) == ""
     assert verdict({"cpus": 5}, agents=[]) == ""
     assert verdict({"cpus": 4}, share=None) == ""

@@ -18,5 +18,5 @@ async def test_unresolvable_hostname_raises_unavailable():
         await ClusterQueries(NOBODY).address("agent-1", "no such host.invalid")
 
 
-async def test_wait_reasons_are_empty_when_the_master_is_unreachable():
+async def test_web_farm_wait_reasons_are_empty_when_the_master_is_unreachable():
     assert await ClusterQueries(NOBODY).reasons("framework-1") == []

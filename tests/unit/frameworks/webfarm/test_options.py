@@ -15,7 +15,7 @@ def flags(**given: object) -> FarmFlags:
     return config.load(FarmFlags, ENV_PREFIX, command_line=given)
 
 
-def test_example_config_loads_with_the_expected_settings():
+def test_example_web_farm_config_loads_with_the_expected_settings():
     configured = config.load(FarmFlags, ENV_PREFIX, config_text=EXAMPLE.read_text())
     limits, front = configured.limits(), configured.front()
     assert (limits.minimum, limits.maximum, limits.target) == (1, 4, 50)
@@ -40,7 +40,7 @@ def test_min_servers_above_max_servers_is_rejected():
     assert caught.value.field == "max"
 
 
-def test_resource_timeout_and_batch_flags_reach_the_farm_rules():
+def test_web_farm_flags_set_instance_resources_timeouts_and_batch_size():
     rules = flags(cpus="0.25", mem="64", drain="7s", start="9s", batch="3").rules()
     assert rules.each.scalars == {"cpus": 250, "mem": 64000}
     assert (rules.drain_s, rules.start_s, rules.batch) == (7, 9, 3)

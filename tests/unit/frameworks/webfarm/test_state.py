@@ -28,7 +28,7 @@ def test_farm_record_round_trips_through_the_state_directory(tmp_path):
     assert state.record() == record
 
 
-def test_farm_request_numbers_keep_increasing_even_after_one_is_lost(tmp_path):
+def test_farm_control_request_is_numbered_above_all_submitted_or_handled_ones(tmp_path):
     state = StateDirectory(tmp_path)
     assert state.request() is None
     assert state.submit_request(site="/srv/one/") == state.request() == Request(1, "/srv/one/")
@@ -54,7 +54,7 @@ def test_farm_status_is_not_running_when_stale_or_its_pid_is_gone(tmp_path):
     assert not running()
 
 
-def test_clear_removes_all_state_files_and_is_idempotent(tmp_path):
+def test_clear_removes_all_web_farm_state_files_and_is_idempotent(tmp_path):
     state = StateDirectory(tmp_path)
     state.save(Record())
     state.write_status({})

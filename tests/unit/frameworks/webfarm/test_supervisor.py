@@ -54,7 +54,7 @@ async def test_each_balancer_restart_is_counted():
     assert report.last_error == ""
 
 
-async def test_failed_restart_adds_downtime_and_sets_the_last_error():
+async def test_failed_balancer_restart_adds_downtime_and_sets_the_last_error():
     balancer = Mortal(deaths=1, failures=1)
     report = await guarded(balancer)
     assert balancer.starts == 2

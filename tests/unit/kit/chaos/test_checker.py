@@ -105,7 +105,7 @@ def test_chaos_checker_reports_unfinished_work():
     assert findings(2, 0, ledger, []) == ["work that was never done: short0 short1"]
 
 
-def test_task_start_and_end_marks_are_parsed_into_runs():
+def test_chaos_task_start_and_end_marks_are_parsed_into_runs():
     marks = ["t r1 start 1.25 7", "u r2 start 1.5 8", "t r1 end 2.5 7"]
     assert runs(marks) == [Run("t", "r1", 7, 1.25, 2.5), Run("u", "r2", 8, 1.5)]
 

@@ -22,7 +22,7 @@ def write(number: int, master: str, sent_s: float, accepted: bool | None = True)
     return Write(number, master, sent_s, sent_s + 0.1, accepted)
 
 
-def test_leader_terms_are_parsed_from_the_log_including_killed_ones():
+def test_leader_terms_are_parsed_from_the_log_even_if_the_master_was_killed():
     assert terms("m", LOG) == [
         Term("m", 1, 10.5, 12.0),
         Term("m", 3, 15.0, 20.0),

@@ -27,7 +27,7 @@ def why(h: AllocatorHarness, framework_id: str = "f") -> str:
     return h.allocator.waiting().get(framework_id, "")
 
 
-def test_need_above_cluster_capacity_is_explained_with_both_totals():
+def test_resource_need_above_cluster_capacity_is_explained_with_both_totals():
     h = harness()
     h.agent("a", "cpus:4;mem:100")
     h.framework("f", needs=needs("cpus:3", 2))
@@ -36,7 +36,7 @@ def test_need_above_cluster_capacity_is_explained_with_both_totals():
     )
 
 
-def test_need_that_fits_no_single_agent_is_named_in_the_wait_reason():
+def test_resource_need_that_fits_no_single_agent_is_named_in_the_wait_reason():
     h = harness()
     for name in "ab":
         h.agent(name, "cpus:2;mem:100")
@@ -52,14 +52,14 @@ def test_need_that_fits_no_single_agent_is_named_in_the_wait_reason():
         ("cpus:4;mem:100;gpus:1", {}),
     ],
 )
-def test_ineligible_agents_do_not_count_for_admission(resources, fields):
+def test_ineligible_agents_do_not_count_for_framework_admission(resources, fields):
     h = harness()
     h.agent("a", resources)
     h.framework("f", needs=needs("cpus:1"), **fields)
     assert "do not fit" in why(h)
 
 
-def test_inactive_agent_does_not_count_for_admission_until_reactivated():
+def test_inactive_agent_does_not_count_for_framework_admission_until_reactivated():
     h = harness()
     h.agent("a", "cpus:4;mem:100", active=False)
     h.framework("f", needs=needs("cpus:1"))
@@ -68,7 +68,7 @@ def test_inactive_agent_does_not_count_for_admission_until_reactivated():
     assert why(h) == ""
 
 
-def test_pinned_need_counts_only_on_its_agent_and_is_placed_first():
+def test_framework_admission_fits_pinned_needs_first_and_only_on_their_agent():
     h = harness()
     h.agent("a", "cpus:4;mem:100")
     h.agent("b", "cpus:4;mem:100")
@@ -81,7 +81,7 @@ def test_pinned_need_counts_only_on_its_agent_and_is_placed_first():
     assert "cpus" in h.allocator.waiting()["x"]
 
 
-def test_admission_checks_specific_ports_not_just_quantities():
+def test_framework_admission_checks_specific_ports_not_just_quantities():
     h = harness()
     h.agent("a", "cpus:4;mem:100;ports:[1-4]")
     h.framework("f", needs=needs("cpus:1;ports:[9-9]"))
@@ -92,7 +92,7 @@ def test_admission_checks_specific_ports_not_just_quantities():
     assert "1 of 2" in why(h)
 
 
-def test_admission_respects_the_limit_of_an_ancestor_role():
+def test_framework_admission_respects_the_limit_of_an_ancestor_role():
     h = harness(top=RolePolicy(limit={"cpus": 3000}))
     h.agent("a", "cpus:9;mem:100")
     h.framework("f", "top/x", needs=needs("cpus:2", role="top/x"))
@@ -103,7 +103,7 @@ def test_admission_respects_the_limit_of_an_ancestor_role():
     assert why(h, "g") == ""
 
 
-def test_admission_leaves_capacity_for_other_roles_guarantees():
+def test_framework_admission_leaves_capacity_for_other_roles_guarantees():
     h = harness(r=RolePolicy(guarantee={"cpus": 3000}))
     h.agent("a", "cpus:4;mem:100")
     h.framework("f", "other", needs=needs("cpus:2", role="other"))
@@ -112,7 +112,7 @@ def test_admission_leaves_capacity_for_other_roles_guarantees():
     assert why(h, "g") == "", "what it needs is inside what its role is guaranteed"
 
 
-def test_dedicated_agent_counts_only_for_its_role_and_is_used_first():
+def test_framework_admission_fits_a_roles_needs_on_its_dedicated_agent_first():
     h = harness(r=RolePolicy(agents=frozenset({"mine"})))
     h.agent("a", "cpus:4;mem:100")
     h.agent("mine", "cpus:4;mem:100")
@@ -132,7 +132,7 @@ def test_later_smaller_framework_is_admitted_ahead_of_one_that_does_not_fit():
     assert winners(h.held) == [("g", "a")]
 
 
-def test_wait_reason_counts_the_frameworks_admitted_earlier():
+def test_admission_wait_reason_counts_the_frameworks_admitted_earlier():
     h = harness()
     h.agent("a", "cpus:4;mem:100")
     h.agent("b", "cpus:4;mem:100")
@@ -141,7 +141,7 @@ def test_wait_reason_counts_the_frameworks_admitted_earlier():
     assert why(h, "g").endswith("given the needs of 1 framework admitted earlier")
 
 
-def test_reduced_needs_stay_admitted_and_increased_needs_are_rechecked():
+def test_framework_admission_is_rechecked_when_resource_needs_grow_but_not_shrink():
     h = harness()
     h.agent("a", "cpus:4;mem:100")
     h.framework("f", needs=needs("cpus:1", 4))
@@ -154,7 +154,7 @@ def test_reduced_needs_stay_admitted_and_increased_needs_are_rechecked():
     assert why(h)
 
 
-def test_not_admitted_explanation_is_the_same_before_and_after_a_cycle():
+def test_not_admitted_explanation_is_the_same_before_and_after_an_allocation_cycle():
     h = harness()
     h.agent("a", "cpus:4;mem:100")
     h.framework("f", needs=needs("cpus:9"))

@@ -23,7 +23,9 @@ LACKING = RolePolicy(guarantee={"cpus": 4000})
         pytest.param("cpus:2;mem:64", RolePolicy(agents=frozenset({"two"})), id="of its agents"),
     ],
 )
-def test_headroom_released_by_a_met_guarantee_is_offered_in_the_same_cycle(two, above, make, seed):
+def test_resources_no_longer_withheld_for_a_guarantee_are_offered_in_the_same_cycle(
+    two, above, make, seed
+):
     options = AllocatorOptions(policies={"a": above, "a/x": LACKING}, seed=seed)
     h = AllocatorHarness(make(options), options)
     h.framework("guaranteed", "a/x", constraints={"a/x": only_hosts("two")})

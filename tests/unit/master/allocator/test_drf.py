@@ -142,7 +142,7 @@ def test_allocation_cycle_without_events_does_not_read_the_cluster():
     assert h.allocator.allocate(None, h.now_s) == []  # type: ignore[arg-type]
 
 
-def test_next_wake_is_none_without_an_active_filter():
+def test_allocator_schedules_no_wake_up_without_an_active_decline_filter():
     h = harness()
     h.framework("f")
     h.agent("a")
@@ -164,7 +164,7 @@ def test_revive_followed_by_suppress_does_not_trigger_allocation_work():
     assert h.allocator.allocate(None, h.now_s) == []  # type: ignore[arg-type]
 
 
-def test_filter_expiry_of_one_framework_does_not_mask_anothers_revive():
+def test_revive_yields_an_offer_even_as_another_frameworks_decline_filter_expires():
     h = harness()
     h.agent("a", "cpus:4")
     h.framework("f")
@@ -181,7 +181,7 @@ def test_filter_expiry_of_one_framework_does_not_mask_anothers_revive():
     assert winners(h.cycle()) == [("g", "a")]
 
 
-def test_evicted_filter_stops_blocking_in_the_next_cycle():
+def test_evicted_decline_filter_stops_blocking_offers_in_the_next_cycle():
     h = harness()
     h.agent("a", "cpus:4")
     h.framework("f")
@@ -199,7 +199,7 @@ def test_allocator_ignores_unknown_event_types():
     assert h.cycle() == []
 
 
-def test_evicted_filter_of_a_removed_framework_is_harmless():
+def test_evicted_decline_filter_of_a_removed_framework_is_harmless():
     h = harness()
     h.agent("a", "cpus:4")
     h.framework("f")

@@ -34,7 +34,7 @@ def test_many_changed_agents_are_spread_over_back_to_back_allocation_cycles(h):
     assert sizes == [MAX_AGENTS, MAX_AGENTS, 10]
 
 
-def test_deferred_agents_are_also_offered_to_newly_added_frameworks(h):
+def test_agents_deferred_to_a_later_allocation_cycle_are_also_offered_to_new_frameworks(h):
     h.framework("f")
     h.cycle()
     h.framework("g")
@@ -44,7 +44,7 @@ def test_deferred_agents_are_also_offered_to_newly_added_frameworks(h):
     assert abs(sum(1 if g.framework_id == "g" else -1 for g in h.held)) <= 1
 
 
-def test_deferred_agent_that_is_removed_is_not_offered(h):
+def test_removed_agent_deferred_to_a_later_allocation_cycle_is_not_offered(h):
     h.framework("f")
     offered = {grant.agent_id for grant in h.cycle()}
     left = next(f"a{n}" for n in range(MANY) if f"a{n}" not in offered)
@@ -65,7 +65,7 @@ def test_new_frameworks_are_offered_all_unallocated_agents_over_several_cycles(h
     assert h.left_out() == []
 
 
-def test_framework_added_during_a_deferred_scan_is_offered_all_agents(h):
+def test_framework_added_during_a_multi_cycle_agent_scan_is_offered_all_agents(h):
     nowhere = {"*": only_hosts("nowhere")}
     h.framework("f", constraints=nowhere)
     for _ in range(3):

@@ -120,7 +120,7 @@ def test_explain_truncates_many_similar_reasons_with_a_count():
     assert skips[-1] == Skip("too-small", "30 more agents for similar reasons")
 
 
-def test_explain_overflow_line_counts_agents_not_reasons():
+def test_truncated_explain_output_counts_the_omitted_agents():
     h = harness()
     h.framework("f", min_free={"*": [Resources.of(cpus=1000)]})
     for number in range(25):
@@ -195,7 +195,7 @@ def test_explain_survives_cluster_view_errors_and_reports_them():
     assert {skip.code: skip.agent_id for skip in skips} == {"nothing-free": "a", "error": "b"}
 
 
-def test_explain_is_empty_for_a_framework_that_would_get_another_agent():
+def test_explain_reports_no_skips_for_a_framework_that_would_be_offered_an_agent():
     h = harness()
     h.framework("e")
     h.framework("f")
@@ -236,7 +236,7 @@ def test_skipped_offers_are_counted_by_role_and_reason():
     assert list(h.allocator.passed_over("nobody")) == []
 
 
-def test_explain_does_not_change_the_skip_counters():
+def test_explain_does_not_change_the_skipped_offer_counters():
     h = harness()
     h.framework("picky", constraints={"*": only_hosts("elsewhere")})
     h.agent("a")

@@ -17,7 +17,7 @@ def test_allocator_failures_are_counted_and_keep_the_last_reason():
     assert failures.of("f") is None
 
 
-def test_exception_with_a_broken_str_is_still_counted():
+def test_allocator_exception_with_a_broken_str_is_still_counted():
     failures = Failures()
     failures.record("f", Mute())
     assert failures.all()["f"].count == 1

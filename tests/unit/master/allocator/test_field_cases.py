@@ -178,7 +178,7 @@ def test_expired_offer_goes_to_the_waiting_framework_next():
     "roles", [("r", "r"), ("r", "s"), ("r/x", "r/y"), ("r", "r/y"), ("r/x", "r"), ("r/x", "s/y/z")]
 )
 @pytest.mark.parametrize("kind", [DrfAllocator, PriorityAllocator])
-def test_new_agents_go_to_the_framework_with_the_lower_share_until_even(kind, roles):
+def test_new_agents_go_to_the_framework_with_the_lower_share_until_shares_are_equal(kind, roles):
     """Check 4 equal slots where A holds 2 and wants 1 more and B wants 2: both go to B."""
     h = AllocatorHarness(kind())
     for number in range(2):
@@ -287,7 +287,7 @@ def test_fully_allocated_agents_are_not_examined_for_a_new_framework():
     assert view.looks == 0
 
 
-def test_raising_constraint_is_evaluated_only_once_per_cycle():
+def test_offer_constraint_that_raises_is_evaluated_only_once_per_cycle():
     class Counted(RaisingConstraint):
         def allows(self, host):
             looks.append(host)
@@ -302,7 +302,7 @@ def test_raising_constraint_is_evaluated_only_once_per_cycle():
     assert len(looks) == 1
 
 
-def test_suppressed_and_inactive_frameworks_are_not_examined():
+def test_suppressed_and_inactive_frameworks_are_not_examined_by_the_allocator():
     class Watching:
         def __init__(self, cluster):
             self.cluster = cluster
@@ -325,7 +325,7 @@ def test_suppressed_and_inactive_frameworks_are_not_examined():
     assert view.asked == {"busy"}
 
 
-def test_grant_rejected_by_the_ledger_is_reissued_after_agent_changed():
+def test_unapplied_allocator_grant_is_reissued_after_an_agent_changed_event():
     h = harness()
     h.agent("a")
     h.framework("f")
@@ -334,7 +334,7 @@ def test_grant_rejected_by_the_ledger_is_reissued_after_agent_changed():
     assert winners(h.cycle()) == [("f", "a")]
 
 
-def test_framework_is_retried_after_a_transient_cluster_view_error():
+def test_allocation_to_a_framework_is_retried_after_a_transient_cluster_view_error():
     class Flaky:
         broken = True
 
@@ -362,7 +362,7 @@ def test_framework_is_retried_after_a_transient_cluster_view_error():
     assert h.allocator.next_wake_s() is None
 
 
-def test_cluster_view_error_on_one_agent_does_not_block_other_agents():
+def test_cluster_view_error_on_one_agent_does_not_block_offers_of_other_agents():
     class Flaky:
         broken = True
 
@@ -391,7 +391,7 @@ def test_cluster_view_error_on_one_agent_does_not_block_other_agents():
     assert h.allocator.failures() == {}
 
 
-def test_cluster_view_error_for_one_role_does_not_block_other_roles():
+def test_cluster_view_error_for_one_role_does_not_block_offers_to_other_roles():
     class Flaky:
         def __init__(self, cluster):
             self.cluster = cluster
@@ -412,7 +412,7 @@ def test_cluster_view_error_for_one_role_does_not_block_other_roles():
     assert set(h.allocator.failures()) == {"f"}
 
 
-def test_invalid_framework_update_excludes_only_that_framework():
+def test_invalid_framework_update_excludes_only_that_framework_from_offers():
     class Poisoned(dict):
         def get(self, key, default=None):
             raise RuntimeError("poison")
@@ -450,7 +450,7 @@ def test_filter_memory_stays_bounded_under_a_flood_of_declines():
 
 
 @pytest.mark.long
-def test_urgent_need_is_served_promptly_despite_fifty_thousand_queued_needs():
+def test_urgent_resource_need_is_served_promptly_despite_fifty_thousand_queued_needs():
     """Guard against each pass scanning the whole queue and then acting on stale data."""
     options = AllocatorOptions()
     h = AllocatorHarness(PriorityAllocator(options), options)

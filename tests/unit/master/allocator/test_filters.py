@@ -24,7 +24,7 @@ def test_filter_blocks_the_declined_resources_and_subsets_only():
     assert until(book, "cpus:1;mem:1") is None
 
 
-def test_filter_blocks_the_identical_resources_object():
+def test_decline_filter_blocks_the_same_resources_object_that_was_declined():
     bundle = Resources.of(cpus=1)
     assert blocked_until([Refusal("f", "*", "a", bundle, 110)], bundle, NOW) == 110
 
@@ -40,7 +40,7 @@ def test_resources_stay_blocked_until_the_last_covering_filter_expires():
     assert until(book, "cpus:1", now_s=120) is None
 
 
-def test_filter_covered_by_another_is_not_stored():
+def test_decline_filter_covered_by_another_is_not_stored():
     filters, book = Filters(), FilterTable()
     filters.add(book, refusal(120, "cpus:4"))
     filters.add(book, refusal(110, "cpus:4"))
@@ -51,7 +51,7 @@ def test_filter_covered_by_another_is_not_stored():
     assert len(filters) == 1
 
 
-def test_shorter_larger_filter_coexists_with_a_longer_smaller_one():
+def test_short_decline_filter_on_more_resources_coexists_with_a_long_one_on_fewer():
     filters, book = Filters(), FilterTable()
     filters.add(book, refusal(120, "cpus:2"))
     filters.add(book, refusal(110, "cpus:4"))
@@ -59,7 +59,7 @@ def test_shorter_larger_filter_coexists_with_a_longer_smaller_one():
     assert until(book, "cpus:2") == 120
 
 
-def test_earliest_expiring_filter_is_evicted_at_the_per_agent_limit():
+def test_earliest_expiring_decline_filter_is_evicted_at_the_per_agent_limit():
     filters, book = Filters(), FilterTable()
     for number in range(MAX_PER_AGENT):
         assert not filters.add(book, refusal(110 + number, f"cpus:{100 - number}"))
@@ -69,7 +69,7 @@ def test_earliest_expiring_filter_is_evicted_at_the_per_agent_limit():
     assert until(book, "cpus:100") is None
 
 
-def test_filter_expiry_removes_only_expired_filters():
+def test_decline_filter_expiry_removes_only_expired_filters():
     filters, book = Filters(), FilterTable()
     filters.add(book, refusal(110, "cpus:4"))
     filters.add(book, refusal(120, "cpus:2"))
@@ -97,7 +97,7 @@ def test_cleared_filters_and_dropped_agents_schedule_no_expiry():
     assert len(filters) == 0
 
 
-def test_filter_added_again_after_clear_expires_only_once():
+def test_decline_filter_added_again_after_clear_expires_only_once():
     filters, book = Filters(), FilterTable()
     same = refusal(110)
     filters.add(book, same)
@@ -107,7 +107,7 @@ def test_filter_added_again_after_clear_expires_only_once():
     assert len(filters) == 0
 
 
-def test_expiry_heap_does_not_grow_with_removed_filters():
+def test_expiry_heap_does_not_grow_with_removed_decline_filters():
     filters, book = Filters(), FilterTable()
     moment = count(1000)
     for _ in range(5000):

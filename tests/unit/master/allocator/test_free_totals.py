@@ -3,7 +3,7 @@ from mesos_py.resources import Resources
 from mesos_py.resources.vector import EMPTY
 
 
-def test_pool_totals_use_each_agents_latest_pool_and_resources():
+def test_free_resource_totals_follow_changes_to_an_agents_pool_and_resources():
     sums = FreeTotals()
     sums.put("a", SHARED, {"cpus": 4000, "mem": 100})
     sums.put("b", SHARED, {"cpus": 1000})
@@ -14,7 +14,7 @@ def test_pool_totals_use_each_agents_latest_pool_and_resources():
     assert sums.pools() == {"": {"cpus": 2000}, "role": {"cpus": 1500}}
 
 
-def test_dropped_and_uncounted_agents_are_excluded_from_totals():
+def test_free_resource_totals_omit_removed_and_excluded_agents():
     sums = FreeTotals()
     sums.put("a", SHARED, {"cpus": 4000})
     sums.put("a", UNCOUNTED, {"cpus": 4000})
@@ -26,7 +26,7 @@ def test_dropped_and_uncounted_agents_are_excluded_from_totals():
     assert sums.pools() == {}
 
 
-def test_roles_without_reservations_are_removed_from_totals():
+def test_roles_without_reservations_are_removed_from_reserved_resource_totals():
     sums = ReservedTotals()
     sums.put("a", Resources.parse_reserved("cpus(x):2;mem(x):5;cpus(y):1"))
     sums.put("b", Resources.parse_reserved("cpus(x):1"))

@@ -84,7 +84,7 @@ def test_freed_role_limit_headroom_is_offered_on_another_agent_within_a_cycle(h)
 
 
 @pytest.mark.parametrize("limit_first", [True, False])
-def test_agent_is_offered_once_both_the_limit_and_the_constraint_allow_it(h, limit_first):
+def test_agent_is_offered_once_both_the_role_limit_and_the_constraint_allow_it(h, limit_first):
     h.rule("mine")
     h.framework("f", "tight")
     h.agent("a", "cpus:4;mem:400")
@@ -141,7 +141,7 @@ def test_random_workload_under_limits_never_leaves_an_eligible_framework_waiting
         h.advance(1)
 
 
-def test_task_exit_under_a_role_limit_examines_only_a_few_agents():
+def test_allocation_after_a_task_exit_under_a_role_limit_examines_only_a_few_agents():
     options = AllocatorOptions(policies={"tight": RolePolicy(limit={"cpus": 4000})})
     h = AllocatorHarness(DrfAllocator(options), options)
     h.framework("f", "tight")
@@ -155,7 +155,7 @@ def test_task_exit_under_a_role_limit_examines_only_a_few_agents():
     assert view.looks <= 5, "once the limit is used up again nobody needs to be asked"
 
 
-def test_change_with_guarantees_set_examines_only_a_few_agents():
+def test_allocator_examines_few_agents_when_resources_are_freed_with_guarantees_set():
     options = AllocatorOptions(policies={"r": RolePolicy(guarantee={"cpus": 50_000})})
     h = AllocatorHarness(DrfAllocator(options), options)
     h.framework("f", "others")

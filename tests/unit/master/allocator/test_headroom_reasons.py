@@ -17,7 +17,7 @@ def explained_reasons(h: AllocatorHarness, framework_id: str = "f") -> list[tupl
     return [(skip.code, skip.message) for skip in skips]
 
 
-def test_limit_explanation_names_the_role_and_its_usage():
+def test_role_limit_explanation_names_the_role_and_its_usage():
     h = harness(policies={"top": RolePolicy(limit={"cpus": 4000})})
     h.framework("f", "top/x")
     h.agent("a", "cpus:4;mem:100")
@@ -26,7 +26,7 @@ def test_limit_explanation_names_the_role_and_its_usage():
     assert explained_reasons(h)[1] == ("limit", "b: role 'top' is limited to 4 cpus and holds 4")
 
 
-def test_limit_explanation_names_the_subrole_guarantees_that_use_it_up():
+def test_explain_names_the_subrole_guarantees_that_exhaust_a_role_limit():
     policies = {
         "top": RolePolicy(limit={"cpus": 4000}),
         "top/y": RolePolicy(guarantee={"cpus": 4000}),
@@ -74,7 +74,7 @@ def test_reserved_agent_explanation_names_the_owning_role():
     assert explained_reasons(h) == [("reserved", "a: reserved for role 'r' and its subroles")]
 
 
-def test_too_small_explanation_states_the_minimum_offer_share():
+def test_offer_too_small_explanation_states_the_minimum_offer_share():
     h = harness(min_offer_share=0.5)
     h.framework("f")
     h.agent("a", "cpus:4;mem:400")
@@ -84,7 +84,7 @@ def test_too_small_explanation_states_the_minimum_offer_share():
     ]
 
 
-def test_too_small_explanation_excludes_other_roles_reservations():
+def test_offer_too_small_explanation_excludes_other_roles_reservations():
     h = harness(min_offer_share=0.5)
     h.framework("f")
     h.agent("a", "cpus:4;mem:400;cpus(b):8;mem(b):100")
@@ -94,7 +94,7 @@ def test_too_small_explanation_excludes_other_roles_reservations():
     ]
 
 
-def test_too_small_explanation_shows_the_roles_own_reserved_remainder():
+def test_offer_too_small_explanation_shows_the_roles_free_reserved_resources():
     h = harness(min_offer_share=0.5)
     h.framework("f", "b", min_free={"b": [Resources.of(cpus=2)]})
     h.agent("a", "cpus:4;mem:400;cpus(b):2")
@@ -142,7 +142,7 @@ def test_declined_partial_offer_is_explained_with_its_remaining_time():
     assert "offered again in 7.0 s" in text
 
 
-def test_framework_losing_the_role_limit_to_a_peer_is_explained_as_outranked():
+def test_explain_reports_outranked_when_another_framework_would_use_up_the_role_limit():
     h = harness(policies={"r": RolePolicy(limit={"cpus": 1000})})
     h.framework("a-first", "r")
     h.framework("f", "r")

@@ -72,7 +72,7 @@ def chances(weights: list[float]) -> dict[str, float]:
 @pytest.mark.parametrize(
     "weights", [[1.0, 1.0, 1.0], [1.0, 2.0, 3.0], [0.1, 0.1, 0.8], [1.0, 1.0, 1.0, 1.0]]
 )
-def test_draw_orders_match_weighted_sampling_without_replacement(weights):
+def test_lottery_draw_orders_match_weighted_sampling_without_replacement(weights):
     expected = chances(weights)
     assert math.isclose(sum(expected.values()), 1)
     assert fits(orders(weights, 20_000), expected)
@@ -84,7 +84,7 @@ def test_lottery_draws_every_entry_even_with_extreme_weights(weights):
         assert sorted(order) == ["0", "1", "2"]
 
 
-def test_empty_ticket_pool_draws_nothing():
+def test_empty_lottery_ticket_pool_draws_nothing():
     assert list(TicketPool([], []).draw(SplitMix64(1))) == []
 
 
@@ -156,7 +156,7 @@ def test_lottery_shares_a_contended_agent_by_weight_unlike_drf():
     assert set(preferred_by_both(DrfAllocator)) == {"light"}
 
 
-def test_tickets_of_ineligible_frameworks_are_redistributed_by_weight():
+def test_lottery_tickets_of_ineligible_frameworks_are_redistributed_by_weight():
     h = harness(seed=6)
     for role, weight in (("a", 1.0), ("b", 3.0), ("c", 20.0)):
         h.rule(role, weight=weight)
@@ -167,7 +167,7 @@ def test_tickets_of_ineligible_frameworks_are_redistributed_by_weight():
 
 
 @pytest.mark.extended
-def test_frameworks_becoming_eligible_together_are_drawn_by_weight():
+def test_frameworks_becoming_eligible_together_are_drawn_in_the_lottery_by_weight():
     h = harness(seed=7)
     h.rule("a", weight=3.0)
     counts: Counter = Counter()
@@ -219,7 +219,7 @@ def test_explain_predicts_the_winner_of_the_next_lottery_draw():
         assert skip.message.endswith("comes first: it won the current lottery draw for this agent")
 
 
-def test_lottery_draw_is_independent_of_contender_iteration_order():
+def test_lottery_draw_is_independent_of_framework_iteration_order():
     roster = Roster(AllocatorOptions())
     for number in range(30):
         roster.change(FrameworkRow(f"f{number}", "", (f"r{number % 4}",)))
@@ -232,7 +232,7 @@ def test_lottery_draw_is_independent_of_contender_iteration_order():
     assert len(set(drawn[0])) == 30
 
 
-def test_lottery_draws_only_requested_and_active_frameworks():
+def test_lottery_draws_only_active_frameworks_among_the_given_candidates():
     roster = Roster(AllocatorOptions())
     wanted = {("f", "a/b"), ("g", "a")}
     for name, active in (("f", True), ("g", False), ("h", True)):

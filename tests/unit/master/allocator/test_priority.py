@@ -94,7 +94,7 @@ def test_only_sibling_roles_are_compared_by_priority():
     assert names(h.cycle()) == ["ax", "ax"]
 
 
-def test_roles_own_frameworks_rank_at_priority_0_among_its_subroles():
+def test_frameworks_of_a_parent_role_compete_with_its_subroles_at_priority_0():
     h = harness()
     h.rule("a", priority=9)
     h.rule("a/below", priority=-1)
@@ -130,7 +130,7 @@ def test_changed_priority_takes_effect_in_the_next_cycle():
     assert names(h.cycle()) == ["g"]
 
 
-def test_grants_match_drf_when_no_priorities_are_set():
+def test_priority_allocator_grants_match_drf_when_no_priorities_are_set():
     def played(kind) -> list[tuple[str, str]]:
         h = AllocatorHarness(kind())
         for number, role in enumerate(("a", "a/b", "c", "a/d")):
@@ -178,7 +178,7 @@ def test_outranked_explanation_compares_priorities():
         (("f", "never/heard"), ("g", "never"), False),
     ],
 )
-def test_outranks_compares_priorities_where_the_role_paths_diverge(one, other, outranks):
+def test_priority_allocator_compares_priorities_where_the_role_paths_diverge(one, other, outranks):
     h = harness()
     h.rule("b", priority=1)
     h.rule("a/x", priority=1)
@@ -190,7 +190,7 @@ def test_outranks_compares_priorities_where_the_role_paths_diverge(one, other, o
         assert not outranks_in(h)(tenant(*other), tenant(*one))
 
 
-def test_high_priority_contender_outranks_a_removed_frameworks_task():
+def test_high_priority_framework_outranks_a_removed_frameworks_task():
     h = harness()
     h.framework("f", "a", priority=3)
     assert isinstance(h.allocator, PriorityAllocator)
@@ -200,7 +200,7 @@ def test_high_priority_contender_outranks_a_removed_frameworks_task():
 
 
 @pytest.mark.parametrize("kind", [DrfAllocator, LotteryAllocator])
-def test_drf_and_lottery_allocators_ignore_priorities_in_outranks(kind):
+def test_drf_and_lottery_allocators_ignore_priorities_when_comparing_frameworks(kind):
     allocator = kind()
     h = AllocatorHarness(allocator)
     h.rule("a", priority=9)

@@ -21,7 +21,7 @@ def quota(free, policies, **held):
     return made
 
 
-def test_no_caps_apply_without_guarantees_or_limits():
+def test_no_allocation_caps_apply_without_guarantees_or_limits():
     made = Quota({"r": RolePolicy(weight=2.0)})
     assert not made
     made.begin(View(), {})
@@ -29,7 +29,7 @@ def test_no_caps_apply_without_guarantees_or_limits():
     assert not made.has_unmet_guarantee
 
 
-def test_role_is_capped_at_its_guarantee_plus_the_surplus():
+def test_role_is_capped_at_its_guarantee_plus_unguaranteed_capacity():
     policies = {"r": RolePolicy(guarantee={"cpus": 4})}
     made = quota(10, policies)
     assert made.caps("r", own=False) == {"cpus": Cap(10, "quota")}
@@ -38,7 +38,7 @@ def test_role_is_capped_at_its_guarantee_plus_the_surplus():
     assert made.owed("s") == {}
 
 
-def test_overcommitted_guarantees_cap_each_role_at_its_own_and_others_at_zero():
+def test_overcommitted_guarantees_cap_each_role_at_its_own_guarantee():
     policies = {role: RolePolicy(guarantee={"cpus": 8}) for role in "rs"}
     made = quota(10, policies)
     assert made.caps("x", own=False) == {"cpus": Cap(0, "quota")}
@@ -58,7 +58,7 @@ def test_subrole_guarantees_are_set_aside_within_the_parent_limit():
     assert made.caps("r", own=False)["cpus"] == Cap(3, "limit", "r")
 
 
-def test_guaranteed_subroles_can_use_a_limit_too_low_for_all_guarantees():
+def test_parent_limit_below_the_sum_of_guarantees_is_usable_only_by_guaranteed_subroles():
     policies = {
         "r": RolePolicy(limit={"cpus": 2}),
         "r/x": RolePolicy(guarantee={"cpus": 2}),

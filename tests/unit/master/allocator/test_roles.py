@@ -49,7 +49,7 @@ def test_unchanged_framework_is_not_reconsidered_for_offers(roster):
         ({"name": "another"}, []),
     ],
 )
-def test_changed_framework_is_reconsidered_only_in_roles_that_may_now_use_more(
+def test_updated_framework_is_reconsidered_for_offers_only_in_roles_that_may_accept_more(
     roster, changes, woken
 ):
     roster.change(ROW)
@@ -84,7 +84,7 @@ def test_framework_reactivation_clears_the_declined_flag_but_keeps_the_last_gran
     assert (contender.declined, contender.granted_at) == (False, 9)
 
 
-def test_dropped_roles_and_removed_frameworks_leave_no_roster_entries(roster):
+def test_allocator_forgets_dropped_roles_and_removed_frameworks(roster):
     roster.change(ROW)
     assert roles(roster.change(replace(ROW, roles=("s",))).deactivated) == ["r"]
     assert list(roster.roles) == ["s"]
@@ -117,7 +117,7 @@ def test_non_positive_or_non_finite_weight_is_rejected(weight):
         Roster(AllocatorOptions(policies={"r": RolePolicy(weight=weight)}))
 
 
-def test_role_counts_as_declined_once_all_its_active_frameworks_have(roster):
+def test_role_is_marked_declined_once_all_its_active_frameworks_decline_offers(roster):
     roster.change(ROW)
     roster.change(FrameworkRow("g", "g", ("r",)))
     roster.change(FrameworkRow("h", "h", ("r",), active=False))
@@ -127,7 +127,7 @@ def test_role_counts_as_declined_once_all_its_active_frameworks_have(roster):
     assert roster.roles["r"].declined()
 
 
-def test_a_constraint_is_evaluated_once_per_host_until_either_changes(roster):
+def test_offer_constraint_result_is_cached_until_the_host_or_constraint_changes(roster):
     asked = []
 
     class Asked(Constraint):
@@ -147,7 +147,7 @@ def test_a_constraint_is_evaluated_once_per_host_until_either_changes(roster):
     assert not contender.allows("a", host)
 
 
-def test_forget_agent_clears_a_contenders_per_agent_state(roster):
+def test_forgetting_an_agent_clears_its_cached_grants_and_constraint_results(roster):
     roster.change(replace(ROW, constraints={"r": only_hosts("a")}))
     contender = roster.contender("f", "r")
     contender.allows("a", Host("a", {}))
@@ -167,7 +167,7 @@ def test_role_tree_includes_implicit_parent_roles(roster):
     assert roster.tree["a"] is roster.roles["a"]
 
 
-def test_each_role_node_counts_the_contenders_in_its_subtree(roster):
+def test_role_tree_counts_the_frameworks_competing_for_offers_in_each_subtree(roster):
     roster.change(replace(ROW, roles=("a", "a/b/c")))
     roster.change(FrameworkRow("g", "g", ("a/b/c",)))
     roster.change(FrameworkRow("h", "h", ("a/b",), active=False))
@@ -214,7 +214,7 @@ def test_parent_role_policy_applies_and_outlives_its_frameworks(roster):
     assert list(roster.tree) == ["a"]
 
 
-def test_grant_time_is_recorded_along_the_role_path(roster):
+def test_last_resource_grant_time_is_recorded_along_the_role_path(roster):
     roster.change(replace(ROW, roles=("a", "a/b", "a/c")))
     contender = roster.contender("f", "a/b")
     contender.declined = True
@@ -225,7 +225,7 @@ def test_grant_time_is_recorded_along_the_role_path(roster):
     assert numbers == {"a": (9, 9), "a/b": (7, 7), "a/c": (0, 0)}
 
 
-def test_role_counts_as_declined_only_once_its_subroles_have_too(roster):
+def test_parent_role_is_marked_declined_only_once_its_subroles_also_decline_offers(roster):
     roster.change(replace(ROW, roles=("a", "a/b/c")))
     roster.contender("f", "a").declined = True
     assert roster.tree["a"].own_declined()
@@ -243,7 +243,7 @@ def test_role_nested_a_thousand_levels_deep_can_be_added_and_removed(roster):
     assert roster.tree == {}
 
 
-def test_contender_remembers_only_its_most_recent_grants():
+def test_allocator_remembers_only_a_frameworks_most_recent_grants():
     contender = Contender("f", "*")
     some = Resources.parse("cpus:1")
     for number in range(MAX_RECENT_GRANTS + 500):

@@ -70,7 +70,7 @@ def test_dominant_share_of_no_resources_is_zero():
     assert dominant({}, {"cpus": 1.0}) == 0.0
 
 
-def test_framework_with_the_lowest_share_comes_first():
+def test_framework_with_the_lowest_share_comes_first_in_drf_order():
     stage = Stage()
     for name, text in (("f", "cpus:20"), ("g", "mem:100"), ("h", "cpus:1;mem:300")):
         stage.framework(name)
@@ -102,7 +102,7 @@ def test_weights_divide_the_shares_of_roles():
     assert why == "share 0.050 against 0.060"
 
 
-def test_resources_of_departed_frameworks_count_for_their_role():
+def test_resources_of_departed_frameworks_count_towards_their_roles_share():
     stage = Stage()
     stage.framework("f", "r")
     stage.framework("g", "s")
@@ -118,7 +118,7 @@ def test_multi_role_framework_is_ranked_once_per_role():
     assert [one.role for one in stage.ranking().walk()] == ["s", "r"]
 
 
-def test_framework_ties_are_broken_by_decline_then_last_grant_then_name():
+def test_drf_framework_ties_are_broken_by_decline_then_last_grant_then_name():
     stage = Stage()
     for name in ("a", "b", "c", "d", "e"):
         stage.framework(name)
@@ -128,7 +128,7 @@ def test_framework_ties_are_broken_by_decline_then_last_grant_then_name():
     assert order(stage.ranking()) == ["d", "e", "c", "b", "a"]
 
 
-def test_role_ties_are_broken_by_decline_and_then_by_last_grant():
+def test_drf_role_ties_are_broken_by_decline_and_then_by_last_grant():
     stage = Stage()
     for name, roles in (("a", "r"), ("b", "r"), ("c", "s"), ("d", "t"), ("e", "u")):
         stage.framework(name, roles)
@@ -139,7 +139,7 @@ def test_role_ties_are_broken_by_decline_and_then_by_last_grant():
     assert order(stage.ranking()) == ["d", "e", "b", "a", "c"]
 
 
-def test_charging_a_grant_lowers_the_rank_of_the_framework_and_its_role():
+def test_resource_grant_moves_the_framework_and_its_role_back_in_drf_order():
     stage = Stage()
     for name, role in (("f", "r"), ("g", "r"), ("h", "s")):
         stage.framework(name, role)
@@ -156,7 +156,7 @@ def test_charging_a_grant_lowers_the_rank_of_the_framework_and_its_role():
     assert why == "share 0.000 against 0.100"
 
 
-def test_grant_without_a_share_change_moves_a_framework_behind_its_equals():
+def test_granting_only_ports_moves_a_framework_behind_others_of_equal_share():
     stage = Stage()
     for name in ("f", "g"):
         stage.framework(name)
@@ -167,7 +167,7 @@ def test_grant_without_a_share_change_moves_a_framework_behind_its_equals():
     assert order(ranking) == ["f", "g"]
 
 
-def test_charging_a_grant_modifies_neither_the_cluster_view_nor_the_contenders():
+def test_drf_sorter_records_a_grant_without_modifying_cluster_or_framework_state():
     stage = Stage()
     stage.framework("f")
     stage.holds("f", "cpus:10")
@@ -224,18 +224,18 @@ def test_weights_apply_only_among_siblings_including_roles_without_frameworks():
     assert order(stage.ranking()) == ["f", "g", "h"]
 
 
-def test_roles_own_frameworks_rank_as_one_subrole_of_weight_1():
+def test_frameworks_of_a_parent_role_compete_with_its_subroles_as_one_of_weight_1():
     stage = tree("f a cpus:4", "g a cpus:2", "h a/b cpus:5", "i a/c cpus:7", a=50.0)
     assert order(stage.ranking()) == ["h", "g", "f", "i"]
 
 
-def test_roles_own_frameworks_rank_directly_when_no_subrole_contends():
+def test_frameworks_of_a_role_without_active_subroles_are_ranked_by_their_own_share():
     stage = tree("f a cpus:4", "g a cpus:2", "h b cpus:20")
     stage.holds("left", "cpus:10", "a/gone")
     assert order(stage.ranking()) == ["g", "f", "h"]
 
 
-def test_charging_a_grant_lowers_the_rank_of_every_role_on_the_path():
+def test_resource_grant_lowers_the_drf_rank_of_every_role_on_the_path():
     stage = tree("f a/b/c", "g a/b/d", "h a/e", "i z")
     ranking = stage.ranking()
     assert order(ranking) == ["f", "g", "h", "i"]
@@ -249,14 +249,14 @@ def test_charging_a_grant_lowers_the_rank_of_every_role_on_the_path():
     assert order(ranking) == ["i", "h", "g", "f"]
 
 
-def test_grant_charged_before_the_first_iteration_affects_the_drf_order():
+def test_drf_order_reflects_a_grant_made_before_the_order_is_first_read():
     stage = tree("f a/b", "g a/c", "h z cpus:5")
     ranking = stage.ranking()
     ranking.charge(stage.contender("f", "a/b"), Resources.of(cpus=10))
     assert order(ranking) == ["h", "g", "f"]
 
 
-def test_role_ties_are_broken_by_declines_and_grants_in_subroles():
+def test_drf_role_ties_are_broken_by_declines_and_grants_in_subroles():
     stage = tree("f a/x/1", "g a/y/1", "h a/z/1", "i a/z/2", "j a")
     stage.contender("f", "a/x/1").declined = True
     stage.contender("h", "a/z/1").declined = True
@@ -318,7 +318,7 @@ def test_role_and_framework_ranks_are_relative_to_siblings():
     }
 
 
-def test_usage_lookup_error_for_a_subrole_excludes_only_its_subtree():
+def test_usage_lookup_error_for_a_subrole_excludes_only_its_subtree_from_the_ranking():
     stage = tree("f a/b/c", "g a/b", "h a", "i a/d", "j z")
     stage.cluster.held_under = _raising_for(  # type: ignore[method-assign]
         "a/b", stage.cluster.held_under

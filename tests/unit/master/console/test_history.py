@@ -5,7 +5,7 @@ from master.console.cache import Pacer
 from tests.kit.master.core import World
 
 
-def test_history_ranges_are_bounded_and_longer_ones_are_averaged():
+def test_console_chart_history_is_bounded_and_averaged_over_longer_time_ranges():
     recorded = history.History()
     for number in range(1000):
         recorded.add(dict.fromkeys(history.SERIES, number) | {"cpus_used": None})

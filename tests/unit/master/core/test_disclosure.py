@@ -75,7 +75,7 @@ def assert_hidden(found, other):
 
 
 @pytest.mark.parametrize("cause", ["holds", "reserved", "guarantee", "dedicated"])
-def test_explanations_hide_the_tenant_that_blocks_the_resources(cause):
+def test_explain_hides_the_tenant_that_blocks_the_resources(cause):
     world = Tenants()
     agent = world.agent(resources=f"cpus({SECRET}):4" if cause == "reserved" else "cpus:4;mem:64")
     other = world.other()
@@ -92,7 +92,7 @@ def test_explanations_hide_the_tenant_that_blocks_the_resources(cause):
     world.assert_explanation_hides(world.own(), other)
 
 
-def test_explanations_hide_the_tenant_that_ranks_higher():
+def test_explain_hides_the_tenant_that_ranks_higher():
     world = Tenants()
     world.agent()
     own = world.own()
@@ -140,7 +140,7 @@ def test_plan_reclaim_does_not_name_the_claiming_tenant():
     world.assert_explanation_hides(own, other)
 
 
-def test_explanations_hide_a_lender_that_reached_its_lend_limit():
+def test_explain_hides_a_lender_that_reached_its_lend_limit():
     world = Tenants(PlanAllocator)
     world.agent(resources="cpus:4;mem:256")
     group = '[[group]]\nname = "all"\nslot = "cpus:1"'
@@ -165,7 +165,7 @@ def test_explanations_hide_a_lender_that_reached_its_lend_limit():
         "for framework 'x' ({}), which has less than it needs",
     ],
 )
-def test_unknown_names_are_masked_like_those_of_other_tenants(text):
+def test_unknown_names_and_other_tenants_names_are_masked_identically(text):
     world = Tenants()
     other, disclosure = world.other(), Disclosure(world.cluster, world.caller("ann"))
     masked = {disclosure.text(text.format(name)) for name in (SECRET, other.id, "unknown")}

@@ -33,7 +33,7 @@ def need(framework, text, name=""):
 # ---- What never fits ---------------------------------------------------------------------
 
 
-def test_explain_reports_a_need_larger_than_any_agent(world):
+def test_explain_reports_a_resource_need_larger_than_any_agent(world):
     world.agent(resources="cpus:2;mem:100")
     world.agent(resources="cpus:1;mem:200")
     framework = world.framework()
@@ -46,7 +46,7 @@ def test_explain_reports_a_need_larger_than_any_agent(world):
     )
 
 
-def test_explain_reports_a_need_that_no_single_agent_can_satisfy(world):
+def test_explain_reports_a_resource_need_that_no_single_agent_can_satisfy(world):
     world.agent(resources="cpus:8;mem:100")
     world.agent(resources="cpus:1;mem:8000;ports:[80-80]")
     framework = world.framework()
@@ -62,7 +62,7 @@ def test_explain_reports_that_no_agent_is_connected(world):
     assert findings(framework)[0] == "'web' needs cpus:1, and no agent is connected"
 
 
-def test_disconnected_agent_is_not_counted_as_connected(world):
+def test_explain_reports_no_connected_agent_if_the_only_agent_disconnects(world):
     world.agent().disconnect()
     framework = world.framework()
     need(framework, "cpus:1")
@@ -85,7 +85,7 @@ def test_explain_reports_a_constraint_that_no_agent_matches(world, count, words)
 # ---- What does not fit now ------------------------------------------------------------------
 
 
-def test_explain_reports_a_need_blocked_by_cpus_in_use(world):
+def test_explain_reports_a_resource_need_blocked_by_cpus_in_use(world):
     agent = world.agent(resources="cpus:4;mem:100")
     framework = world.framework()
     framework.start("t1", text="cpus:2.5;mem:10")
@@ -95,7 +95,7 @@ def test_explain_reports_a_need_blocked_by_cpus_in_use(world):
     assert "needs" not in findings(framework)[0]
 
 
-def test_explain_reports_a_need_blocked_by_ports_in_use(world):
+def test_explain_reports_a_resource_need_blocked_by_ports_in_use(world):
     world.agent(resources="cpus:4;ports:[80-81]")
     framework = world.framework()
     framework.start("t1", text="cpus:1;ports:[80-80]")
@@ -105,7 +105,7 @@ def test_explain_reports_a_need_blocked_by_ports_in_use(world):
     )
 
 
-def test_explain_reports_the_unanswered_offer_that_covers_a_need(world):
+def test_explain_reports_the_unanswered_offer_that_covers_a_resource_need(world):
     world.agent()
     framework = world.framework()
     framework.offers()
@@ -162,7 +162,7 @@ def test_explain_reports_an_agent_filtered_by_the_frameworks_own_decline(world):
     assert "(filtered)" in text
 
 
-def test_explain_keeps_the_allocators_skip_messages_and_caps_them_at_20():
+def test_explain_lists_at_most_20_reasons_for_skipped_agents():
     skips = [Skip("filtered", f"web{n}: declined", f"m-S{n}") for n in range(25)]
     found = explain._skip_findings(skips)
     assert found[0] == "web0: declined (filtered)"
@@ -231,7 +231,7 @@ def test_explain_adds_no_finding_for_a_status_without_reason_or_message(world):
     assert task_findings(framework) == ["task 't1' is RUNNING on web1"]
 
 
-def test_task_findings_report_a_disconnected_agent_and_framework(world):
+def test_explain_task_reports_a_disconnected_agent_and_framework(world):
     agent = world.agent("web1")
     framework = world.framework(failover_timeout=60.0)
     framework.start("t1")
@@ -247,7 +247,7 @@ def test_task_findings_report_a_disconnected_agent_and_framework(world):
     ]
 
 
-def test_task_of_an_unregistered_agent_is_reported_as_lost(world):
+def test_explain_reports_a_task_as_lost_after_its_agent_unregisters(world):
     agent = world.agent("web1")
     framework = world.framework(failover_timeout=60.0)
     framework.start("t1")
@@ -261,7 +261,7 @@ def test_task_of_an_unregistered_agent_is_reported_as_lost(world):
 # ---- Agents that do not answer ---------------------------------------------------------------
 
 
-def test_disconnected_and_timed_out_agents_are_reported_as_unreachable(world):
+def test_explain_reports_disconnected_and_timed_out_agents_as_unreachable(world):
     agent = world.agent()
     framework = world.framework()
     agent.disconnect()
@@ -275,7 +275,7 @@ def test_disconnected_and_timed_out_agents_are_reported_as_unreachable(world):
     assert not any("(unreachable)" in text for text in findings(framework))
 
 
-def test_explain_omits_a_need_that_running_tasks_cover(world):
+def test_explain_omits_a_resource_need_that_running_tasks_cover(world):
     world.agent(resources="cpus:1;mem:32")
     framework = world.framework()
     framework.start("t1")

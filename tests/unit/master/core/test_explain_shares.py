@@ -34,7 +34,7 @@ def role_findings(world, role):
     return explain.role_findings(world.cluster, role, world.clock.now())
 
 
-def test_framework_share_is_listed_after_its_ancestor_roles_and_its_role(world, allocator):
+def test_explain_lists_shares_from_ancestor_role_down_to_framework(world, allocator):
     framework = world.framework("f", roles=["a/b"], capabilities=[MULTI_ROLE])
     own = standing("a/b", framework.id, 2, 3, lacking={"cpus": 1500})
     allocator.fixed_standings = (
@@ -87,7 +87,7 @@ def test_role_that_accepts_no_offers_is_reported_as_unranked(world, allocator):
     )
 
 
-def test_role_findings_report_guarantee_limits_and_dedicated_agents(world):
+def test_explain_role_reports_guarantee_limits_and_dedicated_agents(world):
     world.agent(resources="cpus:4;mem:400")
     framework = world.framework("f", role="a/b")
     framework.start("t", text="cpus:2;mem:100")
@@ -110,7 +110,7 @@ def test_role_findings_report_guarantee_limits_and_dedicated_agents(world):
     assert "the limit of role 'a' is cpus:5" in role_findings(world, "a/b")
 
 
-def test_role_findings_report_why_each_framework_is_waiting(world):
+def test_explain_role_reports_why_each_framework_is_waiting(world):
     busy = world.framework("busy", role="a")
     away = world.framework("away", role="a", failover_timeout=60)
     away.disconnect()

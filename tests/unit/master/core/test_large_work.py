@@ -75,7 +75,7 @@ class Scene:
 
 
 @pytest.mark.parametrize(("horizon_s", "is_held"), [(60.0, True), (0.0, False)])
-def test_a_large_task_overtakes_a_stream_of_small_ones_only_with_holds(horizon_s, is_held):
+def test_large_task_starves_behind_small_ones_unless_resources_are_held_for_it(horizon_s, is_held):
     scene = Scene(hold_horizon_s=horizon_s)
     scene.submit(0, "early", CPU, 1, 7.0)
     scene.submit(1, "stream", CPU, 100, 10.0)
@@ -87,7 +87,9 @@ def test_a_large_task_overtakes_a_stream_of_small_ones_only_with_holds(horizon_s
 
 
 @pytest.mark.parametrize(("limit_s", "start_s"), [(50.0, 10), (200.0, 105), (None, 105)])
-def test_a_task_backfills_a_hold_only_if_its_limit_ends_in_time(limit_s, start_s):
+def test_task_backfills_held_resources_only_if_its_time_limit_cannot_delay_the_large_task(
+    limit_s, start_s
+):
     scene = Scene()
     scene.submit(0, "busy", CPU, 2, 100.0, 100.0)
     scene.submit(1, "large", Resources.of(cpus=4), 1, 5.0)
@@ -100,7 +102,7 @@ def test_a_task_backfills_a_hold_only_if_its_limit_ends_in_time(limit_s, start_s
     assert small.limits == [50.0 if limit_s == 50 else 0]
 
 
-def test_hold_beyond_the_fair_share_survives_backfill_if_others_have_no_backlog():
+def test_resources_stay_held_for_a_large_task_after_a_small_task_backfills():
     scene = Scene(victims="youngest")
     scene.submit(0, "busy", CPU, 1, 100.0, 100.0)
     scene.submit(1, "large", Resources.of(cpus=4), 1, 5.0)
@@ -113,7 +115,7 @@ def test_hold_beyond_the_fair_share_survives_backfill_if_others_have_no_backlog(
     assert scene.runners["large"].starts == [pytest.approx(100, abs=0.1)]
 
 
-def test_hold_is_released_when_the_blocking_task_outlives_the_horizon():
+def test_resources_held_for_a_large_task_are_released_if_it_stays_blocked_too_long():
     scene, why_small, why_large = Scene(), [], []
     scene.submit(0, "service", CPU, 1, 1000.0)
     scene.submit(1, "large", Resources.of(cpus=4), 1, 5.0)

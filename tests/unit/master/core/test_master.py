@@ -174,7 +174,7 @@ def test_operator_kill_is_sent_to_the_agent_with_its_policy(world):
 # ---- Allocation ------------------------------------------------------------------------
 
 
-def test_changes_within_the_allocation_window_trigger_one_cycle():
+def test_changes_within_the_allocation_window_trigger_one_allocation_cycle():
     world = counting(allocation_window_s=0.01)
     for _ in range(5):
         world.agent()
@@ -193,7 +193,7 @@ def test_an_idle_master_allocates_nothing():
     assert len(world.script.cycles) == 1
 
 
-def test_allocation_cycles_are_spaced_to_respect_the_load_limit():
+def test_slow_allocation_cycle_delays_the_next_in_proportion_to_its_duration():
     world = counting(allocation_window_s=0.01, allocation_load=0.2)
     readings = iter([0.0, 2.0, 10.0, 10.1])
     world.agent()
@@ -272,7 +272,7 @@ def test_unanswered_offer_expires_once_the_input_backlog_clears():
     assert offer.id.value not in world.cluster.offers
 
 
-def test_overloaded_master_limits_offers_but_serves_the_lowest_share(monkeypatch):
+def test_overloaded_master_limits_offers_but_still_offers_to_a_new_framework(monkeypatch):
     monkeypatch.setattr(master, "MANY_OFFERS", 30)
     world = World()
     for _ in range(100):
@@ -294,7 +294,7 @@ def test_overloaded_master_limits_offers_but_serves_the_lowest_share(monkeypatch
     assert cycle() == 100
 
 
-def test_total_and_longest_cycle_durations_are_recorded():
+def test_total_and_longest_allocation_cycle_durations_are_recorded():
     world = counting(allocation_window_s=0.01)
     readings = iter([0.0, 2.0, 10.0, 10.5])
     for _ in range(2):
@@ -331,7 +331,7 @@ def test_allocation_is_retried_one_second_after_the_allocator_raises():
     assert len(world.script.cycles) == 2
 
 
-def test_allocator_record_failure_is_logged_once_per_occurrence():
+def test_allocator_failure_to_process_a_record_is_logged_once_per_occurrence():
     world = counting()
     world.script.failures = lambda: {"m-0000": Failure(world.failed, "RuntimeError: odd")}
     for world.failed in (1, 1, 2):
@@ -441,7 +441,7 @@ def test_short_master_pause_extends_the_agent_timeout_by_the_delay(world):
     assert world.cluster.agents[agent.id].unreachable is not None
 
 
-def test_repeated_short_pauses_still_let_an_unresponsive_agent_time_out(world):
+def test_repeated_short_master_pauses_still_let_an_unresponsive_agent_time_out(world):
     agent = world.agent()
     pauses = 0
     while (deadline_s := world.core.next_deadline_s()) is not None:
@@ -452,7 +452,7 @@ def test_repeated_short_pauses_still_let_an_unresponsive_agent_time_out(world):
     assert world.cluster.agents[agent.id].unreachable is not None
 
 
-def test_slightly_late_wake_up_is_not_reported_as_a_pause(world):
+def test_slightly_late_master_wake_up_is_not_reported_as_a_pause(world):
     world.agent()
     stop(world, 15.9)
     assert world.outbox.drops == []
@@ -474,7 +474,7 @@ def test_wall_clock_step_does_not_time_out_agents_or_frameworks(world, step_s):
 # ---- One bad record --------------------------------------------------------------------------
 
 
-def test_one_frameworks_broken_record_does_not_starve_the_others(world):
+def test_allocator_error_on_one_framework_does_not_block_offers_to_others(world):
     class Broken(dict):
         def get(self, key, default=None):
             raise RuntimeError("a record that cannot be read")

@@ -18,7 +18,7 @@ class Failing(DrfAllocator):
         return {"f1": Failure(self.count, "KeyError: 'x'")}
 
 
-def test_allocator_record_failure_is_logged_once_per_occurrence() -> None:
+def test_allocator_failure_to_process_a_record_is_logged_once_per_occurrence() -> None:
     allocator = Failing(AllocatorOptions())
     world = World(allocator=allocator)
     world.agent()

@@ -78,13 +78,13 @@ def test_only_its_owner_can_use_a_framework_id(world, failover):
     assert subscribe(leader, "ann", id=framework.info.id) == ""
 
 
-def test_another_principal_cannot_queue_as_a_standby(world):
+def test_another_principal_cannot_queue_as_a_standby_scheduler(world):
     framework = world.login("ann").framework()
     (event,) = FakeFramework(world.login("bob"), framework.info).subscribe(standby=True)
     assert "another principal owns this ID" in event.error.message
 
 
-def test_owner_records_of_active_and_removed_frameworks_are_bounded(world, monkeypatch):
+def test_number_of_stored_framework_id_owners_is_bounded(world, monkeypatch):
     monkeypatch.setattr(owners, "MAX_OWNERS", 2)
     monkeypatch.setattr(owners, "MAX_ENDED", 1)
     frameworks = []
@@ -97,7 +97,7 @@ def test_owner_records_of_active_and_removed_frameworks_are_bounded(world, monke
     assert [each.id in kept for each in frameworks] == [False, True, True, False, True]
 
 
-def test_master_without_authentication_records_no_owners():
+def test_master_without_authentication_records_no_framework_or_agent_id_owners():
     world = SecuredWorld(OPEN)
     world.agent()
     world.framework()
@@ -105,7 +105,7 @@ def test_master_without_authentication_records_no_owners():
     assert [key.partition("/")[0] for key in world.records] == ["agent"]
 
 
-def test_turning_authentication_on_and_off_keeps_frameworks():
+def test_framework_can_resubscribe_after_authentication_is_turned_on_or_off():
     def recover(leader, info):
         agent = FakeAgent(leader.login("node"), "host", "cpus:4;mem:4096", {})
         agent.register(frameworks=[info], tasks=[agent.task("t", "old", TASK_RUNNING)])
@@ -127,7 +127,7 @@ def test_turning_authentication_on_and_off_keeps_frameworks():
 # --- Agents --------------------------------------------------------------------------------------
 
 
-def test_a_denied_agent_may_retry_and_cannot_raise_the_epoch(world):
+def test_unauthorized_agent_may_retry_and_cannot_raise_the_leader_epoch(world):
     (event,) = FakeAgent(world.login("ann"), "h", "cpus:1", {}).register(epoch=9)
     assert (event.refused.code, event.refused.final) == ("forbidden", False)
     assert (world.outbox.newer_epochs, world.cluster.agents) == ([], {})
@@ -210,7 +210,7 @@ def test_a_framework_needs_permission_to_reserve(world):
     assert len(reserving.ordered(agent)) == 1
 
 
-def test_operators_cannot_forge_or_bypass_the_creator_principal(world):
+def test_operators_cannot_forge_or_bypass_a_reservation_or_volume_principal(world):
     agent = world.agent(resources="cpus:4;mem:4096;disk:100")
 
     def operate(principal, operation):
@@ -244,7 +244,7 @@ def test_operators_cannot_forge_or_bypass_the_creator_principal(world):
 # --- Shared state --------------------------------------------------------------------------------
 
 
-def test_commit_requires_run_tasks_and_use_precedence_permissions():
+def test_transaction_commit_requires_run_tasks_and_use_precedence_permissions():
     world = SecuredWorld()
     agent = world.agent()
     framework = SharedFramework(world.login("ann"))

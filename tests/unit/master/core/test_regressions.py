@@ -57,7 +57,7 @@ def test_new_scheduler_instance_does_not_inherit_decline_filters(world):
     assert framework.offers()
 
 
-def test_new_scheduler_instance_does_not_inherit_requests(world):
+def test_new_scheduler_instance_does_not_inherit_resource_requests(world):
     framework = world.framework(failover_timeout=60.0)
     needs = sched.Call.Request(requests=[pb.Request(name="rank 0", waiting=True)])
     framework.call(type=sched.Call.REQUEST, request=needs)
@@ -65,7 +65,7 @@ def test_new_scheduler_instance_does_not_inherit_requests(world):
     assert world.cluster.frameworks[framework.id].requests == []
 
 
-def test_run_tasks_lists_only_executors_the_master_considers_new(world):
+def test_launch_message_lists_an_executor_as_new_only_for_its_first_task(world):
     # An agent whose executor has just exited must not restart it without it being charged.
     agent = world.agent()
     framework = world.framework()
@@ -138,7 +138,7 @@ def test_task_running_after_task_finished_is_acknowledged_but_not_forwarded(worl
     assert reported.acknowledge.uuid == late
 
 
-def test_task_of_a_forgotten_then_resubscribed_framework_ends_without_an_ack():
+def test_task_of_a_torn_down_then_resubscribed_framework_is_removed_without_an_ack():
     # The agent considers the framework removed, so it does not retain the terminal update.
     world = World(Options(max_completed_frameworks=0))
     agent = world.agent()
@@ -238,7 +238,7 @@ def test_remembered_terminal_acks_per_agent_are_bounded(world):
 
 
 @pytest.mark.parametrize("answers", [True, False])
-def test_terminal_ack_is_forgotten_only_after_confirming_pings(world, answers):
+def test_master_remembers_a_terminal_ack_until_the_agent_answers_later_pings(world, answers):
     agent = world.agent()
     framework = world.framework()
     ended = world.cluster.agents[agent.id].terminal_acks
@@ -267,7 +267,7 @@ def late(world, agent, instance, attempt):
     return world.outbox.take(link)
 
 
-def test_out_of_order_older_registration_is_ignored(world):
+def test_out_of_order_older_agent_registration_is_ignored(world):
     # The old registration lists outdated tasks, and would free everything launched since.
     agent = world.agent()
     assert late(world, agent, "process 1", attempt=2)

@@ -20,12 +20,12 @@ def world():
 LATER = {Call.UNKNOWN}
 
 
-def test_every_known_call_type_has_a_handler():
+def test_every_known_scheduler_call_type_has_a_handler():
     assert set(Call.Type.values()) - {*HANDLERS, Call.ACKNOWLEDGE} == LATER
 
 
 @pytest.mark.parametrize("kind", sorted(set(HANDLERS) - {Call.SUBSCRIBE, Call.TEARDOWN}))
-def test_empty_call_of_any_type_keeps_the_framework_connected(world, kind):
+def test_empty_scheduler_call_of_any_type_keeps_the_framework_connected(world, kind):
     framework = world.framework()
     framework.call(type=kind)
     assert world.cluster.frameworks[framework.id].connected
@@ -33,7 +33,7 @@ def test_empty_call_of_any_type_keeps_the_framework_connected(world, kind):
 
 
 @pytest.mark.parametrize("kind", [*sorted(LATER), 77, -1, 2**31 - 1])
-def test_unsupported_call_is_refused_and_the_stream_stays_open(world, kind):
+def test_unsupported_scheduler_call_is_refused_and_the_stream_stays_open(world, kind):
     framework = world.framework()
     framework.call(type=kind)
     (refusal,) = framework.refusals()
@@ -43,7 +43,7 @@ def test_unsupported_call_is_refused_and_the_stream_stays_open(world, kind):
     assert framework.take() == []
 
 
-def test_unknown_call_types_share_one_counter(world):
+def test_unknown_scheduler_call_types_share_one_counter(world):
     framework = world.framework()
     for kind in range(100, 200):
         framework.call(type=kind)
@@ -59,7 +59,7 @@ def test_a_call_in_the_name_of_another_framework_is_refused(world):
     assert other.id in world.cluster.frameworks
 
 
-def test_call_with_its_own_framework_id_is_accepted(world):
+def test_scheduler_call_with_its_own_framework_id_is_accepted(world):
     framework = world.framework()
     framework.call(type=Call.REVIVE, framework_id=pb.FrameworkID(value=framework.id))
     assert framework.take() == []
@@ -67,7 +67,7 @@ def test_call_with_its_own_framework_id_is_accepted(world):
 
 
 @pytest.mark.parametrize(("kind", "name"), [(Call.ACCEPT, "ACCEPT"), (77, "77")])
-def test_call_before_subscribe_gets_an_error_and_closes_the_stream(world, kind, name):
+def test_scheduler_call_before_subscribe_gets_an_error_and_closes_the_stream(world, kind, name):
     link = world.link()
     world.core.framework_call(link, Call(type=kind), world.clock.now())
     (event,) = world.outbox.take(link)
@@ -76,7 +76,7 @@ def test_call_before_subscribe_gets_an_error_and_closes_the_stream(world, kind, 
     assert link in world.outbox.closed
 
 
-def test_call_after_teardown_gets_an_error(world):
+def test_scheduler_call_after_teardown_gets_an_error(world):
     framework = world.framework()
     framework.call(type=Call.TEARDOWN)
     framework.call(type=Call.REVIVE)
@@ -84,7 +84,7 @@ def test_call_after_teardown_gets_an_error(world):
     assert event.type == sched.Event.ERROR
 
 
-def test_refusal_names_the_call_field_and_reason_and_is_recorded(world):
+def test_refused_scheduler_call_reports_the_field_and_reason_and_is_counted(world):
     framework = world.framework()
     framework.call(type=Call.SUPPRESS, suppress=Call.Suppress(roles=["nonsense"]))
     (refusal,) = framework.refusals()

@@ -69,14 +69,14 @@ def test_registering_agent_gets_the_security_policy_if_it_can_use_it(
     assert (received(agent), is_current(agent)) == (versions, current)
 
 
-def test_without_a_stored_policy_agents_are_checked_against_the_leaders_files(world):
+def test_agent_security_policy_is_compared_with_the_leaders_files_if_none_is_stored(world):
     world.cluster.security.files_digest = "files"
     agents = [join(world, each) for each in (FILES, Status(digest="old"), None)]
     assert [is_current(each) for each in agents] == [True, False, None]
     assert [received(each) for each in agents] == [[], [], []]
 
 
-def test_agent_with_another_clusters_policy_is_reset_to_its_local_files(world):
+def test_agent_with_another_clusters_security_policy_is_reset_to_its_local_files(world):
     assert received(join(world, Status(version=7, digest="d7"))) == [0]
 
 

@@ -63,7 +63,7 @@ def test_megos_example_plan_has_no_errors_or_warnings():
         ),
     ],
 )
-def test_invalid_consumer_setting_reports_its_code_path_and_value(consumers, code, words):
+def test_invalid_plan_consumer_setting_reports_its_code_path_and_value(consumers, code, words):
     ((found, message),) = problems(plan_text(consumers))
     assert found == code
     assert [word for word in words if word not in message] == [], message
@@ -87,7 +87,7 @@ def test_invalid_consumer_setting_reports_its_code_path_and_value(consumers, cod
         ("name = 2", "E00", "line"),
     ],
 )
-def test_invalid_option_group_or_interval_reports_its_error_code(rest, code, text):
+def test_invalid_plan_option_group_or_interval_reports_its_error_code(rest, code, text):
     ((found, message),) = problems(plan_text({"a": "owned = 2"}, rest))
     assert (found, text in message) == (code, True), message
 
@@ -97,7 +97,7 @@ def test_plan_time_zone_must_be_an_iana_name(zone):
     assert [code for code, _ in problems(plan_text({"a": ""}, zone=zone))] == ["E13"]
 
 
-def test_interval_boundary_in_a_dst_gap_is_a_warning():
+def test_plan_interval_boundary_in_a_dst_gap_is_a_warning():
     text = plan_text({"a": ""}, interval("x", "02:30", "06:00"), zone="Europe/Berlin")
     ((code, message),) = problems(text)
     assert code == "W06"
@@ -112,7 +112,7 @@ def test_all_plan_problems_are_listed_and_loading_raises_the_first():
 
 
 @pytest.mark.parametrize(("options", "codes"), [("", ["E07"]), ("overcommit = true", ["W04"])])
-def test_owning_more_than_the_capacity_requires_overcommit(options, codes):
+def test_plan_ownership_above_cluster_capacity_requires_the_overcommit_option(options, codes):
     plan = load_plan({"a": "owned = 5"}, options)
     found = checks.check(plan, {"all": checks.Capacity((4,), 1)}, 0.0).problems
     assert [each.code for each in found] == codes

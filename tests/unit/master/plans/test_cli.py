@@ -24,7 +24,7 @@ def plan(capsys, monkeypatch):
 
 
 @pytest.mark.parametrize(("at", "expected"), [("15:59", [90, 22]), ("16:00", [56, 56])])
-def test_plan_simulate_prints_the_targets_as_json(plan, at, expected):
+def test_plan_simulate_prints_the_allocation_targets_as_json(plan, at, expected):
     wants = f"{B1}=144,{B2}=max"
     code, out, _ = plan("simulate", MEGOS, "--capacity", 144, "--at", at, "--want", wants, "--json")
     found = json.loads(out)
@@ -77,7 +77,7 @@ def test_plan_diff_lists_the_changed_settings_between_two_files(plan, tmp_path):
     assert json.loads(out) == [change]
 
 
-def test_plan_check_reports_the_total_and_balance_of_each_interval(plan):
+def test_plan_check_reports_owned_and_remaining_slots(plan):
     _, out, _ = plan("check", MEGOS, "--capacity", 144, "--json")
     sums = [(each["total"], each["balance"]) for each in json.loads(out)["balances"]]
     assert sums[0] == ({"slots": 32}, {"slots": 112})

@@ -46,7 +46,7 @@ def cpus(offers):
     return sum(Resources.from_proto("", each.resources).scalars["cpus"] for each in offers) // 1000
 
 
-def test_resource_groups_have_their_own_agents_slots_and_ownership(world):
+def test_plan_resource_groups_have_their_own_agents_slots_and_ownership(world):
     world.agent("c1", kind="cpu")
     world.agent("gpu02")
     world.agent("other", "cpus:2;mem:512")
@@ -70,7 +70,7 @@ def test_preferred_resource_group_is_filled_first(world):
 
 
 @pytest.mark.parametrize(("choice", "expected"), [("balanced", "large"), ("stacked", "small")])
-def test_host_choice_decides_which_agent_is_offered_first(world, choice, expected):
+def test_plan_host_choice_option_decides_which_agent_is_offered_first(world, choice, expected):
     world.agent("small", "cpus:2;mem:512")
     world.agent("large")
     world.agent("medium", "cpus:3;mem:512")
@@ -78,14 +78,14 @@ def test_host_choice_decides_which_agent_is_offered_first(world, choice, expecte
     assert [each.hostname for each in join(world, "a").offers()] == [expected]
 
 
-def test_cluster_check_reports_empty_and_overlapping_groups(world):
+def test_plan_check_against_the_cluster_reports_empty_and_overlapping_resource_groups(world):
     world.agent("gpu01", "cpus:0.5;mem:512", kind="cpu")
     plan = load_plan({"a": ""}, tables=GROUPS)
     _, found = cluster_checks.survey(plan, cluster_checks.known_agents(world.cluster))
     assert [each.code for each in found] == ["W01", "E05", "W02"]
 
 
-def test_exclusive_group_does_not_share_an_agent_between_consumers(world):
+def test_exclusive_resource_group_does_not_share_an_agent_between_consumers(world):
     world.agent("one")
     world.agent("two")
     apply(world, {"a": "", "b": ""}, tables='[[group]]\nname = "g"\nhost_choice = "exclusive"')
@@ -96,7 +96,7 @@ def test_exclusive_group_does_not_share_an_agent_between_consumers(world):
     assert {each.hostname for each in join(world, "b").offers()} == {offers[1].hostname}
 
 
-def test_a_reservation_counts_towards_ownership(world):
+def test_reserved_resources_count_towards_a_plan_consumers_owned_slots(world):
     world.agent(resources="cpus(a):2;mem(a):64;cpus:6;mem:4096")
     apply(world, {"a": "owned = 3", "b": ""})
     assert cpus(join(world, "b").offers()) == 5
@@ -112,7 +112,7 @@ def test_offer_of_borrowed_resources_has_kind_borrow_and_a_reclaim_grace(world):
     )
 
 
-def test_commit_can_use_another_consumers_slots_only_if_lent():
+def test_transaction_can_use_another_plan_consumers_slots_only_if_lent():
     world = World(allocator=PlanAllocator(AllocatorOptions()))
     agent = world.agent()
     apply(world, {"a": "owned = 3", "b": ""})
@@ -126,7 +126,7 @@ def test_commit_can_use_another_consumers_slots_only_if_lent():
     world.check()
 
 
-def test_commit_may_exceed_its_target_if_the_rival_is_blocked_by_a_limit():
+def test_transaction_may_exceed_its_plan_target_if_a_limit_blocks_the_other_consumer():
     world = World(allocator=PlanAllocator(AllocatorOptions()))
     agent = world.agent()
     apply(world, {"a": "limit = 1", "b": "share_ratio = 0", "c": "owned = 2"})
@@ -140,7 +140,7 @@ def test_commit_may_exceed_its_target_if_the_rival_is_blocked_by_a_limit():
     assert not shared.commit(shared.claim("t1", agent), shared.claim("t2", agent)).rejections
 
 
-def test_unplanned_refuse_rejects_frameworks_in_roles_outside_the_plan(world):
+def test_unplanned_refuse_option_rejects_frameworks_in_roles_outside_the_plan(world):
     apply(world, {"a": ""}, 'unplanned = "refuse"')
     framework = FakeFramework(world, FrameworkInfo(name="f", user="nobody", role="z"))
     (event,) = framework.subscribe()
@@ -202,7 +202,7 @@ def test_last_twenty_plan_versions_survive_a_failover(world):
         plans.require_version(c, 21)
 
 
-def test_clock_stepping_back_does_not_undo_an_interval_switch(world):
+def test_clock_stepping_back_does_not_undo_a_plan_interval_switch(world):
     world.clock.wall_s = 16 * 3600 - 10
     apply(world, {"a": ""}, tables=EVENING)
     world.advance(20)
@@ -239,7 +239,7 @@ def test_new_leader_reclaims_nothing_until_most_agents_reregister(world):
     assert column(leader, "target") == {"a": 2, "b": 6}
 
 
-def test_targets_shrink_by_rank_on_agent_loss_and_recover_on_its_return(world):
+def test_plan_targets_shrink_by_consumer_rank_while_an_agent_is_disconnected(world):
     agents = [world.agent(f"n{number}") for number in range(2)]
     apply(world, {"a": "owned = 3", "b": "owned = 3, rank = 0"})
     for role in "ab":

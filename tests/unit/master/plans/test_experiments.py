@@ -20,11 +20,11 @@ def time_policy(options):
     return run
 
 
-def test_m1_interval_switch_in_drain_mode_kills_no_tasks():
+def test_plan_interval_switch_without_share_reclaim_kills_no_tasks():
     assert time_policy('order = "no-share-reclaim"').kills == 0
 
 
-def test_m1_rebalance_switch_revokes_exactly_the_surplus_at_the_boundary():
+def test_plan_interval_switch_in_rebalance_mode_revokes_exactly_the_surplus_at_once():
     run = time_policy('switch = "rebalance"')
     notices = run.loads["F2"].notices
     assert run.kills <= len(notices) == 68
@@ -36,7 +36,7 @@ def test_m1_rebalance_switch_revokes_exactly_the_surplus_at_the_boundary():
     [((3, 27, 1, 54), "02:30"), ((10, 25, 1, 24), "01:30")],
     ids=["skipped", "repeated"],
 )
-def test_m1_interval_switches_once_across_a_dst_change(start, boundary):
+def test_plan_interval_switches_once_across_a_dst_change(start, boundary):
     start = datetime(2026, *start, tzinfo=START.tzinfo)
     run = experiments.time_policy(start=start, boundary=boundary, hours=1.2)
     assert run.at(BOUNDARY_S - 1) == (22, 90)
@@ -44,7 +44,7 @@ def test_m1_interval_switches_once_across_a_dst_change(start, boundary):
     assert run.cluster.core.cluster.counters["plan_switches"] == 1
 
 
-def test_m2_released_slots_stay_in_their_department():
+def test_idle_plan_consumers_slots_go_to_its_own_department_first():
     run = experiments.hierarchy(phase_s=250.0)
     assert [run.at(at_s) for at_s in (250, 500, 750)] == [(92, 23, 29), (0, 115, 29), (0, 0, 144)]
 
@@ -57,7 +57,9 @@ def test_m2_released_slots_stay_in_their_department():
         (32, 20, (26, 106, 0), (22, 90, 32)),
     ],
 )
-def test_m3_an_owner_gets_lent_slots_back(want, lend_limit, before, after):
+def test_plan_consumer_gets_its_lent_slots_back_when_its_demand_returns(
+    want, lend_limit, before, after
+):
     run = experiments.owner_returns(want, lend_limit)
     assert (run.at(59), run.now()) == (before, after)
     assert run.kills == sum(before[:2]) - sum(after[:2])
@@ -67,5 +69,5 @@ def test_m3_an_owner_gets_lent_slots_back(want, lend_limit, before, after):
 
 
 @pytest.mark.parametrize(("want", "expected"), [(100, (64, 32)), (40, (40, 56))])
-def test_m4_a_lenders_sibling_borrows_first(want, expected):
+def test_lent_slots_go_first_to_the_lenders_sibling_consumer(want, expected):
     assert experiments.siblings_first(want).now() == expected

@@ -19,7 +19,7 @@ def filled(consumers=LOAN, options="", sizes=(4, 4), role="b", **kwargs):
     return cluster, first
 
 
-def test_owner_gets_slots_after_the_reclaim_delay_and_borrower_grace():
+def test_owner_gets_lent_slots_back_after_the_reclaim_delay_and_grace_period():
     cluster, borrower = filled({**LOAN, "b": 'borrow = true, reclaim_grace = "12s"'})
     owner = Load(cluster, "owner", 3, stated=True)
     cluster.run_for(60)
@@ -30,7 +30,7 @@ def test_owner_gets_slots_after_the_reclaim_delay_and_borrower_grace():
         assert reason.startswith("reclaimed for owner (owns 8")
 
 
-def test_reclaim_first_order_skips_the_reclaim_delay():
+def test_plan_with_order_reclaim_first_skips_the_reclaim_delay():
     cluster, borrower = filled(options='order = "reclaim-first"')
     Load(cluster, "owner", 1, stated=True)
     cluster.run_for(1.5)
@@ -38,14 +38,14 @@ def test_reclaim_first_order_skips_the_reclaim_delay():
 
 
 @pytest.mark.parametrize(("order", "kept"), [("default", 4), ("no-share-reclaim", 8)])
-def test_shares_are_reclaimed_unless_order_is_no_share_reclaim(order, kept):
+def test_slots_above_fair_share_are_reclaimed_unless_the_plan_sets_no_share_reclaim(order, kept):
     cluster, first = filled({"a": "", "b": ""}, f'order = "{order}"')
     second = Load(cluster, "a", 8, stated=True)
     cluster.run_for(300)
     assert (len(first.running), len(second.running)) == (kept, 8 - kept)
 
 
-def test_reclaim_kills_nothing_if_the_need_is_withdrawn():
+def test_plan_reclaim_kills_nothing_if_the_resource_need_is_withdrawn():
     cluster, borrower = filled()
     owner = Load(cluster, "owner", 2, stated=True)
     cluster.run_for(10)
@@ -54,7 +54,7 @@ def test_reclaim_kills_nothing_if_the_need_is_withdrawn():
     assert (len(borrower.notices), borrower.killed) == (2, [])
 
 
-def test_owner_without_stated_needs_gets_its_slots_in_three_rounds():
+def test_owner_without_declared_demand_reclaims_its_lent_slots_in_three_rounds():
     cluster, borrower = filled()
     owner = Load(cluster, "owner")
     cluster.run_for(300)
@@ -63,7 +63,7 @@ def test_owner_without_stated_needs_gets_its_slots_in_three_rounds():
     assert len(owner.running) == 8
 
 
-def test_reclaim_for_estimated_demand_stops_at_the_owned_amount():
+def test_plan_reclaim_for_estimated_demand_stops_at_the_owned_amount():
     cluster, borrower = filled({**LOAN, "owner": "owned = 2, lend = true"}, sizes=[2] * 4)
     owner = Load(cluster, "owner", 2)
     launch = owner.on_offers
@@ -72,7 +72,7 @@ def test_reclaim_for_estimated_demand_stops_at_the_owned_amount():
     assert (len(owner.running), len(borrower.killed)) == (2, 2)
 
 
-def test_stated_only_reclaim_mode_ignores_frameworks_without_stated_needs():
+def test_plan_with_reclaim_on_stated_reclaims_nothing_for_undeclared_demand():
     cluster, borrower = filled(options='reclaim_on = "stated"')
     Load(cluster, "owner")
     cluster.run_for(300)
@@ -89,14 +89,14 @@ def test_repeated_revive_and_decline_causes_at_most_five_reclaim_rounds():
     assert len(borrower.running) == 8
 
 
-def test_a_suppressed_owner_causes_no_reclaim():
+def test_lent_slots_are_not_reclaimed_for_an_owner_that_suppresses_offers():
     cluster, borrower = filled()
     Load(cluster, "owner", 0)
     cluster.run_for(600)
     assert borrower.notices == []
 
 
-def test_owner_that_never_revives_still_gets_its_slots_back():
+def test_owner_that_never_revives_offers_still_gets_its_lent_slots_back():
     cluster = planned([4, 4], LOAN)
     owner = Load(cluster, "owner", 1)
     cluster.run_for(1)
@@ -107,7 +107,7 @@ def test_owner_that_never_revives_still_gets_its_slots_back():
     assert len(owner.running) == 8
 
 
-def test_least_important_rank_is_reclaimed_first():
+def test_lent_slots_are_reclaimed_from_the_least_important_borrower_first():
     consumers = {**LOAN, "b": "borrow = true, rank = 1", "c": "borrow = true, rank = 2"}
     cluster = planned([8], consumers)
     loads = [Load(cluster, role) for role in "bc"]
@@ -120,7 +120,7 @@ def test_least_important_rank_is_reclaimed_first():
     assert max(second) < min(first)
 
 
-def test_min_run_protects_young_tasks_from_sharers_but_not_from_owners():
+def test_min_run_time_protects_tasks_from_fair_share_reclaim_but_not_owner_reclaim():
     cluster, first = filled(
         {"owner": "owned = 2, lend = true", "a": "", "b": 'borrow = true, min_run = "10m"'}
     )
@@ -133,7 +133,7 @@ def test_min_run_protects_young_tasks_from_sharers_but_not_from_owners():
 
 
 @pytest.mark.parametrize(("deadband", "kills"), [(0.1, 0), (0, 2)])
-def test_share_deficit_within_the_deadband_causes_no_kills(deadband, kills):
+def test_fair_share_deficit_within_the_plans_deadband_kills_no_tasks(deadband, kills):
     cluster, first = filled({"a": "", "b": "limit = 32"}, f"deadband = {deadband}", sizes=[60])
     Load(cluster, "a", 60, stated=True)
     cluster.run_for(1)
@@ -142,21 +142,21 @@ def test_share_deficit_within_the_deadband_causes_no_kills(deadband, kills):
     assert len(first.killed) == kills
 
 
-def test_nothing_is_killed_for_a_task_that_fits_no_agent():
+def test_plan_reclaim_kills_nothing_for_a_task_that_fits_no_agent():
     cluster, borrower = filled()
     Load(cluster, "owner", 1, task=slots(5), stated=True)
     cluster.run_for(300)
     assert borrower.notices == []
 
 
-def test_reclaim_for_a_large_task_frees_capacity_on_one_agent():
+def test_plan_reclaim_for_a_large_task_frees_capacity_on_one_agent():
     cluster, borrower = filled()
     owner = Load(cluster, "owner", 1, task=slots(3), stated=True)
     cluster.run_for(60)
     assert (len(owner.running), len(borrower.killed)) == (1, 3)
 
 
-def test_reclaim_frees_whole_slots_from_tasks_smaller_than_a_slot():
+def test_plan_reclaim_frees_whole_slots_from_tasks_smaller_than_a_slot():
     cluster = planned([4, 4], LOAN)
     borrower = Load(cluster, "b", task=Resources.of(cpus=0.125, mem=64))
     cluster.run_for(10)
@@ -175,7 +175,7 @@ def test_owner_reclaims_lent_capacity_measured_in_resource_units():
     assert consumer(cluster, "owner").own == {"cpus": 1, "mem": 512}
 
 
-def test_lowered_limit_kills_nothing_without_competing_demand():
+def test_lowered_plan_consumer_limit_kills_nothing_without_competing_demand():
     cluster, first = filled({"b": ""})
     cluster.apply(plan_text({"b": "limit = 2"}, tables=GROUP))
     cluster.run_for(300)

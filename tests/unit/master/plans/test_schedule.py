@@ -24,7 +24,7 @@ def utc(*parts):
     return datetime(2026, *parts, tzinfo=UTC).timestamp()
 
 
-def test_date_intervals_override_weekday_intervals_which_override_daily():
+def test_plan_date_intervals_override_weekday_intervals_which_override_daily():
     plan = plan_with(
         daily=("08:00", "18:00"),
         weekend=("00:00", "24:00", 'days = ["sat", "sun"]'),
@@ -35,18 +35,18 @@ def test_date_intervals_override_weekday_intervals_which_override_daily():
     assert schedule.interval_at(plan, days[0], 18 * 60) == ""
 
 
-def test_an_interval_across_midnight_belongs_to_its_first_day():
+def test_plan_interval_across_midnight_applies_on_the_weekday_it_starts():
     plan = plan_with(night=("22:00", "06:00", 'days = ["fri"]'))
     assert schedule.interval_at(plan, date(2026, 12, 25), 60) == ""
     assert schedule.interval_at(plan, date(2026, 12, 26), 60) == "night"
 
 
-def test_boundary_in_a_dst_gap_takes_effect_at_the_clock_change():
+def test_plan_interval_boundary_in_a_dst_gap_takes_effect_at_the_clock_change():
     period = schedule.period_at(plan_with(x=("02:30", "06:00")), utc(3, 29, 2))
     assert period == ("x", utc(3, 29, 1), utc(3, 29, 4))
 
 
-def test_boundary_in_a_repeated_dst_hour_takes_effect_once():
+def test_plan_interval_boundary_in_a_repeated_dst_hour_takes_effect_once():
     plan = plan_with(x=("02:30", "06:00"))
     # The local time is 02:15 for the second time.
     assert schedule.period_at(plan, utc(10, 25, 1, 15)) == ("x", utc(10, 25, 0, 30), utc(10, 25, 5))

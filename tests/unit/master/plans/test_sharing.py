@@ -43,14 +43,14 @@ def set_policy(cluster, role, **fields):
 @pytest.mark.parametrize(
     "roles", [("a", "a"), ("a/x", "a/y"), ("a", "a/x"), ("x", "y"), ("*", "*")]
 )
-def test_two_frameworks_of_one_consumer_converge_to_equal_halves(roles):
+def test_two_frameworks_of_one_plan_consumer_converge_to_equal_halves(roles):
     cluster = cluster_of([FOUR], {"a": ""})
     first, second = (start(cluster, role, 4) for role in roles)
     cluster.run_for(300)
     assert (counts(first, second), len(first.killed), second.killed) == ((2, 2), 2, [])
 
 
-def test_consumer_share_is_divided_by_role_weight():
+def test_plan_consumer_share_is_divided_by_role_weight():
     cluster = cluster_of([FOUR], {"a": ""})
     set_policy(cluster, "y", weight=3)
     assert counts(start(cluster, "x", 4), start(cluster, "y", 4)) == (1, 3)
@@ -63,7 +63,7 @@ def test_frameworks_share_a_consumer_limit_or_role_limit(role):
     assert counts(start(cluster, role, 8), start(cluster, role, 8)) == (2, 2)
 
 
-def test_reclaim_for_a_consumer_is_split_among_its_frameworks():
+def test_slots_reclaimed_for_a_plan_consumer_are_split_among_its_frameworks():
     cluster = cluster_of([FOUR, FOUR], EQUALS)
     start(cluster, "a", 8)
     loads = [Placed(cluster, "b", 4, CPU) for _ in range(2)]
@@ -72,26 +72,26 @@ def test_reclaim_for_a_consumer_is_split_among_its_frameworks():
 
 
 @pytest.mark.parametrize("cpus", [0.5, 1, 3])
-def test_deadband_does_not_block_a_consumers_first_task(cpus):
+def test_plan_reclaims_for_a_consumers_first_task_even_within_the_deadband(cpus):
     cluster = cluster_of(["cpus:6;mem:4096"], EQUALS, "deadband = 0.5")
     start(cluster, "a", 6)
     assert counts(start(cluster, "b", 1, Resources.of(cpus=cpus, mem=128))) == (1,)
 
 
-def test_target_rounding_alone_causes_no_kills():
+def test_plan_does_not_reclaim_a_slot_that_is_owed_only_through_rounding():
     cluster = cluster_of(["cpus:3;mem:4096"], EQUALS)
     first, second = start(cluster, "b", 3), start(cluster, "a", 3)
     assert consumer(cluster, "a").target["slots"] == 2
     assert counts(first, second) == (2, 1)
 
 
-def test_unplanned_role_gets_one_task_in_a_small_busy_cluster():
+def test_role_outside_the_plan_gets_one_task_in_a_small_busy_cluster():
     cluster = cluster_of([FOUR], EQUALS)
     loads = [start(cluster, role, 4) for role in ("a", "b", "*")]
     assert (sum(counts(*loads)), counts(loads[2])) == (4, (1,))
 
 
-def test_small_tasks_of_many_consumers_share_a_slot():
+def test_small_tasks_of_many_plan_consumers_share_a_slot():
     cluster = cluster_of(["cpus:1;mem:4096"], dict.fromkeys("abcdef", ""))
     loads = [Placed(cluster, role, 1, Resources.of(cpus=0.1, mem=32)) for role in "abcdef"]
     cluster.run_for(1)
@@ -106,7 +106,7 @@ def test_small_tasks_of_many_consumers_share_a_slot():
         (Resources.of(cpus=0.1, mem=32, gpus=1), '[[group]]\nname = "g"\nslots = "gpus"'),
     ],
 )
-def test_slot_ownership_covers_memory_and_gpus(task, tables):
+def test_plan_slot_ownership_also_protects_memory_and_gpus(task, tables):
     cluster = cluster_of([f"{FOUR};gpus:4"], dict.fromkeys("ab", "owned = 2"), tables=tables)
     first, second = (start(cluster, role, 4, task) for role in "ab")
     assert (counts(first, second), first.killed) == ((2, 2), [])
@@ -129,7 +129,7 @@ def test_cpu_backlog_does_not_count_as_demand_in_a_gpu_group():
     assert (consumer(cluster, "b").target["slots"], train.notices) == (0, [])
 
 
-def test_need_for_an_unknown_host_does_not_count_as_demand():
+def test_resource_need_for_an_unknown_host_does_not_raise_the_plan_target():
     cluster = cluster_of([FOUR], EQUALS)
     first, _ = start(cluster, "a", 4), start(cluster, "b", 2, hosts=["typo"])
     row = consumer(cluster, "b")
@@ -137,7 +137,7 @@ def test_need_for_an_unknown_host_does_not_count_as_demand():
     assert "no agent matches its size and placement" in row.reason
 
 
-def test_need_becomes_demand_when_its_host_joins():
+def test_resource_need_raises_the_plan_target_once_its_host_registers():
     cluster = cluster_of([FOUR], EQUALS)
     start(cluster, "b", 2, hosts=["late"])
     cluster.add_agent(Resources.parse(FOUR), "late")
@@ -146,7 +146,7 @@ def test_need_becomes_demand_when_its_host_joins():
 
 
 @pytest.mark.parametrize("switch", ["drain", "rebalance"])
-def test_need_that_fits_two_groups_triggers_only_one_reclaim(switch):
+def test_demand_that_fits_two_resource_groups_triggers_only_one_reclaim(switch):
     cluster = cluster_of([FOUR, FOUR], EQUALS, tables=TWO_GROUPS)
     first, second = start(cluster, "a", 8), Placed(cluster, "b", 2, CPU)
     cluster.apply(plan_text(EQUALS, f'switch = "{switch}"', TWO_GROUPS))
@@ -162,7 +162,7 @@ def test_gpu_only_workloads_share_the_gpu_agent_equally(roles):
     assert (counts(first, second), len(first.killed)) == ((2, 2), 2)
 
 
-def test_pinned_work_displaces_a_consumer_above_its_fair_share():
+def test_tasks_pinned_to_a_host_displace_a_plan_consumer_above_its_fair_share():
     cluster = cluster_of([FOUR, FOUR], EQUALS)
     first = start(cluster, "a", 6)
     full = next(host for host, count in first.hosts().items() if count == 4)
@@ -170,14 +170,14 @@ def test_pinned_work_displaces_a_consumer_above_its_fair_share():
     assert (counts(first, second), len(first.killed)) == ((6, 2), 2)
 
 
-def test_need_that_fits_a_free_reservation_causes_no_reclaim():
+def test_resource_need_that_fits_a_free_reservation_causes_no_reclaim():
     cluster = cluster_of([], EQUALS)
     cluster.add_agent(Resources.parse_reserved(f"{FOUR};cpus(b):1;mem(b):1024"))
     first, _ = start(cluster, "a", 4), start(cluster, "b", 1)
     assert (counts(first), first.notices) == ((4,), [])
 
 
-def test_task_larger_than_the_excess_is_reclaimed_once_as_a_last_resort():
+def test_plan_reclaims_a_task_larger_than_its_consumers_surplus_as_a_last_resort():
     cluster = cluster_of([FOUR], EQUALS)
     first = start(cluster, "a", 1, Resources.of(cpus=4, mem=128))
     asked_s = cluster.loop.now_s
@@ -217,7 +217,7 @@ def test_free_capacity_is_held_for_a_gang_during_the_reclaim():
     assert (counts(gang, late), len(first.killed), late.killed) == ((4, 0), 3, [])
 
 
-def test_consumer_status_reports_declined_agents():
+def test_plan_consumer_status_reports_declined_agents():
     cluster = cluster_of([FOUR], EQUALS)
     load = Placed(cluster, "a", 1, CPU)
     load.task = Resources.of(cpus=9)
@@ -225,7 +225,7 @@ def test_consumer_status_reports_declined_agents():
     assert "it declined the agents that have room for it" in consumer(cluster, "a").reason
 
 
-def test_consumer_status_reports_placement_constraints():
+def test_plan_consumer_status_reports_placement_constraints():
     cluster = cluster_of([FOUR, FOUR], EQUALS)
     start(cluster, "a", 4, hosts=["n1"])
     Placed(cluster, "b", 1, CPU, hosts=["n1"])
@@ -234,7 +234,7 @@ def test_consumer_status_reports_placement_constraints():
     assert "only 1 of the group's 2 agents" in consumer(cluster, "a").reason
 
 
-def test_consumer_status_reports_fragmented_resources():
+def test_plan_consumer_status_reports_fragmented_resources():
     cluster = cluster_of([FOUR, FOUR], EQUALS)
     for host in ("n1", "n2"):
         start(cluster, "a", 2, hosts=[host])
@@ -251,7 +251,7 @@ def test_role_limit_set_outside_the_plan_is_enforced_and_reported():
     assert "`mesos-py roles set a --no-limit`" in read_status(cluster).warnings[0]
 
 
-def test_gpu_task_is_not_reclaimed_for_cpus_while_its_consumer_holds_few():
+def test_plan_does_not_reclaim_gpu_tasks_from_a_consumer_below_its_cpu_share():
     cluster = cluster_of(["cpus:6;mem:12288;gpus:2"], EQUALS)
     training = start(cluster, "a", 2, GPU)
     batch = start(cluster, "b", 6)

@@ -95,7 +95,7 @@ def test_registry_change_rewrites_only_the_affected_bucket(nodes):
     assert (len(nodes.plans[-1].replaced), len(nodes.plans[-1].created)) == (1, 0)
 
 
-def test_batch_of_adjacent_keys_writes_each_bucket_once(nodes):
+def test_batch_of_adjacent_keys_writes_each_registry_bucket_once(nodes):
     nodes.write({f"agent/{n:03}": noise(1000, n) for n in range(0, 100, 2)})
     before = len(nodes.data)
     nodes.write(*({f"agent/{50:03}.{n}": noise(1000, n)} for n in range(50)))
@@ -103,7 +103,7 @@ def test_batch_of_adjacent_keys_writes_each_bucket_once(nodes):
     assert (len(plan.replaced), len(nodes.data) - before) == (1, len(plan.created))
 
 
-def test_empty_buckets_are_removed_except_the_first(nodes):
+def test_empty_registry_buckets_are_removed_except_the_first(nodes):
     records = {f"agent/{n}": noise(900, n) for n in range(100)}
     nodes.write(records)
     assert len(nodes.data) > 10
@@ -115,7 +115,7 @@ def test_empty_buckets_are_removed_except_the_first(nodes):
     assert nodes.read() == {"a": b"a", "agent/5": b"again"}
 
 
-def test_key_in_a_removed_buckets_range_goes_to_the_preceding_bucket(nodes):
+def test_registry_key_in_a_removed_buckets_range_goes_to_the_preceding_bucket(nodes):
     records = {f"agent/{n:02}": noise(900, n) for n in range(30)}
     nodes.write(records)
     (second,) = (
@@ -130,7 +130,7 @@ def test_key_in_a_removed_buckets_range_goes_to_the_preceding_bucket(nodes):
     assert nodes.read() == left | {inside[0]: b"again"}
 
 
-def test_bucket_name_is_not_reused_in_the_transaction_that_removes_it(nodes):
+def test_registry_bucket_name_is_not_reused_in_the_transaction_that_removes_it(nodes):
     """Remove the newest bucket in the same transaction that creates another."""
     nodes.write({f"agent/{n:02}": noise(900, n) for n in range(30)})
     newest = max(nodes.data)
@@ -141,7 +141,7 @@ def test_bucket_name_is_not_reused_in_the_transaction_that_removes_it(nodes):
     nodes.read()
 
 
-def test_oversized_record_gets_its_own_bucket(nodes):
+def test_oversized_registry_record_gets_its_own_bucket(nodes):
     nodes.write({"agent/1": b"a", "agent/2": noise(MAX_TRANSACTION - 2000), "agent/3": b"c"})
     assert nodes.read()["agent/2"] == noise(MAX_TRANSACTION - 2000)
     nodes.write({"agent/1": b"b"})
@@ -244,10 +244,10 @@ def test_registry_znode_with_an_unexpected_name_is_reported_as_damaged():
         (packed("", "a"), packed("", "b"), "is damaged: it begins at ''"),
     ],
 )
-def test_inconsistent_bucket_key_ranges_are_reported_as_damaged(first, second, what):
+def test_inconsistent_registry_bucket_key_ranges_are_reported_as_damaged(first, second, what):
     with pytest.raises(InvalidValue, match=what):
         decode([("000000", first), ("000001", second)])
 
 
-def test_decoding_no_buckets_yields_no_records():
+def test_decoding_no_registry_buckets_yields_no_records():
     assert decode([]).records() == {}

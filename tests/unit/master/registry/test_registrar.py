@@ -185,7 +185,7 @@ async def test_registrar_reports_an_unexpected_exception_as_an_internal_error(de
     assert desk.stored == []
 
 
-async def test_registry_write_after_a_newer_claim_reports_superseded(desk):
+async def test_registry_write_reports_superseded_after_another_master_takes_over(desk):
     await MemoryStorage(desk.shelf).claim()
     desk.ask({"a": b"1"})
     desk.let()
@@ -216,7 +216,7 @@ async def test_registrar_stats_count_batches_operations_bytes_and_time(desk):
     assert (figures.seconds, figures.last_seconds) == (0.25, 0.25)
 
 
-async def test_epoch_is_raised_between_writes_above_the_highest_requested():
+async def test_registrar_merges_requests_to_raise_the_leader_epoch_into_one_increase():
     desk = Desk()
     await desk.storage.claim()
     desk.registrar.start()

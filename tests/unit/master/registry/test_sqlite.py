@@ -91,13 +91,13 @@ def refused(work_dir: Path, match: str) -> None:
     assert str(work_dir / NAME) in str(caught.value)
 
 
-def test_database_files_are_accessible_only_to_their_owner(storage, tmp_path):
+def test_sqlite_registry_database_files_are_accessible_only_to_their_owner(storage, tmp_path):
     files = [each for each in tmp_path.iterdir() if each.name.startswith(NAME)]
     assert len(files) == 3
     assert all(each.stat().st_mode & 0o077 == 0 for each in files)
 
 
-def test_database_uses_wal_with_full_synchronous_commits(storage):
+def test_sqlite_registry_database_uses_wal_with_full_synchronous_commits(storage):
     assert pragma(storage, "PRAGMA journal_mode") == ("wal",)
     assert pragma(storage, "PRAGMA synchronous") == (2,)
 
@@ -105,7 +105,7 @@ def test_database_uses_wal_with_full_synchronous_commits(storage):
 # ---- Files that are not used -------------------------------------------------------------
 
 
-def test_foreign_sqlite_database_is_refused(tmp_path):
+def test_registry_refuses_a_foreign_sqlite_database(tmp_path):
     damage(tmp_path, "CREATE TABLE records (x)")
     refused(tmp_path, "is not a master registry")
 
@@ -150,7 +150,7 @@ def test_sqlite_registry_refuses_a_missing_work_directory(tmp_path):
     refused(tmp_path / "missing", "cannot be opened: .*No such file")
 
 
-async def test_empty_database_file_is_initialized(tmp_path):
+async def test_empty_registry_database_file_is_initialized(tmp_path):
     (tmp_path / NAME).touch()
     await filled(tmp_path, {"agent/1": b"a"})
     assert await read(tmp_path) == {"agent/1": b"a"}
@@ -159,7 +159,7 @@ async def test_empty_database_file_is_initialized(tmp_path):
 # ---- Writing that fails ------------------------------------------------------------------
 
 
-async def test_write_on_a_full_disk_fails_without_losing_records(storage, tmp_path):
+async def test_registry_write_on_a_full_disk_fails_without_losing_records(storage, tmp_path):
     await storage.write([{"agent/1": b"one"}])
     # Simulate a full disk inside SQLite.
     pragma(storage, "PRAGMA max_page_count = 1")
@@ -170,7 +170,9 @@ async def test_write_on_a_full_disk_fails_without_losing_records(storage, tmp_pa
     assert await read(tmp_path) == {"agent/1": b"one", "agent/3": b"three"}
 
 
-async def test_write_over_the_file_size_rlimit_fails_without_losing_records(storage, tmp_path):
+async def test_registry_write_over_the_file_size_rlimit_fails_without_losing_records(
+    storage, tmp_path
+):
     await storage.write([{"agent/1": b"one"}])
     before = resource.getrlimit(resource.RLIMIT_FSIZE)
     resource.setrlimit(resource.RLIMIT_FSIZE, (100_000, before[1]))
@@ -182,7 +184,7 @@ async def test_write_over_the_file_size_rlimit_fails_without_losing_records(stor
     assert await read(tmp_path) == {"agent/1": b"one"}
 
 
-async def test_write_to_a_locked_database_raises_unavailable(storage, tmp_path):
+async def test_write_to_a_locked_registry_database_raises_unavailable(storage, tmp_path):
     pragma(storage, "PRAGMA busy_timeout = 1")
     other = sqlite3.connect(tmp_path / NAME, isolation_level=None)
     other.execute("BEGIN IMMEDIATE")
@@ -193,7 +195,7 @@ async def test_write_to_a_locked_database_raises_unavailable(storage, tmp_path):
     assert await read(tmp_path) == {}
 
 
-async def test_wal_size_stays_bounded(storage, tmp_path):
+async def test_sqlite_registry_wal_size_stays_bounded(storage, tmp_path):
     for n in range(300):
         await storage.write([{"agent/1": bytes([n % 256]) * 50_000}])
     assert (tmp_path / f"{NAME}-wal").stat().st_size < 8 * 1024 * 1024
@@ -230,7 +232,7 @@ async def test_the_plan_in_a_format_3_registry_still_parses(tmp_path):
     assert (plan.name, "eng" in plan.consumers) == ("first", True)
 
 
-async def test_the_policy_in_a_format_4_registry_still_parses(tmp_path):
+async def test_security_policy_in_a_format_4_registry_still_parses(tmp_path):
     shutil.copy(FIXTURES / "registry-format-4.sqlite", tmp_path / NAME)
     assert format_of(tmp_path) == 4
     revision = security_pb2.Revision.FromString((await read(tmp_path))[SECURITY_POLICY])

@@ -54,7 +54,7 @@ async def stored(world: World) -> dict[str, bytes]:
 # ---- What is where -----------------------------------------------------------------------
 
 
-async def test_znode_layout_matches_the_documentation(world):
+async def test_registry_znode_layout_matches_the_documentation(world):
     storage = OnFake(world)
     await storage.claim(4)
     await storage.write([{"agent/1": b"a", "maintenance": b"b"}])
@@ -108,7 +108,7 @@ async def test_no_op_registry_write_updates_only_the_head_znode(world):
     assert different == [f"{PATH}/head"]
 
 
-async def test_oversized_operation_is_rejected_and_later_ones_are_not_written(world):
+async def test_oversized_registry_operation_is_rejected_and_later_ones_are_not_written(world):
     storage = OnFake(world)
     await storage.claim()
     with pytest.raises(TooLarge, match="record 'agent/2'"):
@@ -164,7 +164,7 @@ async def test_initial_registry_znodes_are_created_once_despite_lost_responses(w
 
 
 @pytest.mark.parametrize("faults", TRIES, ids=lambda f: "-".join(each.value for each in f))
-async def test_epoch_is_raised_once_despite_lost_responses(world, faults):
+async def test_leader_epoch_is_raised_once_despite_lost_responses(world, faults):
     storage = OnFake(world)
     await storage.claim()
     storage.fake.fault = script("commit", [*faults])
@@ -286,7 +286,7 @@ async def test_write_to_an_externally_removed_registry_raises_unavailable(world)
     assert (claimed.epoch, claimed.records) == (8, {})
 
 
-async def test_externally_removed_bucket_fails_writes_and_claims(world):
+async def test_externally_removed_registry_bucket_fails_writes_and_claims(world):
     storage = OnFake(world)
     await storage.claim()
     await storage.write([{"agent/1": b"a"}])
@@ -306,7 +306,7 @@ async def test_registry_claim_fails_if_records_exist_without_a_head_node(world):
         await OnFake(world).claim()
 
 
-async def test_damaged_bucket_error_names_its_path(world):
+async def test_damaged_registry_bucket_error_names_its_path(world):
     storage = OnFake(world)
     await storage.claim()
     await storage.write([{"agent/1": b"a"}])
@@ -326,7 +326,9 @@ async def test_damaged_bucket_error_names_its_path(world):
         ),
     ],
 )
-async def test_unreadable_head_node_fails_the_claim_and_is_not_overwritten(world, data, reason):
+async def test_unreadable_registry_head_node_fails_the_claim_and_is_not_overwritten(
+    world, data, reason
+):
     await OnFake(world).claim()
     world.apply([Put(f"{PATH}/head", data)])
     with pytest.raises(InvalidValue, match=f"{PATH}/head.*{reason}"):
@@ -354,7 +356,7 @@ def test_max_transaction_size_is_well_below_the_zookeeper_limit():
     assert buckets.MAX_TRANSACTION < 0.8 * 1_048_575
 
 
-async def test_a_standby_reads_a_record_without_fencing_the_leader(world):
+async def test_standby_master_reads_a_registry_record_without_fencing_the_leader(world):
     leader, standby = OnFake(world), OnFake(world)
     assert await standby.peek(SECURITY_POLICY) is None
     await leader.claim()

@@ -13,7 +13,7 @@ pytestmark = pytest.mark.long
 
 
 @pytest.mark.parametrize("figure", FIGURES, ids=lambda figure: figure.name)
-def test_figure_comparison_returns_a_verdict_even_for_very_short_runs(figure):
+def test_simulator_figure_comparison_returns_a_verdict_even_for_very_short_runs(figure):
     def run(experiment):
         experiment.check()
         return runner.run(replace(experiment, days=0.001, machines=50, batch_load=1))

@@ -41,20 +41,20 @@ def test_simulated_queue_matches_the_mg1_formula(arch, t_job):
         {"gang": True, "batch_schedulers": 3},
     ],
 )
-def test_real_core_and_fast_model_give_identical_results(changes):
+def test_simulator_gives_identical_results_with_the_real_master_core_and_the_fast_model(changes):
     model, real = (run(replace(SMALL, real_core=each, **changes)) for each in (False, True))
     assert {**real, "parameters": None} == {**model, "parameters": None}
     assert (model["conflicts"] > 0) == ("arch" not in changes)
 
 
-def test_real_allocator_agrees_with_the_offer_model():
+def test_simulated_offer_model_matches_the_real_allocator_within_5_percent():
     experiment = replace(SMALL, arch="offers", t_job=0.1, service_load=1, batch_load=1)
     model, real = (run(replace(experiment, real_core=each)) for each in (False, True))
     for key in ("tasks", "busyness", "wait_mean_s", "utilization"):
         assert real[key] == pytest.approx(model[key], rel=0.05)
 
 
-def test_slow_service_scheduler_delays_batch_except_with_shared_state():
+def test_slow_service_scheduler_delays_batch_jobs_except_with_shared_state():
     def growth(arch):
         runs = (run(Experiment(arch, t_job=t_job, scale=25, days=0.25)) for t_job in (0.1, 100))
         fast, slow = (result["workloads"]["batch"]["wait_mean_s"] for result in runs)

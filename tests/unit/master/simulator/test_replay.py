@@ -127,7 +127,7 @@ def limited(value, header="time_limit"):
 
 
 @pytest.mark.parametrize("header", ["Time Limit", "time-limit", "Timelimit", "TIME_LIMIT"])
-def test_time_limit_header_is_read_in_other_spellings(write, header):
+def test_trace_time_limit_header_is_read_in_other_spellings(write, header):
     assert read_trace(write(limited(120, header))).jobs[0].limit_s == 120
 
 
@@ -157,7 +157,7 @@ def test_trace_time_limit_is_read_as_seconds_or_no_limit(write, value, limit_s):
         ("n/a", "or empty for no limit"),
     ],
 )
-def test_unreadable_time_limit_is_rejected_with_its_cause(write, value, reason):
+def test_unreadable_trace_time_limit_is_rejected_with_its_cause(write, value, reason):
     with pytest.raises(InvalidValue, match=f"line 2: time_limit: .*{reason}"):
         read_trace(write(limited(value)))
 
@@ -222,7 +222,7 @@ def test_replay_reports_the_baseline_and_the_changed_policy(replay, args, waits)
     ]
 
 
-def test_gangs_of_several_roles_take_turns_and_small_jobs_backfill(replay):
+def test_trace_replay_runs_gangs_of_several_roles_in_turn_and_backfills_small_jobs(replay):
     trace = (
         swf(1, 0, 0, 10, 12, 1, limit=10)
         + swf(2, 1, 9, 10, 16, 2)
@@ -247,7 +247,9 @@ def test_a_stream_of_small_jobs_does_not_starve_a_wide_one(replay, small_role, l
 
 
 @pytest.mark.parametrize(("limit", "wait_s"), [(80, 0), (120, 190), ("", 190)])
-def test_a_job_backfills_only_if_its_limit_ends_before_the_wide_job_starts(write, limit, wait_s):
+def test_job_backfills_only_if_its_time_limit_ends_before_the_waiting_gang_starts(
+    write, limit, wait_s
+):
     rows = ["submit,duration,cpus,count,gang,time_limit", "0,100,1,6,true,100"]
     rows += ["5,100,1,8,true,100", f"10,50,1,2,true,{limit}"]
     jobs = read_trace(write("\n".join(rows)), None).jobs
@@ -255,7 +257,7 @@ def test_a_job_backfills_only_if_its_limit_ends_before_the_wide_job_starts(write
     assert {start.count: start.wait_s for start in starts} == {6: 0, 8: 95, 2: wait_s}
 
 
-def test_long_job_may_use_capacity_the_wide_job_does_not_need(write):
+def test_job_without_a_time_limit_may_backfill_capacity_the_waiting_gang_does_not_need(write):
     rows = ["submit,duration,cpus,count,gang,time_limit", "0,100,1,5,true,100"]
     rows += ["5,100,1,6,true,100", "10,500,1,2,true,", "11,500,1,1,true,"]
     jobs = read_trace(write("\n".join(rows)), None).jobs
@@ -320,5 +322,5 @@ def test_replayed_tasks_that_never_start_are_an_error(replay):
         ("--allocator none", "--allocator"),
     ],
 )
-def test_invalid_scenario_option_exits_with_a_specific_error(replay, args, message):
+def test_invalid_replay_scenario_option_exits_with_a_specific_error(replay, args, message):
     assert message in replay(TWO_ROLES, *args.split(), code=2)

@@ -22,7 +22,7 @@ def test_atomic_write_replaces_existing_content(tmp_path):
     assert path.read_text() == "new"
 
 
-def test_a_write_that_fails_leaves_no_temporary_file(tmp_path):
+def test_failed_atomic_write_leaves_no_temporary_file(tmp_path):
     path = tmp_path / "port"
     path.mkdir()
     with pytest.raises(OSError, match="directory"):

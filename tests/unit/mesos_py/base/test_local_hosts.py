@@ -19,7 +19,7 @@ def test_each_local_agent_has_its_own_loopback_address():
 
 @pytest.mark.parametrize("name", ["agent-1", local_hostname(1)])
 @pytest.mark.parametrize("predicate", ["equals", "not_equals", "matches", "not_matches"])
-def test_hostname_constraints_match_the_address_or_the_agent_alias(name, predicate):
+def test_hostname_constraints_match_a_local_agent_by_address_or_alias(name, predicate):
     term = Term(HOSTNAME, None, f"text_{predicate}", name, re2.compile(name))
     selected = [n for n in (1, 2) if term.holds(Host(local_hostname(n), {}))]
     assert selected == ([2] if predicate.startswith("not") else [1])

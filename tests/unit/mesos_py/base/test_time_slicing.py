@@ -75,7 +75,7 @@ async def waits_s(clock: Clock, others_s: float, steps: int = 800) -> list[float
         (1.0, SLICE_S),
     ],
 )
-async def test_time_slice_length_is_a_bounded_fraction_of_other_tasks_work(
+async def test_time_slice_scales_within_bounds_with_the_time_other_coroutines_use(
     clock: Clock, others_s: float, slice_s: float
 ) -> None:
     waits = await waits_s(clock, others_s)
@@ -83,7 +83,9 @@ async def test_time_slice_length_is_a_bounded_fraction_of_other_tasks_work(
     assert all(slice_s - STEP_S <= each <= slice_s + STEP_S for each in waits)
 
 
-async def test_short_sliced_calls_sharing_one_pace_still_yield_to_the_loop(clock: Clock) -> None:
+async def test_many_short_calls_sharing_a_time_slice_still_yield_to_the_event_loop(
+    clock: Clock,
+) -> None:
     others, pace = Others(clock, 0.0), Pace()
 
     def convert(item: int) -> int | None:
@@ -98,7 +100,7 @@ async def test_short_sliced_calls_sharing_one_pace_still_yield_to_the_loop(clock
     assert max(others.waits_s()) <= LEAST_S + STEP_S
 
 
-async def test_explicit_slice_length_may_be_below_the_default_minimum(clock: Clock) -> None:
+async def test_explicit_time_slice_length_may_be_below_the_default_minimum(clock: Clock) -> None:
     others = Others(clock, 0.0)
     await sliced(lambda _: clock.work(STEP_S), range(10), 0.0)
     await others.end()

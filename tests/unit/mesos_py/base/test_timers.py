@@ -41,7 +41,7 @@ def test_timer_cancel_is_idempotent() -> None:
     assert timers.next_s() == 2
 
 
-def test_due_timers_stay_set_until_they_are_yielded() -> None:
+def test_interrupted_iteration_over_due_timers_keeps_the_remaining_ones() -> None:
     timers = timers_with({A: 1, B: 2})
     assert next(timers.due(9)) == A
     assert list(timers.due(9)) == [B]

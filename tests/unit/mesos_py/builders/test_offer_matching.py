@@ -37,7 +37,7 @@ def test_items_that_fit_no_offer_stay_in_order_and_do_not_block_others():
     assert left == ["big", "big", "small"]
 
 
-def test_unused_offer_is_returned_with_no_items():
+def test_match_offers_returns_an_unused_offer_with_no_items():
     chosen, _ = placed([offer("a", "cpus:1")], [], lambda _: Resources.of(cpus=1))
     assert chosen == {"a": []}
     assert placed([], [1], lambda _: Resources.of(cpus=1)) == ({}, [1])
@@ -49,7 +49,7 @@ def test_ten_tasks_of_a_tenth_cpu_fit_exactly_in_one_cpu():
     assert left == [10]
 
 
-def test_take_reduces_the_remaining_resources_only_on_success():
+def test_taking_from_an_offer_reduces_its_remaining_resources_only_on_success():
     room = Room(offer("a", "cpus:1;mem:64"))
     assert not room.take(Resources.of(cpus=2))
     assert room.left == resources_of(room.offer)
@@ -57,7 +57,7 @@ def test_take_reduces_the_remaining_resources_only_on_success():
     assert room.left == Resources.of(mem=64)
 
 
-def test_ports_are_taken_by_count_and_never_twice():
+def test_ports_are_taken_from_an_offer_by_count_and_never_twice():
     room = Room(offer("a", "cpus:4;ports:[31000-31005]"))
     first = room.take_some(cpus=1, ports=4)
     second = room.take_some(cpus=1, ports=2)
@@ -69,13 +69,13 @@ def test_ports_are_taken_by_count_and_never_twice():
     assert room.left == Resources.of(cpus=2)
 
 
-def test_failed_take_some_consumes_no_ports():
+def test_failed_attempt_to_take_resources_from_an_offer_consumes_no_ports():
     room = Room(offer("a", "cpus:1;ports:[1-9]"))
     assert room.take_some(cpus=2, ports=1) is None
     assert room.left == resources_of(room.offer)
 
 
-def test_match_offers_skips_offers_for_short_tasks():
+def test_match_offers_skips_time_limited_offers():
     short = offer("short", "cpus:4")
     short.max_task_duration.nanoseconds = 10**9
     chosen, left = placed([short, offer("any", "cpus:1")], [1, 2], lambda _: Resources.of(cpus=1))
@@ -90,7 +90,7 @@ def offer_of(name, resources):
     return make_offer(name, name, resources=resources)
 
 
-def test_need_matches_a_volume_at_a_different_container_path():
+def test_requested_volume_matches_an_offered_one_with_a_different_container_path():
     made = volume(ADS, 64, path="data")
     need = volume_at(made, "elsewhere", read_only=True) + Resources.of(cpus=1)
     offers = [offer("a", "cpus:4"), offer_of("b", made + Resources.of(cpus=1))]
@@ -101,14 +101,14 @@ def test_need_matches_a_volume_at_a_different_container_path():
     assert not room.left
 
 
-def test_volume_with_a_different_size_or_id_does_not_match():
+def test_offered_volume_with_a_different_size_or_id_does_not_match():
     room = Room(offer_of("a", volume(ADS, 64)))
     assert not room.take(volume(ADS, 63))
     assert not room.take(volume(ADS, 64, "v2"))
     assert room.take(volume(ADS, 64))
 
 
-def test_take_any_prefers_reserved_resources_and_never_takes_volumes():
+def test_offer_take_any_prefers_reserved_resources_and_never_takes_volumes():
     narrow = (*by("ads"), *by("ads/x"))
     there = (
         Resources.of(cpus=4, mem=64, disk=3, ports=[(1, 9)])
@@ -132,7 +132,7 @@ def test_take_any_prefers_reserved_resources_and_never_takes_volumes():
     assert left + first + second == there
 
 
-def test_take_any_takes_set_items_from_reserved_and_unreserved_resources():
+def test_offer_take_any_takes_set_items_from_reserved_and_unreserved_resources():
     there = Resources.parse_reserved("names:{a,b};names(ads):{c,d}")
     room = Room(offer_of("a", there))
     assert room.take_any(Resources.parse("names:{b,c}")) == Resources.parse_reserved(
@@ -141,12 +141,12 @@ def test_take_any_takes_set_items_from_reserved_and_unreserved_resources():
     assert room.take_any(Resources.parse("names:{b}")) is None
 
 
-def test_take_any_rejects_a_request_with_reservations():
+def test_offer_take_any_rejects_a_request_with_reservations():
     with pytest.raises(InvalidResources, match=r"wanted\.cpus.*not allowed here"):
         Room(offer("a", "cpus:1")).take_any(amount(ADS, cpus=1))
 
 
-def test_take_any_of_an_empty_request_takes_nothing():
+def test_offer_take_any_of_an_empty_request_takes_nothing():
     assert Room(offer("a", "cpus:1")).take_any(Resources()) == Resources()
 
 

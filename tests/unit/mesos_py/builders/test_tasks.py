@@ -64,7 +64,7 @@ def test_command_task_sets_its_time_limit_and_revocation_cost():
 
 @pytest.mark.parametrize("value", [-1, float("nan")])
 @pytest.mark.parametrize("field", ["max_completion_s", "revocation_cost"])
-def test_invalid_time_limit_or_revocation_cost_is_named(field, value):
+def test_invalid_time_limit_or_revocation_cost_is_named_in_the_error(field, value):
     with pytest.raises(InvalidValue, match=field):
         command_task("n", "t", None, "true", cpus=1, **{field: value})
 

@@ -33,7 +33,7 @@ DISK = amount(ADS, disk=64)
 MADE = reserving.volume(ADS, 64)
 
 
-def test_create_volume_and_volume_on_describe_the_same_volume():
+def test_create_volume_operation_contains_the_volume_that_volume_on_builds():
     operation = create_volume(DISK, "v1", "data", operation_id="o1")
     assert operation.type == Offer.Operation.CREATE
     assert operation.id.value == "o1"
@@ -184,7 +184,7 @@ def test_the_volumes_of_an_offer_are_found_by_their_ids():
     assert volumes_in(DISK) == {}
 
 
-def test_volumes_in_prefers_the_subrole_for_a_duplicate_id():
+def test_volume_lookup_in_an_offer_prefers_the_subrole_for_a_duplicate_id():
     """Handle an offer for ads/x, which also contains the reservations of ads."""
     below = reserving.volume(by("ads/x"), 9)
     refined = reserving.volume((Reservation("ads"), *by("ads/y")), 7)

@@ -88,7 +88,7 @@ def job(names, **options):
     return Job(names, [task(name) for name in names], **options)
 
 
-def test_needs_track_task_state_even_if_status_update_is_overridden():
+def test_declared_resource_needs_track_task_state_even_if_status_update_is_overridden():
     scheduler = FirstFit(job("xyz"))
     assert scheduler.counts(view(agent("a", "cpus:2"))) == [("xyz", 3)]
     scheduler.answer()
@@ -97,7 +97,7 @@ def test_needs_track_task_state_even_if_status_update_is_overridden():
     assert (scheduler.counts(), scheduler.updates) == ([("running", 1), ("xyz", 1)], ["x"])
 
 
-def test_task_that_ends_before_its_commit_result_is_not_declared_as_a_need():
+def test_task_that_ends_before_its_commit_result_is_not_declared_as_a_resource_need():
     scheduler = FirstFit(job("x"))
     scheduler.declared(view(agent("a")))
     scheduler.finish("x")
@@ -105,7 +105,7 @@ def test_task_that_ends_before_its_commit_result_is_not_declared_as_a_need():
     assert scheduler.counts() == []
 
 
-def test_needs_exclude_cancelled_jobs_and_tasks_on_unknown_agents():
+def test_resource_needs_exclude_cancelled_jobs_and_tasks_on_unknown_agents():
     scheduler = FirstFit(work := job("xy"))
     scheduler.declared(view(agent("gone", "cpus:1")))
     scheduler.answer()
@@ -113,13 +113,13 @@ def test_needs_exclude_cancelled_jobs_and_tasks_on_unknown_agents():
     assert scheduler.counts() == []
 
 
-def test_gang_is_declared_as_a_need_only_if_its_tasks_are_uniform():
+def test_gang_is_declared_as_a_resource_need_only_if_its_tasks_are_uniform():
     mixed = Job("mixed", [task("p"), task("q", cpus=2)], gang=True)
     needs = FirstFit(job("xy", gang=True), mixed).declared()
     assert [(need.name, need.count, need.gang) for need in needs] == [("xy", 2, True)]
 
 
-def test_explicitly_requested_needs_are_not_overwritten():
+def test_explicit_resource_requests_are_not_overwritten_by_automatic_ones():
     scheduler = FirstFit(job("xy"))
     scheduler.declared()
     scheduler.driver.request_resources([("own", CPU, 7)])
@@ -127,13 +127,13 @@ def test_explicitly_requested_needs_are_not_overwritten():
     assert scheduler.counts() == [("own", 7)]
 
 
-def test_needs_are_withdrawn_if_place_skips_a_fitting_agent():
+def test_resource_needs_are_withdrawn_if_custom_placement_skips_a_fitting_agent():
     scheduler = OnlyOnB(job("x"))
     assert scheduler.counts() == [("x", 1)]
     assert scheduler.counts(view(agent("a"), revision=2)) == []
 
 
-def test_need_for_override_sets_placement_of_waiting_and_running_needs():
+def test_scheduler_subclass_can_add_host_constraints_to_its_declared_resource_needs():
     scheduler = DescribedOnlyOnB(job("xy"))
     assert [need.hosts for need in scheduler.declared(view(agent("a")))] == [["b"]]
     scheduler.declared(view(agent("b"), revision=2))
@@ -152,7 +152,7 @@ def test_rejected_job_tries_another_agent_before_retrying_the_first():
     assert tried == ["a", "b", "a"]
 
 
-def test_fit_uses_only_reservations_of_the_transactions_role():
+def test_transaction_fits_a_task_without_using_other_roles_reservations():
     mixed = agent("a", "cpus:1;cpus(edge):1;cpus(other):4")
     transaction = Transaction(replace(view(mixed), max_precedence={"edge": 0}))
     exact = Resources.parse_reserved("cpus:1;cpus(edge):1")
@@ -162,7 +162,7 @@ def test_fit_uses_only_reservations_of_the_transactions_role():
 
 
 @pytest.mark.parametrize("hosts", [1, 1000])
-def test_total_needs_stay_within_the_limits_of_the_master(hosts):
+def test_total_resource_needs_stay_within_the_limits_of_the_master(hosts):
     running = {Running(CPU, "", f"agent-{number}"): 1 for number in range(2000)}
     waiting = Need("waiting", CPU, hosts=[f"host-{number}" for number in range(hosts)])
     needs = total_needs(running, [waiting] * 2000)

@@ -61,7 +61,7 @@ def test_unplaced_tasks_are_requeued_behind_other_jobs():
     assert (loop.idle, loop.commits, loop.conflicts) == (True, 3, 1)
 
 
-def test_unplaceable_gang_waits_for_a_new_view_without_blocking_others():
+def test_unplaceable_gang_waits_for_a_cell_state_change_without_blocking_others():
     loop = Loop(job("abc", gang=True), job("x"))
     assert loop.next_ids() == "x"
     loop.answer()
@@ -69,7 +69,7 @@ def test_unplaceable_gang_waits_for_a_new_view_without_blocking_others():
     assert loop.next_ids(view(agent("a"), revision=2)) == "abc"
 
 
-def test_first_retry_is_immediate_and_later_ones_back_off():
+def test_first_transaction_retry_is_immediate_and_later_ones_back_off():
     loop = Loop(job("a"))
     for _ in range(2):
         assert loop.next_ids() == "a"
@@ -79,7 +79,7 @@ def test_first_retry_is_immediate_and_later_ones_back_off():
     assert backoff_s(10_000, 1) == 5
 
 
-def test_pending_commit_lets_the_next_job_proceed():
+def test_pending_transaction_does_not_block_scheduling_of_the_next_job():
     loop = Loop(job("a"), job("x"))
     loop.next_ids()
     loop.answer(outcome=CommitResult.PENDING)
@@ -88,7 +88,7 @@ def test_pending_commit_lets_the_next_job_proceed():
     assert not loop.idle
 
 
-def test_impossible_jobs_fail_without_blocking_others():
+def test_shared_state_scheduler_fails_invalid_jobs_without_blocking_others():
     loop = Loop(job("a", precedence=11), job("bc", gang=True), job("d"), job("e"))
     small = view(agent("a"), max_claims=1)
     assert loop.next_ids(small) == "d"
@@ -97,7 +97,7 @@ def test_impossible_jobs_fail_without_blocking_others():
     assert [name for name, _ in loop.failed] == ["a", "bc", "d"]
 
 
-def test_cancelled_and_withdrawn_tasks_are_not_retried():
+def test_shared_state_scheduler_does_not_retry_cancelled_or_withdrawn_tasks():
     cancelled = job("a")
     loop = Loop(cancelled, job("b"))
     loop.next_ids()

@@ -48,7 +48,7 @@ def test_cell_updates_are_acknowledged_and_notifications_merged():
     assert types(session) == [Call.WATCH_CELL]
 
 
-def test_commit_is_resent_until_its_final_result():
+def test_transaction_commit_is_resent_until_its_final_result_arrives():
     session = subscribed_session()
     commit(session)
     with pytest.raises(InvalidValue, match="no final result"):
@@ -64,7 +64,7 @@ def test_commit_is_resent_until_its_final_result():
 
 
 @pytest.mark.parametrize("sent", [False, True])
-def test_stale_epoch_is_a_rejection_only_if_no_earlier_master_saw_the_commit(sent):
+def test_stale_epoch_commit_has_an_unknown_outcome_if_it_was_sent_to_an_earlier_master(sent):
     session = subscribed_session()
     commit(session)
     if sent:
@@ -77,7 +77,7 @@ def test_stale_epoch_is_a_rejection_only_if_no_earlier_master_saw_the_commit(sen
     assert types(session) == ([Call.RECONCILE] if sent else [])
 
 
-def test_reconciliation_status_for_a_rejected_claim_is_not_delivered():
+def test_reconciliation_status_for_a_rejected_transaction_task_is_not_delivered():
     def delivered():
         status = TaskStatus(state="TASK_GONE", reason="REASON_RECONCILIATION")
         status.task_id.value = "1"
@@ -97,7 +97,7 @@ def test_reconciliation_status_for_a_rejected_claim_is_not_delivered():
     assert delivered() == 1
 
 
-def test_commit_on_a_standby_is_rejected():
+def test_transaction_commit_on_a_standby_is_rejected():
     session = subscribed_session()
     session.lost("gone")
     session.receive([Event(type=Event.STANDBY)])

@@ -15,7 +15,7 @@ def update(cpus, version, description=None):
     return message
 
 
-def test_network_usage_is_updated_by_agent_descriptions_not_by_row_updates():
+def test_cell_view_keeps_network_usage_when_only_an_agents_free_resources_change():
     replica = Replica()
     replica.apply(update(4, 1, {"network": {"received_mbps": 1, "sent_mbps": 2, "speed_mbps": 3}}))
     first = replica.view().agents["a"]

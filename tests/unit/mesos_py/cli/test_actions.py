@@ -176,7 +176,7 @@ def test_teardown_of_an_ambiguous_name_changes_nothing(master, cli):
     assert pb.Call.TEARDOWN not in [call.type for call in master.calls]
 
 
-def test_framework_name_prefers_the_active_framework_over_a_completed_one(master, cli):
+def test_framework_name_resolves_to_the_active_framework_before_a_completed_one(master, cli):
     master.frameworks.append(fake.framework(1, "one"))
     master.completed.append(fake.framework(0, "one"))
     master.tasks.append(fake.task("t", framework=1))
@@ -298,12 +298,12 @@ def test_explain_of_an_unknown_name_exits_with_1(explained, cli):
 # --- version ------------------------------------------------------------------
 
 
-def test_version_needs_no_master(cli, monkeypatch):
+def test_version_command_needs_no_master(cli, monkeypatch):
     monkeypatch.setenv("MESOS_PY_MASTER", "127.0.0.1:1")
     assert cli("version").code == 0
 
 
-def test_version_remote_includes_the_masters_version(master, cli):
+def test_version_command_with_remote_includes_the_masters_version(master, cli):
     rows = cli("version", "--remote", "--json").json
     assert [row["component"] for row in rows] == ["mesos-py", "master"]
     assert rows[1]["version"] == "9.9.9"

@@ -81,7 +81,7 @@ async def test_output_of_a_retry_follows_all_output_of_the_previous_attempt(worl
     assert world.written == b"first, slowly\nsecond\n"
 
 
-async def test_output_of_different_instances_is_copied_independently(world):
+async def test_output_of_different_job_instances_is_copied_independently(world):
     world.follow("a", 0)
     world.follow("b", 1)
     world.logs.grow("b", b"second\n", END)
@@ -89,7 +89,7 @@ async def test_output_of_different_instances_is_copied_independently(world):
     assert world.written == b"second\n"
 
 
-async def test_abandoned_output_does_not_block_the_next_attempt(world):
+async def test_abandoned_task_output_does_not_block_the_retrys_output(world):
     world.follow("a")
     world.follow("b")
     world.logs.grow("a", b"first\n")
@@ -101,7 +101,7 @@ async def test_abandoned_output_does_not_block_the_next_attempt(world):
     assert world.messages == ["it: the rest of its output is lost"]
 
 
-async def test_unreadable_output_does_not_block_the_next_attempt(world):
+async def test_unreadable_task_output_does_not_block_the_retrys_output(world):
     world.follow("a")
     world.follow("b")
     world.logs.grow("a", Unavailable("agent is away"))
@@ -145,7 +145,7 @@ async def test_broken_pipe_calls_the_no_reader_callback_without_a_warning(world)
     assert world.messages == []
 
 
-async def test_prefixed_lines_carry_the_title_and_end_with_a_newline():
+async def test_prefixed_task_output_lines_start_with_the_instance_name_and_end_with_a_newline():
     world = World(prefix=True)
     world.follow("a", 0, "it.0")
     world.logs.grow("a", b"on", b"e\ntwo", END)

@@ -76,7 +76,7 @@ def environment(task) -> dict[str, str]:
 # --- offers -------------------------------------------------------------------
 
 
-def test_one_instance_takes_one_offer_and_declines_the_others():
+def test_one_job_instance_takes_one_offer_and_declines_the_others():
     answers = job().on_offers([offer(0), offer(1)])
     assert [len(answer.tasks) for answer in answers] == [1, 0]
     (task,) = answers[0].tasks
@@ -84,12 +84,12 @@ def test_one_instance_takes_one_offer_and_declines_the_others():
     assert Resources.from_proto("r", task.resources) == Resources.parse("cpus:1;mem:100")
 
 
-def test_instances_are_spread_over_the_offers():
+def test_job_instances_are_spread_over_the_offers():
     answers = job(instances=5).on_offers([offer(0), offer(1), offer(2)])
     assert [len(answer.tasks) for answer in answers] == [2, 2, 1]
 
 
-def test_instances_that_do_not_fit_wait_for_later_offers():
+def test_job_instances_that_do_not_fit_wait_for_later_offers():
     work = job(instances=5)
     assert len(launch(work, offer(0, "cpus:2;mem:1000"))) == 2
     assert len(work.waiting) == 3
@@ -102,14 +102,14 @@ def test_an_offer_too_small_in_one_resource_is_declined():
     assert launch(job(), offer(0, "cpus:9;mem:99"), offer(1, "cpus:0.9;mem:999")) == []
 
 
-def test_offer_for_short_tasks_is_declined():
+def test_run_command_declines_an_offer_for_short_tasks():
     kept = offer(0)
     kept.max_task_duration.nanoseconds = 1
     answers = job(instances=2).on_offers([kept, offer(1)])
     assert [len(answer.tasks) for answer in answers] == [0, 2]
 
 
-def test_instances_get_distinct_ports_in_their_environment():
+def test_job_instances_get_distinct_ports_in_their_environment():
     answers = job(instances=2, ports=2).on_offers([offer(0, "cpus:4;mem:1000;ports:[5-9]")])
     first, second = answers[0].tasks
     assert environment(first)["PORTS"] == "5,6"
@@ -142,7 +142,7 @@ def test_user_environment_variables_override_generated_ones():
     instances=st.integers(1, 30),
     rooms=st.lists(st.tuples(st.integers(0, 5), st.integers(0, 600)), max_size=8),
 )
-def test_offers_are_never_exceeded_nor_left_unused_while_instances_wait(instances, rooms):
+def test_job_instances_fill_each_offer_without_exceeding_it(instances, rooms):
     work = job(instances=instances, each=Resources.of(cpus=0.66, mem=70))
     offers = [offer(n, f"cpus:{cpus + 0.01};mem:{mem + 1}") for n, (cpus, mem) in enumerate(rooms)]
     for answer in work.on_offers(offers):
@@ -172,7 +172,7 @@ def test_offers_are_never_exceeded_nor_left_unused_while_instances_wait(instance
         (TASK_ERROR, {}, 4),
     ],
 )
-def test_exit_code_follows_the_terminal_status_of_a_task_that_ran(state, fields, code):
+def test_job_exit_code_follows_the_terminal_status_of_a_task_that_ran(state, fields, code):
     work = job()
     launch(work)
     work.on_status(status("work-abc", TASK_RUNNING))
@@ -182,7 +182,7 @@ def test_exit_code_follows_the_terminal_status_of_a_task_that_ran(state, fields,
 
 
 @pytest.mark.parametrize("state", [TASK_FAILED, TASK_KILLED, TASK_LOST, TASK_ERROR])
-def test_task_that_never_ran_exits_with_4(state):
+def test_job_whose_task_never_ran_exits_with_4(state):
     work = job()
     launch(work)
     work.on_status(status("work-abc", TASK_STARTING))
@@ -191,7 +191,7 @@ def test_task_that_never_ran_exits_with_4(state):
     assert work.instances[0].why.endswith(": no such user")
 
 
-def test_exit_code_is_that_of_the_lowest_numbered_failed_instance():
+def test_job_exit_code_is_that_of_the_lowest_numbered_failed_instance():
     work = job(instances=4)
     ids = launch(work)
     by_index = {int(each.rpartition("-")[2]): each for each in ids}
@@ -280,7 +280,7 @@ def test_task_lost_after_running_is_not_relaunched_without_retries():
     assert work.exit_code == 4
 
 
-def test_exit_code_after_all_retries_is_that_of_the_last_attempt():
+def test_job_exit_code_after_all_retries_is_that_of_the_last_attempt():
     work = job(retries=2)
     codes: list[int] = []
     while not work.done:
@@ -290,7 +290,7 @@ def test_exit_code_after_all_retries_is_that_of_the_last_attempt():
     assert (codes, work.exit_code) == ([5, 6, 7], 7)
 
 
-def test_successful_retry_exits_with_0():
+def test_job_exits_with_0_after_a_successful_retry():
     work = job(retries=1)
     (first,) = launch(work)
     assert deliver(work, status(first, TASK_FAILED)).again
@@ -377,7 +377,7 @@ def test_retry_delay_doubles_up_to_a_minute_and_blocks_the_relaunch():
     assert delays == [10, 20, 40, 60, 60]
 
 
-def test_a_backoff_that_ends_after_an_interrupt_launches_nothing():
+def test_interrupted_job_launches_nothing_when_its_retry_delay_ends():
     work = job(retries=1, retry_delay_s=1)
     outcome = deliver(work, status(launch(work)[0], TASK_FAILED))
     work.give_up(130)
@@ -385,7 +385,7 @@ def test_a_backoff_that_ends_after_an_interrupt_launches_nothing():
     assert (launch(work), work.done) == ([], True)
 
 
-def test_needs_count_live_and_waiting_instances():
+def test_job_requests_resources_for_its_live_and_waiting_instances():
     work = job(instances=6)
     first, *_ = launch(work, offer(0))
     assert work.needs() == [Need("work", work.spec.each, 6)]
@@ -472,7 +472,7 @@ def test_task_at_its_time_limit_is_reported_and_exits_with_124():
     assert work.exit_code == 124
 
 
-def test_avoided_agents_apply_only_to_the_need_of_waiting_instances():
+def test_job_resource_request_avoids_agents_only_for_its_waiting_instances():
     work = job(instances=6)
     launch(work, offer(0))
     assert [(need.count, need.avoid) for need in work.needs(avoid=["a"])] == [(4, ()), (2, ["a"])]

@@ -160,7 +160,7 @@ def test_tasks_can_be_filtered_by_state_framework_and_agent(master, cli, args, i
     assert [row["id"] for row in cli("tasks", "--json", *args).json] == ids
 
 
-def test_unknown_state_error_lists_the_valid_states(master, cli):
+def test_unknown_task_state_error_lists_the_valid_states(master, cli):
     ended = cli("tasks", "--state", "DONE")
     assert ended.code == 2
     assert "'DONE': is not a valid task state; choose from DROPPED, ERROR, FAILED" in ended.err
@@ -182,7 +182,7 @@ def test_empty_task_list_prints_a_notice_on_stderr(master, cli):
     assert (ended.code, ended.out, ended.err) == (0, "", "no tasks\n")
 
 
-def test_empty_task_list_suggests_all_if_terminated_tasks_exist(master, cli):
+def test_empty_task_list_suggests_the_all_option_if_terminated_tasks_exist(master, cli):
     master.tasks.append(fake.task("f0", state=TASK_FINISHED))
     assert cli("tasks").err == "no active tasks (use --all to include terminated ones)\n"
     assert cli("tasks", "--state", "FAILED").err == "no matching tasks\n"

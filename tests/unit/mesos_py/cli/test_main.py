@@ -48,7 +48,7 @@ def raising(monkeypatch, error: BaseException) -> None:
 # --- finding them -------------------------------------------------------------
 
 
-def test_every_summarised_command_has_an_entry_point():
+def test_every_command_in_the_help_summary_has_an_entry_point():
     ours = {each.name for each in entry_points(group=main.GROUP)}
     assert set(summaries.SUMMARIES) <= ours
 
@@ -80,7 +80,7 @@ def test_cli_reference_page_lists_every_exit_code():
     assert listed == [str(int(code)) for code in exit_codes.Exit]
 
 
-def test_help_imports_no_command_and_no_grpc():
+def test_cli_help_imports_no_command_and_no_grpc():
     code = (
         "import sys; from mesos_py.cli import main; main.run(['--help']);"
         "bad = [m for m in sys.modules if m.split('.')[0] in ('grpc', 'rich', 'master', 'agent')"
@@ -91,7 +91,7 @@ def test_help_imports_no_command_and_no_grpc():
     assert (ended.returncode, ended.stderr) == (0, "")
 
 
-def test_version_imports_no_grpc():
+def test_cli_version_imports_no_grpc():
     code = (
         "import sys; from mesos_py.cli import main; main.run(['version']);"
         "sys.exit('grpc' in sys.modules or 'rich' in sys.modules)"
@@ -173,7 +173,7 @@ def test_each_exception_type_maps_to_its_exit_code(monkeypatch, cli, error, code
     assert cli("boom").code == code
 
 
-def test_an_error_is_one_line_that_names_field_and_value(monkeypatch, cli):
+def test_cli_error_is_one_line_that_names_field_and_value(monkeypatch, cli):
     raising(monkeypatch, InvalidValue("cpus", "-1\n", "must be\nabove zero"))
     assert cli("boom").err == "mesos-py: error: cpus: '-1\\n': must be above zero\n"
 

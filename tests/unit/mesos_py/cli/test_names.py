@@ -26,7 +26,7 @@ def meant(text: str) -> str:
         ("bbbb-0002", "bbbb-0002"),
     ],
 )
-def test_resolve_accepts_an_id_a_name_or_an_id_suffix(text, full):
+def test_name_lookup_accepts_an_id_a_name_or_an_id_suffix(text, full):
     assert meant(text) == full
 
 
@@ -71,5 +71,5 @@ def test_ids_are_shortened_only_if_the_suffix_is_unique():
     assert short_ids(["a-S0", "b-S0", "b-S1"]) == {"a-S0": "a-S0", "b-S0": "b-S0", "b-S1": "S1"}
 
 
-def test_tail_of_an_id_without_a_dash_is_the_whole_id():
+def test_short_form_of_an_id_without_a_dash_is_the_whole_id():
     assert tail("x") == "x"

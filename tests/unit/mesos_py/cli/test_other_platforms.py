@@ -30,6 +30,6 @@ asyncio.run(main())
 """
 
 
-def test_exec_imports_and_run_handles_signals_without_linux_only_apis():
+def test_exec_and_run_commands_do_not_require_linux_only_imports_or_signal_apis():
     done = subprocess.run([sys.executable, "-c", PROGRAM], capture_output=True, text=True)
     assert done.returncode == 0, done.stderr

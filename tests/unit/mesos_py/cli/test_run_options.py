@@ -65,7 +65,7 @@ def test_task_ids_start_with_the_sanitized_job_name():
     assert made.ids.startswith("my_job_7-")
 
 
-def test_two_runs_have_different_ids():
+def test_two_run_commands_have_different_ids():
     assert spec("true").ids != spec("true").ids
 
 

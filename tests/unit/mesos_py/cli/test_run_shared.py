@@ -32,7 +32,7 @@ def reject(shared, transaction, reason):
     return shared.on_result(result, 0, 0.5)
 
 
-def test_instances_are_spread_over_agents_up_to_the_claim_limit():
+def test_run_transaction_spreads_instances_over_agents_up_to_its_task_limit():
     job, shared = placement(5)
     cell = view(agent("a"), agent("b"), max_claims=4)
     assert agents_of(shared.decide(cell)) == "aabb"
@@ -56,7 +56,7 @@ def test_free_resources_are_used_before_preempting():
     assert shared.preempting
 
 
-def test_agent_that_rejected_a_claim_is_avoided_while_another_is_left():
+def test_rejected_transaction_is_retried_on_another_agent_first():
     _, shared = placement(1)
     cell = view(agent("a"), agent("b", "cpus:1"))
     tried = []
@@ -67,7 +67,7 @@ def test_agent_that_rejected_a_claim_is_avoided_while_another_is_left():
     assert reject(shared, shared.decide(cell), Rejection.INVALID) == "why"
 
 
-def test_claim_rejection_after_an_interrupt_ends_the_job():
+def test_transaction_rejection_after_an_interrupt_ends_the_job():
     job, shared = placement(1)
     transaction = shared.decide(view(agent("a")))
     job.give_up(130)
@@ -84,7 +84,7 @@ def test_shared_scheduling_options_are_parsed_and_validated():
         placement(2, gang=True)[1].decide(view(agent("a"), max_claims=1))
 
 
-def test_waiting_gang_is_declared_as_one_gang_need():
+def test_waiting_gang_is_declared_as_one_gang_resource_need():
     _, shared = placement(3, gang=True)
     assert [(need.count, need.gang) for need in shared.needs()] == [(3, True)]
 
@@ -116,7 +116,7 @@ def test_gang_retries_until_it_avoids_resources_held_for_another_framework():
         ([agent("a", "cpus:1", total="cpus:1;cpus(other):9")], "have room for 1 when empty"),
     ],
 )
-def test_gang_is_too_large_only_if_idle_agents_would_not_fit_it(agents, message):
+def test_gang_is_reported_as_too_large_only_if_it_would_not_fit_an_idle_cluster(agents, message):
     _, shared = placement(5, gang=True)
     assert shared.decide(view(*agents)) is None
     assert shared.too_large.endswith(message)

@@ -178,7 +178,7 @@ def test_marking_an_agent_gone_requires_yes_without_a_terminal(master, agent, cl
     assert master.calls[-1].type == pb.Call.GET_AGENTS
 
 
-def test_gone_with_yes_marks_the_agent_gone(master, agent, cli):
+def test_gone_command_with_yes_marks_the_agent_gone(master, agent, cli):
     ended = cli("gone", "host0", "--yes")
     assert (ended.code, ended.out) == (0, f"marked agent {A0} (host0) as gone\n")
     assert master.calls[-1].mark_agent_gone.agent_id.value == A0

@@ -164,7 +164,7 @@ def test_memory_sizes_with_units_are_converted_to_megabytes(text, mb):
     assert parse_amounts("--limit", f"mem:{text}") == {"mem": mb * 1000}
 
 
-def test_attributes_may_be_on_separate_lines():
+def test_agent_attributes_may_be_on_separate_lines():
     assert [each.name for each in parse_attributes("a/b:x\n10g:y")] == ["a/b", "10g"]
 
 

@@ -114,7 +114,7 @@ def test_command_line_overrides_environment_which_overrides_the_file(
     assert flags == Flags(port=given_ones[0] if given_ones else 5050)
 
 
-def test_values_load_from_command_line_environment_and_toml() -> None:
+def test_flag_values_load_from_command_line_environment_and_toml() -> None:
     assert load(Flags, PREFIX, command_line={"offer_timeout": "2m"}).offer_timeout_s == 120
     assert load(Flags, PREFIX, command_line={"offer-timeout": "2m"}).offer_timeout_s == 120
     environ = {"MESOS_PY_MASTER_OFFER_TIMEOUT": "2m", "MESOS_PY_MASTER_ROLES": "a,b"}
@@ -171,7 +171,7 @@ def test_invalid_value_from_a_parser_is_attributed_to_the_flag() -> None:
     assert caught.value.field == "address"
 
 
-def test_secret_value_is_not_shown_in_errors() -> None:
+def test_secret_flag_value_is_not_shown_in_errors() -> None:
     with pytest.raises(InvalidValue) as caught:
         load(Flags, PREFIX, environ={"MESOS_PY_MASTER_JOIN_TOKEN": "hunter2\0"})
     assert "hunter2" not in str(caught.value)
@@ -182,7 +182,7 @@ def test_bad_value_in_the_file_is_an_error_even_when_overridden() -> None:
         load(Flags, PREFIX, command_line={"port": "1"}, config_text='[master]\nport = "x"')
 
 
-def test_command_line_option_masks_an_invalid_environment_variable() -> None:
+def test_command_line_option_overrides_an_invalid_environment_variable() -> None:
     # As Kubernetes sets it for a service called mesos-py-master.
     environ = {"MESOS_PY_MASTER_PORT": "tcp://10.0.0.1:5050"}
     assert load(Flags, PREFIX, command_line={"port": "1"}, environ=environ).port == 1
@@ -298,7 +298,7 @@ def test_help_shows_the_default_and_the_environment_variable() -> None:
 # --- what is shown ----------------------------------------------------------
 
 
-def test_the_reference_has_a_row_for_each_flag() -> None:
+def test_flag_reference_has_a_row_for_each_flag() -> None:
     lines = config.reference_table(Flags, PREFIX).splitlines()
     assert lines[0] == "| flag | environment | value | default | description |"
     assert len(lines) == 2 + len(dataclasses.fields(Flags))
@@ -310,7 +310,7 @@ def test_the_reference_has_a_row_for_each_flag() -> None:
     assert "| (none) |" in next(line for line in lines if "hostname" in line)
 
 
-def test_reference_table_without_a_prefix_has_no_environment_column() -> None:
+def test_flag_reference_table_without_a_prefix_has_no_environment_column() -> None:
     table = config.reference_table(AgentFlags)
     assert table.startswith("| flag | value | default | description |\n")
     assert "(required)" in table

@@ -155,7 +155,9 @@ def test_typical_mesos_master_and_agent_command_lines_are_translated():
         ("posix,", "posix,"),
     ],
 )
-def test_mesos_isolators_are_merged_but_literal_duplicates_are_kept(given, made):
+def test_isolation_flag_translation_merges_mesos_isolators_but_keeps_literal_duplicates(
+    given, made
+):
     assert AGENT.arguments([f"--isolation={given}"])[0] == [f"--isolation={made}"]
 
 

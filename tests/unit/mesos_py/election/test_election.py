@@ -30,14 +30,14 @@ ELSEWHERE = Address("elsewhere", 9)
 # --- detector ---------------------------------------------------------------
 
 
-async def test_single_address_stays_the_leader_even_after_a_failure() -> None:
+async def test_leader_detector_with_one_address_keeps_it_after_a_failure() -> None:
     detector = parse_master("a:1")
     assert await detector.leader() == A
     detector.failed(A)
     assert await detector.leader() == A
 
 
-async def test_detector_rotates_to_the_next_address_on_each_failure() -> None:
+async def test_leader_detector_rotates_to_the_next_address_on_each_failure() -> None:
     detector = parse_master("a:1,b:2, c:3")
     tried = []
     for _ in range(4):
@@ -47,7 +47,7 @@ async def test_detector_rotates_to_the_next_address_on_each_failure() -> None:
     assert tried == [A, B, C, A]
 
 
-async def test_detector_keeps_its_address_until_it_fails() -> None:
+async def test_leader_detector_keeps_an_address_until_that_address_fails() -> None:
     detector = parse_master("a:1,b:2")
     detector.failed(A)
     assert [await detector.leader() for _ in range(3)] == [B, B, B]
@@ -68,7 +68,7 @@ async def test_failed_leader_hint_falls_back_to_the_next_listed_address() -> Non
     assert await detector.leader() == B
 
 
-async def test_detector_ignores_the_failure_of_a_non_current_address() -> None:
+async def test_leader_detector_ignores_the_failure_of_a_non_current_address() -> None:
     detector = parse_master("a:1,b:2")
     detector.failed(A)
     detector.failed(A)
@@ -76,7 +76,7 @@ async def test_detector_ignores_the_failure_of_a_non_current_address() -> None:
     assert await detector.leader() == B
 
 
-async def test_watch_yields_the_current_leader_then_changes() -> None:
+async def test_leader_watch_yields_the_current_leader_and_then_each_change() -> None:
     detector = parse_master("a:1,b:2,c:3")
     watch = detector.watch()
     assert await anext(watch) == A
@@ -84,7 +84,7 @@ async def test_watch_yields_the_current_leader_then_changes() -> None:
     assert await anext(watch) == B
 
 
-async def test_watch_coalesces_changes_and_skips_an_unchanged_leader() -> None:
+async def test_leader_watch_coalesces_changes_and_skips_an_unchanged_leader() -> None:
     detector = parse_master("a:1,b:2,c:3")
     watch = detector.watch()
     assert await anext(watch) == A
@@ -108,7 +108,7 @@ async def test_each_watcher_sees_each_leader_change() -> None:
     assert await asyncio.gather(*following) == [B, B]
 
 
-async def test_detector_close_is_idempotent() -> None:
+async def test_leader_detector_close_is_idempotent() -> None:
     detector = parse_master("a:1")
     await detector.close()
     await detector.close()
@@ -124,14 +124,14 @@ class FixedDetector(Detector):
         yield A
 
 
-async def test_custom_detector_need_not_implement_hint_or_failed() -> None:
+async def test_hint_and_failed_methods_are_optional_for_a_custom_leader_detector() -> None:
     detector = FixedDetector()
     detector.hint(B)
     detector.failed(A)
     assert await detector.leader() == A
 
 
-def test_detector_without_addresses_is_rejected() -> None:
+def test_leader_detector_without_addresses_is_rejected() -> None:
     with pytest.raises(InvalidValue, match="at least one"):
         StandaloneDetector([])
 
@@ -191,12 +191,12 @@ async def test_the_standalone_contender_leads_at_once_until_it_resigns() -> None
     assert [standing async for standing in watch] == []
 
 
-def test_contender_rejects_an_address_that_is_not_a_zk_url() -> None:
+def test_election_contender_rejects_an_address_that_is_not_a_zk_url() -> None:
     with pytest.raises(InvalidValue, match=r"^--zk: .*must be zk://"):
         parse_contender("a:1", "--zk")
 
 
-async def test_resigned_contender_reports_only_lost() -> None:
+async def test_resigned_election_contender_reports_only_lost_leadership() -> None:
     contender = StandaloneContender()
     await contender.resign()
     assert [standing async for standing in contender.watch()] == [Standing.LOST]
@@ -264,7 +264,7 @@ async def test_leader_change_ends_the_reconnect_delay_and_resets_the_backoff() -
     assert backoff.next() == 50  # reset to the first wait: half its bound
 
 
-async def test_backoff_keeps_growing_after_a_pause_without_a_leader_change() -> None:
+async def test_reconnect_backoff_keeps_growing_while_the_leader_is_unchanged() -> None:
     backoff = Backoff(0.01, 1000, lambda: 0.0)
     await rest(ManualDetector(), A, backoff.next(), backoff)
     assert backoff.next() == 0.01
@@ -288,7 +288,7 @@ async def test_rotating_to_the_next_address_is_not_a_leader_change() -> None:
     news.cancel()
 
 
-def test_part_of_scales_a_duration_by_the_random_draw() -> None:
+def test_backoff_jitter_scales_a_duration_by_a_random_fraction() -> None:
     assert Backoff(1, 2, lambda: 0.5).part_of(0.25) == 0.125
 
 

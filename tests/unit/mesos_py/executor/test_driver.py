@@ -121,7 +121,7 @@ def test_registered_callback_receives_executor_framework_and_agent_info(agent, s
     assert agent_info.id.value == "agent-1"
 
 
-def test_each_event_invokes_its_callback_on_one_thread(agent, started):
+def test_each_executor_event_invokes_its_callback_on_one_thread(agent, started):
     executor = Recorder()
     started(agent, executor)
     agent.launch(task("t1"))
@@ -166,7 +166,9 @@ def test_default_executor_callbacks_handle_all_events_without_error(agent, start
     assert driver.join(TIMEOUT_S)
 
 
-def test_status_with_a_uuid_and_framework_message_reach_the_agent(agent, started):
+def test_executor_driver_delivers_status_updates_and_framework_messages_to_the_agent(
+    agent, started
+):
     executor = Recorder(
         launch_task=lambda driver, info: driver.send_status(task_status(info, TASK_RUNNING))
     )
@@ -273,7 +275,9 @@ def test_launch_repeated_after_a_reconnect_is_delivered_once(lasting_agent, star
     assert executor.next("launch_task")[0].task_id.value == "t2"
 
 
-def test_driver_fails_with_unavailable_if_the_agent_is_never_reachable(agent, monkeypatch, started):
+def test_executor_driver_fails_with_unavailable_if_the_agent_is_never_reachable(
+    agent, monkeypatch, started
+):
     agent.stop_server()
     monkeypatch.setattr(executor_link, "FIRST_CONTACT_S", 0.1)
     executor = Recorder()
@@ -327,14 +331,14 @@ def test_kill_is_not_held_up_by_a_task_that_runs_on_a_thread(agent, started):
         thread.join(TIMEOUT_S)
 
 
-def test_missing_environment_is_an_error_naming_the_variable(monkeypatch):
+def test_missing_executor_environment_is_an_error_naming_the_variable(monkeypatch):
     for name in ("MESOS_PY_EXECUTOR_ENDPOINT", "MESOS_AGENT_ENDPOINT"):
         monkeypatch.delenv(name, raising=False)
     with pytest.raises(InvalidValue, match="MESOS_PY_EXECUTOR_ENDPOINT"):
         ExecutorDriver(Executor())
 
 
-async def test_asyncio_client_yields_events_and_flushes_on_exit(agent):
+async def test_asyncio_executor_client_yields_events_and_flushes_on_exit(agent):
     seen = []
     async with ExecutorClient(agent.environment) as client:
         async for event in client:
@@ -348,7 +352,7 @@ async def test_asyncio_client_yields_events_and_flushes_on_exit(agent):
     assert client.unacknowledged == 0
 
 
-async def test_asyncio_client_sees_a_shutdown_when_the_agent_is_gone(agent):
+async def test_asyncio_executor_client_sees_a_shutdown_when_the_agent_is_gone(agent):
     seen = []
     async with ExecutorClient(agent.environment) as client:
         async with asyncio.timeout(TIMEOUT_S):

@@ -79,7 +79,7 @@ def test_subscribe_call_names_framework_executor_and_protocol_version():
     assert not call.subscribe.unacknowledged_tasks
 
 
-def test_sent_status_is_filled_in_without_changing_the_callers_object():
+def test_executor_adds_ids_and_a_timestamp_to_a_copy_of_the_status_it_sends():
     sess = running_session("t1")
     given = task_status("t1", TASK_RUNNING)
     sess.send_status(given)
@@ -100,7 +100,7 @@ def test_status_timestamp_set_by_the_executor_is_preserved():
 
 
 @pytest.mark.parametrize("state", [TASK_STAGING, TASK_UNKNOWN])
-def test_staging_and_unknown_states_cannot_be_sent(state):
+def test_executor_cannot_send_staging_or_unknown_task_states(state):
     with pytest.raises(InvalidValue, match=r"status\.state"):
         running_session("t1").send_status(task_status("t1", state))
 
@@ -117,7 +117,7 @@ def test_oversized_status_raises_and_is_not_queued():
     assert sess.unacknowledged == 0
 
 
-def test_resubscribe_includes_unacknowledged_statuses_and_tasks():
+def test_executor_resubscribe_includes_unacknowledged_statuses_and_tasks():
     sess = running_session("t1", "t2")
     first = sess.send_status(task_status("t1", TASK_RUNNING))
     sess.receive([acknowledged(first)])
@@ -211,7 +211,7 @@ def test_kill_grace_comes_from_the_kill_event_else_from_the_task():
     assert sess.kill_grace_s(Event.Kill(task_id=make_task("t9").task_id)) is None
 
 
-def test_sending_a_message_returns_whether_it_was_queued_and_rejects_oversized_data():
+def test_executor_message_is_queued_only_if_subscribed_and_within_the_size_limit():
     sess = make_session()
     assert sess.message(b"x") is False
     subscribe(sess)
@@ -221,7 +221,7 @@ def test_sending_a_message_returns_whether_it_was_queued_and_rejects_oversized_d
         sess.message(b"x" * 1_000_001)
 
 
-def test_disconnect_drops_queued_messages_but_keeps_statuses():
+def test_executor_disconnect_drops_queued_messages_but_keeps_statuses():
     sess = running_session("t1")
     sess.message(b"x")
     sess.send_status(task_status("t1", TASK_RUNNING))
@@ -237,7 +237,7 @@ def test_error_event_is_fatal_to_the_executor_session():
     assert isinstance(sess.fatal, Refused)
 
 
-def test_disconnect_is_reported_only_after_subscribing_or_when_final():
+def test_executor_is_notified_of_a_disconnect_only_if_subscribed_or_it_is_permanent():
     sess = make_session()
     sess.lost("no", final=False)
     assert sess.take_items() == []
@@ -248,7 +248,7 @@ def test_disconnect_is_reported_only_after_subscribing_or_when_final():
     assert sess.take_items() == [Disconnected("cut", False), Disconnected("gone", True)]
 
 
-def test_heartbeats_and_unknown_events_are_not_delivered():
+def test_heartbeats_and_unknown_events_are_not_delivered_to_the_executor():
     sess = running_session("t1")
     sess.receive([Event(type=Event.HEARTBEAT), Event(type=LATER)])
     assert sess.take_items() == []
@@ -307,7 +307,7 @@ def test_http_url_in_the_executor_endpoint_selects_the_http_api():
         ("MESOS_PY_EXECUTOR_ENDPOINT", "http://10.0.0.1"),
     ],
 )
-def test_invalid_endpoint_error_names_the_variable(name, text):
+def test_invalid_executor_endpoint_error_names_the_variable(name, text):
     environ = {**ENVIRON, "MESOS_PY_EXECUTOR_ENDPOINT": "", name: text}
     with pytest.raises(InvalidValue) as caught:
         ExecutorEnvironment.read(environ)

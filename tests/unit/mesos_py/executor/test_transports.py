@@ -34,13 +34,13 @@ def environment(endpoint: str, token: str = "") -> ExecutorEnvironment:
         ("http://10.0.0.1:5051", transports.HttpLine),
     ],
 )
-async def test_endpoint_scheme_selects_the_rpc_or_http_transport(endpoint, kind):
+async def test_executor_endpoint_scheme_selects_the_rpc_or_http_transport(endpoint, kind):
     line = transports.dial(environment(endpoint))
     assert type(line) is kind
     await line.close()
 
 
-def test_environment_repr_hides_the_token():
+def test_executor_environment_repr_hides_the_token():
     assert "hunter2" not in repr(environment("http://10.0.0.1:5051", "hunter2"))
 
 
@@ -94,7 +94,7 @@ def task(task_id: str):
     return make_task(task_id, "agent-1", executor=make_executor())
 
 
-def test_bearer_token_is_sent_with_each_call(agent, working):
+def test_executor_bearer_token_is_sent_with_each_call(agent, working):
     agent.launch(task("t1"))
     agent.wait_for_status("t1", TASK_RUNNING)
     assert [head["Authorization"] for head in agent.heads] == ["Bearer hunter2"] * 2
@@ -127,7 +127,7 @@ def test_temporarily_rejected_update_is_resent_after_resubscribing(agent, workin
     assert known.task_id.value == "t1"
 
 
-def test_updates_arrive_in_the_order_they_were_sent(agent, working):
+def test_executor_updates_arrive_in_the_order_they_were_sent(agent, working):
     _, driver = working
     agent.launch(task("t1"))
     agent.wait_for_status("t1", TASK_RUNNING)

@@ -54,7 +54,7 @@ async def asked(cache, make):
     return waiting
 
 
-async def test_concurrent_requests_share_one_page_build(make):
+async def test_concurrent_requests_share_one_http_response_build(make):
     cache = PageCache()
     waiting = [await asked(cache, make) for _ in range(5)]
     make.go.set()
@@ -63,7 +63,7 @@ async def test_concurrent_requests_share_one_page_build(make):
     assert {id(each) for each in pages} == {id(pages[0])}
 
 
-async def test_cancelled_request_does_not_cancel_the_page_build_for_others(make):
+async def test_cancelled_request_does_not_cancel_the_http_response_build_for_others(make):
     cache = PageCache()
     first, second = await asked(cache, make), await asked(cache, make)
     first.cancel()
@@ -72,7 +72,7 @@ async def test_cancelled_request_does_not_cancel_the_page_build_for_others(make)
     assert (await second).body == b"1"
 
 
-async def test_failed_page_build_raises_and_is_not_cached(make):
+async def test_failed_http_response_build_raises_and_is_not_cached(make):
     async def fail() -> bytes:
         raise LookupError("no such page")
 
@@ -85,7 +85,9 @@ async def test_failed_page_build_raises_and_is_not_cached(make):
 
 
 @pytest.mark.parametrize(("cost_s", "kept_s"), [(0.0, 0.0), (0.01, TIMES * 0.01), (60.0, OLDEST_S)])
-async def test_page_is_cached_for_ten_times_its_build_time_up_to_a_cap(clock, make, cost_s, kept_s):
+async def test_http_response_is_cached_for_ten_times_its_build_time_up_to_a_cap(
+    clock, make, cost_s, kept_s
+):
     cache = PageCache(clock)
     waiting = await asked(cache, make)
     clock.now_s += cost_s
@@ -98,7 +100,7 @@ async def test_page_is_cached_for_ten_times_its_build_time_up_to_a_cap(clock, ma
     assert (await cache.get("page", make)).body == b"2"
 
 
-async def test_clear_discards_cached_pages(clock, make):
+async def test_clear_discards_cached_http_responses(clock, make):
     cache = PageCache(clock)
     waiting = await asked(cache, make)
     clock.now_s += 1.0
@@ -108,7 +110,7 @@ async def test_clear_discards_cached_pages(clock, make):
     assert (await cache.get("page", make)).body == b"2"
 
 
-async def test_number_of_cached_pages_is_bounded(clock, make):
+async def test_number_of_cached_http_responses_is_bounded(clock, make):
     make.go.set()
     cache = PageCache(clock)
     for number in range(MAX_PAGES + 10):

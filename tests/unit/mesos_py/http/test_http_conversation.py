@@ -353,7 +353,9 @@ async def test_call_timeout_ends_the_stream(peer: Peer, monkeypatch: pytest.Monk
             peer.got.release()
 
 
-async def test_exception_in_the_call_source_ends_the_stream_as_internal_error(peer: Peer) -> None:
+async def test_exception_in_the_outgoing_call_source_ends_the_stream_as_internal_error(
+    peer: Peer,
+) -> None:
     async with talking(peer) as (client, running):
         client.write(ZeroDivisionError("my bug"))
         error = await running

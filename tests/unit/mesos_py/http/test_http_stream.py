@@ -132,7 +132,7 @@ async def test_stalled_client_is_disconnected_after_the_queue_closes(
     assert queue.on_close is None
 
 
-async def test_stream_ends_when_may_write_returns_false() -> None:
+async def test_http_stream_ends_without_data_if_its_write_guard_refuses() -> None:
     queue: Outbox[bytes] = Outbox()
     put(queue, b"one")
 

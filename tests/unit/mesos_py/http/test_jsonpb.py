@@ -245,7 +245,9 @@ def test_an_unknown_name_of_a_required_enum_is_an_error() -> None:
         (sched.Call, {"kill": {"task_id": {}}}, "kill.task_id.value: '': is missing"),
     ],
 )
-def test_invalid_input_error_names_the_field_and_value(kind: Any, given: Any, says: str) -> None:
+def test_invalid_json_input_error_names_the_field_and_value(
+    kind: Any, given: Any, says: str
+) -> None:
     with pytest.raises(InvalidValue) as caught:
         read(kind, given)
     assert says in caught.value.message

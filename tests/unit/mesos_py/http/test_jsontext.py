@@ -83,7 +83,7 @@ def by_objects(message: Any, ours: bool) -> str:
 
 
 @given(st.sampled_from(KINDS), st.integers(0, 2**32), st.booleans())
-def test_direct_json_matches_object_serialization_for_random_messages(
+def test_direct_and_dict_based_json_encoders_agree_for_random_messages(
     kind: Any, seed: int, ours: bool
 ) -> None:
     message = kind()
@@ -95,7 +95,9 @@ def test_direct_json_matches_object_serialization_for_random_messages(
 
 @pytest.mark.parametrize("ours", [False, True])
 @pytest.mark.parametrize("kind", KINDS)
-def test_direct_json_matches_object_serialization_for_empty_messages(kind: Any, ours: bool) -> None:
+def test_direct_and_dict_based_json_encoders_agree_for_empty_messages(
+    kind: Any, ours: bool
+) -> None:
     assert text_of(kind(), ours=ours) == by_objects(kind(), ours)
 
 

@@ -26,7 +26,7 @@ async def asked(toggle, query="", method="GET"):
 
 
 @pytest.mark.parametrize("method", ["GET", "POST"])
-async def test_toggle_raises_the_log_level_and_level_0_restores_it(toggle, method):
+async def test_logging_toggle_raises_the_log_level_and_level_0_restores_it(toggle, method):
     assert await asked(toggle, method=method) == "0\n"
     assert await asked(toggle, "?level=2&duration=1.5hrs", method) is None
     assert (await asked(toggle), logs.level()) == ("2\n", "debug")
@@ -53,7 +53,7 @@ async def test_latest_verbosity_change_wins_regardless_of_its_source(toggle):
         *("?level=1&duration=53weeks", "?level=1&duration=99999999999999weeks"),
     ],
 )
-async def test_invalid_query_is_rejected_and_keeps_the_log_level(toggle, query):
+async def test_invalid_logging_toggle_query_is_rejected_and_keeps_the_log_level(toggle, query):
     with pytest.raises(InvalidValue):
         await asked(toggle, query)
     assert (await asked(toggle), logs.level()) == ("0\n", "error")

@@ -33,19 +33,19 @@ def _messages() -> dict[str, Any]:
     return found
 
 
-def test_every_field_with_a_default_is_always_written() -> None:
+def test_every_protobuf_field_with_a_mesos_default_is_always_serialized() -> None:
     for name, descriptor in _messages().items():
         written = {of.name for of, _ in fields_of(descriptor).written}
         assert written >= set(DEFAULTS.get(name, {})) & set(descriptor.fields_by_name)
 
 
-def test_required_and_default_tables_match_known_mesos_entries() -> None:
+def test_tables_of_required_protobuf_fields_and_defaults_match_known_mesos_entries() -> None:
     assert REQUIRED["mesos_py.v1.TaskInfo"] == ("name", "task_id", "agent_id")
     assert REQUIRED["mesos_py.v1.scheduler.Call.Acknowledge"] == ("agent_id", "task_id", "uuid")
     assert len(DEFAULTS["mesos_py.v1.HealthCheck"]) == 5
 
 
-def test_required_scalar_field_without_a_default_has_no_presence() -> None:
+def test_required_protobuf_scalar_without_a_default_does_not_track_presence() -> None:
     # Otherwise a sender could express a distinction that Mesos cannot.
     messages = _messages()
     for name in REQUIRED:

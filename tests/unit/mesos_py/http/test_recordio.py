@@ -20,14 +20,14 @@ def test_framing_an_empty_record_is_rejected() -> None:
 
 
 @pytest.mark.parametrize("cut", range(len(b"".join(map(framed, RECORDS))) + 1))
-def test_records_are_parsed_wherever_the_stream_is_split(cut: int) -> None:
+def test_recordio_records_are_parsed_wherever_the_stream_is_split(cut: int) -> None:
     data = b"".join(map(framed, RECORDS))
     reader = Reader()
     assert reader.feed(data[:cut]) + reader.feed(data[cut:]) == RECORDS
     assert not reader.within
 
 
-def test_records_are_parsed_when_fed_byte_by_byte() -> None:
+def test_recordio_records_are_parsed_when_fed_byte_by_byte() -> None:
     reader = Reader()
     data = b"".join(map(framed, RECORDS))
     found = [record for at in range(len(data)) for record in reader.feed(data[at : at + 1])]
@@ -35,7 +35,7 @@ def test_records_are_parsed_when_fed_byte_by_byte() -> None:
 
 
 @given(st.lists(st.binary(min_size=1, max_size=40)), st.data())
-def test_arbitrary_records_survive_arbitrary_chunking(
+def test_arbitrary_recordio_records_survive_arbitrary_chunking(
     records: list[bytes], data: st.DataObject
 ) -> None:
     stream = b"".join(map(framed, records))

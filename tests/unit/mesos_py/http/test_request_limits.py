@@ -102,7 +102,7 @@ async def test_only_trusted_senders_may_send_large_v0_messages(sender, status):
 
 
 @pytest.mark.parametrize(("opening", "closing"), [("[", "]"), ('{"a":', "}")])
-def test_the_nesting_limit_applies_to_unknown_fields(opening, closing):
+def test_request_nesting_limit_applies_to_unknown_fields(opening, closing):
     def load(depth):
         body = f'{{"type": "GET_HEALTH", "extra": {opening * depth}1{closing * depth}}}'
         return jsonpb.loads(op.Call, body.encode())
@@ -131,7 +131,9 @@ def test_the_nesting_limit_applies_to_unknown_fields(opening, closing):
         ("[::ffff:10.0.0.1]:5050", BROWSER, 200),
     ],
 )
-async def test_browsers_need_a_trusted_host_name_without_a_login(host, headers, status):
+async def test_unauthenticated_browser_request_requires_an_allowed_host_header(
+    host, headers, status
+):
     async with serving(Guard(SecurityFlags(http_allowed_hosts=("proxy.example",)))) as client:
         lines = "".join(f"{name}: {value}\r\n" for name, value in headers.items())
         await client.send(f"GET /echo HTTP/1.1\r\nHost: {host}\r\n{lines}\r\n".encode())

@@ -230,7 +230,7 @@ async def test_port_in_use_error_names_the_flag() -> None:
             await HttpServer(Routes()).start("127.0.0.1", server.port)
 
 
-async def test_close_ends_idle_connections_and_is_idempotent() -> None:
+async def test_http_server_close_ends_idle_connections_and_is_idempotent() -> None:
     async with serving() as server, connected(server.port) as client:
         await client.ask("POST", "/echo", body=b"")
         await server.close()

@@ -119,7 +119,7 @@ async def test_libprocess_connections_count_against_the_connection_limit():
         assert server.crowded_out == 1
 
 
-async def test_an_agent_logs_each_v0_executor_once_up_to_a_limit(caplog, monkeypatch):
+async def test_agent_logs_one_error_per_rejected_v0_executor_up_to_a_limit(caplog, monkeypatch):
     monkeypatch.setattr(receiver, "LOG_INTERVAL_S", 1e6)
     monkeypatch.setattr(receiver, "MAX_LOGGED_ERRORS", 2)
     async with serving(agent.reject, "slave(1)") as (_, reader, writer):

@@ -54,7 +54,7 @@ def test_health_check_maps_to_a_command_http_or_tcp_probe(health, probe):
     assert health_plan("h", health).probe == probe
 
 
-def test_explicit_health_check_timings_are_copied_to_the_plan():
+def test_explicit_health_check_timings_are_preserved_when_parsed():
     health = HealthCheck(
         type=HealthCheck.COMMAND,
         command=COMMAND,
@@ -135,7 +135,7 @@ def test_invalid_task_check_error_names_the_field_and_value(check, words):
 
 
 @given(st.binary(max_size=200))
-def test_fuzzed_check_bytes_yield_a_valid_plan_or_a_field_error(data):
+def test_fuzzed_health_check_bytes_parse_to_valid_settings_or_a_field_error(data):
     for kind, read in ((HealthCheck, health_plan), (CheckInfo, check_plan)):
         message = kind()
         try:
@@ -165,7 +165,7 @@ def plan_or_field(read: Callable[[], Plan]) -> Plan | str:
     port=st.integers(0, 2**32 - 1),
     path=st.text(max_size=20),
 )
-def test_fuzzed_http_check_values_yield_a_valid_plan_or_a_field_error(
+def test_fuzzed_http_check_values_parse_to_valid_settings_or_a_field_error(
     delay, interval, failures, port, path
 ):
     health = HealthCheck(

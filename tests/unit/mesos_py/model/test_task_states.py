@@ -80,5 +80,5 @@ def test_task_state_short_name_strips_the_prefix_or_shows_the_number():
     assert short_name(NO_STATE) == "77"
 
 
-def test_every_name_in_dunder_all_is_defined():
+def test_every_name_exported_by_the_task_states_module_is_defined():
     assert all(hasattr(task_states, name) for name in task_states.__all__)

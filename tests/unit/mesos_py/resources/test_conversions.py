@@ -70,7 +70,9 @@ def test_reserve_source_must_match_in_quantity_and_static_reservation(target, so
 
 
 @pytest.mark.parametrize("change", [reserve, unreserve])
-def test_conversion_builds_as_many_objects_for_100_reservations_as_for_10(monkeypatch, change):
+def test_reservation_operation_builds_as_many_objects_for_100_reservations_as_for_10(
+    monkeypatch, change
+):
     """Avoid building one Resources value of all names for each name, which takes minutes."""
     made = []
     init = Resources.__init__
@@ -108,7 +110,7 @@ def test_reserving_more_than_is_available_raises():
         conversion_of(reserve(amount(ALICE, cpus=2))).apply(amount(cpus=1))
 
 
-def test_launch_operation_has_no_conversion():
+def test_launch_operation_has_no_resource_conversion():
     with pytest.raises(InvalidValue, match="LAUNCH"):
         conversion_of(pb.Offer.Operation(type=pb.Offer.Operation.LAUNCH))
 
@@ -124,7 +126,7 @@ def test_create_turns_reserved_disk_into_a_volume_and_destroy_reverses_it(stack)
     assert with_reserved(amount(disk=200) + amount(STATIC, disk=200), made).contains(made)
 
 
-def test_grow_consumes_and_shrink_releases_reserved_disk():
+def test_volume_grow_consumes_and_shrink_releases_reserved_disk():
     made = volume(ALICE, 64)
     grown = conversion_of(grow(made, amount(ALICE, disk=8)))
     assert grown == (made + amount(ALICE, disk=8), volume(ALICE, 72))
@@ -208,7 +210,7 @@ def test_volume_lookup_matches_ids_with_special_characters(volume_id):
     require_new_volumes(others, volume(ALICE, 1, volume_id, "x"))
 
 
-def test_with_reserved_applies_dynamic_reservations_to_configured_resources():
+def test_dynamic_reservations_are_applied_to_configured_resources():
     configured = amount(cpus=4, mem=100) + amount(STATIC, cpus=2)
     dynamic = amount(REFINED, cpus=1) + amount(ALICE, cpus=3)
     both = with_reserved(configured, dynamic)
@@ -217,7 +219,7 @@ def test_with_reserved_applies_dynamic_reservations_to_configured_resources():
     assert with_reserved(configured, EMPTY) is configured
 
 
-def test_with_reserved_rejects_static_reservations():
+def test_applying_reservations_to_configured_resources_rejects_static_ones():
     with pytest.raises(InvalidResources, match="is not dynamically reserved"):
         with_reserved(amount(STATIC, cpus=4), amount(STATIC, cpus=4))
 

@@ -21,7 +21,7 @@ def is_canonical(ranges):
     return pairs_rise and all(left[1] + 1 < right[0] for left, right in itertools.pairwise(ranges))
 
 
-def test_normalised_sorts_and_merges_adjacent_or_overlapping_ranges():
+def test_normalising_sorts_and_merges_adjacent_or_overlapping_ranges():
     assert rng.normalised([(5, 6), (1, 2), (3, 4), (10, 20), (12, 13)]) == ((1, 6), (10, 20))
 
 
@@ -75,7 +75,7 @@ def test_range_intersection_returns_the_common_numbers(left, right, both):
     assert rng.intersection(left, right) == rng.intersection(right, left) == both
 
 
-def test_contains_needs_every_number_of_the_inner_ranges():
+def test_range_containment_requires_every_number_of_the_inner_ranges():
     outer = ((1, 5), (10, 20))
     assert rng.contains(outer, ())
     assert rng.contains(outer, ((2, 3), (10, 10), (19, 20)))
@@ -92,13 +92,13 @@ def test_ranges_with_one_number_in_common_intersect():
     assert not rng.intersects((), ((5, 9),))
 
 
-def test_count_and_numbers_cover_every_number_in_the_ranges():
+def test_range_count_and_enumeration_cover_every_number_in_the_ranges():
     ranges = ((1, 3), (7, 7))
     assert rng.count(ranges) == 4
     assert list(rng.numbers(ranges)) == [1, 2, 3, 7]
 
 
-def test_text_formats_ranges_in_resource_string_syntax():
+def test_ranges_are_formatted_in_resource_string_syntax():
     assert rng.text(((1, 9), (20, 30))) == "[1-9, 20-30]"
     assert rng.text(()) == "[]"
 

@@ -209,7 +209,7 @@ def test_addition_appends_new_resource_names():
     assert both.scalar("disk") == 0.0
 
 
-def test_total_sums_scalars_ranges_and_sets():
+def test_resource_total_sums_scalars_ranges_and_sets():
     parts = ["cpus:1", "cpus:0.5;ports:[1-2]", "mem:3", "ports:[3-4];racks:{a}", "racks:{b}"]
     whole = total(Resources.parse(part) for part in parts)
     assert whole == Resources.parse("cpus:1.5;mem:3;ports:[1-4];racks:{a,b}")
@@ -255,7 +255,7 @@ def test_resource_equality_and_hash_ignore_order():
 # ---- Picking ports ----------------------------------------------------------
 
 
-def test_pick_returns_distinct_ports_until_none_are_left():
+def test_resources_pick_returns_distinct_ports_until_none_are_left():
     left = Resources.parse("ports:[31000-31003, 31010-31011]")
     first = left.pick("ports", 4)
     left = left - Resources.of(ports=[(port, port) for port in first])
@@ -266,7 +266,7 @@ def test_pick_returns_distinct_ports_until_none_are_left():
         left.pick("ports", 1)
 
 
-def test_pick_returns_the_lowest_ports():
+def test_resources_pick_returns_the_lowest_ports():
     assert Resources.parse("ports:[5-9]").pick("ports", 2) == (5, 6)
     assert Resources.parse("ports:[5-9]").pick("ports", 0) == ()
 
@@ -381,7 +381,7 @@ def test_resources_from_proto_results_are_cached_with_a_bounded_size():
     assert again == first
 
 
-def test_invalid_proto_is_rejected_each_time_with_the_callers_field():
+def test_repeated_invalid_resource_proto_error_names_each_callers_field():
     for field in ("one", "other"):
         with pytest.raises(InvalidResources) as caught:
             Resources.from_proto(field, [scalar("cpus", -1)])

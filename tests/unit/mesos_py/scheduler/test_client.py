@@ -46,7 +46,7 @@ async def next_of(events, kind):
     return event
 
 
-async def test_client_yields_events_sends_calls_and_tears_down_on_exit(master):
+async def test_asyncio_scheduler_client_yields_events_sends_calls_and_tears_down_on_exit(master):
     async with client_of(master) as client:
         events = aiter(client)
         subscribed = await next_of(events, Event.SUBSCRIBED)
@@ -110,7 +110,7 @@ async def test_lost_connection_calls_on_disconnected_and_resubscribes(master):
     assert lost == ["the fake master aborted the stream"]
 
 
-async def test_stop_inside_the_loop_ends_iteration_and_tears_down(master):
+async def test_scheduler_client_stop_inside_the_loop_ends_iteration_and_tears_down(master):
     seen = []
     async with client_of(master) as client:
         async for event in client:
@@ -214,7 +214,7 @@ async def test_all_updates_arrive_in_order_under_backpressure(master, monkeypatc
             assert event.update.status.task_id.value == f"t{n}"
 
 
-def test_acknowledgements_go_out_early_when_a_batch_takes_long(monkeypatch):
+def test_status_acknowledgements_are_flushed_early_during_a_slow_event_batch(monkeypatch):
     now = [0.0]
     monkeypatch.setattr("mesos_py.scheduler.aio.time.monotonic", lambda: now[0])
     sent: list[Any] = []

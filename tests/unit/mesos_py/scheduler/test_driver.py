@@ -126,7 +126,7 @@ def test_default_scheduler_callbacks_handle_all_events_without_error(master, sta
 # ---- Calls -------------------------------------------------------------------
 
 
-def test_calls_of_all_kinds_reach_the_master(master, started):
+def test_scheduler_driver_delivers_task_filter_and_framework_calls_to_the_master(master, started):
     driver = started(Recorder())
     master.offer(*[make_offer(f"o{n}") for n in range(4)])
     master.send(Event(type=Event.HEARTBEAT))
@@ -252,7 +252,7 @@ def test_burst_of_1000_updates_is_fully_acknowledged(master, started):
     assert len({call.acknowledge.task_id.value for call in calls}) == 1000
 
 
-def test_calls_before_the_start_are_sent_after_the_subscription(master):
+def test_driver_calls_before_the_start_are_sent_after_the_subscription(master):
     driver = SchedulerDriver(Recorder(), make_framework(), master.address, timeouts=QUICK)
     driver.set_needs_offers(False)
     driver.kill_task("t1")

@@ -38,7 +38,7 @@ def test_stop_tears_the_framework_down_before_the_stream_ends(master, started):
     assert master.calls[-1].type == Call.TEARDOWN
 
 
-def test_stop_in_a_callback_acknowledges_the_current_update_first(master, started):
+def test_driver_stop_in_a_callback_acknowledges_the_current_update_first(master, started):
     scheduler = Recorder(status_update=lambda driver, status: driver.stop())
     driver = started(scheduler)
     master.update(make_status("t1"), make_status("t2"))
@@ -50,7 +50,7 @@ def test_stop_in_a_callback_acknowledges_the_current_update_first(master, starte
     assert last[0].acknowledge.task_id.value == "t1"
 
 
-def test_stop_with_failover_acknowledges_but_does_not_tear_down(master, started):
+def test_driver_stop_with_failover_acknowledges_but_does_not_tear_down(master, started):
     scheduler = Recorder(status_update=lambda driver, status: driver.stop(failover=True))
     driver = started(scheduler)
     master.update(make_status("t1"))
@@ -65,7 +65,7 @@ def test_driver_abort_sends_no_call_to_the_master(master, started):
     assert [call.type for call in master.calls] == [Call.SUBSCRIBE]
 
 
-def test_stop_while_disconnected_tears_down_after_reconnecting(master, started):
+def test_driver_stop_while_disconnected_tears_down_after_reconnecting(master, started):
     scheduler = Recorder()
     driver = started(scheduler)
     master.stop_server()
@@ -76,7 +76,7 @@ def test_stop_while_disconnected_tears_down_after_reconnecting(master, started):
     assert master.calls[-1].type == Call.TEARDOWN
 
 
-def test_stop_times_out_if_the_master_stays_unreachable(master, started):
+def test_driver_stop_times_out_if_the_master_stays_unreachable(master, started):
     scheduler = Recorder()
     driver = started(scheduler, stop_timeout_s=0.2)
     master.stop_server()
@@ -85,7 +85,7 @@ def test_stop_times_out_if_the_master_stays_unreachable(master, started):
     assert driver.join(TIMEOUT_S)
 
 
-def test_stop_before_any_master_was_found_ends_at_once():
+def test_driver_stop_before_any_master_was_found_ends_at_once():
     driver = SchedulerDriver(
         Recorder(), make_framework(), "127.0.0.1:1", stop_timeout_s=60, timeouts=QUICK
     )
@@ -181,7 +181,7 @@ def test_driver_calls_after_stop_do_nothing(master, started):
     assert Call.KILL not in [call.type for call in master.calls]
 
 
-def test_join_in_a_callback_join_before_start_and_double_start_raise(master, started):
+def test_driver_raises_on_join_in_a_callback_join_before_start_or_double_start(master, started):
     failed = []
 
     def join(driver, framework_id, info):
@@ -202,7 +202,7 @@ def test_join_in_a_callback_join_before_start_and_double_start_raise(master, sta
     assert len(failed) == 1
 
 
-def test_join_with_a_timeout_returns_false_while_running(master, started):
+def test_driver_join_with_a_timeout_returns_false_while_running(master, started):
     driver = started(Recorder())
     assert driver.join(0) is False
 

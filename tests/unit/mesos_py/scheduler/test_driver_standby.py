@@ -59,7 +59,7 @@ def types_of(master):
 @pytest.mark.parametrize(
     "make", [SchedulerClient, lambda *a, **k: SchedulerDriver(Recorder(), *a, **k)]
 )
-def test_standby_requires_a_framework_id(make):
+def test_standby_scheduler_requires_a_framework_id(make):
     with pytest.raises(InvalidValue) as caught:
         make(make_framework(), "127.0.0.1:1", standby=True)
     assert caught.value.field == "framework.id"
@@ -83,7 +83,7 @@ def test_standbys_take_over_in_order_when_the_active_instance_exits(instance):
     assert third.connected
 
 
-def test_disconnected_instance_becomes_a_standby_after_a_takeover(instance, master):
+def test_disconnected_scheduler_instance_becomes_a_standby_after_a_takeover(instance, master):
     one, two = Recorder(), Recorder()
     driver = instance(one, "registered")
     instance(two, "standby")
@@ -126,7 +126,7 @@ def test_standby_promoted_while_stopping_does_not_tear_down(instance, master):
     assert "TEARDOWN" not in types_of(master)
 
 
-def test_stop_does_not_tear_down_if_another_instance_took_over(instance, master):
+def test_driver_stop_does_not_tear_down_if_another_instance_took_over(instance, master):
     one, two = Recorder(), Recorder()
     one.on["disconnected"] = lambda driver: driver.stop()
     driver = instance(one, "registered")
@@ -137,7 +137,7 @@ def test_stop_does_not_tear_down_if_another_instance_took_over(instance, master)
     assert "TEARDOWN" not in types_of(master)
 
 
-def test_calls_from_a_demoted_instance_are_refused_or_reported_lost(instance, master):
+def test_calls_from_a_demoted_scheduler_instance_are_refused_or_reported_lost(instance, master):
     one = Recorder()
     driver = instance(one, "registered")
     instance(Recorder(), "standby")
@@ -155,7 +155,7 @@ def test_calls_from_a_demoted_instance_are_refused_or_reported_lost(instance, ma
     assert (status.task_id.value, status.state) == ("t2", TASK_LOST)
 
 
-def test_standby_reconnects_after_missed_heartbeats(instance, master):
+def test_standby_scheduler_reconnects_after_missed_heartbeats(instance, master):
     one, two = Recorder(), Recorder()
     instance(one, "registered")
     master.heartbeat_s = 0.05
@@ -268,7 +268,7 @@ def detector(master):
     return TestDetector(master.address)
 
 
-def test_driver_switches_when_the_detector_reports_a_new_leader(master, detector, instance):
+def test_driver_switches_masters_when_the_detector_reports_a_new_leader(master, detector, instance):
     with FakeMaster() as other:
         scheduler = Recorder()
         instance(scheduler, "registered", at=detector, standby=False)
@@ -278,7 +278,9 @@ def test_driver_switches_when_the_detector_reports_a_new_leader(master, detector
         other.wait_for_subscription()
 
 
-def test_standby_switches_when_the_detector_reports_a_new_leader(master, detector, instance):
+def test_standby_scheduler_switches_masters_when_the_detector_reports_a_new_leader(
+    master, detector, instance
+):
     with FakeMaster() as other:
         scheduler = Recorder()
         instance(Recorder(), "registered")

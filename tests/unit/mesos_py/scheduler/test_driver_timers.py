@@ -26,7 +26,7 @@ def started(master):
         yield start
 
 
-def test_timers_run_in_order_on_the_callback_thread(started):
+def test_driver_timers_run_in_order_on_the_callback_thread(started):
     fired = queue.Queue()
 
     def fire(name):
@@ -43,7 +43,7 @@ def test_timers_run_in_order_on_the_callback_thread(started):
     assert [fired.get(timeout=TIMEOUT_S) for _ in "12"] == [("first", thread), ("second", thread)]
 
 
-def test_stop_in_a_timer_tears_down_and_cancels_later_timers(master, started):
+def test_driver_stop_in_a_timer_tears_down_and_cancels_later_timers(master, started):
     fired = []
 
     def registered(driver, *_):
@@ -64,7 +64,7 @@ def test_exception_in_a_timer_is_raised_by_join(started):
 @pytest.mark.parametrize(
     ("arguments", "field"), [((-1, print), "delay_s"), ((1, None), "function")]
 )
-def test_invalid_timer_argument_is_named(started, arguments, field):
+def test_invalid_timer_argument_is_named_in_the_error(started, arguments, field):
     with pytest.raises(InvalidValue, match=field):
         started(Recorder()).call_later(*arguments)
 
@@ -91,7 +91,7 @@ def test_driver_repeats_reconciliation_for_unanswered_tasks(master, started, mon
         (Event.Error(message="Framework failed over"), Refused),
     ],
 )
-def test_framework_removal_is_recognized_by_its_reason_or_an_older_masters_text(
+def test_driver_detects_framework_removal_from_the_error_reason_or_legacy_message(
     master, started, error, kind
 ):
     driver = started(Recorder())

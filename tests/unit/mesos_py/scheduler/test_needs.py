@@ -37,32 +37,32 @@ CPU = Resources.of(cpus=1)
 
 
 @pytest.mark.parametrize(("count"), [0, -1, 1.5, True, 2**32, "1"])
-def test_bad_count_of_a_need_is_an_error(count):
+def test_bad_count_of_a_resource_need_is_an_error(count):
     with pytest.raises(InvalidValue, match="count"):
         requests_of([("x", CPU, count)])
 
 
-def test_too_many_needs_are_an_error():
+def test_too_many_resource_needs_are_an_error():
     with pytest.raises(InvalidValue, match="at most 1000"):
         requests_of([("x", CPU, 1)] * 1001)
 
 
-def test_need_without_resources_is_valid_only_as_waiting_work():
+def test_request_without_resources_is_valid_only_when_reporting_waiting_work():
     with pytest.raises(InvalidValue, match="must not be empty"):
         requests_of([("x", EMPTY, 1)])
     assert len(requests_of([("x", EMPTY, 1)], waiting=True)) == 1
 
 
-def test_need_with_an_invalid_agent_id_is_rejected():
+def test_resource_need_with_an_invalid_agent_id_is_rejected():
     with pytest.raises(InvalidValue, match="agent_id"):
         requests_of([Need("x", CPU, agent_id="a/b")])
 
 
-def test_tuple_is_equivalent_to_a_need():
+def test_tuple_is_equivalent_to_a_resource_need():
     assert requests_of([("x", CPU, 2)]) == requests_of([Need("x", CPU, 2)])
 
 
-def test_request_carries_all_set_need_fields_and_omits_defaults():
+def test_request_carries_all_set_resource_need_fields_and_omits_defaults():
     need = mesos_py.Need("x", CPU, 2, role="r", agent_id="a1", mandatory=True)
     (request,) = requests_of([need])
     assert (request.name, request.count, request.role) == ("x", 2, "r")
@@ -83,7 +83,7 @@ def requested(sess):
     )
 
 
-def test_needs_and_waiting_work_are_sent_together_but_replaced_separately():
+def test_resource_needs_and_waiting_work_are_sent_together_but_replaced_separately():
     sess = subscribed_session()
     sess.request([("a", CPU, 1)])
     sess.wait_for([("b", CPU, 1), ("c", CPU, 1)])
@@ -94,7 +94,7 @@ def test_needs_and_waiting_work_are_sent_together_but_replaced_separately():
     assert requested(sess) == (["d"], [])
 
 
-def test_unchanged_needs_are_not_resent():
+def test_unchanged_resource_needs_are_not_resent():
     sess = subscribed_session()
     for _ in range(2):
         sess.request([("a", CPU, 1)])
@@ -102,7 +102,7 @@ def test_unchanged_needs_are_not_resent():
     assert kinds(taken(sess)) == ["REQUEST", "REQUEST"]
 
 
-def test_exceeding_the_combined_need_count_raises_and_changes_nothing():
+def test_exceeding_the_combined_resource_need_count_raises_and_changes_nothing():
     sess = subscribed_session()
     sess.wait_for([("x", CPU, 1)] * 600)
     with pytest.raises(InvalidValue, match="including waiting work"):
@@ -110,14 +110,14 @@ def test_exceeding_the_combined_need_count_raises_and_changes_nothing():
     assert len(sess.wants.requests) == 600
 
 
-def test_oversized_needs_raise_and_change_nothing():
+def test_oversized_resource_needs_raise_and_change_nothing():
     sess = subscribed_session()
     with pytest.raises(MesosPyError, match="needs"):
         sess.request([("x" * 1024 * 1024, CPU, 1)])
     assert sess.wants.requests == []
 
 
-def test_latest_needs_and_waiting_work_are_resent_on_resubscribe():
+def test_latest_resource_needs_and_waiting_work_are_resent_on_resubscribe():
     sess = subscribed_session()
     sess.request([("a", CPU, 1)])
     taken(sess)
@@ -128,7 +128,7 @@ def test_latest_needs_and_waiting_work_are_resent_on_resubscribe():
 
 
 @pytest.mark.parametrize("written", [True, False])
-def test_withdrawal_of_needs_is_resent_on_resubscribe(written):
+def test_withdrawal_of_resource_needs_is_resent_on_resubscribe(written):
     """Resend, because the master retains the needs and the withdrawal may have been lost with the
     connection.
     """
@@ -146,7 +146,7 @@ def test_withdrawal_of_needs_is_resent_on_resubscribe(written):
     assert requested(sess) == ([], [])
 
 
-def test_needs_of_a_standby_are_sent_when_it_is_promoted():
+def test_resource_needs_of_a_standby_are_sent_when_it_is_promoted():
     sess = make_session(standby=True, id={"value": "f1"})
     sess.opening()
     sess.receive([Event(type=Event.STANDBY)])
@@ -156,7 +156,7 @@ def test_needs_of_a_standby_are_sent_when_it_is_promoted():
     assert requested(sess) == (["a"], [])
 
 
-def test_needs_event_is_delivered_to_the_scheduler():
+def test_resource_needs_event_is_delivered_to_the_scheduler():
     sess = subscribed_session()
     answer = Event(type=Event.NEEDS, needs=Event.Needs(admitted=False, message="no"))
     sess.receive([answer])
@@ -171,7 +171,7 @@ def guarantee(text):
     return Event(type=Event.GUARANTEE, guarantee=share)
 
 
-def test_guaranteed_share_is_updated_before_events_are_consumed():
+def test_scheduler_sees_its_latest_guaranteed_share_before_consuming_the_events():
     sess = subscribed_session()
     sess.receive([guarantee("cpus:2"), guarantee("cpus:3")])
     assert sess.guaranteed_share == Resources.of(cpus=3)

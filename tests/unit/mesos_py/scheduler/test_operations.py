@@ -56,13 +56,13 @@ def test_reserve_sets_role_principal_and_labels():
     assert unreserve(expected) == reserving.unreserve(expected)
 
 
-def test_reserved_for_refines_an_existing_reservation():
+def test_reserved_for_helper_refines_an_existing_reservation():
     static = amount((Reservation("ads"),), cpus=2)
     stack = (Reservation("ads"), Reservation("ads/x", "dynamic"))
     assert reserved_for(static, "ads/x") == amount(stack, cpus=2)
 
 
-def test_reserved_in_filters_by_role_and_labels():
+def test_reserved_in_helper_filters_resources_by_role_and_labels():
     labelled = reserved_for(TWO, "ads", principal="alice", labels={"for": "db", "a": "1"})
     other = reserved_for(Resources.of(cpus=1, ports=[(1, 9)]), "ads", labels={"for": "web"})
     refined = reserved_for(other, "ads/x", labels={"for": "db"})
@@ -137,7 +137,7 @@ def test_reconcile_operations_is_queued_until_resubscribed():
     ("asked", "agent_id"),
     [("op", ""), (OperationID(value="op"), ""), (("op", "a1"), "a1"), (status(), "a1")],
 )
-def test_operation_entries_accepts_ids_pairs_and_statuses(asked, agent_id):
+def test_operation_reconciliation_accepts_ids_id_pairs_and_statuses(asked, agent_id):
     (entry,) = validation.operation_entries([asked])
     assert (entry.operation_id.value, entry.agent_id.value) == ("op", agent_id)
 

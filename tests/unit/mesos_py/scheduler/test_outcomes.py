@@ -26,16 +26,16 @@ from mesos_py.scheduler.outcomes import describe_status, has_ended, is_fault
         (TASK_UNREACHABLE, True, False),
     ],
 )
-def test_end_states_count_as_faults_unless_the_cluster_lost_the_task(state, ended, fault):
+def test_terminal_state_is_the_tasks_fault_unless_the_cluster_lost_the_task(state, ended, fault):
     status = TaskStatus(state=state)
     assert (has_ended(status), is_fault(status)) == (ended, fault)
 
 
-def test_running_task_has_not_ended():
+def test_has_ended_is_false_for_a_running_task():
     assert not has_ended(TaskStatus(state=TASK_RUNNING))
 
 
-def test_agent_draining_is_not_a_fault_but_a_command_failure_is():
+def test_command_failure_is_the_tasks_fault_but_agent_draining_is_not():
     drained = TaskStatus(state=TASK_FAILED, reason=TaskStatus.REASON_AGENT_DRAINING)
     own = TaskStatus(state=TASK_FAILED, reason=TaskStatus.REASON_COMMAND_EXECUTOR_FAILED)
     assert not is_fault(drained)

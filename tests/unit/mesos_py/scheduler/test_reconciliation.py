@@ -36,7 +36,7 @@ def test_any_status_update_ends_reconciliation_of_its_task():
     assert not session.reconciling
 
 
-def test_reconciling_an_empty_task_list_until_answered_sends_nothing():
+def test_repeated_reconciliation_of_an_empty_task_list_sends_nothing():
     session = subscribed_session()
     session.reconcile_until_answered([])
     assert not session.reconciling
@@ -89,7 +89,7 @@ def test_launch_with_a_reused_task_id_ends_reconciliation_of_that_id():
     assert not session.reconciling
 
 
-def test_rejected_claim_ends_reconciliation_of_its_task():
+def test_rejected_transaction_ends_reconciliation_of_its_task():
     session, commit = subscribed_session(), Commit()
     commit.claims.add(task=make_task("t1"))
     result = CommitResult(transaction_id=session.commit(commit), outcome=CommitResult.REJECTED)

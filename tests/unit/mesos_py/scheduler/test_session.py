@@ -172,7 +172,7 @@ def test_launch_without_tasks_is_sent_as_a_decline():
     assert call.decline.filters.refuse_seconds == 9
 
 
-def test_several_offers_of_one_agent_are_merged():
+def test_several_offers_of_one_agent_are_accepted_in_one_call():
     sess = subscribed_session(make_offer("o1", "a1"), make_offer("o2", "a1"))
     sess.accept(["o1", "o2"], [launch(make_task("t1"))], None)
     [call] = taken(sess)
@@ -218,7 +218,7 @@ def test_combining_offers_of_two_roles_is_an_error():
 
 
 @pytest.mark.parametrize("short", ["o1", "o2"])
-def test_combining_short_and_regular_offers_is_an_error(short):
+def test_combining_short_task_and_regular_offers_is_an_error(short):
     offers = [make_offer("o1"), make_offer("o2")]
     for offer in offers:
         if offer.id.value == short:

@@ -50,7 +50,7 @@ def refusals(sess):
     ]
 
 
-def test_subscribe_sets_standby_and_reports_whether_it_was_active():
+def test_standby_subscribe_call_reports_whether_the_scheduler_was_last_active():
     sess = standby_session()
     first = sess.opening().calls[0].subscribe
     assert (first.standby, first.was_active) == (True, False)
@@ -79,7 +79,7 @@ def test_each_standby_event_is_delivered_and_the_session_stays_unsubscribed():
     assert sess.heartbeat_s == 3
 
 
-def test_promoted_standby_is_subscribed_and_can_launch_tasks():
+def test_promoted_standby_scheduler_is_subscribed_and_can_launch_tasks():
     sess = standby_session()
     stand_by(sess)
     promote(sess)
@@ -114,7 +114,7 @@ def test_standby_disconnect_is_reported_to_the_scheduler():
         (lambda s: s.message(Call.Message()), ("MESSAGE", "agent_id", "")),
     ],
 )
-def test_call_made_as_a_standby_is_refused_and_not_queued(call, expected):
+def test_call_made_as_a_standby_scheduler_is_refused_and_not_queued(call, expected):
     sess = standby_session()
     stand_by(sess)
     call(sess)
@@ -123,7 +123,7 @@ def test_call_made_as_a_standby_is_refused_and_not_queued(call, expected):
     assert taken(sess) == []
 
 
-def test_launch_as_a_standby_yields_task_lost():
+def test_launch_as_a_standby_scheduler_yields_task_lost():
     sess = subscribe(standby_session(), "fw")
     sess.receive([offers(make_offer("o1"))])
     sess.lost("gone")
@@ -133,7 +133,7 @@ def test_launch_as_a_standby_yields_task_lost():
     assert (status.task_id.value, status.state) == ("t1", TASK_LOST)
 
 
-def test_acknowledgement_as_a_standby_is_sent_only_if_the_update_is_resent():
+def test_standby_schedulers_ack_is_sent_only_if_the_update_is_resent_after_promotion():
     sess = standby_session()
     stand_by(sess)
     status = make_status("t1", TASK_FINISHED)
@@ -176,7 +176,7 @@ def test_master_refusal_to_a_standby_is_delivered_and_not_fatal():
     assert sess.fatal is None
 
 
-def test_unconfirmed_launches_are_reconciled_only_after_promotion():
+def test_standby_scheduler_reconciles_unconfirmed_launches_only_once_it_becomes_active():
     sess = subscribe(standby_session(), "fw")
     sess.receive([offers(make_offer("o1"))])
     run(sess, "o1", make_task("t1"))
@@ -200,7 +200,9 @@ def test_unconfirmed_launches_are_reconciled_only_after_promotion():
     ],
 )
 @pytest.mark.parametrize("waits", [False, True])
-def test_suppression_or_filter_change_after_subscribe_is_sent_on_promotion(change, waits):
+def test_standby_scheduler_sends_suppression_and_filter_changes_once_it_becomes_active(
+    change, waits
+):
     sess = standby_session()
     sess.opening()
     if waits:
@@ -216,7 +218,7 @@ def test_suppression_or_filter_change_after_subscribe_is_sent_on_promotion(chang
     assert taken(sess) == []  # included in SUBSCRIBE
 
 
-def test_kill_refused_as_a_standby_is_not_resent_after_promotion():
+def test_kill_refused_on_a_standby_scheduler_is_not_resent_once_it_becomes_active():
     sess = standby_session()
     stand_by(sess)
     kill(sess, "t1")
@@ -226,7 +228,7 @@ def test_kill_refused_as_a_standby_is_not_resent_after_promotion():
     assert taken(sess) == []
 
 
-def test_teardown_is_abandoned_if_another_instance_is_active():
+def test_teardown_is_abandoned_if_another_scheduler_instance_is_active():
     sess = subscribe(standby_session(), "fw")
     sess.lost("gone")
     sess.close(teardown=True)

@@ -328,7 +328,7 @@ def test_reviving_a_role_the_framework_lacks_is_an_error():
         make_session(roles=["a"]).set_needs_offers(True, ["a", "c"])
 
 
-def test_needs_are_sent_only_on_change_and_on_resubscribe():
+def test_resource_needs_are_sent_only_on_change_and_on_resubscribe():
     sess = subscribed_session()
     needs = [("map", Resources.of(cpus=1), 3)]
     sess.request(needs)

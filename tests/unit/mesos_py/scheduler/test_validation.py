@@ -16,14 +16,14 @@ def completed(**fields):
     return validation.complete_framework(make_framework(**fields), "user-1", "host-1")
 
 
-def test_complete_framework_adds_defaults_without_changing_its_input():
+def test_completing_framework_info_adds_defaults_without_changing_its_input():
     given = make_framework("n")
     info = validation.complete_framework(given, "user-1", "host-1")
     assert (info.user, info.hostname, info.failover_timeout) == ("user-1", "host-1", 3600)
     assert not given.user
 
 
-def test_complete_framework_keeps_explicit_values():
+def test_completing_framework_info_keeps_explicit_values():
     info = completed(user="u", hostname="h", failover_timeout=0.0, role="r")
     assert (info.user, info.hostname, info.failover_timeout) == ("u", "h", 0)
     assert validation.roles_of(info) == ("r",)
@@ -53,7 +53,7 @@ def test_bad_framework_is_an_error_naming_the_field(fields):
         completed(**fields)
 
 
-def test_filters_accept_seconds_or_a_message_and_are_capped():
+def test_decline_filter_accepts_seconds_or_a_message_and_is_capped_at_a_year():
     assert validation.filters_of(None) is None
     assert validation.filters_of(1.5) == Filters(refuse_seconds=1.5)
     assert validation.filters_of(Filters()) == Filters()
@@ -80,7 +80,7 @@ def test_kill_grace_must_be_finite():
         validation.kill_policy_of(INFINITY)
 
 
-def test_hosts_and_constraints_are_combined_with_and():
+def test_offer_filter_requires_both_its_hosts_and_its_constraints_to_match():
     exists = pb.AttributeConstraint(
         selector=pb.AttributeConstraint.Selector(attribute_name="rack"),
         predicate=pb.AttributeConstraint.Predicate(
@@ -97,12 +97,12 @@ def test_hosts_and_constraints_are_combined_with_and():
     assert validation.role_constraints_of(None, None) is None
 
 
-def test_empty_min_free_sets_an_empty_minimum_filter():
+def test_empty_min_free_list_sets_an_empty_min_allocatable_resources_filter():
     filters = validation.min_free_of([])
     assert filters.HasField("min_allocatable_resources")
     assert not filters.min_allocatable_resources.quantities
 
 
-def test_constraints_without_a_group_are_an_error():
+def test_offer_constraints_without_a_group_are_an_error():
     with pytest.raises(InvalidValue, match="at least one group"):
         validation.check_constraints(validation.RoleConstraints())

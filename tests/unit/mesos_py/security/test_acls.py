@@ -79,7 +79,7 @@ def test_acl_decisions_match_those_recorded_from_apache_mesos():
     assert min(outcomes[True], outcomes[False]) > 100
 
 
-def test_allows_all_implies_that_every_object_is_allowed():
+def test_acl_allows_all_implies_that_every_object_is_allowed():
     rng, names, unrestricted = random.Random(1), ["x", "y", "z"], 0
 
     def entity():
@@ -96,7 +96,7 @@ def test_allows_all_implies_that_every_object_is_allowed():
     assert unrestricted > 100
 
 
-def test_a_denial_names_the_principal_action_and_rule_and_is_audited():
+def test_acl_denial_names_the_principal_action_and_rule_and_is_audited():
     records = []
     policy = Policy(acls(run_tasks=[(NONE, values("root"))]), records.append)
     caller = Caller(policy, Login("dev", "token"), "10.0.0.1")

@@ -59,7 +59,7 @@ def test_invalid_credentials_raise_unauthenticated_with_a_reason(header, certifi
         login(header, certificate)
 
 
-def test_realm_without_login_ignores_credentials_but_rejects_revoked_certs():
+def test_unauthenticated_realm_ignores_credentials_but_rejects_revoked_certs():
     assert login("Bearer wrong", CERTIFICATE, required=False).principal is None
     with pytest.raises(Unauthenticated, match="revoked"):
         login(None, CERTIFICATE._replace(serial=13), required=False)
@@ -98,6 +98,6 @@ def test_invalid_token_file_is_rejected_without_revealing_secrets(change, messag
     assert "hunter2" not in caught.value.message
 
 
-def test_a_newer_token_file_is_refused():
+def test_token_file_in_a_newer_format_is_refused():
     with pytest.raises(InvalidValue, match="newer than this release"):
         parse_tokens('{"format": 2, "tokens": []}', "tokens.json")

@@ -68,7 +68,7 @@ def test_security_init_writes_the_master_addresses_into_the_generated_configs(
         ([], "must be an object"),
     ],
 )
-def test_invalid_defaults_file_error_names_the_file(tmp_path, content, message):
+def test_invalid_identity_defaults_file_error_names_the_file(tmp_path, content, message):
     (tmp_path / "defaults.json").write_text(json.dumps(content))
     with pytest.raises(InvalidValue, match=message) as caught:
         Defaults.from_directory(tmp_path)

@@ -233,7 +233,7 @@ async def test_a_certificate_from_another_authority_is_rejected(authority, tmp_p
             await call(Identity.from_directory(other))
 
 
-async def test_host_name_mismatch_gives_a_clear_error(authority):
+async def test_tls_host_name_mismatch_gives_a_clear_error(authority):
     async with serving(Guard(flags_of(authority), set(Realm)), "127.0.0.2") as (get, call):
         with pytest.raises(Unavailable, match="not valid for this host name"):
             await call(identity_of(authority))
@@ -281,7 +281,7 @@ async def test_a_renewed_certificate_is_served_without_a_restart(authority):
         assert await get(identity_of(authority)) == (200, "admin")
 
 
-async def test_reload_of_an_invalid_policy_keeps_the_previous_one(authority):
+async def test_reload_of_an_invalid_security_policy_keeps_the_previous_one(authority):
     guard, path = Guard(flags_of(authority)), authority.policy / "acls.json"
     caller = guard.caller(None, None, None, "")
     for content, allowed, stale in (("{", False, 1), ("{}", True, 0), (None, True, 1)):

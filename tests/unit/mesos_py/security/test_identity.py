@@ -39,7 +39,7 @@ def test_a_client_picks_up_a_renewed_certificate(authority):
     assert identity.tls().cert != before
 
 
-def test_an_unusable_identity_is_an_error(authority, tmp_path):
+def test_an_unusable_client_identity_is_an_error(authority, tmp_path):
     with pytest.raises(InvalidValue, match=r"identity.*cannot be read"):
         Identity.from_directory(tmp_path / "missing")
     with pytest.raises(InvalidValue, match="contains none of"):

@@ -54,11 +54,11 @@ def rlimit(text):
         ("command { user: 'a' } check { command { command { user: 'c' } } }", {"a", "c"}),
     ],
 )
-def test_every_user_that_a_process_may_run_as_is_checked(task, users):
+def test_launch_requires_run_tasks_permission_for_every_user_the_task_may_run_as(task, users):
     assert required(task) == {f"run_tasks {user}" for user in users}
 
 
-def test_a_task_without_a_user_counts_as_root():
+def test_task_without_a_user_requires_permission_to_run_as_root():
     assert required("command { value: 'x' }", framework_user="") == {"run_tasks root"}
 
 
@@ -116,7 +116,7 @@ def test_docker_options_the_agent_restricts_require_the_privileged_permission():
         assert PRIVILEGED in required(option(key, value)), key
 
 
-def test_a_denial_names_the_privileged_setting():
+def test_launch_denial_names_the_privileged_setting():
     rule = {"principals": {"type": "NONE"}, "users": {"type": "ANY"}}
     acls = json.dumps({"run_privileged_containers": [rule]})
     task = text_format.Parse(option("pid", "host"), pb.TaskInfo())
@@ -124,7 +124,7 @@ def test_a_denial_names_the_privileged_setting():
         authorize_task(Caller(Policy(parse_acls(acls, "acls"))), task, "fw")
 
 
-def test_redaction_keeps_names_and_removes_every_secret():
+def test_task_redaction_keeps_names_and_removes_every_secret():
     secret = "secret { type: VALUE value { data: 'hunter2' } }"
     command = f"command {{ environment {{ variables {{ name: 'KEY' type: SECRET {secret} }} }} }}"
     container = f"container {{ volumes {{ container_path: 'f' source {{ {secret} }} }} }}"

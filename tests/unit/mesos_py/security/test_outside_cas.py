@@ -116,7 +116,7 @@ listeners = pytest.mark.parametrize("serving", [over_https, over_grpcio])
 
 
 @listeners
-async def test_revoked_intermediate_is_refused_on_open_connections(
+async def test_revoked_intermediate_ca_is_refused_on_open_connections(
     make_guard, client, serving, tmp_path
 ):
     guard, alice, bob = make_guard([ROOT]), client(ALICE, GOOD), client(BOB, OTHER)
@@ -180,7 +180,7 @@ def test_removed_ca_ends_streams_but_renewed_ca_does_not(make_guard, tmp_path):
     assert ended == ["bob"]
 
 
-def test_revocation_applies_only_to_its_issuer(make_guard):
+def test_certificate_revocation_applies_only_to_its_issuer(make_guard):
     # The server has no certificate of OTHER, so its list applies by name.
     guard = make_guard([ROOT], crl=pki.crl(OTHER, BOB) + pki.crl(GOOD))
     assert login(guard, ALICE, GOOD).principal == "alice"
@@ -188,7 +188,7 @@ def test_revocation_applies_only_to_its_issuer(make_guard):
         login(guard, BOB, OTHER)
 
 
-def test_revocation_overrides_a_listing_in_the_ca_file(make_guard):
+def test_revoked_ca_is_refused_even_if_listed_in_the_trusted_ca_file(make_guard):
     below = pki.issue("below", OTHER, ca=True)
     guard = make_guard([ROOT, OTHER, below], crl=pki.crl(ROOT, OTHER))
     with pytest.raises(Unauthenticated, match="CN=other was revoked"):
@@ -291,7 +291,7 @@ async def test_grpc_clients_trust_the_system_authorities(make_guard, client, tmp
         ([x509.DNSName("a.x"), x509.DNSName("b.x")], None),
     ],
 )
-def test_alternative_name_replaces_a_missing_common_name(make_guard, names, principal):
+def test_certificate_alternative_name_replaces_a_missing_common_name(make_guard, names, principal):
     guard, certificate = make_guard([ROOT]), pki.issue("", ROOT, names=names)
     if principal is None:
         with pytest.raises(MesosPyError, match="exactly one URI or DNS name"):

@@ -24,7 +24,9 @@ def add_rule(tmp_path, action, **rule):
         acls[action].insert(0, rule)
 
 
-def test_rights_include_those_from_any_principal_rules_and_permissive_mode(security, tmp_path):
+def test_listed_rights_include_those_from_any_principal_rules_and_permissive_mode(
+    security, tmp_path
+):
     security("issue", "user", "ann", "--run-as", "web", "--role", "eng/%")
     add_rule(tmp_path, "run_tasks", principals=ANY, users={"values": ["nobody"]})
     add_rule(tmp_path, "view_roles", principals={"type": "NONE"}, roles={"values": ["eng/hr"]})
@@ -113,7 +115,7 @@ def test_reissued_revoked_principal_gets_only_the_requested_rights(security, kin
     assert not any(row["any"] for row in rights(security, "sam").values())
 
 
-def test_renewal_keeps_and_prints_the_existing_rights(security, tmp_path):
+def test_certificate_renewal_keeps_and_prints_the_existing_rights(security, tmp_path):
     add_rule(tmp_path, "run_tasks", principals={"values": ["ann"]}, users={"values": ["db"]})
     security("issue", "user", "ann", "--run-as", "web", "--role", "eng")
     output = security("issue", "user", "ann")[1]
@@ -146,7 +148,7 @@ def test_each_revocation_increases_the_crl_number(security, tmp_path):
     assert numbers == [2, 3]
 
 
-def test_reissue_adds_a_user_or_role_without_granting_the_default_role(security):
+def test_identity_reissue_adds_a_user_or_role_without_granting_the_default_role(security):
     security("issue", "user", "ann", "--run-as", "web", "--role", "eng")
     assert security("issue", "user", "ann", "--run-as", "db")[0] == 0
     assert security("issue", "user", "ann", "--role", "ads")[0] == 0

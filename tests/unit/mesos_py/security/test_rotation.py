@@ -68,7 +68,9 @@ def test_policy_revokes_the_old_ca_on_a_daemon_that_still_trusts_it(security, tm
         guard.caller(Realm.READ, None, certificates.pem_of(unrecorded), "")
 
 
-def test_reissue_keeps_expiry_and_skips_revoked_and_expired_names(security, tmp_path):
+def test_ca_rotation_keeps_certificate_expiry_and_skips_revoked_and_expired_principals(
+    security, tmp_path
+):
     authority = Authority(tmp_path / "s")
     authority.issue_certificate("expired", (), datetime.timedelta(minutes=-1))
     shutil.rmtree(authority.issue_certificate("moved", ["h"], datetime.timedelta(days=2)))

@@ -48,7 +48,7 @@ def test_issued_principals_get_only_the_requested_permissions(security):
         assert security("check", *request.split())[0] == code, request
 
 
-def test_renewing_keeps_the_hosts_and_the_old_certificate_until_it_is_revoked(security):
+def test_renewed_certificate_keeps_its_hosts_and_stays_valid_if_the_old_one_is_revoked(security):
     (old,) = (row for row in listed(security) if row["principal"] == "master")
     assert security("issue", "master", "master")[0] == 0
     assert security("revoke", "master", "--id", old["id"])[0] == 0

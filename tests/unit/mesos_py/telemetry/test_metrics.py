@@ -36,7 +36,7 @@ def test_reregistering_a_metric_with_another_type_or_labels_raises(labels: tuple
         metrics.histogram("agents", "Agents", ("role",))
 
 
-def test_counter_name_must_end_in_total() -> None:
+def test_counter_metric_name_must_end_in_total() -> None:
     with pytest.raises(ValueError, match="_total"):
         Metrics().counter("offers", "Offers")
 
@@ -55,7 +55,7 @@ def test_snapshot_of_a_histogram_is_its_count_and_sum() -> None:
     assert metrics.snapshot() == {"cycle_seconds_count": 2, "cycle_seconds_sum": 2.5}
 
 
-def test_watched_metric_is_read_at_snapshot_time() -> None:
+def test_callback_metric_is_evaluated_at_snapshot_time() -> None:
     metrics = Metrics()
     tasks: list[int] = []
     metrics.watch("tasks", "Tasks", lambda: len(tasks))
@@ -63,7 +63,7 @@ def test_watched_metric_is_read_at_snapshot_time() -> None:
     assert metrics.snapshot()["tasks"] == 1
 
 
-def test_failing_watch_does_not_affect_other_metrics() -> None:
+def test_failing_metric_callback_does_not_affect_other_metrics() -> None:
     metrics = Metrics()
     metrics.watch("broken", "Broken", lambda: 1 / 0)
     metrics.gauge("fine", "Fine").set(1)
@@ -71,7 +71,7 @@ def test_failing_watch_does_not_affect_other_metrics() -> None:
     assert b"broken NaN" in metrics.render()
 
 
-def test_drops_are_counted_by_reason() -> None:
+def test_drops_total_metric_is_labelled_by_reason() -> None:
     metrics = Metrics()
     metrics.drop("unknown agent")
     metrics.drop("unknown agent", 2)
@@ -90,7 +90,7 @@ def test_drop_reasons_beyond_the_limit_are_counted_as_other() -> None:
     assert len(snapshot) == MAX_DROP_REASONS + 1
 
 
-def test_render_is_prometheus_text_without_created_series() -> None:
+def test_metrics_render_as_prometheus_text_without_created_series() -> None:
     metrics = Metrics()
     metrics.counter("offers_total", "Offers sent").inc()
     metrics.histogram("cycle_seconds", "Cycle").observe(0.01)

@@ -38,7 +38,7 @@ def test_version_constant_matches_pyproject() -> None:
 # --- versions ---------------------------------------------------------------
 
 
-def test_negotiate_picks_a_version_that_both_sides_support() -> None:
+def test_protocol_negotiation_picks_a_version_that_both_sides_support() -> None:
     assert rpc.negotiate(1) == 1
     # A peer that sends no version speaks version 1.
     assert rpc.negotiate(0) == 1
@@ -310,7 +310,7 @@ async def test_refused_connection_raises_unavailable_naming_the_address() -> Non
             await call(port, b"a")
 
 
-async def test_write_to_an_ended_call_returns_false() -> None:
+async def test_write_to_an_ended_grpc_call_returns_false() -> None:
     async with serving(errors.Refused("no")) as port:
         async with rpc.open_channel(Address(LOOPBACK, port)) as channel, asyncio.timeout(20):
             stream = streaming(channel)
@@ -448,13 +448,13 @@ REFUSAL = grpc.StatusCode.PERMISSION_DENIED, "no"
 
 
 @pytest.mark.parametrize("statuses", [(REFUSAL, LOST), (LOST, REFUSAL)])
-async def test_peers_status_takes_precedence_over_a_failed_write(
+async def test_peers_grpc_status_takes_precedence_over_a_failed_write(
     monkeypatch: pytest.MonkeyPatch, statuses
 ) -> None:
     assert isinstance(await how_it_ended(monkeypatch, *statuses), errors.Refused)
 
 
-async def test_ok_status_after_a_failed_write_is_a_clean_end(
+async def test_grpc_ok_status_after_a_failed_write_is_a_clean_end(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     assert await how_it_ended(monkeypatch, LOST, (grpc.StatusCode.OK, "")) is None

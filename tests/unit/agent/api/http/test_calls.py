@@ -86,7 +86,7 @@ def test_invalid_executor_call_is_rejected_naming_the_field(wrong, field):
         check(wrong)
 
 
-def test_subscribed_event_has_the_http_port_and_only_mesos_fields():
+def test_executor_subscribed_event_has_the_agents_http_port_and_no_extension_fields():
     info = pb.AgentInfo(hostname="h", ip="10.0.0.1", port=5061, http_port=5051)
     event = Event(type=Event.SUBSCRIBED, subscribed=Event.Subscribed(agent_info=info))
     converted = as_mesos(event)

@@ -111,7 +111,9 @@ async def test_slow_reading_executor_is_disconnected_and_others_are_unaffected(h
         await other.event("SHUTDOWN")
 
 
-async def test_internal_error_returns_503_and_executor_error_returns_400(http, executor):
+async def test_executor_api_returns_503_for_an_internal_error_and_400_for_an_invalid_call(
+    http, executor
+):
     agent = Agent()
     http.executors.open(agent.streams)
     agent.refusal = INTERNAL

@@ -16,5 +16,7 @@ from agent.api.http.flags import executor_ip
         ("::", None, "::1"),
     ],
 )
-def test_executor_ip_is_the_bound_ip_then_the_advertised_then_loopback(ip, advertised, expected):
+def test_agent_ip_given_to_executors_prefers_bound_then_advertised_then_loopback(
+    ip, advertised, expected
+):
     assert executor_ip(ip, advertised) == expected

@@ -170,7 +170,9 @@ def within(name, *above, outermost="c1", **more):
 
 
 @pytest.mark.parametrize("kind", ["CONTAINER", "NESTED_CONTAINER"])
-async def test_nested_container_is_launched_killed_and_awaited_under_both_call_names(scene, kind):
+async def test_nested_and_generic_container_calls_both_launch_kill_and_await_a_nested_container(
+    scene, kind
+):
     async def ask(verb, member):
         name = f"{verb}_{kind}"
         return await scene.ask({"type": name, name.lower(): member})
@@ -289,7 +291,7 @@ async def test_set_logging_level_raises_verbosity_until_reset(scene):
         logs.set_level(usual)
 
 
-async def test_file_calls_reject_bad_paths_and_read_nothing_past_the_end(scene):
+async def test_agent_api_file_calls_reject_bad_paths_and_read_nothing_past_the_end(scene):
     for name, status in (("nope", 404), ("..", 400), ("", 404)):
         path = f"{SANDBOX}/{name}" if name else ""
         for kind in ("LIST_FILES", "READ_FILE"):

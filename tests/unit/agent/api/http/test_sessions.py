@@ -183,7 +183,7 @@ async def test_container_session_is_killed_when_its_client_stops_reading(
     await writing
 
 
-async def test_client_that_stalls_at_the_end_of_the_session_stream_is_disconnected(
+async def test_client_that_stalls_at_the_end_of_a_container_session_stream_is_disconnected(
     scene, client, monkeypatch
 ):
     async def never(_: web.StreamResponse, data: bytes = b"") -> None:
@@ -241,7 +241,7 @@ async def test_attached_client_receives_output_until_the_container_session_ends(
     assert await other.chunk() == await client.chunk() == b""
 
 
-async def test_client_attached_to_a_session_that_falls_behind_is_disconnected(
+async def test_slow_client_attached_to_a_container_session_is_disconnected(
     scene, client, other, monkeypatch
 ):
     monkeypatch.setattr(sessions, "MAX_BEHIND_BYTES", 100)
@@ -326,7 +326,7 @@ async def read(file: io.FileIO, size: int) -> bytes:
         return await asyncio.to_thread(file.read, size)
 
 
-async def test_attached_input_is_written_to_the_sessions_stdin(scene, client, other):
+async def test_attached_input_is_written_to_the_container_sessions_stdin(scene, client, other):
     await scene.open(client)
     reading, _, _ = scene.process()
     stream = await sending(other)
@@ -356,7 +356,7 @@ async def test_reading_many_buffered_session_input_records_yields_to_the_event_l
     assert turn.is_set()
 
 
-async def test_session_input_can_resume_on_a_new_stream_but_concurrent_input_is_409(
+async def test_container_session_input_can_resume_on_a_new_stream_but_concurrent_input_is_409(
     scene, client, other
 ):
     await scene.open(client)
@@ -374,7 +374,7 @@ async def test_session_input_can_resume_on_a_new_stream_but_concurrent_input_is_
         assert (await third.head()).status == 409
 
 
-async def test_disconnect_while_stdin_is_full_frees_the_input_for_another_client(
+async def test_disconnect_while_container_stdin_is_full_lets_another_client_attach_input(
     scene, client, other, monkeypatch
 ):
     found = asyncio.Event()
@@ -399,7 +399,9 @@ async def test_disconnect_while_stdin_is_full_frees_the_input_for_another_client
 
 
 @pytest.mark.parametrize("end", ["peer", "transport", "request"])
-async def test_session_client_disconnect_is_detected_without_reading_the_socket(monkeypatch, end):
+async def test_container_session_client_disconnect_is_detected_without_reading_the_socket(
+    monkeypatch, end
+):
     monkeypatch.setattr(sessions, "_DISCONNECT_POLL_S", 0.0)
     ours, theirs = socket.socketpair()
     closing = False
@@ -440,7 +442,7 @@ WRONG: dict[str, Any] = {
 
 
 @pytest.mark.parametrize("what", WRONG)
-async def test_invalid_session_input_record_returns_400_naming_the_problem(
+async def test_invalid_container_session_input_record_returns_400_naming_the_problem(
     scene, client, other, what
 ):
     await scene.open(client)
@@ -451,7 +453,7 @@ async def test_invalid_session_input_record_returns_400_naming_the_problem(
     assert what.encode() in await other.body(head)
 
 
-async def test_session_input_data_of_an_unknown_type_returns_400(scene, client):
+async def test_container_session_input_data_of_an_unknown_type_returns_400(scene, client):
     await scene.open(client)
     first = Call(type=Call.ATTACH_CONTAINER_INPUT)
     asked = first.attach_container_input

@@ -188,7 +188,7 @@ async def test_tasks_are_listed_as_queued_until_their_executor_subscribes(world,
     assert executor["queued_tasks"] == []
 
 
-async def test_multi_role_framework_has_roles_instead_of_role(world, pages):
+async def test_agent_state_of_a_multi_role_framework_has_roles_instead_of_role(world, pages):
     capability = pb.FrameworkInfo.Capability(type=pb.FrameworkInfo.Capability.MULTI_ROLE)
     world.framework.capabilities.append(capability)
     world.framework.roles.extend(["a", "b"])

@@ -24,7 +24,7 @@ def test_running_container_state_is_parsed_with_id_pid_and_labels():
         *(("created", False), ("exited", False), ("dead", False), ("removing", False)),
     ],
 )
-def test_only_running_paused_and_restarting_containers_are_alive(status, alive):
+def test_only_running_paused_and_restarting_docker_containers_are_alive(status, alive):
     assert standing(Status=status).alive is alive
 
 
@@ -40,7 +40,9 @@ def test_only_running_paused_and_restarting_containers_are_alive(status, alive):
         (0, 15, Exit(0)),
     ],
 )
-def test_exit_code_above_128_is_a_signal_only_if_the_agent_sent_it(exit_code, sent, exit):
+def test_docker_exit_code_above_128_means_a_signal_only_if_the_agent_sent_that_signal(
+    exit_code, sent, exit
+):
     assert standing(ExitCode=exit_code).exit(sent) == exit
 
 
@@ -48,7 +50,7 @@ def test_exit_code_above_128_is_a_signal_only_if_the_agent_sent_it(exit_code, se
     ("exit_code", "oom_killed", "out_of_memory"),
     [(137, True, True), (1, True, True), (0, True, False), (137, False, False)],
 )
-def test_out_of_memory_requires_oom_killed_and_a_nonzero_exit_code(
+def test_docker_exit_is_an_oom_only_with_the_oom_killed_flag_and_a_nonzero_exit_code(
     exit_code, oom_killed, out_of_memory
 ):
     found = standing(ExitCode=exit_code, OOMKilled=oom_killed)

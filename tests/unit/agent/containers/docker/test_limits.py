@@ -44,7 +44,7 @@ def test_docker_swap_limit_equals_the_memory_limit():
 
 
 @pytest.mark.parametrize(("isolation", "weighted"), [(("posix",), False), (("cgroups",), True)])
-def test_parent_cgroup_is_weighted_only_with_the_cgroups_isolator(isolation, weighted):
+def test_docker_parent_cgroup_is_weighted_only_with_the_cgroups_isolator(isolation, weighted):
     flags = AgentFlags(
         master="m:1", work_dir=Path("/w"), isolation=isolation, docker_cgroup_root="root"
     )

@@ -105,7 +105,7 @@ def test_docker_output_is_written_exactly_once_despite_stream_interruptions(draw
 
 
 @given(ENTRIES, st.integers(0, 12), st.integers(0, 12))
-def test_docker_log_copy_resumes_from_a_stale_saved_position_and_file_sizes(
+def test_docker_log_copy_resumed_from_a_stale_position_neither_loses_nor_repeats_output(
     drawn, noted_at, killed_at
 ):
     entries = entries_of(drawn)
@@ -124,7 +124,7 @@ def test_docker_log_copy_resumes_from_a_stale_saved_position_and_file_sizes(
 
 
 @given(ENTRIES, st.integers(0, 12), st.integers(1, 12))
-def test_docker_log_tail_completes_the_output_if_its_first_entry_was_already_read(
+def test_docker_log_tail_that_overlaps_copied_entries_neither_loses_nor_repeats_output(
     drawn, read, tail
 ):
     entries = entries_of(drawn)
@@ -158,7 +158,7 @@ def test_single_resent_docker_log_line_is_written_once():
 
 
 @pytest.mark.parametrize("piece", [b"y\n", b"part of a long line"])
-def test_equal_docker_log_entries_with_one_timestamp_are_kept_if_they_may_be_new(piece):
+def test_repeated_docker_output_with_the_same_timestamp_is_not_dropped_as_a_duplicate(piece):
     # Either the clock is coarse from the start, or dockerd splits a line.
     first = [Entry(0, time(0), piece)] * 2
     lines = [Entry(0, time(number), b"x\n") for number in range(1, 100)]

@@ -47,7 +47,7 @@ def test_docker_create_request_has_the_container_name_id_labels_and_sandbox_moun
     assert made.mounts == [SANDBOX]
 
 
-def test_docker_environment_has_mesos_variables_no_path_and_framework_overrides():
+def test_docker_environment_has_mesos_variables_that_the_framework_can_override():
     spec = container_spec()
     spec.environment |= {"MESOS_TASK_ID": "t"}
     spec.command_environment = {"MESOS_TASK_ID": "mine"}
@@ -71,7 +71,7 @@ def test_custom_executor_in_docker_gets_the_agents_socket_mounted():
     assert MountPoint("/srv/docker/socket", "/mnt/mesos/agent", read_only=True) in made.mounts
 
 
-def test_init_is_not_requested_if_dockerd_has_none():
+def test_container_init_process_is_not_requested_if_dockerd_lacks_one():
     made = request(container_spec("exec server"), dockerd=Dockerd(has_init=False))
     assert made.host["init"] is False
     assert "TINI_KILL_PROCESS_GROUP" not in made.config["environment"]
@@ -176,7 +176,7 @@ def test_rlimits_that_docker_cannot_set_are_refused(rlimit, reason):
 # ---- Volumes ----------------------------------------------------------------------------------
 
 
-def test_persistent_volumes_are_mounts_and_relative_paths_are_in_the_sandbox():
+def test_persistent_volumes_become_docker_mounts_with_relative_paths_in_the_sandbox():
     key = VolumeKey("ads/x", "v1")
     spec = container_spec()
     spec.volumes = [VolumeMount(key, "data"), VolumeMount(key, "/d/", read_only=True)]
@@ -362,7 +362,7 @@ def test_invalid_docker_volume_name_is_rejected(name):
     assert refusal(with_named_volume(name)).endswith("name: is not a valid volume name")
 
 
-def test_a_local_volume_on_a_device_needs_a_privileged_agent():
+def test_local_docker_volume_on_a_device_needs_a_privileged_agent():
     container = with_named_volume("v", device="/dev/sdb")
     assert "allows privileged containers" in refusal(container)
     assert len(of_container(container, privileged=True).mounts) == 2
@@ -375,13 +375,13 @@ def test_an_empty_tty_info_gives_a_terminal_without_a_size():
     assert (made.config["tty"], made.window) == (True, None)
 
 
-def test_without_switch_user_the_image_chooses_the_user():
+def test_without_switch_user_a_docker_container_runs_as_the_images_user():
     spec = container_spec()
     spec.command.user = "nobody"
     assert "user" not in request(spec, switch_user=False).config
 
 
-def test_isolate_users_rejects_user_overrides_and_sandbox_relative_mounts():
+def test_isolate_users_flag_rejects_docker_user_overrides_and_sandbox_relative_mounts():
     made = request(isolate_users=True)
     assert (made.config["user"], made.host["security_opt"]) == ("1001:1002", ["no-new-privileges"])
     as_root, relative = container_info(), container_info()

@@ -61,7 +61,7 @@ async def test_nested_container_starts_in_its_parent_with_its_own_directory(scen
     assert shown.container_status.executor_pid == 1000
 
 
-async def test_container_session_uses_the_parents_sandbox_and_is_killed_when_ended(scene):
+async def test_container_session_uses_the_parents_sandbox_and_its_process_is_killed_on_close(scene):
     session = await scene.nested.open_session(scene.id("s"), WANTED)
     assert session is scene.nested.session(scene.id("s"))
     _, request, (_, stdio) = scene.host.request()
@@ -78,7 +78,7 @@ async def test_container_session_uses_the_parents_sandbox_and_is_killed_when_end
         scene.nested.session(scene.id("s"))
 
 
-async def test_launching_a_container_inside_a_session_is_rejected(scene):
+async def test_launching_a_container_inside_a_container_session_is_rejected(scene):
     session = await scene.nested.open_session(scene.id("s"), WANTED)
     with pytest.raises(InvalidValue, match=r"'c1\.s': is a session"):
         await scene.launch("s", "a")
@@ -229,7 +229,9 @@ def known_users(monkeypatch: pytest.MonkeyPatch, scene: NestedScene) -> None:
     )
 
 
-async def test_nested_container_runs_as_the_parents_user_unless_any_is_allowed(monkeypatch):
+async def test_nested_container_must_run_as_the_parents_user_unless_the_policy_allows_any_user(
+    monkeypatch,
+):
     scene = NestedScene()
     known_users(monkeypatch, scene)
     scene.world.core.state.containers["c1"].framework.info.user = "alice"
@@ -311,7 +313,7 @@ async def test_cancelling_the_nested_launch_request_does_not_abort_the_start(sce
     assert await over(scene, "a") == Exit(0)
 
 
-async def test_parent_exit_kills_descendants_and_is_reported_after_theirs(scene):
+async def test_nested_container_exit_is_reported_only_after_its_descendants_are_killed(scene):
     await scene.launch("m")
     await scene.launch("m", "z")
     await scene.launch("m", "z", "y")
@@ -354,7 +356,7 @@ async def test_pending_nested_launch_fails_when_the_top_level_container_exits(sc
         await launching
 
 
-async def test_top_level_container_accepts_only_sigterm_and_sigkill(scene):
+async def test_kill_call_for_a_top_level_container_accepts_only_sigterm_and_sigkill(scene):
     scene.nested.kill(scene.id())
     scene.nested.kill(scene.id(), TERM)
     assert scene.host.killed == [("c1", Signal.KILL), ("c1", Signal.TERM)]
@@ -450,7 +452,7 @@ async def test_nested_launch_is_rejected_if_the_warden_is_too_old(scene):
     assert scene.host.sent == []
 
 
-async def test_warden_loss_fails_pending_launches_and_ends_running_containers(scene):
+async def test_warden_loss_fails_pending_nested_launches_and_ends_running_containers(scene):
     await scene.launch("a")
     scene.host.silent = True
     scene.host.asked.clear()

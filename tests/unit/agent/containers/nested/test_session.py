@@ -58,7 +58,7 @@ async def scene() -> AsyncIterator[Scene]:
     made.close()
 
 
-async def test_session_output_stream_stays_open_until_the_process_exits(scene):
+async def test_container_session_output_stream_stays_open_until_the_process_exits(scene):
     reading = asyncio.create_task(scene.all())
     scene.out.write(b"out")
     scene.err.write(b"err")
@@ -76,7 +76,7 @@ async def test_session_output_stream_stays_open_until_the_process_exits(scene):
     assert b"".join(data for kind, data in found if kind is Kind.STDERR) == b"errmore"
 
 
-async def test_session_output_is_drained_and_ends_at_exit_even_if_pipes_stay_open(scene):
+async def test_container_session_output_is_drained_and_ends_at_exit_even_if_pipes_stay_open(scene):
     reading = asyncio.create_task(scene.all())
     await asyncio.sleep(0)
     scene.out.write(b"last")
@@ -84,7 +84,7 @@ async def test_session_output_is_drained_and_ends_at_exit_even_if_pipes_stay_ope
     assert await reading == [(Kind.STDOUT, b"last")]
 
 
-async def test_pipe_writes_after_exit_do_not_keep_the_session_stream_open(scene):
+async def test_pipe_writes_after_exit_do_not_keep_the_container_session_stream_open(scene):
     scene.out.write(b"last")
     scene.session.mark_exited()
     found = []
@@ -96,7 +96,7 @@ async def test_pipe_writes_after_exit_do_not_keep_the_session_stream_open(scene)
     assert found == [b"last"]
 
 
-async def test_terminal_writes_after_exit_do_not_keep_the_session_stream_open():
+async def test_terminal_writes_after_exit_do_not_keep_the_container_session_stream_open():
     session = Session((0, 0))
     process = os.open(session.stdio(os.getuid(), os.getgid())[0], os.O_RDWR | os.O_NOCTTY)
     session.close_child_fds()
@@ -113,7 +113,7 @@ async def test_terminal_writes_after_exit_do_not_keep_the_session_stream_open():
     session.close()
 
 
-async def test_continuous_session_output_yields_to_the_event_loop(scene):
+async def test_continuous_container_session_output_yields_to_the_event_loop(scene):
     turn = asyncio.Event()
     asyncio.get_running_loop().call_soon(turn.set)
     scene.out.write(b"x")
@@ -124,7 +124,7 @@ async def test_continuous_session_output_yields_to_the_event_loop(scene):
     assert turn.is_set()
 
 
-async def test_unread_session_output_applies_backpressure_to_the_process(scene):
+async def test_unread_container_session_output_applies_backpressure_to_the_process(scene):
     size = fcntl.fcntl(scene.out, fcntl.F_GETPIPE_SZ)
     os.set_blocking(scene.out.fileno(), False)
     assert scene.out.write(b"x" * size * 2) == size
@@ -134,7 +134,7 @@ async def test_unread_session_output_applies_backpressure_to_the_process(scene):
     assert (kind, len(data)) == (Kind.STDOUT, min(CHUNK_BYTES, size))
 
 
-async def test_session_subscribers_receive_output_and_the_end_notification(scene):
+async def test_container_session_subscribers_receive_output_and_the_end_notification(scene):
     first, second = Listener(), Listener()
     with scene.session.subscribe(first):
         scene.out.write(b"a")
@@ -151,7 +151,7 @@ async def test_session_subscribers_receive_output_and_the_end_notification(scene
         assert late.over
 
 
-async def test_number_of_clients_attached_to_a_session_is_limited(scene):
+async def test_number_of_clients_attached_to_a_container_session_is_limited(scene):
     with contextlib.ExitStack() as stack:
         for _ in range(MAX_LISTENERS):
             stack.enter_context(scene.session.subscribe(Listener()))
@@ -164,7 +164,7 @@ async def test_number_of_clients_attached_to_a_session_is_limited(scene):
         pass
 
 
-async def test_session_input_write_waits_for_the_reader_and_end_input_sends_eof(scene):
+async def test_container_session_input_write_waits_for_the_reader_and_end_input_sends_eof(scene):
     size = fcntl.fcntl(scene.input, fcntl.F_GETPIPE_SZ)
     content = os.urandom(size * 3)
     writing = asyncio.create_task(scene.session.write(content))
@@ -182,7 +182,7 @@ async def test_session_input_write_waits_for_the_reader_and_end_input_sends_eof(
 
 
 @pytest.mark.parametrize("what", ["close", "mark_exited", "reader"])
-async def test_blocked_input_write_fails_when_the_session_or_reader_closes(scene, what):
+async def test_blocked_input_write_fails_when_the_container_session_or_reader_closes(scene, what):
     size = fcntl.fcntl(scene.input, fcntl.F_GETPIPE_SZ)
     writing = asyncio.create_task(scene.session.write(b"x" * (size + 1)))
     await asyncio.sleep(0)
@@ -229,7 +229,7 @@ async def test_terminal_session_uses_one_resizable_pty_for_input_and_output():
     session.resize((1, 1))
 
 
-async def test_session_output_resumes_when_the_process_reopens_its_terminal():
+async def test_container_session_output_resumes_when_the_process_reopens_its_terminal():
     session = Session((0, 0))
     name = session.stdio(os.getuid(), os.getgid())[0]
     session.close_child_fds()
@@ -249,12 +249,12 @@ async def test_session_output_resumes_when_the_process_reopens_its_terminal():
     session.close()
 
 
-async def test_session_resize_without_a_terminal_is_rejected(scene):
+async def test_container_session_resize_without_a_terminal_is_rejected(scene):
     with pytest.raises(InvalidValue, match="the session has no terminal"):
         scene.session.resize((1, 1))
 
 
-async def test_only_one_client_may_write_session_input_at_a_time(scene):
+async def test_only_one_client_may_write_container_session_input_at_a_time(scene):
     with (
         scene.session.writing(),
         pytest.raises(Conflict, match="another client"),
@@ -265,7 +265,7 @@ async def test_only_one_client_may_write_session_input_at_a_time(scene):
         pass
 
 
-async def test_detached_session_is_closed_when_the_process_exits(scene):
+async def test_detached_container_session_is_closed_when_the_process_exits(scene):
     scene.session.detach()
     assert not scene.session.closed.done()
     scene.session.mark_exited()

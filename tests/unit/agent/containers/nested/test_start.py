@@ -119,7 +119,9 @@ async def test_nested_launch_timing_out_during_user_lookup_never_reaches_the_war
     await forgotten(scene)
 
 
-async def test_id_stays_reserved_while_a_timed_out_nested_launch_is_pending(scene, at_once):
+async def test_container_id_stays_reserved_while_a_timed_out_nested_launch_is_pending(
+    scene, at_once
+):
     with pytest.raises(Unavailable):
         await scene.launch("a")
     with pytest.raises(Conflict, match=r"c1\.a': a timed-out launch with this id is still being"):
@@ -133,7 +135,9 @@ async def test_id_stays_reserved_while_a_timed_out_nested_launch_is_pending(scen
         assert await waiting == Exit(9)
 
 
-async def test_session_starting_after_the_timeout_is_killed_and_closed(scene, at_once, tmp_path):
+async def test_container_session_starting_after_the_timeout_is_killed_and_closed(
+    scene, at_once, tmp_path
+):
     directory = directory_of(scene, tmp_path).parent.parent
     with pytest.raises(Unavailable, match=r"c1\.s': cannot be launched"):
         await scene.nested.open_session(scene.id("s"), WANTED)

@@ -48,7 +48,7 @@ async def scene() -> AsyncIterator[Scene]:
         process.wait()
 
 
-async def test_orphan_that_cleared_its_environment_is_still_killed(scene):
+async def test_orphaned_container_process_that_cleared_its_environment_is_still_killed(scene):
     scene.strays.kill_child("c1..a", scene.start())
     await scene.gone()
     assert scene.ended == {"c1..a": Exit(9)}
@@ -62,7 +62,7 @@ async def test_orphan_pid_reused_by_another_container_is_not_sent_sigkill(scene)
     assert scene.ended == {"c1..a": Exit(15)}
 
 
-async def test_kill_all_kills_top_level_and_nested_orphans(scene):
+async def test_kill_all_kills_top_level_and_nested_orphaned_containers(scene):
     for mark in ("c1", "c1..a"):
         scene.strays.add_child(mark, scene.start(mark))
     scene.strays.kill_all()

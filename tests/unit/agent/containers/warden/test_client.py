@@ -11,7 +11,7 @@ from agent.containers.warden.client import Attached
 
 
 @pytest.mark.parametrize(("version", "can"), [(1, False), (protocol.VERSION, True)])
-def test_warden_version_from_ready_message_determines_nested_support(version, can):
+def test_nested_container_support_depends_on_the_version_that_the_warden_reports(version, can):
     messages = [["have", "c1", 7], ["ended", "c2", 0], ["ready", version], ["started", "c3", 8]]
     with socket.socket(socket.AF_UNIX) as link:
         found = Attached(link, 1, messages, protocol.Unpacker()).version

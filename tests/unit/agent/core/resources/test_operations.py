@@ -64,7 +64,7 @@ def has(world):
     return world.core.state.total
 
 
-def test_reserve_without_an_operation_id_is_applied_with_no_update(world):
+def test_reserve_without_an_operation_id_is_applied_with_no_status_update(world):
     assert not apply(world, reserve(TWO))
     assert has(world) == TWO + amount(cpus=6, mem=1024)
     reported = registered(world)

@@ -194,7 +194,9 @@ def test_task_group_using_a_missing_volume_is_not_started(world):
     ids=["destroy", "create", "grow", "shrink"],
 )
 @pytest.mark.parametrize("whose", ["command", "task", "executor"])
-def test_task_using_a_volume_whose_operation_failed_is_lost(world, directories, whose, operation):
+def test_task_is_lost_if_an_earlier_operation_on_its_volume_failed(
+    world, directories, whose, operation
+):
     """Reject such tasks, because they may depend on the failed operation."""
     world.apply(create(ads_volume() + ads_volume("v2")))
     directories.full = True
@@ -228,7 +230,9 @@ def test_task_group_using_a_volume_whose_operation_failed_is_not_started(world, 
     assert [world.last(each).message[-13:] for each in ("t1", "t2")] == ["no space left"] * 2
 
 
-def test_volume_is_usable_again_after_reregistration(world, directories):
+def test_volume_blocked_by_a_failed_operation_is_usable_after_the_agent_reregisters(
+    world, directories
+):
     world.apply(create(ads_volume()))
     directories.full = True
     world.apply(destroy(ads_volume()))
@@ -255,7 +259,9 @@ def test_dropped_operations_are_reported_again_at_the_next_registration(world, d
     assert not world.core.register_call("v", 1).register.not_done
 
 
-def test_list_of_dropped_operations_in_register_is_bounded(monkeypatch, world, directories):
+def test_list_of_dropped_operations_in_an_agent_registration_is_bounded(
+    monkeypatch, world, directories
+):
     monkeypatch.setattr(operation_updates, "MAX_REMEMBERED", 2)
     directories.full = True
     world.apply(*(create(ads_volume(f"v{number}"), f"op{number}") for number in range(3)))
@@ -263,7 +269,7 @@ def test_list_of_dropped_operations_in_register_is_bounded(monkeypatch, world, d
     assert [each.latest_status.operation_id.value for each in reported] == ["op1", "op2"]
 
 
-def test_dropped_operation_naming_no_valid_volume_blocks_no_volume(world):
+def test_dropped_operation_without_a_valid_volume_id_leaves_existing_volumes_usable(world):
     broken = destroy(ads_volume())
     broken.destroy.volumes[0].disk.persistence.id = "a/b"
     world.apply(create(ads_volume()))
@@ -312,7 +318,7 @@ def test_agent_without_volumes_checkpoints_no_volumes_record(world):
     assert (Kind.VOLUMES, VOLUMES_KEY) not in world.records
 
 
-def test_create_is_rejected_by_an_agent_without_volume_support(monkeypatch):
+def test_volume_create_is_rejected_by_an_agent_without_volume_support(monkeypatch):
     monkeypatch.setattr(agent_core, "agent_info", agent_with_disk)
     world = VolumeWorld(AgentWorld().directories)
     (reported,) = world.apply(create(ads_volume()))

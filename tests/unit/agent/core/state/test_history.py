@@ -132,7 +132,7 @@ def test_oldest_completed_executors_are_evicted_over_the_task_limit(limit, left)
     assert [past.get(each) is not None for each in ("c1", "c3")] == [False, bool(left)]
 
 
-def test_readding_a_completed_executor_does_not_count_it_twice():
+def test_completed_executor_added_to_the_history_twice_is_counted_once():
     past, its, other = CompletedExecutors(2), executor("c1"), executor("c2")
     past.add(its)
     record_completion(task(its))

@@ -89,7 +89,7 @@ def test_retry_backoff_resets_for_each_new_status_update():
     assert s.streams.next_s() == s.clock.monotonic_s + FIRST_RETRY_S
 
 
-def test_terminal_state_behind_an_unacknowledged_update_is_sent_early():
+def test_unacknowledged_update_is_retried_early_to_report_that_the_task_has_terminated():
     s = Streams()
     s.add("1", pb.TASK_STARTING)
     s.add("2", pb.TASK_FINISHED)
@@ -98,7 +98,7 @@ def test_terminal_state_behind_an_unacknowledged_update_is_sent_early():
     assert s.sent[-1] == ("1", "TASK_FINISHED")
 
 
-def test_terminal_state_shortly_before_a_retry_is_sent_with_that_retry():
+def test_task_exit_shortly_before_a_status_update_retry_is_reported_in_that_retry():
     s = Streams()
     s.add("1", pb.TASK_STARTING)
     s.advance(FIRST_RETRY_S - TERMINAL_RETRY_S / 2)

@@ -52,7 +52,7 @@ def test_command_task_gets_its_volume_at_the_requested_path(world):
     assert world.specs()[0].volumes == [seen("mine")]
 
 
-def test_executor_volumes_mount_at_start_and_task_volumes_per_task(world):
+def test_executor_volumes_are_linked_at_its_start_and_task_volumes_at_task_launch(world):
     world.apply(create(ads_volume() + ads_volume("v2")))
     executor = using(executor_info(), ads_volume())
     world.run(using(for_executor("t1", executor), volume(ADS, 10, "v2", "other")))
@@ -109,7 +109,7 @@ def test_volume_link_failure_fails_the_whole_group_of_a_custom_executor(world):
     assert world.last("t1").state == world.last("t2").state == pb.TASK_FAILED
 
 
-def test_agent_leaves_volume_links_to_the_default_executor(world):
+def test_agent_does_not_link_volumes_for_tasks_of_the_default_executor(world):
     world.apply(create(ads_volume()))
     world.restart(default_executor=("python",))
     world.register()
@@ -161,7 +161,7 @@ def test_task_volume_is_rejected_for_an_executor_in_docker(with_docker):
     assert "attach it to the executor" in with_docker.last("t1").message
 
 
-def test_drain_terminates_an_executor_after_its_last_tasks_link_fails(world):
+def test_drain_terminates_an_executor_whose_last_task_fails_to_link_a_volume(world):
     world.apply(create(ads_volume()))
     world.run(for_executor("t0"))
     world.started("ex")

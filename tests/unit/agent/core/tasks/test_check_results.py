@@ -53,7 +53,7 @@ def fail(world: AgentWorld, times: int = 1) -> None:
 # ---- When -------------------------------------------------------------------------------
 
 
-def test_first_probe_waits_for_task_start_and_the_initial_delay():
+def test_first_health_probe_waits_for_task_start_and_the_initial_delay():
     world = AgentWorld()
     world.run(command("t", health_check=tcp()))
     world.advance(60)
@@ -75,7 +75,7 @@ def test_http_probe_uses_the_health_checks_url_and_timeout():
     assert probe.timeout_s == 7
 
 
-def test_next_probe_starts_one_interval_after_the_previous_ends():
+def test_next_health_probe_starts_one_interval_after_the_previous_ends():
     world = AgentWorld()
     checked(world, tcp(timeout_s=60))
     world.advance(2)
@@ -196,7 +196,7 @@ def test_health_success_resets_the_consecutive_failure_count():
 
 
 @pytest.mark.parametrize("failures", [0, 1])
-def test_first_failure_kills_the_task_if_the_threshold_is_zero_or_one(failures):
+def test_first_health_failure_kills_the_task_if_the_threshold_is_zero_or_one(failures):
     world = AgentWorld()
     health = tcp(delay_s=5)
     health.consecutive_failures = failures
@@ -270,7 +270,7 @@ def results(world: AgentWorld) -> list[bool | None]:
     ]
 
 
-def test_general_check_reports_each_result_change_and_never_kills():
+def test_non_health_check_reports_each_result_change_and_never_kills_the_task():
     world = AgentWorld()
     checked(world, check=tcp_check())
     world.advance(2)
@@ -283,7 +283,7 @@ def test_general_check_reports_each_result_change_and_never_kills():
     assert world.kills() == []
 
 
-def test_timed_out_general_check_reports_an_empty_result():
+def test_timed_out_non_health_check_reports_an_empty_result():
     world = AgentWorld()
     checked(world, check=tcp_check())
     world.advance(2 + 3)
@@ -315,7 +315,7 @@ def test_timed_out_general_check_reports_an_empty_result():
         (CheckInfo(type=CheckInfo.TCP, tcp=CheckInfo.Tcp(port=80)), 0, "tcp { succeeded: false }"),
     ],
 )
-def test_all_updates_have_the_check_type_but_only_check_updates_have_the_result(
+def test_check_result_appears_only_in_the_status_update_that_the_check_triggered(
     check, value, reported
 ):
     world = AgentWorld()
@@ -334,7 +334,7 @@ def test_all_updates_have_the_check_type_but_only_check_updates_have_the_result(
     ]
 
 
-def test_update_carries_both_health_and_general_check_results():
+def test_status_update_carries_both_health_and_non_health_check_results():
     world = AgentWorld()
     checked(world, tcp(), tcp_check(delay_seconds=3))
     world.advance(3)

@@ -59,7 +59,7 @@ def test_container_over_its_limit_is_killed_and_reports_the_limitation():
     assert last.exit_status.signal == 9
 
 
-def test_limit_reached_during_a_kill_still_gives_task_killed():
+def test_resource_limit_reached_during_a_kill_still_gives_task_killed():
     world = AgentWorld()
     running(world)
     world.kill("t")
@@ -179,7 +179,7 @@ def test_events_for_unknown_containers_are_dropped():
     ]
 
 
-def test_core_counts_tasks_with_unacknowledged_updates():
+def test_agent_core_counts_tasks_with_unacknowledged_updates():
     world = AgentWorld()
     running(world, "a")
     world.run(command("b"))
@@ -237,7 +237,7 @@ def hurt(world: AgentWorld, message: str = "a child was killed") -> None:
     world.collect()
 
 
-def test_non_fatal_limitation_is_reported_and_the_task_keeps_running():
+def test_non_fatal_resource_limitation_is_reported_and_the_task_keeps_running():
     world = AgentWorld()
     running(world)
     hurt(world)
@@ -252,7 +252,7 @@ def test_non_fatal_limitation_is_reported_and_the_task_keeps_running():
     assert world.last("t").message == "Command exited with status 0"
 
 
-def test_failure_message_includes_an_earlier_non_fatal_limitation():
+def test_failure_message_includes_an_earlier_non_fatal_resource_limitation():
     world = AgentWorld()
     running(world)
     hurt(world)
@@ -263,7 +263,7 @@ def test_failure_message_includes_an_earlier_non_fatal_limitation():
     assert not world.last("t").HasField("reason")
 
 
-def test_non_fatal_limitation_of_an_unknown_container_is_dropped():
+def test_non_fatal_resource_limitation_of_an_unknown_container_is_dropped():
     world = AgentWorld()
     world.core.on_container_limited(
         "unknown",
@@ -333,7 +333,7 @@ def test_status_has_the_agent_ip_only_for_host_network_containers(container, fou
     assert addresses == (["10.0.0.2"] if found else [])
 
 
-def test_addresses_of_an_unknown_container_are_dropped():
+def test_ip_addresses_of_an_unknown_container_are_dropped():
     world = AgentWorld()
     world.core.on_container_addressed("nobody", ("10.213.0.2",))
     world.collect()

@@ -130,7 +130,7 @@ def test_grace_period_comes_from_the_kill_then_the_task_then_the_default(
         assert signals(world) == ["KILL"]
 
 
-def test_a_second_kill_may_only_shorten_the_grace():
+def test_a_second_kill_may_only_shorten_the_grace_period():
     world = AgentWorld()
     running(world)
     world.kill("t", grace_s=10)

@@ -35,7 +35,7 @@ def running_for(world: AgentWorld, *tasks: pb.TaskInfo) -> AgentWorld:
     return world
 
 
-def test_overdue_task_is_killed_via_its_executor_and_reported_as_failed():
+def test_task_past_its_deadline_is_killed_via_its_executor_and_reported_as_failed():
     world = running_for(AgentWorld(), limited("a"))
     world.advance(59.9)
     assert told_kills(world) == []
@@ -52,7 +52,7 @@ def test_overdue_task_is_killed_via_its_executor_and_reported_as_failed():
     assert [task.key[1] for task in world.core.state.tasks.values()] == ["first"]
 
 
-def test_overdue_short_task_gets_the_short_task_limit_message():
+def test_custom_executor_task_over_the_short_task_time_limit_reports_that_limit():
     world = running_for(AgentWorld(), limited("a", 1.5, short=True))
     world.advance(1.5)
     world.report("ex", status("a", pb.TASK_FAILED, uuid(9)))
@@ -82,7 +82,7 @@ def test_executor_ignoring_a_deadline_kill_is_killed_with_all_its_tasks():
     assert last.message == "Executor did not end task 'a' after its max_completion_time"
 
 
-def test_earlier_kill_keeps_its_grace_past_the_deadline_then_escalates():
+def test_completion_deadline_does_not_shorten_the_grace_period_of_an_earlier_kill():
     world = running_for(AgentWorld(kill_grace_s=3), limited("a"))
     world.advance(50)
     world.kill("a", grace_s=20)
@@ -131,7 +131,7 @@ def test_completion_deadline_and_its_failure_reason_survive_an_agent_restart():
     assert world.last("a").reason == REASON.REASON_MAX_COMPLETION_TIME_REACHED
 
 
-def test_overdue_short_command_task_gets_the_short_task_limit_message():
+def test_command_task_over_the_short_task_time_limit_reports_that_limit():
     world = AgentWorld()
     limit = pb.DurationInfo(nanoseconds=10**9)
     world.run(command("t", max_completion_time=limit, short=True))

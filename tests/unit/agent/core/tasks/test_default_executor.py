@@ -36,7 +36,7 @@ def shut_down(world):
     return world.executor_event_types("ex").count("SHUTDOWN")
 
 
-def test_default_executor_runs_as_the_agent_in_the_framework_users_sandbox(world):
+def test_default_executor_runs_as_the_agents_user_in_the_framework_users_sandbox(world):
     world.run_group(*group("a"))
     (spec,) = world.specs()
     assert (spec.executable, tuple(spec.argv)) == (PROGRAM[0], PROGRAM)
@@ -52,7 +52,7 @@ def test_task_group_is_a_task_error_if_the_agent_has_no_default_executor():
     assert "no default executor" in world.last("a").message
 
 
-def test_default_executor_shuts_down_after_its_last_task_and_rejects_groups(world):
+def test_default_executor_shuts_down_after_its_last_task_and_rejects_new_task_groups(world):
     running(world, "a", "b")
     world.report("ex", status("a", pb.TASK_FINISHED))
     assert shut_down(world) == 0

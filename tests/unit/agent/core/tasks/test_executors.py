@@ -89,7 +89,7 @@ def test_subscription_of_an_unknown_executor_is_rejected():
     assert "nobody" in refusal
 
 
-def test_executor_update_gets_agent_fields_and_is_acknowledged_and_forwarded():
+def test_executor_update_is_acknowledged_and_forwarded_with_agent_and_executor_ids():
     world = subscribed("a")
     assert world.report("ex", status("a", pb.TASK_RUNNING, data=b"d", message="m")) is None
     acknowledged = world.executor_events("ex")[-1].acknowledged
@@ -123,7 +123,7 @@ def test_updates_after_a_terminal_state_are_acknowledged_and_dropped():
     assert world.drops() == ["update after the end", "update of an unknown task"]
 
 
-def test_a_late_update_never_moves_the_latest_state_back():
+def test_late_status_update_never_reverts_the_tasks_latest_state():
     world = subscribed("a")
     world.report("ex", status("a", pb.TASK_KILLING, uuid(1)))
     world.acknowledge("a")
@@ -341,7 +341,7 @@ def test_conflicting_executor_info_under_the_same_id_is_a_task_error():
     assert "differs" in world.last("b").message
 
 
-def test_executor_whose_id_a_command_task_uses_is_reported_as_exited():
+def test_executor_with_the_same_id_as_a_command_task_is_reported_as_exited():
     world = AgentWorld()
     launch = agent_pb2.Event.RunTasks(
         framework_info=world.framework,

@@ -51,7 +51,7 @@ def ends(world: AgentWorld, *task_ids: str) -> set[tuple[str, str]]:
     }
 
 
-def test_group_starts_one_executor_sized_for_all_tasks_with_one_event():
+def test_task_group_is_sent_in_one_event_to_an_executor_sized_for_all_its_tasks():
     world = AgentWorld()
     world.run_group(*group("a", "b"))
     (spec,) = world.specs()
@@ -143,7 +143,7 @@ def test_all_tasks_of_a_group_are_checkpointed_in_one_step():
     assert sorted(tasks) == ["a", "b"]
 
 
-def test_duplicate_launch_of_a_group_is_dropped():
+def test_duplicate_launch_of_a_task_group_is_dropped():
     world = AgentWorld()
     world.run_group(*group("a", "b"))
     world.run_group(*group("a", "b"), new=())
@@ -160,7 +160,7 @@ def test_whole_group_is_rejected_if_one_task_id_is_in_use():
     assert [spec.executor_id for spec in world.specs()] == ["b"]
 
 
-def test_group_for_an_exited_executor_is_dropped_without_restarting_it():
+def test_task_group_for_an_exited_executor_is_dropped_without_an_executor_restart():
     world = AgentWorld()
     world.framework = framework_info(CAPABILITY.PARTITION_AWARE)
     world.run_group(*group("a", "b"), new=())
@@ -168,7 +168,7 @@ def test_group_for_an_exited_executor_is_dropped_without_restarting_it():
     assert world.specs() == []
 
 
-def test_group_for_a_terminating_executor_is_lost():
+def test_task_group_for_a_terminating_executor_is_lost():
     world = subscribed("a")
     world.shut_down_executor("ex")
     world.run_group(*group("b", "c"), new=())
@@ -206,7 +206,7 @@ def test_one_invalid_task_fails_every_task_of_the_group(tasks, state, reason):
     assert len(world.calls(agent_pb2.Call.EXECUTOR_EXITED)) == 1
 
 
-def test_draining_agent_drops_a_new_group():
+def test_draining_agent_drops_a_new_task_group():
     world = AgentWorld()
     drain = agent_pb2.Event.Drain(config=pb.DrainConfig())
     world.master(agent_pb2.Event(type=agent_pb2.Event.DRAIN, drain=drain))

@@ -76,7 +76,7 @@ def test_preempted_undelivered_task_reports_the_reason(world):
 
 
 @pytest.mark.parametrize("state", [pb.TASK_FINISHED, pb.TASK_FAILED])
-def test_task_that_ends_on_its_own_during_preemption_is_not_preempted(custom, state):
+def test_task_that_ends_on_its_own_during_preemption_has_no_preemption_reason(custom, state):
     custom.kill("t", **CAUSE)
     custom.report("ex", status("t", state, b"2" * 16))
     assert custom.last("t").state == state

@@ -115,7 +115,7 @@ def test_nested_container_resources_limits_and_uris_are_rejected_naming_the_fiel
             nested.parse_spec(missing, nothing)
 
 
-def test_session_terminal_size_is_parsed_and_range_checked():
+def test_nested_container_session_terminal_size_is_parsed_and_range_checked():
     def terminal(tty: pb.TTYInfo) -> nested.Size | None:
         return nested.parse_spec(COMMAND, pb.ContainerInfo(tty_info=tty), session=True).terminal
 
@@ -132,7 +132,7 @@ def outer(world: AgentWorld, executor_id: str) -> ParentContext:
     return nested.parent_context(state, state.containers[world.container(executor_id)])
 
 
-def test_parent_context_of_a_command_has_its_user_sandbox_and_environment():
+def test_command_task_provides_its_user_sandbox_and_environment_to_nested_containers():
     world = AgentWorld()
     task = command("t1", "env")
     task.command.environment.variables.add(name="GIVEN", value="1")
@@ -144,7 +144,7 @@ def test_parent_context_of_a_command_has_its_user_sandbox_and_environment():
     assert found.environment["MESOS_TASK_ID"] == "t1"
 
 
-def test_parent_context_of_an_executor_is_available_even_without_tasks():
+def test_executor_without_tasks_still_provides_its_environment_to_nested_containers():
     world = AgentWorld()
     own = pb.CommandInfo(value="./executor", user="bob")
     world.run(for_executor("t1", executor_info(command=own)))
@@ -156,7 +156,7 @@ def test_parent_context_of_an_executor_is_available_even_without_tasks():
 
 
 @pytest.mark.parametrize("kind", [Kind.FRAMEWORK, Kind.TASK])
-def test_parent_whose_user_record_is_corrupt_rejects_nested_containers(kind):
+def test_parent_container_whose_user_record_is_corrupt_rejects_nested_containers(kind):
     world = AgentWorld()
     world.run(command("t1"), for_executor("t2"))
     for name in ("t1", "ex"):

@@ -183,13 +183,13 @@ def test_cgroup_v1_limit_write_order_keeps_memsw_at_or_above_the_memory_limit(tr
     assert names == (wanted if grows else wanted[::-1])
 
 
-def test_v2_limit_swap_sets_swap_max_to_zero(tree):
+def test_cgroup_v2_limit_swap_sets_swap_max_to_zero(tree):
     memory = made(tree, Memory, 2, limit_swap=True)
     memory.prepare(container())
     assert read(memory, "c1", "memory.swap.max") == "0"
 
 
-def test_v1_ebusy_on_shrink_keeps_the_hard_limit_and_lowers_the_soft_one(tree):
+def test_cgroup_v1_ebusy_on_memory_shrink_lowers_only_the_soft_limit(tree):
     memory = made(tree, Memory, 1)
     memory.prepare(container(resources="mem:128"))
     tree.refuse["memory.limit_in_bytes"] = errno.EBUSY
@@ -201,7 +201,7 @@ def test_v1_ebusy_on_shrink_keeps_the_hard_limit_and_lowers_the_soft_one(tree):
     assert read(memory, "c1", LIMIT[1]) == str(64 * MIB)
 
 
-def test_v2_memory_limit_is_not_lowered_to_near_current_usage(tree):
+def test_cgroup_v2_memory_limit_is_not_lowered_to_near_current_usage(tree):
     memory = made(tree, Memory, 2)
     memory.prepare(container(resources="mem:128"))
     put(memory, "c1", USED[2], str(62 * MIB))
@@ -221,7 +221,9 @@ def test_v2_memory_limit_is_not_lowered_to_near_current_usage(tree):
     ],
     ids=["clean", "dirty", "tmpfs"],
 )
-def test_v2_limit_shrinks_below_usage_only_if_the_excess_is_clean_cache(tree, stat_mb, limit_mb):
+def test_cgroup_v2_memory_limit_shrinks_below_usage_only_if_the_excess_is_clean_cache(
+    tree, stat_mb, limit_mb
+):
     memory = made(tree, Memory, 2)
     memory.prepare(container(resources="mem:100"))
     put(memory, "c1", USED[2], str(98 * MIB))
@@ -230,7 +232,7 @@ def test_v2_limit_shrinks_below_usage_only_if_the_excess_is_clean_cache(tree, st
     assert read(memory, "c1", LIMIT[2]) == str(limit_mb * MIB)
 
 
-def test_v2_parent_memory_low_is_the_sum_of_memory_allocated_below(tree):
+def test_cgroup_v2_parent_memory_low_is_the_sum_of_memory_allocated_below(tree):
     memory, other = made(tree, Memory, 2), made(tree, Memory, 2, agent_id="other")
 
     def protected_mb():
@@ -315,7 +317,7 @@ def test_oom_kill_within_the_limit_is_reported_as_agent_out_of_memory(tree, vers
     assert limitation.message.endswith("of the task, which is still running")
 
 
-def test_v1_counts_oom_kills_in_the_tasks_own_child_cgroups(tree):
+def test_cgroup_v1_counts_oom_kills_in_the_tasks_own_child_cgroups(tree):
     memory = made(tree, Memory, 1)
     memory.prepare(container())
     own = memory.group("c1").child("own")
@@ -349,7 +351,7 @@ def test_pids_limit_is_set_only_if_the_flag_is_given(tree, version):
 # ---- cpuset ---------------------------------------------------------------------------------
 
 
-def test_v1_containers_without_whole_cores_share_one_cpuset(tree):
+def test_cgroup_v1_containers_without_exclusive_cores_share_one_cpuset(tree):
     cpuset = made(tree, Cpuset, 1)
     one, two = cpuset.prepare(container("c1")), cpuset.prepare(container("c2"))
     assert one == two
@@ -358,7 +360,7 @@ def test_v1_containers_without_whole_cores_share_one_cpuset(tree):
 
 
 @pytest.mark.parametrize("version", [1, 2])
-def test_whole_cores_are_removed_from_shared_cpusets_and_then_returned(tree, version):
+def test_exclusive_cores_leave_the_shared_cpuset_until_their_container_is_removed(tree, version):
     cpuset = made(tree, Cpuset, version)
     others = cpuset.prepare(container("c1"))
     mine = cpuset.prepare(container("c2", "cpus:2", whole_cores="true"))
@@ -371,7 +373,7 @@ def test_whole_cores_are_removed_from_shared_cpusets_and_then_returned(tree, ver
 
 
 @pytest.mark.parametrize("version", [1, 2])
-def test_last_shared_core_is_never_given_out_as_a_whole_core(tree, version):
+def test_last_shared_core_is_never_assigned_exclusively(tree, version):
     cpuset = made(tree, Cpuset, version)
     cpuset.prepare(container("c1", "cpus:2", whole_cores="yes"))
     with pytest.raises(InsufficientResources, match="2 whole cores requested, 1 available"):
@@ -394,7 +396,7 @@ def test_invalid_whole_cores_label_is_rejected_with_a_reason(tree, resources, va
 
 
 @pytest.mark.parametrize("version", [1, 2])
-def test_whole_core_assignments_are_recovered_after_a_restart(tree, version):
+def test_exclusive_core_assignments_are_recovered_after_a_restart(tree, version):
     first = made(tree, Cpuset, version)
     first.prepare(container("c1", "cpus:2", whole_cores="true"))
     first.prepare(container("c2", "cpus:1"))

@@ -44,7 +44,7 @@ def test_failed_cgroup_operations_name_the_action_path_and_reason(tmp_path):
         above.children()
 
 
-def test_tree_lists_the_deepest_cgroups_first(tmp_path):
+def test_cgroup_tree_lists_the_deepest_cgroups_first(tmp_path):
     (tmp_path / "a" / "b").mkdir(parents=True)
     names = [each.path.removeprefix(f"{tmp_path}") for each in Group(str(tmp_path)).tree()]
     assert names == ["/a/b", "/a", ""]

@@ -50,7 +50,7 @@ def kernel_kills(tree: FakeTree, version: int, how_many: int, container_id: str 
     path.write_text(text.format(how_many))
 
 
-def test_prepare_returns_one_cgroup_to_enter_per_hierarchy(tree, version):
+def test_isolator_prepare_returns_one_cgroup_to_enter_per_hierarchy(tree, version):
     made = isolator(tree, version)
     enter = made.prepare(container()).enter
     assert len(enter) == len(set(enter)) == {1: 7, 2: 1}[version]
@@ -210,7 +210,7 @@ def test_oom_kill_of_a_child_is_reported_once_while_the_task_runs(tree, version)
     assert "killed 1 process" in again.message
 
 
-def test_oom_report_waits_for_a_slowly_dying_victim(tree, version):
+def test_oom_kill_is_reported_only_after_the_killed_process_has_exited(tree, version):
     limitation: list = []
     made = isolator(tree, version)
     tree.enter(7, *made.prepare(container()).enter)

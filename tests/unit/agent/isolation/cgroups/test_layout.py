@@ -26,7 +26,7 @@ def where(tree: FakeTree, layout) -> dict[str, str]:
     }
 
 
-def test_v1_layout_has_a_cgroup_with_the_full_agent_id_in_each_hierarchy(tree):
+def test_cgroup_v1_layout_has_a_cgroup_with_the_full_agent_id_in_each_hierarchy(tree):
     layout = tree.v1()
     assert where(tree, layout)["memory"] == "memory/mesos_py/agent-S0"
     assert where(tree, layout)["io"] == "blkio/mesos_py/agent-S0"
@@ -35,7 +35,7 @@ def test_v1_layout_has_a_cgroup_with_the_full_agent_id_in_each_hierarchy(tree):
     assert layout.hierarchies["cpu"].agent.exists()
 
 
-def test_v2_enables_controllers_down_to_container_cgroups(tree):
+def test_cgroup_v2_enables_controllers_down_to_container_cgroups(tree):
     layout = tree.v2()
     layout.make()
     assert set(layout.hierarchies) == {"cpu", "memory", "pids", "cpuset", "io"}
@@ -46,7 +46,7 @@ def test_v2_enables_controllers_down_to_container_cgroups(tree):
     assert made.has("io.max")
 
 
-def test_hybrid_layout_uses_each_controller_from_its_own_hierarchy(tree):
+def test_hybrid_cgroup_layout_uses_each_controller_from_its_own_hierarchy(tree):
     tree.v2_controllers = ("memory", "pids")
     layout = tree.hybrid(("cpu", "cpuacct", "freezer"))
     assert {name: place.version for name, place in layout.hierarchies.items()} == {
@@ -128,7 +128,7 @@ def test_process_that_cannot_be_moved_to_another_cgroup_is_reported(tree):
         layout.make()
 
 
-def test_agent_started_in_its_predecessors_leaf_uses_the_same_cgroups(tree):
+def test_agent_restarted_inside_its_leaf_cgroup_uses_the_same_cgroups(tree):
     first = delegated(tree, 10)
     first.make()
     tree.own_v2 = f"/unit.service/{LEAF}"
@@ -137,7 +137,7 @@ def test_agent_started_in_its_predecessors_leaf_uses_the_same_cgroups(tree):
     assert where(tree, second) == where(tree, first)
 
 
-def test_agent_in_a_top_level_leaf_creates_cgroups_under_the_root(tree):
+def test_agent_in_a_top_level_leaf_cgroup_creates_cgroups_under_the_root(tree):
     tree.own_v2 = f"/{LEAF}"
     assert where(tree, tree.v2())["cpu"] == "unified/mesos_py/agent-S0"
 
@@ -158,14 +158,14 @@ def test_rejected_subtree_control_write_names_file_and_value(tree):
 # ---- The end ------------------------------------------------------------------------------
 
 
-def test_remove_deletes_all_of_the_agents_cgroups(tree):
+def test_cgroup_layout_removal_deletes_all_of_the_agents_cgroups(tree):
     layout = tree.v1()
     layout.make()
     layout.remove()
     assert tree.groups() == []
 
 
-def test_remove_keeps_the_cgroups_of_other_agents(tree):
+def test_cgroup_layout_removal_keeps_the_cgroups_of_other_agents(tree):
     mine, others = tree.v1(), tree.v1(agent_id="agent-S01")
     mine.make()
     others.make()
@@ -174,7 +174,7 @@ def test_remove_keeps_the_cgroups_of_other_agents(tree):
     assert others.hierarchies["cpu"].agent.exists()
 
 
-def test_remove_keeps_the_cgroups_of_running_containers(tree):
+def test_cgroup_layout_removal_keeps_the_cgroups_of_running_containers(tree):
     layout = tree.v1()
     layout.make()
     running = layout.hierarchies["cpu"].agent.child("c1")

@@ -61,7 +61,7 @@ def test_each_kernel_oom_notification_triggers_one_check(watch, looks):
     assert looks.seen.empty()
 
 
-def test_oom_check_is_repeated_after_the_delay_it_returns(watch, looks):
+def test_oom_check_that_returns_a_delay_is_run_again(watch, looks):
     one, fd = notice()
     watch.add("c1", one)
     looks.answers = [0.001, 0.001, None]

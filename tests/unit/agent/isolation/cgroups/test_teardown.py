@@ -43,7 +43,7 @@ def test_teardown_kills_all_processes_in_the_cgroup_and_its_children(tree):
     assert sorted(tree.killed) == [7, 8, 9]
 
 
-def test_v1_kills_under_the_freezer_and_v2_uses_cgroup_kill(tree):
+def test_cgroup_teardown_uses_the_freezer_on_v1_and_cgroup_kill_on_v2(tree):
     group = group_of(tree, 7)
     tree.writes.clear()
     ending(tree).end(group)
@@ -53,7 +53,7 @@ def test_v1_kills_under_the_freezer_and_v2_uses_cgroup_kill(tree):
         assert tree.writes == [("cgroup.kill", "1")]
 
 
-def test_v2_without_cgroup_kill_falls_back_to_the_freezer(tree):
+def test_cgroup_v2_teardown_without_cgroup_kill_falls_back_to_the_freezer(tree):
     if tree.version == 1:
         return
     group = group_of(tree, 7)
@@ -103,7 +103,7 @@ def test_removing_a_busy_cgroup_raises_and_succeeds_once_it_is_empty(tree):
     assert not group.exists()
 
 
-def test_remove_also_deletes_child_cgroups(tree):
+def test_cgroup_removal_also_deletes_child_cgroups(tree):
     group = group_of(tree)
     group.child("own").make()
     group.child("own", "more").make()

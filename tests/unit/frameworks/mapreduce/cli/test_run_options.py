@@ -22,7 +22,7 @@ def test_split_args_separates_double_dash_options_from_hadoop_options():
     assert hadoops == ["-input", "in", "-mapper", "cat", "-output", "out"]
 
 
-def test_double_dash_word_after_a_hadoop_option_is_its_value():
+def test_double_dash_argument_after_a_hadoop_option_is_its_value():
     ours, hadoops = split_args(["-cmdenv", "--local=1", "-mapper", "--quiet"])
     assert ours == []
     assert hadoops == ["-cmdenv", "--local=1", "-mapper", "--quiet"]
@@ -108,7 +108,7 @@ def test_invalid_tracker_flag_is_rejected_by_name(given):
     assert caught.value.field == next(iter(given)).replace("_", "-")
 
 
-def test_too_many_min_slots_are_rejected():
+def test_too_many_tracker_min_slots_are_rejected():
     with pytest.raises(InvalidValue) as caught:
         options_of(flags(min_slots="1000001"))
     assert (caught.value.field, caught.value.value) == ("--min-slots", 1000001)

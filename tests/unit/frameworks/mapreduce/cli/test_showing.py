@@ -191,7 +191,7 @@ def test_row_of_an_unstarted_task_has_no_host():
     assert (row["host"], row["attempts"], row["time"]) == ("", 0, "")
 
 
-def test_tasks_are_sorted_failed_first_and_done_last():
+def test_task_listing_is_sorted_failed_first_and_done_last():
     found = status.sort_by_state(
         [task("done"), task("waiting", number=1), task("failed", number=2)]
     )

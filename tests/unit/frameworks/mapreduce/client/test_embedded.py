@@ -76,7 +76,9 @@ def fail_start_up(monkeypatch: pytest.MonkeyPatch, error: type[BaseException]) -
 
 
 @pytest.mark.parametrize("error", [RuntimeError, KeyboardInterrupt])
-def test_failed_resume_keeps_the_job_and_its_framework(tmp_path: Path, error: type[BaseException]):
+def test_failed_embedded_tracker_restart_keeps_the_stored_job_and_framework(
+    tmp_path: Path, error: type[BaseException]
+):
     state = tmp_path / "state"
     with FakeWorkers(AGENTS, lambda work: None) as cluster:
         first = Tracker(TrackerOptions(master=cluster.address, state=str(state)))
@@ -99,7 +101,7 @@ def test_failed_resume_keeps_the_job_and_its_framework(tmp_path: Path, error: ty
             assert client.view(JOB).state in ("waiting", "running")
 
 
-def test_failed_start_up_removes_a_newly_created_state_directory(
+def test_failed_embedded_tracker_startup_removes_a_newly_created_state_directory(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ):
     fail_start_up(monkeypatch, RuntimeError)

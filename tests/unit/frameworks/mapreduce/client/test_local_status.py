@@ -54,7 +54,7 @@ def test_progress_averages_tasks_and_counters_sum_done_and_running_ones():
     assert view.counters == {"g": {"n": 5}}
 
 
-def test_a_failed_attempt_counts_and_the_task_waits_again():
+def test_failed_attempt_is_counted_in_the_job_status_and_the_task_waits_again():
     made = book()
     made.started(attempt("m", 0), 11.0)
     made.ended(attempt("m", 0), FAILURE, 12.0)

@@ -72,7 +72,7 @@ def test_last_value_of_a_property_wins_under_its_old_or_new_name():
     assert found.reduces == 5
 
 
-def test_attached_custom_and_empty_properties_are_parsed():
+def test_dash_d_option_accepts_an_attached_property_and_an_empty_value():
     found = parse([*NEEDED, "-Dmy.own=a=b", "-D", "empty="])
     assert found.conf["my.own"] == "a=b"
     assert found.conf["empty"] == ""
@@ -123,7 +123,7 @@ def test_same_file_given_twice_is_shipped_once():
 
 
 @pytest.mark.parametrize("text", ["a#", "a#b/c", "#b"])
-def test_invalid_link_name_fragment_is_rejected(text):
+def test_invalid_shipped_file_link_name_fragment_is_rejected(text):
     assert refused("-files", text).value == text
 
 
@@ -154,7 +154,7 @@ def test_unsupported_partitioner_or_format_lists_the_supported_ones():
     assert "TextOutputFormat" in refused("-outputformat", "NullOutputFormat").reason
 
 
-def test_formats_are_accepted_by_class_or_short_name():
+def test_streaming_formats_are_accepted_by_class_or_short_name():
     found = parse([*NEEDED, "-inputformat", "org.apache.hadoop.mapred.TextInputFormat"])
     assert found.input_format == "text"
     assert parse([*NEEDED, "-outputformat", "TextOutputFormat"]).output_format == "text"

@@ -95,7 +95,7 @@ def test_local_script_that_is_not_shipped_is_rejected(here, command):
     assert job("-reducer", "m.py arg", "-file", "m.py")[0].reducer.command == "m.py arg"
 
 
-def test_path_and_absolute_commands_are_accepted_unchanged(here):
+def test_streaming_commands_on_the_search_path_or_with_absolute_paths_are_left_unchanged(here):
     (here / "cat").touch()
     made, _ = job("-reducer", "/usr/bin/env cat", "-combiner", "cat")
     assert made.reducer.command == "/usr/bin/env cat"

@@ -73,7 +73,7 @@ class RecordingDisplay(Display):
         return [call[1] for call in self.calls if call[0] == "note"]
 
 
-def test_watch_returns_the_final_view_when_the_job_ends():
+def test_job_watch_returns_the_final_status_when_the_job_ends():
     display = RecordingDisplay()
     found = watch(Job(view("running"), view("succeeded")), display, Interrupts())
     assert found is not None
@@ -113,7 +113,7 @@ def test_first_signal_kills_the_job_once_and_prints_a_note():
     assert f"SIGINT: killing {JOB}; repeat to exit without waiting" in display.notes()
 
 
-def test_second_signal_returns_without_waiting_for_the_job():
+def test_second_signal_ends_the_job_watch_without_waiting_for_the_job():
     asked, display = Interrupts(), RecordingDisplay()
     asked.handle(signal.SIGINT, None)
     asked.handle(signal.SIGINT, None)

@@ -25,7 +25,7 @@ def shell_with(agents: int = 1, cpus: float = 2.1) -> Shell:
     return shell
 
 
-def test_job_succeeds_after_maps_then_reduces_then_part_commits():
+def test_job_succeeds_after_maps_then_reduces_then_output_commits():
     shell = shell_with()
     job = shell.submit(spec(reduces=2), splits(3))
     assert shell.asks
@@ -213,7 +213,7 @@ def test_killed_job_finishes_after_the_stop_timeout_if_attempts_hang():
     assert shell.finishes
 
 
-def test_task_is_rerun_when_its_part_is_missing_at_commit():
+def test_task_is_rerun_when_its_output_file_is_missing_at_commit():
     shell = shell_with()
     shell.submit(spec(reduces=0), splits(1))
     shell.offer()
@@ -290,7 +290,7 @@ def test_tasks_are_spread_evenly_over_agents():
     assert sorted(shell.agent_of.values()) == ["a0", "a1", "a2"]
 
 
-def test_invalid_submit_view_and_drop_calls_are_rejected():
+def test_invalid_job_submit_view_and_drop_calls_are_rejected():
     core = SchedulerCore(options())
     with pytest.raises(InvalidValue, match="maxattempts"):
         core.submit(spec(mapreduce__map__maxattempts="none"), splits(1), 0)

@@ -118,7 +118,7 @@ def test_file_listing_and_entry_report_type_and_size(tmp_path, memory, root):
 
 
 @pytest.mark.parametrize("root", ["file", "memory"])
-def test_move_creates_parents_overwrites_and_is_idempotent(tmp_path, memory, root):
+def test_file_move_creates_parents_overwrites_and_is_idempotent(tmp_path, memory, root):
     base = f"{tmp_path}/d" if root == "file" else "/d"
     fs, _ = files.resolve(base if root == "file" else "memory:///d", {})
     fs.makedirs(base)
@@ -184,7 +184,9 @@ def unreliable():
 
 @pytest.mark.parametrize("before", [None, b"old one"])
 @pytest.mark.parametrize("step", ["moving", "copying", "removing"])
-def test_move_interrupted_by_a_crash_loses_no_data_and_can_be_retried(unreliable, step, before):
+def test_file_move_interrupted_by_a_crash_loses_no_data_and_can_be_retried(
+    unreliable, step, before
+):
     """Crash between removing the target and moving, during the copy, and after the copy."""
     fs = unreliable
     fs.pipe_file("/d/new", b"whole")
@@ -213,7 +215,7 @@ def test_move_raises_when_the_file_system_silently_does_nothing(unreliable):
     assert fs.cat_file("/d/part") == b"whole"
 
 
-def test_move_does_not_replace_a_directory(tmp_path, memory):
+def test_file_move_does_not_replace_a_directory(tmp_path, memory):
     memory.makedirs("/d/sub")
     memory.pipe_file("/d/one", b"one")
     with pytest.raises(AlreadyExists):

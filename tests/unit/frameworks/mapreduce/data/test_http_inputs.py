@@ -90,7 +90,7 @@ async def test_published_task_directory_is_split_and_read_over_http(server):
         assert b"".join(found) == TEXT
 
 
-async def test_file_of_unknown_length_is_read_as_one_piece(server):
+async def test_http_input_of_unknown_length_is_read_as_one_split(server):
     found = await asyncio.to_thread(listing.find, [f"{server}/stream?x=[1],2"], {})
     assert found == [listing.InputFile(f"{server}/stream?x=[1],2", -1, False)]
     reader = LineReader([Piece(found[0].url, 0, -1)], {})

@@ -17,7 +17,7 @@ def file(url, size=100):
     return InputFile(url, size, True)
 
 
-def test_locations_property_selects_the_locator():
+def test_locations_property_selects_the_source_of_input_block_locations():
     assert isinstance(locations.locator({}), Published)
     assert isinstance(made("auto"), Published)
     assert isinstance(made("webhdfs://nn:9870"), WebHdfs)
@@ -70,14 +70,14 @@ def installed(monkeypatch, tmp_path):
     return install
 
 
-def test_locator_plugin_is_loaded_from_an_entry_point(installed):
+def test_input_locator_plugin_is_loaded_from_an_entry_point(installed):
     # This module, under whatever name the runner imported it.
     installed(f"{__name__}:Everywhere")
     locator = made("ours://some/where")
     assert locator.hosts([file("x", 5)]) == [[Block(0, 5, ("ours://some/where",))]]
 
 
-def test_plugin_that_is_not_a_locator_is_rejected(installed):
+def test_plugin_that_is_not_an_input_locator_is_rejected(installed):
     installed("builtins:zip")
     with pytest.raises(InvalidValue, match="ours returned a zip, not a Locator"):
         made("ours://x")

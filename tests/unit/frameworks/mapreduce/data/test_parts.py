@@ -58,7 +58,7 @@ def test_compressed_part_round_trips_and_reports_its_size(tmp_path):
     assert size == len(data)
 
 
-def test_commit_without_writes_creates_an_empty_part(tmp_path):
+def test_commit_without_writes_creates_an_empty_part_file(tmp_path):
     assert PartWriter(f"{tmp_path}/part-00000", None, conf={}).commit() == 0
     assert (tmp_path / "part-00000").read_bytes() == b""
 
@@ -106,7 +106,7 @@ def test_full_disk_fails_the_commit_and_leaves_no_files(tmp_path):
     assert left(tmp_path) == []
 
 
-def test_part_on_a_renaming_file_system_appears_only_on_commit(memory):
+def test_part_file_on_a_renaming_file_system_appears_only_on_commit(memory):
     writer = PartWriter("memory:///out/_temporary/a/part-00000", None, conf={})
     writer.write(b"one\n")
     assert not memory.exists("/out/_temporary/a/part-00000")
@@ -139,7 +139,7 @@ class Upload(MemoryFile):
         type(self.fs).discarded += 1
 
 
-def test_object_store_upload_is_committed_or_discarded(memory, monkeypatch):
+def test_object_store_part_file_is_stored_on_commit_and_discarded_without_one(memory, monkeypatch):
     fsspec.register_implementation("oss", Store, clobber=True)
     monkeypatch.setattr(Store, "discarded", 0)
     writer = PartWriter("oss://bucket/out/part-00000", None, conf={})

@@ -380,7 +380,7 @@ def test_ls_prints_non_utf8_names_unchanged(fs):
 
 
 @pytest.mark.parametrize("option", ["-fs {}", "-D fs.default.name={}", "-Dfs.defaultFS={}"])
-def test_generic_options_choose_the_file_system(fs, option):
+def test_hadoop_fs_generic_options_choose_the_file_system(fs, option):
     fs.file("a")
     (fs.here / "a").touch()
     assert fs(*option.format(f"file://{fs.here}").split(), "-rm", "/a") == 0

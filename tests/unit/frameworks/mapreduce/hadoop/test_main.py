@@ -113,7 +113,7 @@ def test_recreating_hadoop_home_updates_defaults_and_keeps_files(directory):
     assert (directory / "fs" / "kept").read_text() == "x"
 
 
-def test_generated_script_is_valid_shell_and_forwards_arguments(directory):
+def test_generated_hadoop_script_is_valid_shell_and_forwards_arguments(directory):
     home.make(directory, master="zk://a/b", fs="hdfs://nn:8020/")
     text = (directory / "bin" / "hadoop").read_text()
     assert shlex.split(text.splitlines()[-1])[-1] == "$@"

@@ -32,7 +32,7 @@ def test_mapreduce_records_round_trip_through_json():
         assert decode(type(record), encode(record), "it") == record
 
 
-def test_messages_decode_by_type_and_only_in_their_own_direction():
+def test_tracker_and_worker_messages_round_trip_and_are_rejected_in_the_wrong_direction():
     progress = Progress(attempts={"a": AttemptReport(0.5, "map", "s", {"g": {"n": 1}})})
     assert from_worker(encode(progress)) == progress
     assert from_worker(encode(GetMapOutputs("a", 3))) == GetMapOutputs("a", 3)

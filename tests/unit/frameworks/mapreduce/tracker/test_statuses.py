@@ -48,7 +48,7 @@ def test_finished_status_is_decoded_as_a_map_or_reduce_result():
     assert str(MAP) in broken.failure.message
 
 
-def test_failure_comes_from_worker_data_or_else_the_agent_message():
+def test_attempt_failure_cause_comes_from_worker_data_or_else_the_agent_message():
     own = Failure(blame="program", message="ValueError")
     assert attempt_outcome(MAP, status("FAILED", data=encode(own))) == Failed(own)
     found = attempt_outcome(
@@ -79,7 +79,7 @@ def test_rejected_launch_is_a_retryable_failure():
 
 
 @pytest.mark.parametrize("state", ["FINISHED", "FAILED"])
-def test_reconciled_finished_or_failed_status_lacks_the_result(state):
+def test_finished_or_failed_status_from_reconciliation_is_flagged_as_missing_its_result(state):
     asked = status(state, reason="RECONCILIATION")
     assert lacks_result(asked)
     asked.uuid = b"u"
@@ -88,5 +88,5 @@ def test_reconciled_finished_or_failed_status_lacks_the_result(state):
 
 
 @pytest.mark.parametrize("state", ["RUNNING", "KILLED", "LOST", "UNREACHABLE"])
-def test_reconciled_running_killed_or_lost_status_needs_no_result(state):
+def test_reconciled_running_killed_or_lost_status_is_not_flagged_as_missing_a_result(state):
     assert not lacks_result(status(state, reason="RECONCILIATION"))

@@ -85,7 +85,7 @@ def test_successful_job_leaves_its_output_and_history(cluster, tmp_path):
         assert {each[2] for each in cluster.forgotten} == {JOB}
 
 
-def test_map_only_job_writes_one_part_per_map(cluster, tmp_path):
+def test_map_only_job_writes_one_output_file_per_map(cluster, tmp_path):
     spec = job(tmp_path, maps=3, reduces=0)
     with running(cluster, tmp_path) as tracker:
         tracker.submit(spec)
@@ -93,7 +93,7 @@ def test_map_only_job_writes_one_part_per_map(cluster, tmp_path):
     assert sorted(written(spec)) == ["_SUCCESS", "part-00000", "part-00001", "part-00002"]
 
 
-def test_job_without_input_files_succeeds_with_one_part(cluster, tmp_path):
+def test_job_without_input_files_succeeds_with_one_output_file(cluster, tmp_path):
     spec = job(tmp_path, maps=0, reduces=1)
     with running(cluster, tmp_path) as tracker:
         tracker.submit(spec)
@@ -261,7 +261,7 @@ def test_inverse_offer_is_accepted_without_killing_attempts(tmp_path):
         ended(tracker)
 
 
-def test_successor_tracker_completes_an_interrupted_part_commit(cluster, tmp_path):
+def test_successor_tracker_completes_an_interrupted_output_file_commit(cluster, tmp_path):
     """Stop the first tracker after it journals the winning attempt but before it moves the part."""
     spec = job(tmp_path, maps=2, reduces=0)
     stuck = threading.Event()
@@ -354,7 +354,7 @@ def test_job_fails_with_the_cause_when_output_commit_times_out(tmp_path):
     assert sorted(written(spec)) == ["part-00000"]
 
 
-def test_task_is_rerun_when_its_part_is_deleted_before_commit(tmp_path):
+def test_task_is_rerun_when_its_output_file_is_deleted_before_commit(tmp_path):
     """Simulate an external cleanup of the output directory."""
     lost: list[str] = []
 
@@ -395,7 +395,7 @@ def test_concurrently_submitted_jobs_all_succeed(cluster, tmp_path):
 
 
 @pytest.mark.parametrize("make", [lambda place: place.mkdir(), lambda place: None])
-def test_state_directory_is_created_or_reused_and_the_epoch_increments(
+def test_tracker_state_directory_is_created_or_reused_and_the_epoch_increments(
     cluster, tmp_path, make: Callable[[Path], None]
 ):
     make(tmp_path / "state")

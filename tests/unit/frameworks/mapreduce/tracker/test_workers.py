@@ -41,7 +41,9 @@ def launch(workers, worker_id, offered="cpus:4;mem:1000", starts_worker=True):
     return task
 
 
-def test_worker_uses_reservations_and_a_successor_keeps_its_executor_info(workers, store):
+def test_worker_on_reserved_resources_keeps_its_executor_info_after_tracker_failover(
+    workers, store
+):
     first = launch(workers, "worker-7-1", "cpus(edge):0.5;cpus:0.6;mem(edge):164")
     own = Resources.from_proto("executor", first.executor.resources)
     assert own == Resources.parse_reserved("cpus(edge):0.1;mem(edge):64")
@@ -55,7 +57,7 @@ def test_worker_uses_reservations_and_a_successor_keeps_its_executor_info(worker
     assert store.worker_resources() == {}
 
 
-def test_launch_becomes_a_task_with_the_workers_executor_info(workers):
+def test_attempt_launch_becomes_a_task_with_the_workers_executor_info(workers):
     work, start = WORK, START
     task = launch(workers, "worker-7-1")
     assert task.task_id.value == work.attempt

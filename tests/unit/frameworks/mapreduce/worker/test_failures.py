@@ -96,7 +96,7 @@ def test_failure_message_is_one_line_and_truncated():
         (ValueError("bad"), "data", "doing it: ValueError: bad"),
     ],
 )
-def test_classify_maps_exceptions_to_blame_and_message(error, blame, message):
+def test_worker_exceptions_are_classified_by_fault_source_with_a_message(error, blame, message):
     found = failures.classify(error, "data", "doing it")
     assert (found.blame, found.message) == (blame, message)
 

@@ -42,7 +42,7 @@ def spec(mapper, reducer, combiner=None, reduces=1):
         (spec(FUNCTION, None, reduces=0), False),
     ],
 )
-def test_records_are_encoded_only_when_all_stages_are_functions(job, coded):
+def test_mapreduce_records_are_encoded_only_when_all_stages_are_python_functions(job, coded):
     assert RecordFormat.of(job).coded == coded
 
 
@@ -91,7 +91,7 @@ def test_record_reader_reports_the_last_input_line_read():
 
 
 @pytest.mark.parametrize("made", ["ab", ("a",), 3, None])
-def test_write_all_rejects_records_that_are_not_pairs(made):
+def test_function_output_writer_rejects_records_that_are_not_pairs(made):
     with pytest.raises(InvalidValue, match="pair"):
         write_all(iter([("a", 1), made]), io.BytesIO(), text_line)
 

@@ -21,7 +21,7 @@ def failure(cwd: Path, command: str) -> AttemptFailed:
 
 
 @pytest.mark.parametrize("command", ["./nothere", "bin/nothere"])
-def test_missing_program_is_reported_without_the_attempt_directory(tmp_path, command):
+def test_missing_program_error_omits_the_attempt_directory_path(tmp_path, command):
     failed = failure(tmp_path, command)
     assert failed.missing == command.removeprefix("./")
     assert str(tmp_path) not in failed.message

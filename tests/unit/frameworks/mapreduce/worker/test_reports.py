@@ -84,7 +84,7 @@ def test_stderr_tail_of_a_very_long_line_keeps_its_last_bytes(taken, received):
     assert received.tail == "y" * (reports.TAIL - 1) + "\n"
 
 
-def test_log_is_truncated_with_one_notice_while_the_tail_keeps_updating(
+def test_task_log_is_truncated_with_one_notice_while_the_stderr_tail_keeps_updating(
     taken, log, monkeypatch, received
 ):
     monkeypatch.setattr(reports, "MAX_LOG", 25)

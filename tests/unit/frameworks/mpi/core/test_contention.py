@@ -37,7 +37,7 @@ def test_mpi_job_with_half_the_needed_share_alternately_backs_off_and_competes()
     assert {turn for _, turn in turns[1::2]} == {Transition.CONTEND}
 
 
-def test_mpi_job_with_beyond_guarantee_does_not_back_off_for_lack_of_share():
+def test_mpi_job_allowed_to_exceed_its_guarantee_does_not_back_off_for_lack_of_share():
     contest = ContentionBackoff(ASK, beyond_guarantee=True)
     assert contest.poll(Resources(), 1000.0, 0.5) is None
     assert contest.shortfall(Resources()) == ""
@@ -56,7 +56,7 @@ def test_offer_contention_backoff_doubles_up_to_a_limit():
     assert pauses == [1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 32.0]
 
 
-def test_resuming_ends_the_offer_contention_backoff():
+def test_resumed_mpi_job_ends_its_backoff_and_competes_for_offers_again():
     contest = ContentionBackoff(ASK, beyond_guarantee=True)
     contest.back_off(0.0, 100.0, 0.5)
     contest.resume()

@@ -62,14 +62,14 @@ def test_finalized_rank_may_exit_long_before_the_others():
     assert verdict_at(made, 9999.0) is None
 
 
-def test_clean_rank_exit_is_accepted_when_the_launcher_reported_its_init():
+def test_rank_that_exits_zero_after_mpi_init_does_not_fail_the_job():
     made = job(reports_init=True)
     made.entered(1)
     made.on_report(Report(1, 0), 2.0)
     assert verdict_at(made, 9999.0) is None
 
 
-def test_agent_loss_is_reported_as_the_cause_of_the_launcher_exit():
+def test_agent_loss_is_reported_as_the_cause_of_the_mpi_launcher_exit():
     made = job()
     made.on_launcher_exit(255, 2.0)
     assert made.unexplained
@@ -106,7 +106,9 @@ def status(task: str, state: TaskState.ValueType, code: int | None = None, **mor
     ],
 )
 @pytest.mark.parametrize("rank_first", [True, False])
-def test_killed_proxy_is_reported_as_the_cause_of_rank_failures_elsewhere(proxy, named, rank_first):
+def test_killed_mpi_proxy_is_reported_as_the_cause_of_rank_failures_elsewhere(
+    proxy, named, rank_first
+):
     made = job()
     if rank_first:
         made.on_report(Report(0, 143), 2.0)
@@ -131,14 +133,14 @@ def test_mpi_job_failure_is_decided_as_soon_as_all_tasks_are_terminal():
     assert verdict_at(made, 2.3) == (3, "rank 0 on a exited with code 3")
 
 
-def test_wait_for_a_missing_final_task_update_is_bounded():
+def test_mpi_job_wait_for_a_missing_final_task_update_is_bounded():
     made = job()
     made.on_report(Report(0, 3), 2.0)
     made.on_launcher_exit(3, 2.1)
     assert verdict_at(made, 2.1 + FINAL_UPDATES_S) == (3, "rank 0 on a exited with code 3")
 
 
-def test_launcher_rank_failure_is_used_when_the_wrapper_did_not_report():
+def test_mpi_job_result_uses_the_launchers_rank_failure_if_the_rank_reported_no_exit():
     made = job(reports_init=True)
     made.status(status("t0", TASK_FAILED, 213), 2.0)
     made.on_rank_failure(1, 2.1)
@@ -147,7 +149,7 @@ def test_launcher_rank_failure_is_used_when_the_wrapper_did_not_report():
     assert verdict_at(made, 2.3) == (137, "rank 1 on b was terminated by SIGKILL")
 
 
-def test_wrapper_report_takes_precedence_over_the_launcher_report():
+def test_exit_code_reported_by_a_rank_overrides_the_mpi_launchers_failure_report():
     made = job(reports_init=True)
     made.on_rank_failure(1, 2.0)
     made.on_report(Report(1, 9), 2.1)
@@ -174,7 +176,7 @@ def stumbling() -> Job:
 
 
 @pytest.mark.parametrize("early", [True, False])
-def test_proxy_crash_after_its_ranks_succeed_does_not_fail_the_job(early):
+def test_mpi_proxy_crash_after_its_ranks_succeed_does_not_fail_the_job(early):
     made = stumbling()
     assert not early or verdict_at(made, 3.0) is None
     made.on_report(Report(0, 0), 3.1)
@@ -183,7 +185,7 @@ def test_proxy_crash_after_its_ranks_succeed_does_not_fail_the_job(early):
 
 
 @pytest.mark.parametrize("early", [True, False])
-def test_proxy_crash_is_reported_when_it_makes_the_launcher_fail(early):
+def test_mpi_proxy_crash_is_reported_when_it_makes_the_launcher_fail(early):
     made = stumbling()
     assert not early or verdict_at(made, 3.0) is None
     made.on_launcher_exit(255, 3.2)
@@ -197,7 +199,7 @@ def test_proxy_crash_is_reported_when_it_makes_the_launcher_fail(early):
         status("t1", TASK_LOST, reason=TaskStatus.REASON_AGENT_REMOVED, message="4 pings"),
     ],
 )
-def test_unreachable_or_removed_agent_is_named_in_the_result(lost):
+def test_unreachable_or_removed_agent_is_named_in_the_mpi_job_result(lost):
     made = job()
     made.status(lost, 2.0)
     code, why = verdict_at(made, 3.0) or (0, "")
@@ -208,7 +210,7 @@ def test_unreachable_or_removed_agent_is_named_in_the_result(lost):
 @pytest.mark.parametrize(
     ("code", "started", "again"), [(213, 0, True), (213, 1, False), (9, 0, False)]
 )
-def test_proxy_start_failure_is_retryable_only_if_no_rank_started(code, started, again):
+def test_mpi_proxy_start_failure_is_retryable_only_if_no_rank_started(code, started, again):
     hosts = [Host("A", "a", "t0", 1), Host("B", "b", "t1", 1)]
     made = Job(hosts, start_timeout_s=30.0, now_s=0.0, start_failure_codes=(213,))
     for rank in range(started):
@@ -230,7 +232,7 @@ def test_a_rank_that_lost_its_peer_is_not_the_root_cause():
     assert verdict_at(made, 3.0) == (3, "rank 1 on b exited with code 3")
 
 
-def test_job_waits_for_the_cause_when_the_launcher_exits_zero_without_rank_reports():
+def test_killed_mpi_proxy_is_reported_even_if_the_launcher_exited_zero_first():
     made = job()
     made.on_launcher_exit(0, 2.0)
     assert verdict_at(made, 2.0) is None
@@ -240,7 +242,7 @@ def test_job_waits_for_the_cause_when_the_launcher_exits_zero_without_rank_repor
     assert made.result.why.startswith("the proxy on b")
 
 
-def test_a_wrapper_that_an_aborting_launcher_kills_is_not_the_root_cause():
+def test_rank_wrapper_killed_by_the_aborting_mpi_launcher_is_not_the_reported_cause():
     made = job()
     made.on_report(Report(1, 137), 2.0)
     made.on_rank_failure(1, 2.1)
@@ -251,7 +253,7 @@ def test_a_wrapper_that_an_aborting_launcher_kills_is_not_the_root_cause():
 
 
 @pytest.mark.parametrize("started", [False, True])
-def test_revoked_job_is_retried_only_if_no_proxy_was_running(started):
+def test_revoked_mpi_job_is_retried_only_if_no_proxy_was_running(started):
     made = Job([Host("A", "a", "t0", 1), Host("B", "b", "t1", 1)], start_timeout_s=30.0, now_s=0.0)
     if started:
         made.status(TaskStatus(task_id=TaskID(value="t1"), state=TASK_RUNNING), 1.0)

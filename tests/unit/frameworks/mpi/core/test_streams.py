@@ -18,12 +18,12 @@ def test_output_is_demultiplexed_by_rank_at_any_chunk_size(size):
     assert found == {None: b"own\nown2\n", 0: b"hello\nx\n", 1: b"partial\n"}
 
 
-def test_wrapper_reports_are_stripped_from_rank_output():
+def test_rank_wrapper_status_lines_are_stripped_from_rank_output():
     reports = ReportParser(b"W")
     assert reports.feed(Chunk(1, b"abcW1 end 3\nxyzW1 le")) == (b"abcxyz", [Report(1, 3)])
     assert reports.feed(Chunk(1, b"ft no\n")) == (b"", [Report(1, finished=False)])
 
 
 @pytest.mark.parametrize("line", [b"", b"1", b"x start", b"1 end x", b"1 left maybe", b"1 end"])
-def test_parse_report_returns_none_for_malformed_lines(line):
+def test_rank_status_parser_returns_none_for_malformed_lines(line):
     assert parse_report(line) is None

@@ -38,7 +38,7 @@ def test_invalid_local_master_url_is_rejected(name):
     assert SparkContext.active() is None
 
 
-def test_only_one_context_is_active_and_another_can_start_after_stop():
+def test_only_one_spark_context_is_active_and_another_can_start_after_stop():
     runner = PlainRunner()
     with SparkContext("local", "first", runner=runner) as first:
         assert SparkContext.getOrCreate() is first
@@ -121,7 +121,7 @@ def test_reentrant_context_stop_does_not_deadlock():
     assert runner.stopped
 
 
-def test_context_merges_arguments_into_a_copy_of_the_conf(monkeypatch):
+def test_spark_context_merges_arguments_into_a_copy_of_the_conf(monkeypatch):
     conf = SparkConf(False).setMaster("local[7]").setAppName("given")
     with SparkContext(appName="named", environment={"A": 1}, conf=conf, runner=PlainRunner()) as sc:
         assert (sc.master, sc.appName, sc.sparkHome) == ("local[7]", "named", None)
@@ -190,7 +190,7 @@ print(sc._files)
 
 
 @pytest.mark.long
-def test_program_exiting_without_stop_leaves_no_files(tmp_path):
+def test_program_exiting_without_stopping_its_spark_context_leaves_no_files(tmp_path):
     (tmp_path / "x").touch()
     ran = subprocess.run(
         [sys.executable, "-c", PROGRAM, tmp_path / "x"],

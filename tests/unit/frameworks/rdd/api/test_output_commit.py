@@ -23,7 +23,7 @@ class Twins(PlainRunner):
 
 
 @pytest.mark.parametrize("counts", [0, 1])
-def test_only_one_of_two_attempts_is_committed(tmp_path, counts):
+def test_only_one_of_two_rdd_output_attempts_is_committed(tmp_path, counts):
     out = tmp_path / "out"
     with SparkContext("local", runner=Twins(counts)) as sc:
         sc.parallelize(range(4), 2).saveAsTextFile(str(out))

@@ -2,7 +2,7 @@ from frameworks.rdd import SparkContext
 from tests.kit.rdd.plain import PlainRunner
 
 
-def test_default_partition_count_is_capped_only_when_it_grows_repeatedly():
+def test_default_rdd_partition_count_is_capped_only_after_repeated_growth():
     with SparkContext(runner=PlainRunner()) as sc:
         paths = edges = sc.parallelize([(1, 2)], 2)
         counts = []

@@ -13,7 +13,7 @@ from frameworks.rdd.protocol.messages import Hello
 from mesos_py import AgentID, Offer, PortInUse, Resources
 
 
-def test_stop_does_not_wait_for_an_unwanted_executor_that_joined():
+def test_rdd_backend_stop_does_not_wait_for_an_unknown_executor_that_registered():
     """Guard against `stop` waiting ten seconds for that executor."""
     backend = MesosBackend("127.0.0.1:1", {"spark.mesos.role": "*"})
     hello = Hello("gone-1", "h", 1, "h:1", (3, 11, 0))

@@ -14,7 +14,7 @@ def finish_on(world, name):
     world.finish(*next(pair for pair in world.running() if pair[0] == name))
 
 
-def test_a_leaving_executor_is_dropped_when_its_task_ends():
+def test_revoked_executor_is_released_when_its_task_ends():
     world, job = busy_world({"a": "h1", "b": "h2"})
     world.core.executor_leaving("a")
     finish_on(world, "b")
@@ -36,7 +36,7 @@ def test_first_idle_executor_on_the_same_agent_is_released_in_place_of_the_revok
     assert world.drops == ["b"]
 
 
-def test_executor_with_cached_data_is_not_released_in_place_of_another():
+def test_executor_with_cached_data_is_not_released_in_place_of_a_revoked_one():
     world = World(elastic=True)
     world.join("b")
     cached = world.source(1)

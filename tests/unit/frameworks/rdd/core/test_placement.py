@@ -187,7 +187,7 @@ def test_tasks_failing_everywhere_exclude_no_executor():
     assert not world.core.state.blame
 
 
-def test_leaving_executor_gets_no_new_tasks(world):
+def test_executor_marked_for_release_gets_no_new_tasks(world):
     world.core.executor_leaving("a")
     world.submit(world.source(4))
     assert {name for name, _ in world.running()} == {"b"}

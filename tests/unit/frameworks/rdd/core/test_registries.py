@@ -30,7 +30,7 @@ def test_cache_locations_track_partitions_until_evicted_or_lost():
     assert not kept.any_on("b")
 
 
-def test_unpersist_returns_holders_and_late_cache_reports_are_flagged():
+def test_unpersist_returns_the_executors_caching_the_rdd_and_flags_later_cache_reports():
     kept = CacheLocations()
     kept.persist([7])
     kept.update("a", {("rdd", 7, 0): (1, True)})
@@ -158,7 +158,7 @@ def test_task_skipped_on_an_executor_keeps_its_queue_position():
     assert len(pending) == 0
 
 
-def test_has_preferences_reflects_only_pending_tasks():
+def test_locality_preferences_of_a_task_are_dropped_when_it_is_no_longer_pending():
     pending = PendingTasks()
     pending.add(1, ["e1"], ["h1"])
     assert pending.has_preferences({"e1"}, {"h2"}) == (True, False)
@@ -170,7 +170,7 @@ def test_has_preferences_reflects_only_pending_tasks():
 # ---- Where ---------------------------------------------------------------------------------
 
 
-def test_block_lookup_lists_other_holders_until_lost_or_removed():
+def test_block_lookup_lists_only_other_live_executors_that_store_the_block():
     kept = CacheLocations()
     executors = {
         name: Executor(name, "h", "", f"{name}:1", 1, 0.0) for name in ("a", "b", "c", "d", "e")

@@ -125,7 +125,7 @@ def test_task_is_retried_elsewhere_and_fails_after_four_tries_with_the_first_cau
     world.check_nothing_left()
 
 
-def test_a_fatal_failure_ends_the_job_and_cancels_the_rest(world):
+def test_fatal_task_failure_ends_the_job_and_cancels_its_other_tasks(world):
     job = world.submit(world.source(3))
     name, task = world.running()[0]
     world.finish(name, task, raised(fatal=True))
@@ -135,7 +135,7 @@ def test_a_fatal_failure_ends_the_job_and_cancels_the_rest(world):
     world.check_nothing_left()
 
 
-def test_executor_loss_counts_as_a_task_failure_only_when_blamed():
+def test_executor_loss_uses_up_task_retries_only_if_attributed_to_the_task():
     world = World(SchedulerOptions(max_failures=2))
     job = world.submit(world.source(1))
     for number in range(6):
@@ -233,7 +233,7 @@ def test_result_being_fetched_is_not_also_fetched_from_a_speculative_attempt():
     world.check_nothing_left()
 
 
-def test_scheduler_that_refuses_work_fails_current_and_later_jobs(world):
+def test_fatal_rdd_scheduler_error_fails_current_and_later_jobs(world):
     first = world.submit(world.source(1))
     world.core.refuse(Failure("no executors: why"), world.now_s)
     second = world.submit(world.source(1))
@@ -241,7 +241,7 @@ def test_scheduler_that_refuses_work_fails_current_and_later_jobs(world):
     assert text(world, first) == text(world, second) == "no executors: why"
 
 
-def test_driver_side_rdd_node_error_fails_only_its_own_job(world):
+def test_driver_error_while_planning_an_rdd_fails_only_that_job(world):
     source = world.source(1)
     source.slices = ()
     bad = world.submit(source)
@@ -399,7 +399,7 @@ def test_added_files_are_sent_to_executors_that_join_later(world):
     assert [each.executor_id for each in world.sent if each.message == files] == ["a", "b", "c"]
 
 
-def test_broadcast_chunks_are_located_and_destroyed_once(world):
+def test_broadcast_destroyed_twice_is_removed_from_each_executor_once(world):
     world.core.add_broadcast(1)
     chunk = ("broadcast", 1, 1)
     world.core.on_message("a", LocateBlocks(1, (), (chunk,)), world.now_s)
@@ -456,7 +456,7 @@ def test_heartbeat_updates_executor_memory_and_disk_usage(world):
     assert (view.executors[0].memory_bytes, view.executors[0].disk_bytes) == (10, 20)
 
 
-def test_view_reports_job_and_stage_status(world):
+def test_rdd_scheduler_view_reports_job_and_stage_status(world):
     job = world.submit(world.shuffled(world.source(3), 2))
     world.finish(*world.running()[0])
     view = world.core.view(world.now_s)

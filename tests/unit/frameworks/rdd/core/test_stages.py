@@ -22,7 +22,7 @@ def shuffles(plan: Plan, kept: CacheLocations | None = None) -> list[int]:
     return [each.shuffle_id for each in plan.needed(kept)]
 
 
-def test_stage_lists_nodes_back_to_the_last_shuffle_parents_first():
+def test_stage_contains_the_rdds_since_the_last_shuffle_in_dependency_order():
     world = World()
     behind = world.shuffled(world.mapped(world.source(2)), 3)
     last = world.mapped(world.union(behind, behind))
@@ -83,7 +83,7 @@ def test_checkpoint_truncates_the_stage_lineage():
     assert plan.inputs(0).reads == []
 
 
-def test_task_inputs_contain_only_the_partitions_it_computes():
+def test_rdd_task_is_sent_inputs_only_for_the_partitions_it_computes():
     world = World()
     one, two = world.source(2), world.source(3)
     plan = Plan(world.mapped(world.union(one, two)))
@@ -123,7 +123,7 @@ def test_source_rdd_used_twice_appears_once_in_the_task_inputs():
     assert sorted(plan.inputs(0).payloads[source.id]) == [0, 1]
 
 
-def test_input_hosts_behind_a_cached_rdd_are_not_preferred():
+def test_task_reading_a_cached_rdd_does_not_prefer_the_hosts_of_its_source_files():
     world = World()
     files = world._node(Files(len(world.nodes), 2))
     plain = Plan(world.mapped(files))

@@ -37,7 +37,7 @@ def test_long_scheduling_wait_warns_with_the_current_reason_at_growing_intervals
     assert pauses_s[-1] == pauses_s[-2] == MAX_REPEAT_S
 
 
-def test_intermittent_scheduling_waits_share_one_warning_schedule(patience):
+def test_scheduling_warning_interval_is_not_reset_by_a_short_break_in_waiting(patience):
     patience.set_wait_reason("x", 0)
     assert patience.due(INITIAL_DELAY_S) == "x"
     patience.set_wait_reason("", 10)

@@ -348,7 +348,7 @@ def test_failed_backend_start_stops_the_backend_and_rejects_jobs():
         program.collect(program.source([1]))
 
 
-def test_engine_crash_fails_waiting_jobs(waiting):
+def test_rdd_engine_crash_fails_waiting_jobs(waiting):
     results = waiting.engine.run(Job(waiting.source([1]), whole, [0]))
     assert waiting.backend.listener is not None
     waiting.backend.listener.executor_joined(None)

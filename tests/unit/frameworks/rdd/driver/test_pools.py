@@ -28,7 +28,7 @@ def test_scheduler_pools_are_read_from_the_allocation_file(tmp_path):
     assert read_pools("") == {}
 
 
-def test_fifo_mode_ignores_the_allocation_file():
+def test_fifo_scheduling_mode_ignores_the_pool_allocation_file():
     assert scheduler_options({"spark.scheduler.allocation.file": "/no/such/file"}).pools == {}
 
 
@@ -47,13 +47,13 @@ def test_fifo_mode_ignores_the_allocation_file():
         (" " * (1 << 20) + "<a/>", "exceeds"),
     ],
 )
-def test_invalid_allocation_file_error_describes_the_problem(text, words, tmp_path):
+def test_invalid_pool_allocation_file_error_describes_the_problem(text, words, tmp_path):
     path = tmp_path / "pools.xml"
     path.write_text(text)
     with pytest.raises(InvalidValue, match=words):
         read_pools(str(path))
 
 
-def test_missing_allocation_file_error_names_the_property():
+def test_missing_pool_allocation_file_error_names_the_property():
     with pytest.raises(InvalidValue, match=r"spark\.scheduler\.allocation\.file.*/no/such"):
         read_pools("/no/such")

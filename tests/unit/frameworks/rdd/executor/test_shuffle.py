@@ -62,7 +62,7 @@ def test_every_pair_is_shuffled_exactly_once_at_any_memory_limit(
     assert not expected
 
 
-def test_empty_map_writes_zero_length_partitions(place):
+def test_empty_shuffle_map_task_writes_zero_length_partitions(place):
     needs = dependency(slices([[], [("a", 1)]]))
     outputs = place.write(needs, [[], [("a", 1)]])
     assert struct.unpack("<4Q", outputs[0].offsets) == (0, 0, 0, 0)
@@ -71,7 +71,7 @@ def test_empty_map_writes_zero_length_partitions(place):
 
 @pytest.mark.parametrize("how", [{}, {"aggregator": GROUPS}])
 @pytest.mark.parametrize("key", [[1], {}])
-def test_unhashable_keys_fail_the_map_and_leave_no_files(place, how, key):
+def test_unhashable_keys_fail_the_shuffle_map_task_and_leave_no_files(place, how, key):
     with pytest.raises((TypeError, Unstable), match="hash"):
         place.write(dependency(slices([[]]), **how), [[(key, 1)]])
     assert place.files() == set()
@@ -125,7 +125,7 @@ def test_map_output_with_a_bad_checksum_raises_fetch_failed(place, written):
     assert "checksum" in lost(place, needs, outputs).message
 
 
-def test_map_without_a_known_location_raises_fetch_failed(place, written):
+def test_map_output_without_a_known_location_raises_fetch_failed(place, written):
     needs, outputs = written
     assert lost(place, needs, outputs[1:]).fields["map_index"] == 0
 
@@ -138,7 +138,7 @@ def test_damage_in_another_partition_does_not_affect_the_shuffle_read(place, wri
     assert list(env.read_shuffle(needs, 0))
 
 
-def test_each_map_attempt_writes_its_own_interchangeable_file(place, parts):
+def test_shuffle_map_attempts_write_separate_files_with_the_same_records(place, parts):
     needs = dependency(slices(parts))
     first, second = place.write(needs, parts), place.write(needs, parts)
     assert not {each.path for each in first} & {each.path for each in second}

@@ -47,7 +47,7 @@ def remote(tmp_path, monkeypatch):
 EXPECTED = [pair for part in PARTS for pair in part if pair[0] % 3 == 0]
 
 
-def test_remote_outputs_are_fetched_by_range_over_one_connection(remote):
+def test_remote_map_outputs_are_fetched_by_range_over_one_connection(remote):
     assert remote.read() == EXPECTED
     assert remote.server.connections == 1
     assert len(remote.server.ranges) == 2
@@ -62,7 +62,7 @@ def test_transient_fetch_faults_are_retried_without_losing_or_repeating_data(rem
 @pytest.mark.parametrize(
     ("fault", "map_index"), [(404, 1), ("corrupt", 1), ("other", 1), ("drop", -1), (500, -1)]
 )
-def test_persistent_fault_raises_fetch_failed_for_the_map_or_its_host(remote, fault, map_index):
+def test_persistent_shuffle_fetch_fault_raises_fetch_failed(remote, fault, map_index):
     # A connection closed after the previous response is retried at once on a new one.
     remote.server.faults["/1"] = [fault] * 6
     with pytest.raises(FetchFailed) as caught:
@@ -70,7 +70,7 @@ def test_persistent_fault_raises_fetch_failed_for_the_map_or_its_host(remote, fa
     assert caught.value.fields["map_index"] == map_index
 
 
-def test_unreachable_server_marks_all_outputs_of_its_host_lost(remote):
+def test_unreachable_server_marks_all_map_outputs_of_its_host_lost(remote):
     remote.outputs = [replace(each, url="http://127.0.0.1:1/0") for each in remote.outputs]
     with pytest.raises(FetchFailed) as caught:
         remote.read()

@@ -48,7 +48,7 @@ def added(driver, tmp_path) -> UserFiles:
     return UserFiles(tmp_path / "files", "driver:1", driver)
 
 
-def test_python_paths_are_exposed_only_after_files_are_fully_fetched(driver, added, tmp_path):
+def test_user_files_join_the_python_path_only_once_fully_fetched(driver, added, tmp_path):
     files = tmp_path / "files"
     assert added.complete
     added.add(AddFiles({"x.py": (ONE, MORE)}, ("x.py",)))

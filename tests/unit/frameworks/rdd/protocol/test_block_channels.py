@@ -66,7 +66,7 @@ async def test_borrowed_and_pinned_block_channels_stay_open(network):
     assert network.open_ones() == []
 
 
-async def test_forgotten_channel_closes_when_its_last_borrower_returns_it(network):
+async def test_discarded_block_channel_closes_only_once_no_longer_in_use(network):
     channels = Channels(network.open)
     async with channels.borrow("a"):
         await channels.forget("a")

@@ -19,7 +19,7 @@ from mesos_py.formats import UnsupportedFormat
 
 
 @pytest.mark.parametrize("version", [None, "2"])
-def test_driver_rejects_another_protocol_before_unpickling(version):
+def test_driver_rejects_another_protocol_version_before_unpickling(version):
     backend = MesosBackend("127.0.0.1:1", {})
     backend.listener = listener = Mock()
     backend._link.start("127.0.0.1", "127.0.0.1", 0)
@@ -40,7 +40,7 @@ def test_driver_rejects_another_protocol_before_unpickling(version):
 
 
 @pytest.mark.parametrize("version", [None, "2"])
-def test_executor_rejects_another_protocol_before_parsing_settings(version):
+def test_executor_rejects_another_protocol_version_before_parsing_settings(version):
     environment = {settings.VARIABLE: "another format"}
     if version:
         environment[settings.PROTOCOL_VARIABLE] = version

@@ -22,7 +22,7 @@ def test_instance_gets_traffic_once_the_balancer_finds_it_healthy():
     assert world.step() == []
 
 
-def test_farm_declares_needs_for_its_instances_plus_one_on_an_unused_agent():
+def test_growing_web_farm_requests_one_more_instance_on_an_unused_agent():
     world = World()
     world.steps(3)
     farm, (instance,) = world.farm, world.farm.instances
@@ -116,7 +116,7 @@ def test_agent_is_avoided_briefly_after_an_instance_fails_on_it():
     assert len(world.farm.instances) == 1
 
 
-def test_relaunched_instance_gets_a_different_port():
+def test_relaunched_web_instance_gets_a_different_port():
     world = World(agents=1)
     world.step()
     first = world.farm.instances[0].port
@@ -162,7 +162,7 @@ def test_instance_that_never_becomes_healthy_is_killed_at_the_start_timeout():
     assert "kill" in words(orders)
 
 
-def test_evicted_instance_serves_until_its_replacement_does():
+def test_evicted_web_instance_keeps_serving_until_its_replacement_is_ready():
     world = World(wanted=2).steps(3)
     assert world.farm.evict(["t1", "unknown"], world.now_s, 60)
     assert not world.farm.evict(["t1", "unknown"], world.now_s, 60)
@@ -181,7 +181,7 @@ def test_evicted_instance_serves_until_its_replacement_does():
     assert [order.instance.task_id for order in world.step() if order.kind == "kill"] == [starting]
 
 
-def test_evicted_instance_leaves_by_its_deadline_unless_it_is_the_last():
+def test_evicted_web_instance_stops_by_its_deadline_unless_it_is_the_only_one():
     world = World(agents=2, wanted=2).steps(3)
     world.farm.evict(["t1"], world.now_s, 10)
     assert world.farm.to_start(world.now_s) == 1
@@ -199,7 +199,7 @@ def test_evicted_instance_leaves_by_its_deadline_unless_it_is_the_last():
     assert "t2" not in world.farm
 
 
-def test_last_instance_survives_eviction_even_while_unhealthy():
+def test_last_web_instance_survives_eviction_even_while_unhealthy():
     world = World(agents=1).steps(3)
     world.farm.evict(["t1"], world.now_s, 10)
     world.running["t1"].well = False
@@ -232,7 +232,7 @@ def test_deployment_replaces_evicted_instances_first():
     assert len(world.ids()) == 3
 
 
-def test_kill_marks_only_instances_without_sessions_as_idle():
+def test_web_instance_kill_is_flagged_idle_only_if_no_sessions_remain():
     world = World(wanted=2, drain_s=5).steps(3)
     kills = []
     for task_id, sessions in (("t1", 0), ("t2", 3)):
@@ -362,7 +362,7 @@ def settled(world: World) -> bool:
     return world.farm.is_settled
 
 
-def test_farm_is_settled_only_when_nothing_starts_drains_or_deploys():
+def test_web_farm_is_not_settled_during_startup_draining_or_deployment():
     world = World(wanted=2)
     assert settled(world)
     world.offer_all()
@@ -405,7 +405,7 @@ def test_prolonged_failure_of_all_health_checks_kills_only_one_instance(restart)
 
 
 @pytest.mark.parametrize(("wanted", "hung"), [(1, 1), (3, 1), (3, 3)])
-def test_hung_instances_are_replaced_without_spare_agents(wanted, hung):
+def test_hung_web_instances_are_replaced_even_without_spare_agents(wanted, hung):
     world = World(agents=wanted, wanted=wanted).steps(3)
     sick = set(sorted(world.ids())[:hung])
     check_health(world, lambda task_id: task_id not in sick, 120)

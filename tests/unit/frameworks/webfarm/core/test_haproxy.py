@@ -41,7 +41,7 @@ INFO = (
 )
 
 
-def test_parse_reading_combines_stat_state_and_info_responses():
+def test_haproxy_parser_combines_stat_state_and_info_responses():
     found = parse_reading(STAT, STATE, INFO)
     assert found.epoch == "26633@1795888828"
     # All sessions, including those that no server could take.
@@ -67,7 +67,7 @@ def test_parse_reading_combines_stat_state_and_info_responses():
         (0x20, Mode.FREE),  # unresolvable name
     ],
 )
-def test_slot_mode_is_decoded_from_the_admin_state_bits(admin, mode):
+def test_haproxy_slot_mode_is_decoded_from_the_admin_state_bits(admin, mode):
     text = STATE.replace("127.0.0.2 2 4 ", f"127.0.0.2 2 {admin} ")
     assert parse_slots(text)[0].mode is mode
 
@@ -118,7 +118,7 @@ def test_assigned_haproxy_server_starts_drained_and_marked_down():
     assert state_commands("s2", "ready") == ["set server farm/s2 state ready"]
 
 
-def test_parse_error_separates_errors_from_success_messages():
+def test_haproxy_parser_separates_errors_from_success_messages():
     done = "IP changed from '127.0.0.1' to '10.0.0.7', port changed from '1' to '2' by 'stats'\n"
     assert parse_error(done) == ""
     assert parse_error("no need to change the addr, port changed from '1' to '19001'\n\n") == ""
@@ -139,7 +139,7 @@ def test_haproxy_configuration_has_disabled_slots_and_health_checks():
     ("bind", "line"),
     [("127.0.0.1", "127.0.0.1:80"), ("::1", "[::1]:80"), ("*", ":80"), ("", ":80")],
 )
-def test_bind_line_formats_ipv4_ipv6_and_wildcard_addresses(bind, line):
+def test_haproxy_bind_line_formats_ipv4_ipv6_and_wildcard_addresses(bind, line):
     assert f"    bind {line}\n" in configuration(Front(bind=bind, port=80))
 
 

@@ -38,7 +38,7 @@ class Simulated:
         return sum(a != b for a, b in pairwise(self.decided))
 
 
-def test_server_count_is_load_divided_by_target_rounded_up():
+def test_autoscaled_server_count_is_load_divided_by_target_rounded_up():
     farm = Simulated()
     assert farm.steady(100, 10) == 1
     assert farm.steady(101, 10) == 2
@@ -48,7 +48,9 @@ def test_server_count_is_load_divided_by_target_rounded_up():
 @pytest.mark.parametrize("servers", [1, 3, 10])
 @pytest.mark.parametrize("wave", ["alternating", "slow", "sawtooth", "random"])
 @pytest.mark.parametrize("threshold", ["up", "down"])
-def test_ten_percent_load_oscillation_causes_at_most_two_changes_an_hour(servers, wave, threshold):
+def test_ten_percent_load_oscillation_causes_at_most_two_scaling_changes_an_hour(
+    servers, wave, threshold
+):
     farm = Simulated(servers=servers)
     at = servers * 100.0 * (1 if threshold == "up" else LIMITS.margin)
     rng = random.Random(7)
@@ -111,7 +113,7 @@ def test_scale_down_removes_one_server_per_cool_down():
     assert set(gaps) == {LIMITS.cool_down_s}
 
 
-def test_missing_samples_do_not_cause_a_scale_down():
+def test_missing_load_samples_do_not_cause_a_scale_down():
     farm = Simulated()
     farm.steady(1000, 60)
     farm.feed(*[None] * 1000)
@@ -125,7 +127,7 @@ def test_missing_samples_do_not_cause_a_scale_down():
 
 
 @pytest.mark.parametrize("nonsense", [math.nan, math.inf, -1.0])
-def test_nan_infinite_and_negative_samples_count_as_missing(nonsense):
+def test_nan_infinite_and_negative_load_samples_count_as_missing(nonsense):
     farm = Simulated(servers=5)
     assert farm.feed(*[nonsense] * 100) == 5
 
@@ -172,7 +174,7 @@ def test_invalid_autoscaling_limit_is_rejected_with_its_field_name(field, limits
 # --- the meter ----------------------------------------------------------------
 
 
-def test_meter_computes_the_rate_between_two_readings():
+def test_load_meter_computes_the_rate_between_two_readings():
     meter = Meter()
     assert meter.read(0, "a", 100) is None
     assert meter.read(5, "a", 600) == 100
@@ -181,7 +183,7 @@ def test_meter_computes_the_rate_between_two_readings():
     assert meter.read(30, "a", 2600) == 0
 
 
-def test_meter_returns_no_rate_after_a_counter_reset():
+def test_load_meter_returns_no_rate_after_a_counter_reset():
     meter = Meter()
     meter.read(0, "a", 1000)
     assert meter.read(5, "a", 10) is None  # counter decreased

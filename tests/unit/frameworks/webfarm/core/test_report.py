@@ -58,7 +58,7 @@ def test_farm_status_headline_summarizes_load_deployment_waits_and_errors():
     assert lines[5].startswith("unmanaged: last updated 0 s ago")
 
 
-def test_unresponsive_balancer_gives_no_balancer_or_slot_data():
+def test_farm_status_omits_balancer_data_when_the_balancer_is_unresponsive():
     world = World().steps(3)
     status = Report(1.0).of(world.farm, None, world.now_s)
     assert status["balancer"] is None

@@ -37,7 +37,7 @@ def test_site_archive_is_fetched_under_a_hidden_name(site, name):
 
 
 @pytest.mark.parametrize("site", ["", "/srv/site/", "file:///srv/site/"])
-def test_directory_site_is_not_fetched(site):
+def test_web_site_given_as_a_directory_is_not_fetched(site):
     assert site_uris(site) == []
 
 
@@ -48,7 +48,7 @@ def test_site_that_is_neither_archive_nor_directory_is_rejected(site):
     assert caught.value.value == site
 
 
-def test_server_listens_on_all_interfaces_unless_the_agent_is_loopback():
+def test_web_server_listens_on_all_interfaces_unless_the_agent_is_loopback():
     assert listen_at("127.0.0.1", 8000) == "127.0.0.1:8000"
     assert listen_at("10.0.0.7", 8000) == "8000"
     assert listen_at("fe80::1", 8000) == "8000"
@@ -119,7 +119,7 @@ def run(tmp_path, start):
         return subprocess.run(script, cwd=tmp_path, stderr=errors, check=False).returncode
 
 
-def test_port_in_use_gets_a_distinct_exit_code(tmp_path):
+def test_web_server_port_in_use_gets_a_distinct_exit_code(tmp_path):
     script = "sh -c 'echo bind: Address already in use >&2; exit {}'"
     assert run(tmp_path, script.format(1)) == PORT_IN_USE
     assert run(tmp_path, script.format(0)) == 0
@@ -131,7 +131,7 @@ def catches_sigterm(pid):
     return int(mask, 16) >> (signal.SIGTERM - 1) & 1
 
 
-def test_server_lingers_after_sigterm_before_stopping(tmp_path):
+def test_web_server_stops_only_after_a_delay_on_sigterm(tmp_path):
     script = run_until_told(
         "sh -c 'trap \"exit 5\" USR1; touch up; while :; do sleep 0.01; done'", "USR1"
     )
@@ -149,7 +149,7 @@ def test_server_lingers_after_sigterm_before_stopping(tmp_path):
 
 
 @pytest.mark.parametrize("site", ["site/", "https://host/site/"])
-def test_directory_site_must_be_an_absolute_path(site):
+def test_web_site_directory_must_be_an_absolute_path(site):
     with pytest.raises(InvalidValue, match="absolute path"):
         Apache().command("127.0.0.1", 80, site)
 

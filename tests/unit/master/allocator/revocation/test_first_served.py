@@ -27,7 +27,7 @@ def got(grants, framework_id):
     return sum(one.resources.scalar("cpus") for one in grants if one.framework_id == framework_id)
 
 
-def test_framework_with_unmet_needs_keeps_offer_priority_despite_holding_all_disk():
+def test_framework_with_unmet_resource_needs_keeps_offer_priority_despite_holding_all_disk():
     h, (one, two) = beside_a_greedy_one(2, disk=1000)
     h.end(one)
     h.change_framework("greedy", suppressed=frozenset({"g"}))
@@ -51,7 +51,7 @@ def test_framework_with_unmet_needs_is_served_first_only_up_to_its_guarantee():
     assert got(grants, "poor") == 4
 
 
-def test_remainder_too_small_for_a_need_goes_to_the_next_framework():
+def test_resources_too_small_for_a_frameworks_need_are_offered_to_the_next_framework():
     h = RevocableHarness()
     h.framework("poor", "p")
     h.agent("a", "cpus:8;mem:512")
@@ -62,7 +62,7 @@ def test_remainder_too_small_for_a_need_goes_to_the_next_framework():
     assert winners(h.cycle()) == [("poor", "a")]
 
 
-def test_declined_resources_are_reoffered_once_a_need_becomes_unmet():
+def test_declined_resources_are_reoffered_once_a_resource_need_becomes_unmet():
     h, (one, _) = beside_a_greedy_one(2)
     h.end("t1")
     (grant,) = [each for each in h.cycle() if each.framework_id == "f"]
@@ -87,7 +87,7 @@ def test_framework_declining_needed_resources_does_not_starve_others():
     assert winners(h.cycles()) == [("greedy", "a")]
 
 
-def test_unmet_need_is_served_in_full_before_others_despite_max_offer():
+def test_unmet_resource_need_is_served_in_full_before_others_despite_max_offer():
     h, (one, two, three) = beside_a_greedy_one(3, max_offer=Resources.parse(SLOT))
     h.revive("greedy")
     for name in (one, two, three):
@@ -97,7 +97,7 @@ def test_unmet_need_is_served_in_full_before_others_despite_max_offer():
     assert got(grants, "f") == 3
 
 
-def test_free_resources_on_the_victims_agent_are_held_with_the_revoked_ones():
+def test_revocation_holds_both_free_and_revoked_resources_for_the_claimant():
     h = RevocableHarness()
     h.agent("a", "cpus:7;mem:448")
     h.fill("greedy", "a", "cpus:2;mem:128", 3, role="g")
@@ -112,7 +112,7 @@ def test_free_resources_on_the_victims_agent_are_held_with_the_revoked_ones():
     assert h.allocator.revoker.progress.holds.total_held("a")["cpus"] == 2000
 
 
-def test_granted_reservations_reduce_the_unmet_need_on_the_next_agent():
+def test_reserved_resources_offered_on_one_agent_reduce_the_unmet_need_on_the_next():
     # With this seed, the cycle starts with the reserved agent.
     h = RevocableHarness(max_offer=Resources.parse(SLOT), seed=1)
     h.agent("reserved", "cpus(r):4;mem(r):256")
@@ -125,7 +125,7 @@ def test_granted_reservations_reduce_the_unmet_need_on_the_next_agent():
     ]
 
 
-def test_need_met_from_reservations_gives_no_priority_elsewhere():
+def test_resource_need_met_from_reservations_gives_no_offer_priority_on_other_agents():
     h = RevocableHarness(seed=1)
     h.agent("reserved", "cpus(r):4;mem(r):256")
     h.agent("plain", "cpus:8;mem:512")

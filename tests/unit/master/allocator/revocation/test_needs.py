@@ -10,7 +10,7 @@ def demand(*needs):
     return demands(FrameworkRow("f", "F", ("*",), needs=needs))["*"]
 
 
-def test_unmet_need_is_cached_until_the_held_resources_change():
+def test_unmet_resource_need_is_cached_until_the_allocation_changes():
     asked = demand(need("cpus:1", 2), need("cpus:2"))
     held = {"cpus": 1000}
     lacking = asked.lacking(held)
@@ -20,7 +20,7 @@ def test_unmet_need_is_cached_until_the_held_resources_change():
     assert lacking == {Bundle(Resources.parse("cpus:1")): 1, Bundle(Resources.parse("cpus:2")): 1}
 
 
-def test_cached_unmet_need_does_not_affect_demand_equality():
+def test_equal_resource_demands_stay_equal_after_one_caches_its_unmet_needs():
     one, other = demand(need("cpus:1")), demand(need("cpus:1"))
     one.lacking({})
     assert one == other

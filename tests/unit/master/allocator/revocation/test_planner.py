@@ -34,13 +34,13 @@ def test_only_as_many_tasks_as_needed_are_revoked():
     assert "'F' (f)" in revocation.reason
 
 
-def test_nothing_is_revoked_without_needs():
+def test_nothing_is_revoked_without_declared_resource_needs():
     h = full()
     assert h.round() == []
     assert h.allocator.next_wake_s() is None
 
 
-def test_victim_is_never_reduced_below_its_guarantee():
+def test_revocation_victim_is_never_reduced_below_its_guarantee():
     h = full()
     h.change_framework("f", needs=(need("cpus:1", 8),))
     assert len(victims(h.round())) == 4
@@ -53,14 +53,14 @@ def test_free_resources_are_counted_before_tasks_are_revoked():
     assert len(victims(h.revocations())) == 1
 
 
-def test_running_tasks_count_towards_a_frameworks_need():
+def test_running_tasks_count_towards_a_frameworks_resource_need():
     h = full(tasks=6)
     h.task("f", "a0", "cpus:2")
     h.change_framework("f", needs=(need("cpus:1", 2),))
     assert h.round() == []
 
 
-def test_outstanding_offer_counts_towards_a_frameworks_need():
+def test_outstanding_offer_counts_towards_a_frameworks_resource_need():
     h = full(tasks=6)
     h.change_framework("f", needs=(need("cpus:1", 2),))
     h.cycle()
@@ -68,7 +68,7 @@ def test_outstanding_offer_counts_towards_a_frameworks_need():
     assert h.revocations() == []
 
 
-def test_victims_for_one_large_task_are_all_on_one_agent():
+def test_revocation_victims_for_one_large_task_are_all_on_one_agent():
     # Two agents are full with ten small tasks each; the need is 60 % of one agent.
     h = full(agents=2, tasks=10, size="cpus:1", total="cpus:10")
     h.change_framework("f", needs=(need("cpus:6"),))
@@ -83,7 +83,7 @@ def test_request_larger_than_any_agent_revokes_nothing():
     assert h.round() == []
 
 
-def test_agent_with_fewer_larger_victims_is_chosen_for_a_multi_core_need():
+def test_revocation_picks_the_agent_with_fewer_larger_victims_for_a_multi_core_need():
     h = full(agents=2, tasks=0)
     h.fill("greedy", "a0", "cpus:0.5", 16, role="g")
     h.fill("greedy", "a1", "cpus:2", 4, role="g")
@@ -131,7 +131,7 @@ def test_tasks_on_an_inactive_agent_are_not_revoked():
     assert [one.agent_id for one in h.round()] == ["a1"]
 
 
-def test_need_pinned_to_an_agent_revokes_only_there():
+def test_resource_need_pinned_to_an_agent_revokes_only_there():
     h = full(agents=3)
     h.change_framework("f", needs=(need("cpus:2", agent="a2"),))
     assert {one.agent_id for one in h.round()} == {"a2"}
@@ -146,7 +146,7 @@ def test_nothing_is_revoked_on_an_agent_where_the_claimant_declined_enough_resou
     assert h.round() == []
 
 
-def test_declaring_needs_clears_earlier_decline_filters():
+def test_declaring_resource_needs_clears_earlier_decline_filters():
     h = full(agents=1, tasks=0)
     (grant,) = h.cycle()
     h.decline(grant, seconds=1000)
@@ -181,7 +181,7 @@ def test_one_large_task_is_revoked_rather_than_six_small_ones_of_similar_age():
     assert victims(h.round()) == [large]
 
 
-def test_victim_made_redundant_by_a_larger_one_is_spared():
+def test_small_task_is_not_revoked_when_a_larger_victim_frees_enough():
     h = full(tasks=0, total="cpus:9")
     h.task("greedy", "a0", "cpus:1", 1.0, "g")
     large = h.task("greedy", "a0", "cpus:4", 50.0, "g")
@@ -190,7 +190,7 @@ def test_victim_made_redundant_by_a_larger_one_is_spared():
     assert victims(h.round()) == [large]
 
 
-def test_most_over_policy_revokes_from_those_furthest_above_their_guarantee():
+def test_most_over_victim_policy_revokes_from_frameworks_furthest_above_their_guarantee():
     h = RevocableHarness(victims="most-over")
     h.agent("a", "cpus:12")
     for name, tasks in (("x", 6), ("y", 4), ("z", 2)):
@@ -261,7 +261,7 @@ def test_claim_above_the_guarantee_does_not_revoke_tasks_that_others_need():
     assert h.round() == []
 
 
-def test_unneeded_tasks_are_revoked_even_beyond_the_claimants_guarantee():
+def test_tasks_beyond_their_frameworks_needs_are_revoked_even_for_unguaranteed_demand():
     h = full(policies={"g": RolePolicy(guarantee={"cpus": 1000})})
     h.change_framework("greedy", needs=(need("cpus:1", 3, "g"),))
     h.framework("h", "h")
@@ -270,21 +270,21 @@ def test_unneeded_tasks_are_revoked_even_beyond_the_claimants_guarantee():
     assert len(victims(h.round())) == 5
 
 
-def test_need_within_the_guarantee_revokes_tasks_that_the_holder_needs():
+def test_demand_within_the_guarantee_revokes_even_tasks_that_their_framework_needs():
     h = full()
     h.change_framework("greedy", needs=(need("cpus:1", 8, "g"),))
     h.change_framework("f", needs=(need("cpus:4"),))
     assert len(victims(h.round())) == 4
 
 
-def test_single_need_above_the_guarantee_does_not_revoke_needed_tasks():
+def test_request_for_one_task_above_the_guarantee_revokes_no_tasks_that_others_need():
     h = full()
     h.change_framework("greedy", needs=(need("cpus:1", 8, "g"),))
     h.change_framework("f", needs=(need("cpus:5"),))
     assert h.round() == []
 
 
-def test_low_share_of_a_plentiful_resource_does_not_protect_a_victim():
+def test_low_share_of_a_plentiful_resource_does_not_prevent_revocation():
     # `greedy` has all CPUs and hardly any memory, so it is below its memory share.
     h = full(size="cpus:1;mem:1", total="cpus:8;mem:8192")
     h.change_framework("f", needs=(need("cpus:1;mem:100", 2),))
@@ -303,7 +303,7 @@ def test_guarantee_of_a_contended_resource_limits_revocation():
     assert {len(one.task_ids) for one in found} == {1}
 
 
-def test_several_claimants_get_distinct_victims_in_one_round():
+def test_several_claimants_get_distinct_revocation_victims_in_one_round():
     h = full(agents=1)
     h.framework("second", "s")
     h.change_framework("second", needs=(need("cpus:1", 2, "s"),))
@@ -398,7 +398,7 @@ def test_tasks_in_a_role_their_framework_has_left_are_revocable():
     assert len(victims(h.round())) == 1
 
 
-def test_ledger_error_on_one_agent_does_not_affect_other_agents():
+def test_ledger_error_on_one_agent_does_not_affect_revocation_on_other_agents():
     h = full(agents=2)
     original = h.cluster.tenants
 
@@ -413,7 +413,7 @@ def test_ledger_error_on_one_agent_does_not_affect_other_agents():
     assert "it burst" in h.allocator.failures()["a0"].reason
 
 
-def test_ledger_error_for_one_framework_does_not_block_other_claimants():
+def test_ledger_error_for_one_framework_does_not_block_revocation_for_others():
     h = full()
     h.framework("bad", "b", needs=(need("cpus:1", role="b"),))
     original = h.cluster.held
@@ -429,13 +429,13 @@ def test_ledger_error_for_one_framework_does_not_block_other_claimants():
     assert h.allocator.failures()["bad"].count >= 1
 
 
-def test_huge_need_count_revokes_only_up_to_the_guarantee():
+def test_huge_resource_need_revokes_only_up_to_the_guarantee():
     h = full()
     h.change_framework("f", needs=(need("cpus:1", 2**31), need("cpus:0.001", 2**31, role="x")))
     assert len(victims(h.round())) == 4
 
 
-def test_held_resources_cover_mandatory_needs_first():
+def test_nothing_is_revoked_for_a_mandatory_need_that_running_tasks_cover():
     h = full(tasks=4)
     h.fill("f", "a0", "cpus:1", 4)
     # The 4 CPUs that it holds cover the mandatory need; 2 tasks of one CPU are unmet.
@@ -445,7 +445,7 @@ def test_held_resources_cover_mandatory_needs_first():
     assert h.held_by("f") == 3
 
 
-def test_a_constrained_need_finds_its_agent_in_the_first_round_of_a_large_cluster():
+def test_first_revocation_round_finds_the_only_matching_agent_in_a_large_cluster():
     h = RevocableHarness()
     h.framework("greedy", "g", suppressed=frozenset({"g"}))
     for number in range(1100):

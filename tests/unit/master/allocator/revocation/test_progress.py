@@ -18,7 +18,7 @@ def taken_back(**options):
     return h, h.launch(grant, "cpus:1;mem:64")[0]
 
 
-def test_later_decline_after_using_freed_resources_does_not_block_revocation():
+def test_declining_an_offer_long_after_a_revocation_does_not_block_the_next_one():
     h, mine = taken_back(revocation_hold_s=30.0)
     h.advance(3600.0)
     h.end(mine)
@@ -61,7 +61,7 @@ def test_freed_resources_are_offered_without_waiting_for_other_revocations():
     assert winners(h.cycle()) == [("e", "a")]
 
 
-def test_later_claimant_cannot_take_resources_held_for_an_earlier_one():
+def test_later_revocation_claimant_cannot_take_resources_held_for_an_earlier_one():
     h = RevocableHarness(revocation_hold_s=30.0)
     h.framework("greedy", "g", suppressed=frozenset({"g"}))
     h.agent("a", "cpus:8;mem:512")
@@ -80,7 +80,7 @@ def test_later_claimant_cannot_take_resources_held_for_an_earlier_one():
     assert (h.held_by("f"), h.held_by("e")) == (3, 1)
 
 
-def test_nothing_is_revoked_when_a_declined_agent_in_a_large_cluster_is_free():
+def test_nothing_is_revoked_for_a_framework_that_declined_a_free_agent_in_a_large_cluster():
     h = RevocableHarness()
     h.framework("greedy", "g", suppressed=frozenset({"g"}))
     for number in range(600):

@@ -39,7 +39,7 @@ def test_revocation_waits_for_the_grace_period_and_schedules_a_wake_up():
     assert len(victims(h.round())) == 1
 
 
-def test_need_met_within_the_grace_period_kills_nothing_and_resets_the_timer():
+def test_need_met_within_the_revocation_grace_period_kills_nothing_and_resets_the_timer():
     h = full(revocation_patience_s=2.0)
     wants(h, 1)
     h.round()
@@ -70,7 +70,7 @@ def test_revocation_rounds_are_spaced_by_the_interval():
     assert len(victims(h.round())) == 1
 
 
-def test_unsatisfiable_need_is_retried_with_exponential_backoff():
+def test_revocation_for_an_unsatisfiable_need_is_retried_with_exponential_backoff():
     h = full(revocation_interval_s=1.0)
     wants(h, 1, "cpus:100")
     wakes = []
@@ -103,7 +103,7 @@ def kept(h, name="other", role="o"):
     return h
 
 
-def test_freed_resources_go_to_the_claimant():
+def test_revoked_resources_go_to_the_claimant():
     h = full()
     wants(h, 2)
     revocations = h.round()
@@ -115,7 +115,7 @@ def test_freed_resources_go_to_the_claimant():
     assert h.held_by("f") == 2
 
 
-def test_freed_resources_go_to_the_claimant_even_if_others_rank_higher():
+def test_revoked_resources_go_to_the_claimant_even_if_others_rank_higher():
     h = full(tasks=6)
     h.fill("f", "a", "cpus:1;mem:64", 2)
     kept(h)
@@ -128,7 +128,7 @@ def test_freed_resources_go_to_the_claimant_even_if_others_rank_higher():
     assert winners(h.cycle()) == [("f", "a")]
 
 
-def test_partially_freed_resources_are_held_until_the_need_fits():
+def test_revoked_resources_are_held_until_the_need_fits():
     h = full()
     wants(h, 1, "cpus:4;mem:256")
     found = h.round()
@@ -143,7 +143,7 @@ def test_partially_freed_resources_are_held_until_the_need_fits():
     assert winners(h.cycle()) == [("f", "a")]
 
 
-def test_freed_surplus_beyond_the_need_is_offered_to_others():
+def test_revoked_resources_beyond_the_claimants_need_are_offered_to_others():
     h = RevocableHarness()
     h.framework("greedy", "g", suppressed=frozenset({"g"}))
     h.agent("a", "cpus:9;mem:900")
@@ -161,7 +161,7 @@ def test_freed_surplus_beyond_the_need_is_offered_to_others():
     assert second.resources.scalar("cpus") == 2
 
 
-def test_expired_resource_hold_wakes_the_allocator_and_is_offered_to_others():
+def test_expired_hold_on_revoked_resources_wakes_the_allocator_to_offer_them_to_others():
     h = full(revocation_hold_s=30.0)
     wants(h, 2)
     found = h.round()
@@ -181,7 +181,7 @@ def test_expired_resource_hold_wakes_the_allocator_and_is_offered_to_others():
     assert winners(h.cycle()) == [("other", "a")]
 
 
-def test_declining_freed_resources_ends_the_hold_and_pauses_revocation():
+def test_declining_revoked_resources_releases_them_to_others_and_pauses_revocation():
     h = full(revocation_hold_s=30.0, revocation_interval_s=1.0)
     wants(h, 2)
     h.carry_out(h.round())
@@ -198,7 +198,7 @@ def test_declining_freed_resources_ends_the_hold_and_pauses_revocation():
     assert h.revocations() != []
 
 
-def test_resource_hold_ends_when_the_claimant_withdraws_its_need():
+def test_hold_on_revoked_resources_ends_when_the_claimant_withdraws_its_need():
     h = full()
     wants(h, 2)
     found = h.round()
@@ -209,7 +209,7 @@ def test_resource_hold_ends_when_the_claimant_withdraws_its_need():
     assert winners(h.cycle()) == [("other", "a")]
 
 
-def test_resource_hold_ends_when_the_claimant_is_removed():
+def test_hold_on_revoked_resources_ends_when_the_claimant_is_removed():
     h = full()
     wants(h, 2)
     found = h.round()
@@ -219,7 +219,7 @@ def test_resource_hold_ends_when_the_claimant_is_removed():
     assert winners(h.cycle()) == [("other", "a")]
 
 
-def test_inactive_claimant_keeps_its_resource_hold_only_briefly():
+def test_inactive_claimant_keeps_its_hold_on_revoked_resources_only_briefly():
     h = full(revocation_patience_s=1.0)
     wants(h, 2)
     h.round()
@@ -243,7 +243,7 @@ def test_explain_names_the_framework_that_resources_are_held_for():
     assert h.allocator.explain("f", h.cluster, h.now_s) == []
 
 
-def test_explain_shows_the_claimant_its_own_incomplete_hold():
+def test_explain_tells_a_framework_that_resources_are_held_for_it_during_revocation():
     h = full(tasks=7)
     kept(h, "f2", "f2")
     h.suppress("f2")
@@ -314,7 +314,7 @@ def test_reduced_need_cancels_only_the_unneeded_revocation():
         assert h.stopped == []
 
 
-def test_resources_freed_after_cancellation_are_offered_to_others():
+def test_resources_freed_after_a_cancelled_revocation_are_offered_to_others():
     h = full()
     wants(h, 2)
     found = h.round()
@@ -412,7 +412,7 @@ def test_two_greedy_frameworks_even_out_without_thrashing():
     assert (h.held_by("x"), h.held_by("y")) == (8, 8)
 
 
-def test_recent_victim_does_not_revoke_back_tasks_that_others_need():
+def test_recent_revocation_victim_cannot_revoke_tasks_that_others_need():
     h = full()
     wants(h, 4)
     h.carry_out(h.round())
@@ -428,7 +428,7 @@ def test_recent_victim_does_not_revoke_back_tasks_that_others_need():
         h.advance(1.0)
 
 
-def test_freed_long_task_capacity_is_offered_without_a_time_limit():
+def test_resources_revoked_from_a_long_task_are_offered_without_a_time_limit():
     h = RevocableHarness(short_share=0.5, policies={"b": RolePolicy(weight=4.0)})
     h.framework("greedy", "g", suppressed=frozenset({"g"}))
     h.agent("a", "cpus:8;mem:800")
@@ -447,7 +447,7 @@ def test_freed_long_task_capacity_is_offered_without_a_time_limit():
 # ---- What happened long ago ------------------------------------------------------------
 
 
-def test_former_victim_can_later_reclaim_its_guarantee_from_needed_tasks():
+def test_revocation_victim_can_later_reclaim_its_guarantee():
     h = full(revocation_hold_s=30.0)
     wants(h, 4)
     h.carry_out(h.round())
@@ -465,7 +465,7 @@ def test_former_victim_can_later_reclaim_its_guarantee_from_needed_tasks():
     assert len(victims(h.round())) == 4
 
 
-def test_unsatisfiable_need_that_fills_revocation_rounds_does_not_starve_others():
+def test_unsatisfiable_resource_need_does_not_block_revocation_for_other_frameworks():
     h = RevocableHarness()
     h.framework("greedy", "g", suppressed=frozenset({"g"}))
     for number in range(500):
@@ -483,7 +483,7 @@ def test_unsatisfiable_need_that_fills_revocation_rounds_does_not_starve_others(
     assert beneficiaries == {"second"}
 
 
-def test_thousand_distinct_needs_delay_other_claimants_by_only_one_round():
+def test_thousand_distinct_needs_delay_other_claimants_by_only_one_revocation_round():
     h = RevocableHarness()
     h.framework("greedy", "g", suppressed=frozenset({"g"}))
     for number in range(100):

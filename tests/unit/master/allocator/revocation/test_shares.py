@@ -33,7 +33,7 @@ def test_agents_that_no_framework_can_use_do_not_count_towards_shares():
     assert len(victims(h.round())) == 2
 
 
-def test_a_pinned_need_gets_its_whole_host_if_that_is_within_an_equal_share():
+def test_need_pinned_to_a_host_revokes_all_tasks_there_if_within_the_fair_share():
     h = cluster("cpus:4", "cpus:4")
     hog(h, "a0", "cpus:1", 4)
     pinned_tasks = hog(h, "a1", "cpus:1", 4)
@@ -42,7 +42,7 @@ def test_a_pinned_need_gets_its_whole_host_if_that_is_within_an_equal_share():
     assert sorted(victims(h.round())) == sorted(pinned_tasks)
 
 
-def test_a_need_for_an_unknown_host_has_no_share_and_kills_nothing():
+def test_resource_need_pinned_to_an_unknown_host_gets_no_share_and_revokes_nothing():
     h = cluster("cpus:4")
     hog(h, "a0", "cpus:1", 4)
     h.framework("f", needs=(need("cpus:1", 2, where=Where(frozenset({"typo"}))),))
@@ -70,7 +70,7 @@ def test_many_small_frameworks_together_get_their_roles_share():
     assert len(victims(h.round())) == 4
 
 
-def test_task_larger_than_the_excess_is_revoked_after_its_minimum_run_time():
+def test_task_only_partly_above_the_fair_share_is_revoked_after_its_minimum_run_time():
     h = cluster("cpus:4")
     h.framework("big", "big", needs=(need("cpus:4", 1, "big"),))
     task = h.task("big", "a0", "cpus:4", 5.0, role="big")

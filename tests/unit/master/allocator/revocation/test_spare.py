@@ -4,7 +4,7 @@ from master.allocator.drf import DrfAllocator
 from tests.kit.master.revocable import RevocableHarness, need
 
 
-def test_one_victim_frees_enough_for_both_tasks_of_a_guaranteed_need():
+def test_revoked_memory_is_held_with_enough_free_cpus_for_the_claimants_tasks():
     h = RevocableHarness()
     h.agent("a", "cpus:4;mem:300")
     h.framework("greedy", "g", suppressed=frozenset({"g"}))

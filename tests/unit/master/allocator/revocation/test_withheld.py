@@ -49,7 +49,7 @@ def test_unused_guarantee_on_a_busy_cluster_causes_no_extra_revocations(agents, 
     assert settle(h) == (sum(tasks) - 2, 2, 2)
 
 
-def test_idle_short_task_capacity_does_not_prevent_revocation():
+def test_idle_capacity_set_aside_for_short_tasks_does_not_prevent_revocation():
     # x keeps its guarantee, half of the agent.
     assert settle(cluster([8], [6], short_share=0.25)) == (4, 2, 2)
 

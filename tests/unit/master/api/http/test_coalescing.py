@@ -34,7 +34,7 @@ async def asked(batches, key, make):
     return task
 
 
-async def test_requests_arriving_during_a_computation_share_the_next_one():
+async def test_identical_requests_arriving_mid_computation_share_one_fresh_response():
     batches, work = Coalescer(), Work()
     first = await asked(batches, "state", work.make)
     others = [await asked(batches, "state", work.make) for _ in range(10)]

@@ -60,7 +60,7 @@ def test_role_field_is_omitted_with_reservation_refinement() -> None:
     assert not any(r.HasField("role") for r in converted.offers.offers[0].resources)
 
 
-def test_refinement_support_follows_the_framework_capability() -> None:
+def test_reservation_refinement_support_follows_the_framework_capability() -> None:
     assert not supports_refinement(pb.FrameworkInfo())
     capability = Capability(type=Capability.RESERVATION_REFINEMENT)
     assert supports_refinement(pb.FrameworkInfo(capabilities=[capability]))
@@ -84,7 +84,7 @@ def test_maintenance_inverse_offer_is_sent_without_extensions() -> None:
     assert (offer.url.address.port, offer.resources[0].role) == (5051, "*")
 
 
-def test_revocation_inverse_offer_is_sent_only_with_extensions() -> None:
+def test_revocation_inverse_offer_is_sent_only_with_api_extensions_enabled() -> None:
     assert dress(inverse(leaves=False)) is None
     assert dress(inverse(leaves=False), extensions=True) is not None
 

@@ -44,7 +44,7 @@ class Watcher:
         return json.loads(await self.record())
 
 
-async def test_subscriber_gets_a_state_snapshot_and_then_events(master):
+async def test_operator_api_subscriber_gets_a_state_snapshot_and_then_events(master):
     master.world.agent("host1")
     async with connected(master.server.port) as client:
         watcher = Watcher(client)
@@ -71,7 +71,7 @@ async def test_subscriber_gets_a_state_snapshot_and_then_events(master):
     assert master.world.cluster.observer is None
 
 
-def test_framework_event_has_all_timestamps_and_no_offers_or_resources():
+def test_framework_updated_event_has_all_timestamps_and_no_offers_or_resources():
     """Match Mesos, whose list responses do the opposite."""
     event = op.Event(type=op.Event.FRAMEWORK_UPDATED)
     reported = event.framework_updated.framework
@@ -101,7 +101,9 @@ async def test_event_stream_is_available_in_protobuf(master):
         assert added.agent_added.agent.agent_info.hostname == "host1"
 
 
-async def test_observer_is_detached_when_the_last_subscriber_disconnects(master):
+async def test_event_stream_stops_observing_the_cluster_when_the_last_subscriber_disconnects(
+    master,
+):
     async with connected(master.server.port) as client:
         watcher = Watcher(client)
         await watcher.subscribe()

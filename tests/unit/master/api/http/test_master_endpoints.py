@@ -174,7 +174,7 @@ async def standing(master: HttpMaster) -> list[bytes]:
 @pytest.mark.parametrize("seed", [1, 2])
 @pytest.mark.long
 @pytest.mark.extended_except("1")
-async def test_fuzzed_requests_cause_no_crash_and_rejected_ones_change_no_state(
+async def test_fuzzed_master_requests_cause_no_crash_and_rejected_ones_change_no_state(
     master: HttpMaster, seed: int
 ) -> None:
     rng = random.Random(seed)

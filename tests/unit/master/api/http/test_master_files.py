@@ -80,7 +80,7 @@ async def test_non_leading_master_also_serves_its_files(master):
     assert await master.page(f"/files/browse?path={OWN_LOG}") == []
 
 
-async def test_log_that_is_a_pipe_is_not_served():
+async def test_master_log_that_is_a_pipe_is_not_served():
     with contextlib.ExitStack() as stack:
         reading, writing = os.pipe()
         stack.callback(os.close, reading)

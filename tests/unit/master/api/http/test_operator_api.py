@@ -206,7 +206,7 @@ async def test_get_metrics_uses_mesos_metric_names(master):
     assert names["master/elected"] == 1.0
 
 
-async def test_explain_extension_call_returns_its_frameworks(master):
+async def test_explain_operator_call_lists_the_frameworks(master):
     master.world.framework("it")
     status, answer = await master.call("EXPLAIN")
     assert (status, answer["explain"]["frameworks"][0]["name"]) == (200, "it")

@@ -108,7 +108,7 @@ def test_revive_suppress_and_teardown_need_only_a_framework_id(kind: str) -> Non
     check(type=kind, framework_id=F)
 
 
-def test_framework_ids_that_match_or_are_both_absent_are_accepted() -> None:
+def test_scheduler_call_is_valid_if_its_two_framework_ids_match_or_are_both_absent() -> None:
     check(type="SUBSCRIBE", subscribe={"framework_info": INFO})
     check(type="SUBSCRIBE", framework_id=F, subscribe={"framework_info": {**INFO, "id": F}})
     check(

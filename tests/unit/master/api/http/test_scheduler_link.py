@@ -74,7 +74,7 @@ def test_protobuf_encoding_includes_required_fields_that_are_zero() -> None:
     assert entry.endswith(b"\x10\x00")
 
 
-async def test_http_scheduler_link_can_be_registered_sent_events_and_removed() -> None:
+async def test_http_scheduler_stream_can_be_opened_receive_events_and_be_removed() -> None:
     links = Links(10, 1000)
     form = EventFormat(
         Media.JSON, extensions=False, refined_resources=False, heartbeat_after_event=False

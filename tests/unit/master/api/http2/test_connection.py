@@ -57,7 +57,7 @@ async def test_padding_priority_and_continuation_frames_are_parsed(peer):
     assert peer.receivers[1].messages == [b"x"]
 
 
-async def test_response_starts_with_headers_and_ends_with_a_status_trailer(peer):
+async def test_grpc_response_starts_with_headers_and_ends_with_a_status_trailer(peer):
     stream = peer.open().stream
     stream.send(b"answer")
     stream.finish(frames.trailer(5, "not 100 %"))
@@ -72,7 +72,7 @@ async def test_response_starts_with_headers_and_ends_with_a_status_trailer(peer)
     assert not peer.connection.streams
 
 
-async def test_sending_respects_the_stream_and_connection_windows(peer):
+async def test_http2_sending_respects_the_stream_and_connection_windows(peer):
     stream = peer.open().stream
     body = bytes(100_000)
     stream.send(body)
@@ -120,7 +120,7 @@ async def test_stream_window_is_replenished_only_when_messages_are_consumed(peer
     assert int.from_bytes(window[3], "big") >= size
 
 
-async def test_connection_window_is_replenished_for_data_read(peer):
+async def test_http2_connection_window_is_replenished_for_data_read(peer):
     receiver = peer.open()
     part = data(1, message(bytes(16_000)))
     count = CONNECTION_WINDOW // 2 // 16_005 + 1
@@ -131,7 +131,7 @@ async def test_connection_window_is_replenished_for_data_read(peer):
     assert len(opened) == 1
 
 
-async def test_message_larger_than_the_window_is_received_whole(peer):
+async def test_message_larger_than_the_http2_window_is_received_whole(peer):
     receiver = peer.open()
     whole = message(bytes(3 * STREAM_WINDOW))
     sent = 0
@@ -398,7 +398,7 @@ async def test_trailers_for_a_closed_stream_are_ignored(peer):
     assert not peer.transport.closed
 
 
-async def test_a_stream_that_ends_within_a_message_fails(peer):
+async def test_a_grpc_stream_that_ends_within_a_message_fails(peer):
     receiver = peer.open()
     peer.send_bytes(data(1, message(b"abc")[:-1], frames.END_STREAM))
     assert receiver.callbacks == ["gone"]
@@ -418,7 +418,7 @@ async def test_a_peer_that_ignores_flow_control_cannot_fill_the_backlog(peer, mo
     assert response_headers(peer)["grpc-status"] == "8"
 
 
-async def test_a_stream_that_ends_while_being_woken_is_not_retained(peer):
+async def test_http2_stream_that_finishes_on_a_window_update_is_not_leaked(peer):
     stream = peer.open().stream
     stream.send(bytes(100_000))
     stream.finish(frames.OK)
@@ -489,7 +489,7 @@ async def test_protocol_violation_closes_the_connection_with_goaway(name):
     assert peer.transport.closed
 
 
-async def test_input_beyond_the_time_budget_is_deferred_and_pauses_reading(monkeypatch):
+async def test_http2_input_beyond_the_time_budget_is_deferred_and_pauses_reading(monkeypatch):
     loop, now = asyncio.get_running_loop(), [100.0]
     monkeypatch.setattr(loop, "time", lambda: now[0])
     peer = Peer(budget_s=0.02)

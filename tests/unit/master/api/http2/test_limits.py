@@ -68,7 +68,7 @@ CONTROL = {
 
 
 @pytest.mark.parametrize("name", CONTROL)
-async def test_control_frames_are_limited_to_a_burst_and_a_rate(peer, name):
+async def test_http2_control_frames_are_limited_to_a_burst_and_a_rate(peer, name):
     peer.send_bytes(headers(1), headers(3), reset(3))
     # The first SETTINGS frame and the reset have used two tokens.
     peer.send_bytes(CONTROL[name] * (BURST + 2 * limits.CONTROL_PER_MESSAGE - 2))
@@ -104,7 +104,7 @@ async def test_stream_resets_are_limited_to_a_burst_and_a_rate(peer, name):
     assert complaint(peer) == "too many reset or rejected streams"
 
 
-async def test_streams_beyond_the_maximum_are_refused_and_count_as_resets(peer, monkeypatch):
+async def test_http2_streams_beyond_the_maximum_are_refused_and_count_as_resets(peer, monkeypatch):
     monkeypatch.setattr(limits, "MAX_STREAMS", 2)
     peer.send_bytes(headers(1), headers(3), headers(5))
     assert list(peer.connection.streams) == [1, 3]
@@ -126,7 +126,7 @@ async def test_ping_and_reset_burst_limits_do_not_grow_while_idle():
     assert complaint(resetting) == "too many reset or rejected streams"
 
 
-async def test_a_busy_client_may_cancel_half_of_its_calls_before_the_response(peer):
+async def test_http2_client_cancelling_half_of_its_calls_stays_within_the_reset_limit(peer):
     for _ in range(3 * BURST):
         answered, cancelled = next(peer.numbers), next(peer.numbers)
         peer.open(answered).stream.send(b"response")
@@ -134,7 +134,7 @@ async def test_a_busy_client_may_cancel_half_of_its_calls_before_the_response(pe
     assert complaint(peer) is None
 
 
-async def test_a_client_may_cancel_all_of_its_streams_at_once(peer):
+async def test_http2_client_may_cancel_all_of_its_streams_at_once(peer):
     numbers = list(itertools.islice(peer.numbers, 3 * BURST))
     peer.send_bytes(*map(headers, numbers), *map(reset, numbers))
     assert (complaint(peer), peer.connection.streams) == (None, {})
@@ -161,7 +161,7 @@ async def test_small_window_updates_are_allowed_but_bytewise_ones_hit_the_rate_l
     assert complaint(peer) == reason
 
 
-async def test_frames_that_affect_many_streams_use_more_of_the_rate_limit(peer):
+async def test_http2_frames_that_affect_many_streams_use_more_of_the_rate_limit(peer):
     peer.send_bytes(*(headers(next(peer.numbers)) for _ in range(1000)))
     peer.connection.control_budget.tokens = 110
     peer.send_bytes(*(setting(frames.INITIAL_WINDOW, n) for n in range(10)))
@@ -190,7 +190,7 @@ def repeated_header(count):
     return request_headers("host:1", METHOD) + indexed + b"\xbe" * (count - 1)
 
 
-async def test_oversized_headers_fail_only_their_call_and_still_update_the_table(peer):
+async def test_oversized_headers_fail_only_their_call_and_still_update_the_hpack_table(peer):
     bystander = peer.open(1)
     peer.take_frames()
     peer.send_bytes(headers(3, block=repeated_header(5)), data(3, message(b"late")))
@@ -213,7 +213,7 @@ async def test_http2_settings_entries_are_limited(peer, count, reason):
 
 
 @pytest.mark.parametrize("step", [0, 1, 5], ids=["silent", "slow preface", "slow settings"])
-async def test_a_client_that_does_not_finish_the_preface_is_disconnected(step):
+async def test_a_client_that_does_not_finish_the_http2_preface_is_disconnected(step):
     peer = Peer()
     for check in range(TIMEOUT_CHECKS + 1):
         assert complaint(peer) is None

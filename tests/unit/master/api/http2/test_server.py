@@ -233,7 +233,9 @@ async def test_non_leader_redirects_streams_to_the_leader(master, client):
     assert error.leader == "10.0.0.7:5050"
 
 
-async def test_stream_opened_just_before_the_term_starts_is_held_and_then_served(master, client):
+async def test_stream_opened_just_before_the_leader_term_starts_is_held_and_then_served(
+    master, client
+):
     leading = master._leader_state
     streams, operator = leading.streams, leading.operator
     leading.end()
@@ -247,7 +249,9 @@ async def test_stream_opened_just_before_the_term_starts_is_held_and_then_served
     call.cancel()
 
 
-async def test_calls_are_held_while_the_lease_is_suspended_and_handled_on_resume(master, client):
+async def test_calls_are_held_while_the_leader_lease_is_suspended_and_handled_on_resume(
+    master, client
+):
     certainty = master._leadership.shell.lease
     certainty.suspend()
     call = agent_pb2_grpc.AgentServiceStub(client.channel).Connect()
@@ -261,7 +265,9 @@ async def test_calls_are_held_while_the_lease_is_suspended_and_handled_on_resume
     call.cancel()
 
 
-async def test_final_call_on_a_half_closed_stream_is_handled_when_the_lease_resumes(master, client):
+async def test_final_call_on_a_half_closed_stream_is_handled_when_the_leader_lease_resumes(
+    master, client
+):
     call = scheduler_pb2_grpc.SchedulerServiceStub(client.channel).Subscribe()
     await call.write(subscription(failover_timeout=1000.0))
     first = await call.read()
@@ -281,7 +287,9 @@ async def test_final_call_on_a_half_closed_stream_is_handled_when_the_lease_resu
     assert not shell.core.cluster.frameworks
 
 
-async def test_calls_on_a_stream_half_closed_before_the_term_are_still_handled(master, client):
+async def test_calls_on_a_stream_half_closed_before_the_leader_term_are_still_handled(
+    master, client
+):
     leading = master._leader_state
     streams, operator = leading.streams, leading.operator
     leading.end()
@@ -324,7 +332,7 @@ async def test_accepted_connections_have_tcp_nodelay(master, client):
 
 
 @pytest.mark.parametrize("compression", [grpc.Compression.Gzip, grpc.Compression.Deflate])
-async def test_a_compressing_client_can_register(client, compression):
+async def test_client_using_grpc_compression_can_register(client, compression):
     call = agent_pb2_grpc.AgentServiceStub(client.channel).Connect(compression=compression)
     calls = registration()
     # gRPC compresses a message only if that makes it smaller.
@@ -360,7 +368,7 @@ async def raw_call(port, path, body=b"", **metadata):
         await writer.wait_closed()
 
 
-async def test_message_sent_with_its_headers_before_the_leader_term_is_kept(master):
+async def test_registration_sent_with_its_headers_is_answered_once_the_leader_term_starts(master):
     leading = master._leader_state
     streams, operator = leading.streams, leading.operator
     leading.end()
@@ -422,7 +430,7 @@ async def test_a_revoked_login_ends_its_stream_with_the_reason(guarded, tmp_path
     assert not known.connected
 
 
-async def test_redirects_and_errors_from_services_do_not_count_as_resets(
+async def test_redirects_to_the_leader_do_not_count_against_the_http2_reset_limit(
     master, client, monkeypatch
 ):
     monkeypatch.setattr(limits, "RESET_BURST", 0)

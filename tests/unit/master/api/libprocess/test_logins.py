@@ -107,12 +107,12 @@ def test_oldest_pending_login_is_dropped_at_the_limit(logins, monkeypatch):
 
 
 @pytest.mark.parametrize("realm", Realm)
-def test_either_framework_authentication_flag_requires_a_login(realm):
+def test_libprocess_login_is_required_by_framework_or_http_framework_authentication(realm):
     required = Logins(Guard(None, [realm], SECRETS)).required
     assert required == (realm in (Realm.FRAMEWORKS, Realm.HTTP_FRAMEWORKS))
 
 
-def test_credentials_are_ignored_unless_required():
+def test_libprocess_credentials_are_ignored_unless_required():
     logins = Logins(Guard())
     logins.verify(CLIENT, answer(logins), 0)
     assert logins.caller(SCHEDULER, 0).principal is None
@@ -122,11 +122,13 @@ def test_credentials_are_ignored_unless_required():
     ("networks", "expected"),
     [((), "10.9.9.9"), (["10.1.0.0/16"], "10.9.9.9"), (["10.1.0.0/16", "10.0.0.2"], "10.0.0.2")],
 )
-def test_callback_uses_the_source_ip_unless_the_claimed_one_is_allowed(networks, expected):
+def test_master_connects_back_to_a_schedulers_source_ip_unless_its_claimed_ip_is_allowed(
+    networks, expected
+):
     assert callback_address(CLIENT.pid, "10.9.9.9", parse_networks(networks)) == (expected, 4000)
 
 
 @pytest.mark.parametrize("text", ["host", "10.0.0.1/8", "::1"])
-def test_invalid_callback_networks_are_rejected(text):
+def test_invalid_libprocess_callback_networks_are_rejected(text):
     with pytest.raises(InvalidValue, match=f"--v0-callback-networks: '{text}'"):
         parse_networks([text])

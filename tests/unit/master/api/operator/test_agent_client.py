@@ -88,7 +88,7 @@ def seen(answer: op.Response.GetUsage) -> dict[str, list[str]]:
     }
 
 
-async def test_usage_queries_all_agents_and_groups_containers_by_agent(scene):
+async def test_container_usage_call_queries_all_agents_and_groups_containers_by_agent(scene):
     first, _ = await scene.agent("a", container("c1"), container("c2"))
     await scene.agent("b")
     answer = await scene.usage()
@@ -99,7 +99,7 @@ async def test_usage_queries_all_agents_and_groups_containers_by_agent(scene):
 
 
 @pytest.mark.long
-async def test_usage_lists_hung_stopped_and_disconnected_agents_as_missing(scene):
+async def test_container_usage_call_lists_hung_stopped_and_disconnected_agents_as_missing(scene):
     await scene.agent("good", container("c1"))
     _, hanging = await scene.agent("hangs")
     hanging.hangs = True
@@ -116,7 +116,7 @@ async def test_usage_lists_hung_stopped_and_disconnected_agents_as_missing(scene
     assert "is not connected" in reasons["away"]
 
 
-async def test_usage_can_be_filtered_by_agent_or_framework(scene):
+async def test_container_usage_can_be_filtered_by_agent_or_framework(scene):
     framework = scene.world.framework()
     mine, other = container("mine", framework), container("other")
     first, _ = await scene.agent("a", mine, other)
@@ -139,7 +139,7 @@ async def test_usage_response_is_capped_and_counts_omitted_containers(scene, mon
     assert (len(seen(answer)["a"]), answer.left_out) == (3, 2)
 
 
-async def test_prune_closes_channels_of_removed_agents(scene):
+async def test_agent_client_prune_closes_channels_of_removed_agents(scene):
     agent, _ = await scene.agent("a")
     await scene.usage()
     cluster = scene.world.core.cluster
@@ -150,12 +150,12 @@ async def test_prune_closes_channels_of_removed_agents(scene):
 
 
 @pytest.mark.parametrize("seconds", [0, -1, float("nan"), float("inf"), 31])
-async def test_invalid_usage_timeout_is_rejected(scene, seconds):
+async def test_invalid_container_usage_timeout_is_rejected(scene, seconds):
     with pytest.raises(InvalidValue, match=r"^get_usage\.timeout_seconds: "):
         await scene.usage(timeout_seconds=seconds)
 
 
-async def test_usage_of_an_unknown_agent_or_framework_raises_not_found(scene):
+async def test_container_usage_of_an_unknown_agent_or_framework_raises_not_found(scene):
     with pytest.raises(NotFound, match="agent 'x'"):
         await scene.usage(agent_id=pb.AgentID(value="x"))
     with pytest.raises(NotFound, match="framework 'x'"):

@@ -18,11 +18,11 @@ def test_every_operator_call_has_a_call_table_entry():
 
 
 @pytest.mark.parametrize("field", ["requires", "mutates"])
-def test_call_spec_requires_explicit_permission_and_mutation_fields(field):
+def test_operator_call_spec_requires_explicit_permission_and_mutation_fields(field):
     assert inspect.signature(CallSpec).parameters[field].default is inspect.Parameter.empty
 
 
-def test_only_known_read_only_calls_skip_the_lease_check():
+def test_only_get_calls_and_known_exceptions_are_marked_read_only_operator_calls():
     read_only = {name for name, spec in SPECS.items() if not spec.mutates}
     assert {name for name in read_only if not name.startswith("GET_")} == {
         "CHECK_PLAN",
@@ -34,12 +34,12 @@ def test_only_known_read_only_calls_skip_the_lease_check():
     }
 
 
-def test_no_mutating_call_is_open_to_every_caller():
+def test_no_mutating_operator_call_is_open_to_every_caller():
     rules = {spec.requires for spec in SPECS.values() if spec.mutates}
     assert rules.isdisjoint({permissions.anyone, permissions.filtered})
 
 
-def test_no_mutating_call_bypasses_the_service_or_shares_a_response():
+def test_no_mutating_operator_call_is_served_by_the_http_layer_or_coalesced():
     for name, spec in SPECS.items():
         assert not (spec.mutates and (spec.served_by_http or spec.large)), name
 

@@ -41,7 +41,7 @@ def test_time_info_uses_the_wall_clock():
 # ---- Tasks -----------------------------------------------------------------------------
 
 
-def test_task_message_has_all_fields_but_omits_status_data(world):
+def test_operator_api_task_has_all_fields_but_omits_status_data(world):
     agent, framework = world.agent(), world.framework()
     (offer,) = framework.offers()
     task = world.custom_task("t1", text="cpus:0.5;mem:32", own="")
@@ -113,7 +113,7 @@ def test_operator_api_agent_lists_allocated_and_offered_resources(world):
     assert not message.HasField("reregistered_time")
 
 
-def test_agent_message_tracks_disconnect_unreachable_and_reregistration(world):
+def test_operator_api_agent_tracks_disconnect_unreachable_and_reregistration(world):
     agent = world.agent()
     agent.disconnect()
     assert (shown_agent(agent).state, shown_agent(agent).active) == ("disconnected", False)
@@ -132,7 +132,7 @@ def test_agent_message_tracks_disconnect_unreachable_and_reregistration(world):
 # ---- Frameworks --------------------------------------------------------------------------
 
 
-def test_framework_message_reports_resources_offers_and_constraints(world):
+def test_operator_api_framework_reports_resources_offers_and_constraints(world):
     world.agent()
     framework = FakeFramework(world, pb.FrameworkInfo(name="f", user="u", failover_timeout=60.0))
     only = sched.OfferConstraints(role_constraints={"*": hosts_only(["host1", "host2"])})
@@ -188,7 +188,7 @@ def test_tasks_in_a_removed_role_still_count_as_allocated(world):
     assert text(shown_framework(framework).allocated_resources) == "cpus:1;mem:32"
 
 
-def test_framework_message_shows_suppressed_roles_and_teardown(world):
+def test_operator_api_framework_shows_suppressed_roles_and_teardown(world):
     framework = world.framework(roles=["b", "a"], capabilities=[MULTI_ROLE])
     framework.call(type=sched.Call.SUPPRESS)
     assert list(shown_framework(framework).suppressed_roles) == ["a", "b"]
@@ -202,7 +202,7 @@ def test_framework_message_shows_suppressed_roles_and_teardown(world):
 # ---- Roles ---------------------------------------------------------------------------------
 
 
-def test_role_messages_list_roles_with_a_framework_weight_or_share(world):
+def test_operator_api_lists_roles_that_have_a_framework_or_a_weight_or_a_share(world):
     world.agent()
     framework = world.framework(role="web")
     framework.start("t1")

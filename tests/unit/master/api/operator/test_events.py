@@ -169,7 +169,7 @@ async def test_existing_agents_and_frameworks_are_not_published_as_added(scene):
     assert scene.received(listener)[0] == []
 
 
-async def test_events_during_the_snapshot_are_delivered_after_it(scene):
+async def test_operator_events_during_the_state_snapshot_are_delivered_after_the_snapshot(scene):
     listener = scene.listener(begun=False)
     scene.world.agent()
     assert scene.received(listener)[0] == []

@@ -31,7 +31,7 @@ def test_explain_lists_the_roles_share_and_then_the_frameworks_share(world):
     assert [(each.name, each.scalar.value) for each in own.held] == [("cpus", 1), ("mem", 10)]
 
 
-def test_explain_reports_skip_count_and_time_per_reason(world):
+def test_explain_reports_skipped_offer_count_and_time_per_reason(world):
     framework = world.framework("f")
     only = sched.OfferConstraints(role_constraints={"*": hosts_only(["elsewhere"])})
     framework.subscribe(offer_constraints=only)

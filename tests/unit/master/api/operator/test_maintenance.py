@@ -101,7 +101,7 @@ async def test_agent_marked_gone_is_still_listed(scene):
     assert (await scene.shown())["web1"].state == "gone"
 
 
-async def test_agent_expected_after_failover_is_listed_as_expected(scene):
+async def test_agent_yet_to_reregister_after_failover_is_listed_in_state_expected(scene):
     scene.world = scene.world.successor()
     scene.shell.core = scene.world.core
     shown = (await scene.shown())["web1"]

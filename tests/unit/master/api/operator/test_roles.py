@@ -134,7 +134,7 @@ async def test_update_weights_merges_into_the_role_policy(scene):
     assert scene.world.cluster.policies == {"web": RolePolicy(weight=3.0, priority=7)}
 
 
-async def test_a_misspelled_resource_is_rejected_unless_forced_or_present(scene):
+async def test_a_misspelled_role_policy_resource_is_rejected_unless_forced_or_present(scene):
     typo = pb.RolePolicy(limits={"cpu": pb.Value.Scalar(value=1)})
     _, details = await scene.refused(Call.UPDATE_ROLES, **changes(("a", [], typo)))
     assert "did you mean 'cpus'?" in details
@@ -144,7 +144,7 @@ async def test_a_misspelled_resource_is_rejected_unless_forced_or_present(scene)
     await scene.ask(Call.UPDATE_ROLES, **changes(("b", [], typo)))
 
 
-async def test_a_local_agent_can_be_dedicated_by_its_alias(scene):
+async def test_a_local_agent_can_be_dedicated_to_a_role_by_its_alias(scene):
     scene.world.agent("127.50.0.1")
     assert scene.world.framework().offers()
     await scene.ask(Call.UPDATE_ROLES, **changes(("db", [], policy(agents=["agent-1"]))))

@@ -151,7 +151,7 @@ async def test_security_policy_that_revokes_its_author_is_refused(leader):
     assert (await leader.apply("ann")).changed == ["crl"]
 
 
-async def test_an_administrator_may_deny_root_to_everyone(leader):
+async def test_security_policy_may_forbid_everyone_to_run_tasks_as_root(leader):
     acls = json.loads(leader.texts()["acls"])
     acls["run_tasks"].insert(0, {"principals": {"type": "NONE"}, "users": {"values": ["root"]}})
     await leader.apply(acls=json.dumps(acls))
@@ -196,7 +196,9 @@ async def test_security_policy_with_a_stale_if_version_is_refused(leader):
 
 
 @pytest.mark.parametrize("while_stopped", [False, True])
-async def test_a_new_security_directory_replaces_the_policy(leader, tmp_path, while_stopped):
+async def test_security_files_from_a_new_certificate_authority_replace_the_applied_policy(
+    leader, tmp_path, while_stopped
+):
     leader.grant("bin")
     await leader.apply()
     leader.authority = Authority.create(tmp_path / "new", ["127.0.0.1"])

@@ -402,7 +402,7 @@ async def test_explain_of_a_task_reports_its_state_and_host(scene):
     assert entry.framework_id.value == framework.id
 
 
-async def test_unmet_need_can_be_explained_by_its_name(scene):
+async def test_unmet_resource_need_can_be_explained_by_its_name(scene):
     scene.world.agent(resources="cpus:2;mem:100")
     framework = scene.world.framework()
     need = pb.Request(name="big", resources=Resources.parse("cpus:100").to_proto())

@@ -39,7 +39,7 @@ def snapshots(world):
     return Snapshots(lambda: world.cluster, slice_s=0.0)
 
 
-async def test_snapshot_yields_to_the_event_loop_between_entries(world, framework):
+async def test_state_snapshot_yields_to_the_event_loop_between_entries(world, framework):
     turns = 0
 
     async def other():
@@ -55,7 +55,9 @@ async def test_snapshot_yields_to_the_event_loop_between_entries(world, framewor
     assert turns >= 4
 
 
-async def test_response_within_the_time_budget_does_not_yield(world, framework, monkeypatch):
+async def test_task_listing_within_its_time_slice_does_not_yield_to_the_event_loop(
+    world, framework, monkeypatch
+):
     answer = Snapshots(lambda: world.cluster).tasks()
     loop = asyncio.get_running_loop()
     now_s = loop.time()

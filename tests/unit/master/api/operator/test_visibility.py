@@ -117,7 +117,7 @@ async def test_hidden_tasks_cannot_be_explained_or_killed(service):
         await service.answer(kill, ann)
 
 
-def test_readable_users_limits_log_access_to_the_callers_permissions(service):
+def test_task_log_access_is_limited_by_the_callers_acls(service):
     world = service.world
     framework = populate(world)
 
@@ -132,7 +132,9 @@ def test_readable_users_limits_log_access_to_the_callers_permissions(service):
         users("bob", "forgotten")
 
 
-async def test_a_flood_of_subscribers_evicts_its_own_principal_first(service, monkeypatch):
+async def test_principal_that_exceeds_the_event_subscriber_limit_loses_its_own_streams_first(
+    service, monkeypatch
+):
     monkeypatch.setattr("master.api.operator.events.MAX_SUBSCRIBERS", 3)
     names = ["admin", "ann", "ann", "ann", "ann", "bob"]
     subscribers = [Subscriber(bytes, print, service.world.caller(name)) for name in names]

@@ -105,7 +105,7 @@ async def test_shorten_iterations_reduces_the_fair_queue_budget_temporarily(turn
     assert turns.can_run_now()
 
 
-async def test_fire_and_forget_step_runs_in_queue_order(turns, seconds):
+async def test_fire_and_forget_step_runs_in_fair_queue_order(turns, seconds):
     taken: list[Any] = []
     assert not turns.budget_spent()
     turns.queue(step(seconds, taken, "a"))
@@ -117,7 +117,9 @@ async def test_fire_and_forget_step_runs_in_queue_order(turns, seconds):
     assert not turns.has_backlog
 
 
-async def test_fair_queue_budget_spent_reports_the_end_of_the_current_round(turns, seconds):
+async def test_fair_queue_reports_its_time_budget_spent_until_the_next_loop_iteration(
+    turns, seconds
+):
     assert turns.can_run_now()
     assert not turns.budget_spent()
     seconds[0] += 0.01

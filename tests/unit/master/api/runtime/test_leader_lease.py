@@ -14,11 +14,11 @@ class Watch:
         self.lease = LeaderLease(lambda: self.until_s, lambda: self.now_s)
 
 
-async def test_lease_without_an_election_is_always_valid():
+async def test_leader_lease_without_an_election_is_always_valid():
     assert LeaderLease().is_valid()
 
 
-async def test_lease_expires_at_its_deadline_without_notification():
+async def test_leader_lease_expires_at_its_deadline_without_notification():
     watch = Watch()
     watch.now_s = 9.99
     assert watch.lease.is_valid()
@@ -28,7 +28,7 @@ async def test_lease_expires_at_its_deadline_without_notification():
     assert watch.lease.is_valid()
 
 
-async def test_suspend_invalidates_the_lease_until_resume():
+async def test_suspend_invalidates_the_leader_lease_until_resume():
     watch = Watch()
     watch.lease.suspend()
     assert (watch.lease.is_valid(), watch.lease.suspended) == (False, True)
@@ -36,7 +36,7 @@ async def test_suspend_invalidates_the_lease_until_resume():
     assert (watch.lease.is_valid(), watch.lease.suspended) == (True, False)
 
 
-async def test_wait_returns_when_the_lease_is_extended():
+async def test_wait_returns_when_the_leader_lease_is_extended():
     watch = Watch(now_s=11.0)
     waiting = asyncio.create_task(watch.lease.wait())
     await asyncio.sleep(0)
@@ -47,7 +47,7 @@ async def test_wait_returns_when_the_lease_is_extended():
     assert watch.lease.held == 1
 
 
-async def test_ended_lease_wakes_waiters_and_never_becomes_valid_again():
+async def test_ended_leader_lease_wakes_waiters_and_never_becomes_valid_again():
     watch = Watch()
     watch.lease.suspend()
     waiting = asyncio.create_task(watch.lease.wait())
@@ -60,7 +60,7 @@ async def test_ended_lease_wakes_waiters_and_never_becomes_valid_again():
     assert not await watch.lease.wait()
 
 
-async def test_wait_returns_immediately_while_the_lease_is_valid():
+async def test_wait_returns_immediately_while_the_leader_lease_is_valid():
     watch = Watch()
     assert await watch.lease.wait()
     assert watch.lease.held == 0

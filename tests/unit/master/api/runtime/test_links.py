@@ -33,7 +33,7 @@ async def queued(link, kind=sched.Events):
     ]
 
 
-async def test_events_go_to_their_link_in_order(links):
+async def test_events_are_queued_in_order_on_their_peers_stream(links):
     first, second = links.open("a", never), links.open("b", never)
     assert first.number != second.number
     for number in range(3):
@@ -44,7 +44,7 @@ async def test_events_go_to_their_link_in_order(links):
     assert [event.ping.sequence for event in pings] == [0, 1, 2]
 
 
-async def test_forgotten_link_ignores_events_and_close(links):
+async def test_sending_to_or_closing_a_removed_peer_stream_has_no_effect(links):
     link = links.open("a", never)
     assert len(links) == 1
     links.forget(link)
@@ -57,13 +57,13 @@ async def test_forgotten_link_ignores_events_and_close(links):
     assert link.queue.closed is None
 
 
-async def test_link_numbers_are_never_reused(links):
+async def test_peer_stream_numbers_are_never_reused(links):
     link = links.open("a", never)
     links.forget(link)
     assert links.open("a", never).number > link.number
 
 
-async def test_closed_link_sends_earlier_events_and_drops_later_ones(links):
+async def test_closed_peer_stream_sends_earlier_events_and_drops_later_ones(links):
     link = links.open("a", never)
     links.to_framework(link.number, sched.Event(type=sched.Event.ERROR))
     links.close(link.number, "the framework failed over")
@@ -73,7 +73,7 @@ async def test_closed_link_sends_earlier_events_and_drops_later_ones(links):
 
 
 @pytest.mark.parametrize("drain", [True, False])
-async def test_end_closes_all_links_with_one_error_and_optionally_drains(links, drain):
+async def test_ending_all_peer_streams_closes_each_with_the_same_error(links, drain):
     opened = [links.open("a", never) for _ in range(3)]
     for link in opened:
         links.to_framework(link.number, sched.Event(type=sched.Event.HEARTBEAT))
@@ -84,7 +84,7 @@ async def test_end_closes_all_links_with_one_error_and_optionally_drains(links, 
     assert [len(await queued(link)) for link in opened] == [1 if drain else 0] * 3
 
 
-async def test_wait_closed_returns_after_the_last_link_is_forgotten(links):
+async def test_wait_closed_returns_after_the_last_peer_stream_is_removed(links):
     await links.wait_closed()
     first, second = links.open("a", never), links.open("b", never)
     waiting = asyncio.create_task(links.wait_closed())
@@ -103,7 +103,7 @@ async def test_registry_writes_are_queued_in_order_and_trigger_a_callback(links)
     assert (reported, list(links.writes)) == ([1, 2], [(1, {"a": b"1"}), (2, {})])
 
 
-async def test_slow_peer_is_disconnected_once_after_the_current_step():
+async def test_peer_whose_send_queue_overflows_is_disconnected_once_on_the_next_loop_iteration():
     links = Links(max_items=5, max_bytes=MB)
     cuts = []
     link = links.open("slow", lambda: cuts.append("cut"))
@@ -135,13 +135,13 @@ INFO = pb.FrameworkInfo(labels=pb.Labels(labels=[pb.Label(key=LARGE)]))
     ],
     ids=["data", "message", "task id", "executor's message"],
 )
-async def test_queued_scheduler_events_count_with_their_full_size(links, event):
+async def test_send_queue_counts_the_full_size_of_scheduler_events(links, event):
     link = links.open("a", never)
     links.to_framework(link.number, event)
     assert 100_000 <= link.queue.queued_bytes <= 101_000
 
 
-async def test_queued_offers_count_with_their_serialized_size(links):
+async def test_send_queue_counts_the_serialized_size_of_offers(links):
     link = links.open("a", never)
     resources = Resources.parse("cpus:4;mem:4096;disk:1000;ports:[31000-32000]").to_proto()
     offers = [pb.Offer(hostname="host", resources=resources)] * 100
@@ -150,7 +150,7 @@ async def test_queued_offers_count_with_their_serialized_size(links):
     assert link.queue.queued_bytes == sched.Events(events=[event]).ByteSize()
 
 
-async def test_mutating_an_event_after_queueing_does_not_change_it(links):
+async def test_mutating_an_event_after_queueing_does_not_change_the_queued_copy(links):
     link = links.open("a", never)
     event = sched.Event(type=sched.Event.ERROR, error=sched.Event.Error(message="before"))
     links.to_framework(link.number, event)
@@ -176,13 +176,13 @@ async def test_mutating_an_event_after_queueing_does_not_change_it(links):
     ],
     ids=["tasks", "message", "framework"],
 )
-async def test_queued_agent_events_count_with_their_full_size(links, event):
+async def test_send_queue_counts_the_full_size_of_agent_events(links, event):
     link = links.open("a", never)
     links.to_agent(link.number, event)
     assert 100_000 <= link.queue.queued_bytes <= 101_000
 
 
-async def test_reporting_a_dropped_message_does_not_create_a_link(links):
+async def test_reporting_a_dropped_message_does_not_create_a_peer_stream(links):
     links.dropped("agent-refused", hostname="h")
     assert len(links) == 0
 
@@ -195,7 +195,7 @@ async def sequences(link):
     return [event.ping.sequence for event in await queued(link, agent_pb2.Events)]
 
 
-async def test_held_events_are_queued_in_order_on_release(links):
+async def test_events_held_for_batching_are_queued_in_order_on_release(links):
     link, holds = links.open("a", never), []
     links.on_hold = lambda: holds.append(1)
     links.to_agent(link.number, ping(1))
@@ -210,7 +210,7 @@ async def test_held_events_are_queued_in_order_on_release(links):
 
 
 @pytest.mark.parametrize("how", ["close", "end"])
-async def test_held_events_precede_the_end_of_a_stream(links, how):
+async def test_events_held_for_batching_are_sent_before_their_stream_closes(links, how):
     link = links.open("a", never)
     links.release(hold=True)
     links.to_agent(link.number, ping(1))
@@ -221,7 +221,7 @@ async def test_held_events_precede_the_end_of_a_stream(links, how):
     assert await sequences(link) == [1]
 
 
-async def test_events_held_for_a_forgotten_link_are_dropped(links):
+async def test_events_held_for_a_removed_peer_stream_are_dropped(links):
     link = links.open("a", never)
     links.release(hold=True)
     links.to_agent(link.number, ping(1))
@@ -249,7 +249,7 @@ async def test_small_event_batch_bypasses_the_queue_if_the_transport_is_ready(li
     assert (sent, await queued(link)) == (([event] * 3, []) if direct else ([], [event] * 3))
 
 
-async def test_links_with_their_own_encoding_bypass_event_batching(links):
+async def test_peer_streams_with_their_own_encoding_bypass_event_batching(links):
     received = []
 
     class Translated(Link):
@@ -263,7 +263,7 @@ async def test_links_with_their_own_encoding_bypass_event_batching(links):
     assert received == [event, event]
 
 
-async def test_a_failed_send_closes_only_its_own_link(links):
+async def test_a_failed_send_closes_only_its_own_peer_stream(links):
     class Broken:
         def try_send(self, events):
             raise RuntimeError("broken")

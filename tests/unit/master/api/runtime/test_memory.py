@@ -26,7 +26,7 @@ def test_huge_pages_are_requested_once_a_burst_of_growth_is_over():
     assert [upkeep.wants_huge_pages(peak) for peak in peaks] == [False] * 4 + [True, False]
 
 
-def test_only_whole_huge_pages_of_the_heap_are_selected():
+def test_huge_page_ranges_cover_only_aligned_parts_of_the_heap():
     maps = """\
 00400000-00a00000 rw-p 00000000 fe:00 42    /usr/bin/python 3
 01001000-01601000 rw-p 00000000 00:00 0     [heap]

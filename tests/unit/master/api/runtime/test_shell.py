@@ -66,12 +66,12 @@ async def rounds_until(done):
             await asyncio.sleep(0)
 
 
-async def test_a_core_without_deadlines_is_not_woken(shell):
+async def test_master_timer_is_not_armed_without_deadlines(shell):
     shell.rearm()
     assert armed_s(shell) is None
 
 
-async def test_the_core_is_woken_at_its_deadline_and_armed_for_the_next(shell):
+async def test_master_timer_fires_at_a_deadline_and_is_armed_for_the_next(shell):
     now_s = shell.now().monotonic_s
     shell.core.deadlines = [now_s, now_s + 50]
     shell.rearm()
@@ -79,7 +79,7 @@ async def test_the_core_is_woken_at_its_deadline_and_armed_for_the_next(shell):
     assert armed_s(shell) == now_s + 50
 
 
-async def test_an_earlier_deadline_moves_the_timer_and_a_later_one_does_not(shell):
+async def test_an_earlier_deadline_moves_the_master_timer_and_a_later_one_does_not(shell):
     now_s = shell.now().monotonic_s
     for deadline_s, expected in [(50, 50), (70, 50), (30, 30)]:
         shell.core.deadlines = [now_s + deadline_s]
@@ -87,7 +87,7 @@ async def test_an_earlier_deadline_moves_the_timer_and_a_later_one_does_not(shel
         assert armed_s(shell) == now_s + expected
 
 
-async def test_a_tick_that_raises_is_counted_and_the_next_deadline_armed(shell):
+async def test_exception_in_a_master_tick_is_counted_and_the_timer_is_rearmed(shell):
     now_s = shell.now().monotonic_s
     shell.core.deadlines = [now_s, now_s + 50]
     shell.core.error = RuntimeError("a bad record")
@@ -97,7 +97,7 @@ async def test_a_tick_that_raises_is_counted_and_the_next_deadline_armed(shell):
     assert armed_s(shell) == now_s + 50
 
 
-async def test_failing_deadline_query_is_retried_after_a_second(shell):
+async def test_master_retries_a_failed_next_deadline_lookup_after_a_second(shell):
     shell.core.deadline_error = RuntimeError("an allocator's fault")
     before_s = shell.now().monotonic_s
     shell.rearm()
@@ -105,7 +105,7 @@ async def test_failing_deadline_query_is_retried_after_a_second(shell):
     assert before_s + 1 <= armed_s(shell) <= shell.now().monotonic_s + 1
 
 
-async def test_exception_in_a_guarded_step_is_contained_and_counted(shell):
+async def test_exception_in_a_master_handler_is_caught_and_counted(shell):
     def step(number, *, name):
         assert (number, name) == (1, "a")
         raise RuntimeError("one bad message")
@@ -116,7 +116,7 @@ async def test_exception_in_a_guarded_step_is_contained_and_counted(shell):
     assert shell.failures == 1
 
 
-async def test_cancellation_propagates_and_is_not_counted_as_a_failure(shell):
+async def test_master_handler_cancellation_propagates_and_is_not_counted_as_a_failure(shell):
     def step():
         raise asyncio.CancelledError
 
@@ -125,7 +125,7 @@ async def test_cancellation_propagates_and_is_not_counted_as_a_failure(shell):
     assert shell.failures == 0
 
 
-async def test_stopped_shell_cancels_its_timer(shell):
+async def test_stopped_master_runtime_cancels_its_timer(shell):
     shell.core.deadlines = [shell.now().monotonic_s + 50]
     shell.rearm()
     shell.stop()
@@ -134,7 +134,7 @@ async def test_stopped_shell_cancels_its_timer(shell):
     assert shell.core.ticks == []
 
 
-async def test_due_tick_is_deferred_while_the_lease_is_suspended():
+async def test_master_tick_is_deferred_while_the_leader_lease_is_suspended():
     certainty = LeaderLease()
     shell: Any = Shell(cast("Any", Core()), LoopClock(), certainty)
     due_s = shell.now().monotonic_s
@@ -149,7 +149,7 @@ async def test_due_tick_is_deferred_while_the_lease_is_suspended():
     shell.stop()
 
 
-async def test_core_is_never_woken_after_the_lease_ends():
+async def test_master_never_ticks_after_the_leader_lease_ends():
     certainty = LeaderLease()
     shell: Any = Shell(cast("Any", Core()), LoopClock(), certainty)
     certainty.end()
@@ -159,7 +159,7 @@ async def test_core_is_never_woken_after_the_lease_ends():
     assert shell.core.ticks == []
 
 
-async def test_rearm_soon_calls_in_one_iteration_are_coalesced(shell):
+async def test_master_timer_rearm_requests_in_one_loop_iteration_are_coalesced(shell):
     asked = []
     shell.core.next_deadline_s = lambda: asked.append(1)
     for _ in range(5):
@@ -204,7 +204,7 @@ async def test_large_cluster_batches_ticks_and_events_once_per_interval(shell, m
     await rounds_until(lambda: len(link.queue) == 1)
 
 
-async def test_batched_event_is_flushed_even_if_the_core_has_no_deadlines(shell):
+async def test_batched_event_is_flushed_even_if_the_master_has_no_deadlines(shell):
     link = await batching(shell, 2000)
     await rounds_until(lambda: len(link.queue) == 1)
     assert len(shell.core.ticks) == 2

@@ -63,7 +63,7 @@ async def test_full_throttle_queue_ends_the_stream_with_an_error(scene):
     assert framework.link in scene.world.outbox.closed
 
 
-async def test_disconnect_waits_for_the_throttled_teardown(scene):
+async def test_rate_limited_teardown_still_runs_after_the_scheduler_disconnects(scene):
     framework = scene.world.login("ann").framework(failover_timeout=60)
     scene.send(framework, 3)
     scene.send(framework, kind=Call.TEARDOWN)

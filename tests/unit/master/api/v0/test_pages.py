@@ -229,7 +229,7 @@ async def test_role_entry_includes_the_resources_of_its_subroles(world, agent, p
     assert shown["dev"]["frameworks"] == []
 
 
-async def test_state_rendering_yields_to_the_event_loop_between_entries(
+async def test_state_endpoint_rendering_yields_to_the_event_loop_between_entries(
     world, agent, framework, pages
 ):
     for number in range(3):
@@ -249,7 +249,7 @@ async def test_state_rendering_yields_to_the_event_loop_between_entries(
     assert turns >= 4
 
 
-async def test_agent_marked_gone_during_rendering_is_omitted(world, pages):
+async def test_agent_marked_gone_during_state_endpoint_rendering_is_omitted(world, pages):
     agents = [world.agent() for _ in range(3)]
     made = asyncio.ensure_future(pages.state())
     await asyncio.sleep(0)

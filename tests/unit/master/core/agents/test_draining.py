@@ -102,7 +102,7 @@ def test_operator_call_for_an_agent_being_marked_gone_raises_not_found(scene, wo
     scene.world.stored()
 
 
-def test_deactivation_is_immediate_without_a_registry(world):
+def test_agent_deactivation_is_immediate_without_a_registry(world):
     agent, framework = world.agent(), world.framework()
     framework.offers()
     done = Operator(world).deactivate(agent)
@@ -370,7 +370,7 @@ def away(scene):
     return scene
 
 
-def test_drain_requested_during_admission_is_sent_once_persisted(away):
+def test_drain_requested_during_agent_admission_is_sent_once_persisted(away):
     assert away.agent.register() == []
     done = away.operator.drain(away.agent)
     first, changes = away.world.outbox.writes[0]

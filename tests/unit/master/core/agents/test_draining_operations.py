@@ -35,7 +35,7 @@ def test_agent_is_drained_once_the_last_operation_status_is_acknowledged(scene, 
     assert scene.drained()
 
 
-def test_teardown_of_the_operations_framework_completes_the_drain(scene, reserved):
+def test_teardown_of_an_operations_framework_completes_the_agent_drain(scene, reserved):
     scene.world.core.teardown(reserved[0].id, scene.world.clock.now())
     scene.run_timers()
     assert scene.drained()

@@ -170,7 +170,7 @@ def test_reregistration_replaces_the_agents_old_stream(world):
     assert row(agent).reregistered is not None
 
 
-def test_updates_on_a_replaced_stream_are_ignored(world):
+def test_updates_on_a_replaced_agent_stream_are_ignored(world):
     agent = world.agent()
     framework = subscribed(world)
     framework.start("t1")

@@ -181,7 +181,7 @@ def test_an_agent_that_unregisters_is_removed_and_its_tasks_are_lost(world, awar
     assert "maintenance" in world.outbox.closed[agent.link]
 
 
-def test_unregister_without_a_message_uses_a_default_reason(world):
+def test_agent_unregister_without_a_message_uses_a_default_reason(world):
     agent = world.agent()
     agent.call(type=Call.UNREGISTER)
     assert world.outbox.closed[agent.link] == "agent removed: it unregistered"

@@ -97,14 +97,14 @@ def test_scheduled_machines_offer_is_rescinded_and_reissued_with_unavailability(
     assert after["web1"].unavailability.duration.nanoseconds == 60 * 10**9
 
 
-def test_schedule_update_leaves_offers_of_unaffected_agents_alone(scene):
+def test_maintenance_schedule_update_leaves_offers_of_unaffected_agents_alone(scene):
     scene.schedule(window("web1"))
     scene.offers()
     scene.schedule(window("web1"), window("web9"))
     assert scene.framework.kinds() == []
 
 
-def test_unscheduled_machine_is_offered_without_unavailability(scene):
+def test_machine_removed_from_the_maintenance_schedule_is_offered_without_unavailability(scene):
     scene.schedule(window("web1"))
     scene.offers()
     scene.schedule()
@@ -113,7 +113,7 @@ def test_unscheduled_machine_is_offered_without_unavailability(scene):
     assert scene.record() is None
 
 
-def test_agent_registering_on_a_scheduled_machine_gets_its_unavailability(scene):
+def test_agent_registering_on_a_machine_scheduled_for_maintenance_gets_its_unavailability(scene):
     scene.schedule(window("web3"))
     scene.world.agent("web3")
     assert scene.offers()["web3"].HasField("unavailability")
@@ -220,7 +220,7 @@ def test_agent_with_running_tasks_on_a_down_machine_is_shut_down(scene):
     assert (event.refused.final, event.refused.shut_down) == (True, True)
 
 
-def test_agent_with_only_terminal_tasks_on_a_down_machine_may_retry(scene):
+def test_agent_with_only_terminal_tasks_on_a_down_machine_may_retry_registration(scene):
     scene.down()
     ended = scene.agent.task("t1", scene.framework, pb.TASK_KILLED)
     [event] = scene.register(tasks=[ended], frameworks=[scene.framework.info])
@@ -236,7 +236,7 @@ def test_agent_is_not_shut_down_before_machine_down_is_persisted(scene):
     scene.world.stored()
 
 
-def test_pending_admission_is_refused_when_the_machine_goes_down(scene):
+def test_pending_agent_admission_is_refused_when_the_machine_goes_down(scene):
     scene.schedule(window("web1"))
     scene.agent.disconnect()
     scene.world.advance(75)

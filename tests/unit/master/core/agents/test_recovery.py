@@ -22,7 +22,7 @@ Event = agent_pb2.Event
 # ---- What is recovered --------------------------------------------------------------------
 
 
-def test_recovery_expects_registered_agents_and_keeps_unreachable_and_gone_ones():
+def test_new_leader_recovers_registered_unreachable_and_gone_agents_from_the_registry():
     moment = pb.TimeInfo(nanoseconds=1_500_000_000 * 10**9)
     world = recovered(
         {
@@ -84,7 +84,7 @@ def test_agent_with_a_corrupt_record_is_admitted_as_new():
     assert reg.Agent.FromString(world.records["agent/a1"]).info == agent.info
 
 
-def test_recovery_keeps_weights_and_records_of_other_kinds():
+def test_registry_recovery_keeps_weight_maintenance_and_unknown_records():
     schedule = reg.Maintenance(schedule=maintenance.Schedule())
     world = recovered(
         {"weight/a": reg.Weight(weight=3), "maintenance": schedule, "later/x": b"\xff"}
@@ -98,7 +98,7 @@ def test_recovery_keeps_weights_and_records_of_other_kinds():
 # ---- Expected agents -----------------------------------------------------------------------
 
 
-def test_expected_agent_reregisters_without_a_registry_write():
+def test_recovered_agent_reregisters_without_a_registry_write():
     scene = LeaderScene(1)
     framework = scene.world.framework()
     scene.reregister(0)
@@ -111,7 +111,7 @@ def test_expected_agent_reregisters_without_a_registry_write():
     assert scene.lost() == 0
 
 
-def test_tasks_of_a_reregistering_expected_agent_cause_no_updates():
+def test_tasks_of_a_reregistering_recovered_agent_cause_no_updates():
     scene = LeaderScene(1)
     framework = scene.world.framework(id=pb.FrameworkID(value="f1"), failover_timeout=1e6)
     task = scene.agents[0].task("t1", "f1", pb.TASK_RUNNING)
@@ -120,7 +120,7 @@ def test_tasks_of_a_reregistering_expected_agent_cause_no_updates():
     assert framework.reconcile(("t1", ""))[0].state == pb.TASK_RUNNING
 
 
-def test_expected_agents_are_marked_unreachable_only_after_the_full_timeout():
+def test_recovered_agents_are_marked_unreachable_only_after_the_full_timeout():
     scene = LeaderScene(3)
     scene.reregister(0)
     scene.answering([0], 60)
@@ -138,7 +138,7 @@ def test_expected_agents_are_marked_unreachable_only_after_the_full_timeout():
     scene.world.check()
 
 
-def test_expected_agent_marked_unreachable_can_still_reregister():
+def test_recovered_agent_marked_unreachable_can_still_reregister():
     scene = LeaderScene(1)
     scene.world.advance(75)
     scene.world.stored()
@@ -152,7 +152,7 @@ def test_expected_agent_marked_unreachable_can_still_reregister():
     scene.world.check()
 
 
-def test_expected_agent_reregistering_while_being_marked_unreachable_stays_reachable():
+def test_recovered_agent_reregistering_while_being_marked_unreachable_stays_reachable():
     scene = LeaderScene(1)
     scene.world.advance(75)
     framework = scene.world.framework()
@@ -164,7 +164,7 @@ def test_expected_agent_reregistering_while_being_marked_unreachable_stays_reach
     scene.world.check()
 
 
-def test_expected_agent_that_flaps_while_being_marked_unreachable_gets_a_new_timeout():
+def test_recovered_agent_that_flaps_while_being_marked_unreachable_gets_a_new_timeout():
     scene = LeaderScene(1)
     scene.world.advance(75)
     scene.agents[0].register()
@@ -180,7 +180,7 @@ def test_expected_agent_that_flaps_while_being_marked_unreachable_gets_a_new_tim
     scene.world.check()
 
 
-def test_a_new_agent_at_the_address_of_an_expected_one_replaces_it():
+def test_a_new_agent_at_the_address_of_a_recovered_one_replaces_it():
     scene = LeaderScene(2)
     new = FakeAgent(scene.world, "h0", "cpus:4", {})
     new.info.port = scene.agents[0].info.port
@@ -210,7 +210,7 @@ def test_wall_clock_jump_marks_no_agent_unreachable(step_s):
 
 
 @pytest.mark.parametrize("stall_s", [16.0, 20.0, 74.0, 30_000.0])
-def test_master_stall_restarts_the_timeout_of_expected_agents(stall_s):
+def test_master_stall_restarts_the_reregistration_timeout_of_recovered_agents(stall_s):
     scene = LeaderScene(3)
     scene.world.advance(60)
     scene.world.clock.advance(stall_s)
@@ -303,7 +303,7 @@ def test_offers_are_paused_until_most_agents_reregister():
     assert len(framework.offers()) == 1
 
 
-def test_offers_wait_for_late_agents_while_a_role_has_a_limit():
+def test_offers_after_failover_wait_for_late_agents_while_a_role_has_a_limit():
     scene = LeaderScene(10)
     scene.cluster.policies["batch"] = RolePolicy(limit={"cpus": 1000})
     framework = scene.world.framework()
@@ -326,7 +326,7 @@ def test_offers_resume_at_the_recovery_timeout():
     assert len(framework.offers()) == 1
 
 
-def test_offers_start_immediately_when_no_agents_are_expected():
+def test_offers_start_immediately_when_no_agents_are_expected_to_reregister():
     world = recovered({})
     framework = world.framework()
     world.agent()
@@ -351,7 +351,7 @@ def test_repeated_reregistration_counts_once_towards_resuming_offers():
     assert framework.offers() == []
 
 
-def test_new_agents_do_not_count_towards_resuming_offers():
+def test_new_agents_do_not_count_towards_resuming_offers_after_failover():
     scene = LeaderScene(2)
     framework = scene.world.framework()
     scene.world.agent()

@@ -68,7 +68,7 @@ def test_master_stall_extends_a_recovered_frameworks_timeout():
     assert framework.kinds() == []
 
 
-def test_early_kills_are_held_and_cleared_when_the_tasks_agent_reregisters():
+def test_kills_deferred_after_failover_are_cleared_when_the_tasks_agent_reregisters():
     scene = LeaderScene(2)
     framework = scene.world.framework("old", id=pb.FrameworkID(value="old"), failover_timeout=1e6)
     framework.kill("t1", scene.agents[0].id)
@@ -114,7 +114,7 @@ def asked(request):
     return world, framework, ask
 
 
-def test_reconciliation_is_unanswered_while_the_tasks_agent_may_be_expected(asked):
+def test_reconciliation_is_unanswered_while_the_tasks_agent_may_still_reregister(asked):
     world, framework, ask = asked
     ask("expected", None)
     ask("", None)
@@ -129,7 +129,7 @@ def test_tasks_on_unreachable_gone_or_unknown_agents_reconcile_during_recovery(a
     ask("nowhere", pb.TASK_UNKNOWN)
 
 
-def test_reconciliation_is_answered_once_the_expected_agent_reregisters(asked):
+def test_reconciliation_is_answered_once_the_recovered_agent_reregisters(asked):
     world, _, ask = asked
     agent = FakeAgent(world, "web1", "cpus:4", {})
     agent.info.CopyFrom(agent_record("expected").info)
@@ -138,7 +138,7 @@ def test_reconciliation_is_answered_once_the_expected_agent_reregisters(asked):
     ask("", pb.TASK_UNKNOWN)
 
 
-def test_reconciliation_is_answered_once_the_expected_agent_is_unreachable(asked):
+def test_reconciliation_is_answered_once_the_recovered_agent_is_unreachable(asked):
     world, _, ask = asked
     world.advance(75)
     ask("expected", None)
@@ -157,7 +157,7 @@ def test_reconciliation_is_unanswered_while_the_agent_is_being_admitted(asked):
     ask("stranger", pb.TASK_GONE)
 
 
-def test_reregistering_agent_reconciles_as_unreachable_until_persisted(asked):
+def test_task_reconciles_as_unreachable_until_its_agents_reregistration_is_persisted(asked):
     world, _, ask = asked
     agent = FakeAgent(world, "web1", "cpus:4", {})
     agent.info.CopyFrom(agent_record("away").info)

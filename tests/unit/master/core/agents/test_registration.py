@@ -129,7 +129,7 @@ def test_invalid_registration_is_refused_without_a_registry_write(world):
     assert world.outbox.writes == []
 
 
-def test_generated_id_avoids_ids_of_pending_admissions(world):
+def test_generated_agent_id_avoids_ids_of_pending_admissions(world):
     first, second = fresh(world, "a"), fresh(world, "b")
     stranger = fresh(world, "c", agent_id="m1-S0")
     stranger.register()
@@ -155,7 +155,7 @@ def test_new_agent_disconnecting_during_admission_leaves_no_record(world):
     assert agent.take() == []
 
 
-def test_agent_with_an_id_disconnecting_during_admission_becomes_expected(world):
+def test_agent_with_an_id_disconnecting_during_admission_stays_in_the_registry(world):
     agent = fresh(world, agent_id="old-S1")
     agent.register()
     agent.disconnect()
@@ -178,7 +178,7 @@ def test_agent_that_disconnects_during_admission_becomes_unreachable(world):
     assert world.cluster.agents["old-S1"].unreachable is not None
 
 
-def test_second_register_during_admission_is_ignored(world):
+def test_second_register_during_agent_admission_is_ignored(world):
     agent = fresh(world)
     agent.register()
     agent.call(type=Call.REGISTER, register=Call.Register(agent_info=agent.info))
@@ -234,7 +234,7 @@ def test_later_agent_stream_also_waits_for_the_pending_registry_write(world):
     assert kinds(agent.take_registration()) == ["REGISTERED"]
 
 
-def test_pending_admissions_complete_in_registry_write_order(world):
+def test_pending_agent_admissions_complete_in_registry_write_order(world):
     waiting = [fresh(world, f"h{n}") for n in range(3)]
     for agent in waiting:
         agent.register()
@@ -243,7 +243,7 @@ def test_pending_admissions_complete_in_registry_write_order(world):
     assert [len(agent.take_registration()) for agent in waiting] == [1, 1, 0]
 
 
-def test_last_of_two_agents_with_one_id_wins_and_sets_the_hostname(world):
+def test_later_of_two_hosts_registering_concurrently_with_one_agent_id_is_admitted(world):
     one, other = fresh(world, "web1", agent_id="x"), fresh(world, "web2", agent_id="x")
     one.register()
     other.register()
@@ -267,7 +267,7 @@ def test_agent_marked_gone_during_admission_is_refused_once_persisted(world):
     assert record(world, "old-S1").HasField("gone_time")
 
 
-def test_another_host_with_the_id_of_an_expected_agent_is_refused(world):
+def test_another_host_with_the_id_of_a_recovered_agent_is_refused(world):
     one, other = fresh(world, "web1", agent_id="x"), fresh(world, "web2", agent_id="x")
     one.register()
     one.disconnect()
@@ -423,7 +423,7 @@ def test_gone_agents_are_capped_at_max_remembered_agents():
 # ---- Epochs ----------------------------------------------------------------------------------
 
 
-def test_agent_with_a_newer_epoch_is_refused_and_reveals_a_stale_master(world):
+def test_agent_with_a_newer_leader_epoch_is_refused_and_the_epoch_is_reported(world):
     agent = fresh(world)
     (event,) = agent.register(epoch=2)
     assert not event.refused.final
@@ -434,7 +434,7 @@ def test_agent_with_a_newer_epoch_is_refused_and_reveals_a_stale_master(world):
 
 
 @pytest.mark.parametrize("epoch", [2**32 + 2, 2**62 - 2, 2**63, 2**64 - 1])
-def test_implausibly_high_epoch_refuses_the_agent_without_ending_the_term(world, epoch):
+def test_implausibly_high_leader_epoch_refuses_the_agent_without_ending_the_term(world, epoch):
     agent = fresh(world)
     (event,) = agent.register(epoch=epoch)
     assert event.refused.final
@@ -444,14 +444,14 @@ def test_implausibly_high_epoch_refuses_the_agent_without_ending_the_term(world,
 
 
 @pytest.mark.parametrize("epoch", [0, 1])
-def test_agent_with_the_current_or_an_older_epoch_is_admitted(world, epoch):
+def test_agent_with_the_current_or_an_older_leader_epoch_is_admitted(world, epoch):
     agent = fresh(world)
     agent.register(epoch=epoch)
     world.stored()
     assert kinds(agent.take_registration()) == ["REGISTERED"]
 
 
-def test_agent_is_admitted_after_the_master_raises_its_epoch(world):
+def test_agent_is_admitted_once_the_masters_leader_epoch_exceeds_the_agents(world):
     agent = fresh(world)
     agent.register(epoch=7)
     world.core.raise_epoch(8)

@@ -97,7 +97,7 @@ def test_older_task_state_in_reregistration_is_ignored(scene):
     assert scene.record.tasks["t1"].state == pb.TASK_RUNNING
 
 
-def test_finished_task_reported_running_on_reregistration_is_revived(scene):
+def test_finished_task_reported_running_on_reregistration_returns_to_running(scene):
     """Simulate an agent whose disk is older than its reports: the running task is charged again."""
     scene.agent.report("t1", pb.TASK_FINISHED, scene.framework)
     scene.framework.take()
@@ -178,7 +178,7 @@ def test_pending_kill_of_an_unreachable_task_is_sent_on_reregistration(scene):
     assert kinds(scene.reregister(scene.task(pb.TASK_RUNNING))) == ["KILL_TASK"]
 
 
-def test_evicted_unreachable_task_is_restored_from_completed_tasks(scene):
+def test_unreachable_task_moved_to_completed_tasks_is_restored_on_reregistration(scene):
     scene.cut_off()
     unreachable = scene.record.unreachable_tasks["t1"]
     scene.world.cluster.complete(scene.record, unreachable, scene.world.clock.now())
@@ -241,7 +241,7 @@ def test_finished_old_copy_of_a_relaunched_task_is_not_killed(scene):
     assert scene.world.cluster.lingering == {}
 
 
-def test_old_copy_that_outlives_the_relaunched_task_becomes_the_task_again(scene):
+def test_old_copy_of_a_relaunched_task_is_adopted_after_the_new_copy_finishes(scene):
     scene.agent.call(type=agent_pb2.Call.UNREGISTER)
     other = scene.world.agent()
     (offer,) = scene.framework.offers()

@@ -300,7 +300,7 @@ def test_unknown_executor_without_resources_is_adopted_and_charged_nothing(scene
 # ---- Records that cannot be -----------------------------------------------------------------
 
 
-def test_first_of_duplicate_task_or_executor_records_wins(scene):
+def test_first_of_duplicate_task_or_executor_records_wins_on_reregistration(scene):
     twice = [scene.task(pb.TASK_RUNNING), scene.task(pb.TASK_FINISHED, allocation_role="web")]
     new = [scene.task(pb.TASK_RUNNING, "t9"), scene.task(pb.TASK_RUNNING, "t9")]
     ones = [executor(scene.framework, "e9"), executor(scene.framework, "e9", own="cpus:2")]
@@ -331,7 +331,7 @@ def test_first_of_duplicate_task_or_executor_records_wins(scene):
         (lambda call: call["frameworks"][0].id.Clear(), "frameworks.id: ''"),
     ],
 )
-def test_invalid_record_refuses_the_reregistration_and_changes_nothing(scene, change, why):
+def test_reregistration_with_an_invalid_record_is_refused_and_changes_nothing(scene, change, why):
     call = {
         "tasks": [scene.task(pb.TASK_FINISHED)],
         "executors": [executor(scene.framework)],

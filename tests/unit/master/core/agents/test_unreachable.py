@@ -176,7 +176,7 @@ STEPS = ("back", "vanish", "stored", "wait", "pong")
 @pytest.mark.long
 @pytest.mark.parametrize("first", STEPS)
 @pytest.mark.extended
-def test_framework_registry_and_master_agree_after_any_event_order(first):
+def test_scheduler_registry_and_master_agree_on_agent_reachability_in_any_event_order(first):
     for others in itertools.product(STEPS, repeat=3):
         _play((first, *others))
 

@@ -99,7 +99,7 @@ def test_executor_shutdown_is_forwarded_to_the_agent(scene):
 
 
 @pytest.mark.parametrize("case", ["executor", "agent", "away"])
-def test_shutdown_is_refused_for_an_unknown_executor_or_unavailable_agent(scene, case):
+def test_executor_shutdown_is_refused_for_an_unknown_executor_or_unavailable_agent(scene, case):
     match case:
         case "executor":
             scene.shutdown("e9")

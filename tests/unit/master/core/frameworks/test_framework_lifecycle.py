@@ -237,7 +237,7 @@ def test_second_scheduler_instance_fails_over_the_first(world):
     assert record(framework).connected
 
 
-def test_calls_from_a_failed_over_instance_are_ignored(world):
+def test_calls_from_a_failed_over_scheduler_instance_are_ignored(world):
     framework = world.framework()
     old_link = framework.link
     framework.subscribe()

@@ -129,7 +129,7 @@ def test_framework_update_with_one_invalid_field_changes_nothing(world, changes,
     assert record(framework).info == before
 
 
-def test_an_update_of_another_framework_is_refused(world):
+def test_update_framework_with_another_frameworks_id_is_refused(world):
     framework = world.framework()
     wanted = Call.UpdateFramework(
         framework_info=pb.FrameworkInfo(user="nobody", id=pb.FrameworkID(value="other"))

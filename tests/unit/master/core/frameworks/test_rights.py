@@ -78,7 +78,7 @@ def test_reused_framework_id_does_not_inherit_tasks_from_a_reregistering_agent(w
     leader.check()
 
 
-def test_offers_and_commit_results_wait_until_the_framework_owner_is_durable(world):
+def test_offers_and_transaction_results_wait_until_the_framework_owner_is_durable(world):
     agent = world.agent()
     framework = subscribe(world, "ann", "nobody")
     world.clock.advance(1)
@@ -91,7 +91,7 @@ def test_offers_and_commit_results_wait_until_the_framework_owner_is_durable(wor
     assert framework.kinds() == ["COMMIT_RESULT", "OFFERS"]
 
 
-def test_a_principal_cannot_supersede_the_stream_of_another(world):
+def test_instance_name_used_by_another_principal_does_not_block_a_subscription(world):
     subscribe(world, "bob", "daemon", instance="same", attempt=9)
     framework = FakeFramework(world.login("ann"), pb.FrameworkInfo(name="f", user="nobody"))
     assert framework.subscribe(instance="same", attempt=1)[0].type == Event.SUBSCRIBED
@@ -126,7 +126,7 @@ def test_an_offer_cannot_be_used_once_its_role_is_withdrawn(world):
     assert (status.state, status.reason) == (TASK_ERROR, pb.TaskStatus.REASON_TASK_UNAUTHORIZED)
 
 
-def test_a_commit_in_a_withdrawn_role_is_rejected(world):
+def test_a_transaction_commit_in_a_withdrawn_role_is_rejected(world):
     agent = world.agent()
     framework = SharedFramework(world.login("ann"), role="ads")
     claim = framework.claim("t", agent)
@@ -134,7 +134,7 @@ def test_a_commit_in_a_withdrawn_role_is_rejected(world):
     assert "register_frameworks on 'ads'" in framework.commit(claim).message
 
 
-def test_messages_to_executors_are_refused_after_run_tasks_is_withdrawn(world):
+def test_messages_to_executors_are_refused_after_run_tasks_permission_is_withdrawn(world):
     agent = world.agent()
     framework = world.login("ann").framework()
     framework.launch(framework.offers()[0], world.custom_task("t"))

@@ -115,7 +115,7 @@ def test_non_standby_subscriber_ends_the_promotion_delay_and_becomes_active(worl
     assert one.received() == []
 
 
-def test_standby_of_a_recovered_framework_waits_for_the_previous_instance(world: World):
+def test_standby_of_a_recovered_framework_waits_for_the_previously_active_scheduler(world: World):
     agent = world.agent()
     agent.disconnect()
     task = agent.task("t", "fw", TASK_RUNNING)
@@ -209,7 +209,7 @@ def test_next_standby_is_promoted_as_soon_as_the_active_instance_disconnects(wor
     assert "fw" in world.cluster.frameworks
 
 
-def test_promotion_invalidates_the_old_instances_offers_and_filters(world: World):
+def test_standby_promotion_invalidates_the_old_instances_offers_and_filters(world: World):
     one, two = instances(world, "one", "two")
     world.agent()
     (first,) = one.offers()
@@ -223,7 +223,7 @@ def test_promotion_invalidates_the_old_instances_offers_and_filters(world: World
     assert second.id.value in world.cluster.offers
 
 
-def test_status_updates_go_to_the_promoted_instance(world: World):
+def test_status_updates_go_to_the_promoted_standby_scheduler(world: World):
     one, two = instances(world, "one", "two")
     agent = world.agent()
     one.start("t")
@@ -233,7 +233,7 @@ def test_status_updates_go_to_the_promoted_instance(world: World):
     assert [status.task_id.value for status in two.updates()] == ["t"]
 
 
-def test_non_standby_subscriber_displaces_only_the_active_instance(world: World):
+def test_non_standby_subscriber_displaces_only_the_active_scheduler(world: World):
     one, two = instances(world, "one", "two")
     plain = Instance(world, "plain")
     assert plain.come(standby=False) == ["SUBSCRIBED"]
@@ -312,7 +312,7 @@ def test_repeated_failovers_promote_scheduler_instances_in_queue_order(world: Wo
 # ---- Waiting ---------------------------------------------------------------------
 
 
-def test_standbys_get_their_new_position_when_one_ahead_leaves(world: World):
+def test_standbys_get_their_new_queue_position_when_one_ahead_leaves(world: World):
     one, two, three, four = instances(world, "one", "two", "three", "four")
     three.disconnect()
     assert two.received() == []
@@ -352,7 +352,7 @@ def test_standbys_get_heartbeats_while_they_wait(world: World):
 
 
 @pytest.mark.parametrize("kind", sorted(set(FCall.Type.values()) - {FCall.UNKNOWN}))
-def test_every_call_from_a_standby_is_refused(world: World, kind: int):
+def test_every_call_from_a_standby_scheduler_is_refused(world: World, kind: int):
     one, two = instances(world, "one", "two")
     two.call(type=kind)
     [refusal] = two.refusals()
@@ -391,7 +391,7 @@ def test_reconnecting_standby_is_accepted_even_at_max_standbys():
     world.check()
 
 
-def test_reconnecting_active_instance_does_not_wait_behind_its_old_stream(world: World):
+def test_reconnecting_active_scheduler_does_not_wait_behind_its_old_stream(world: World):
     one, two = instances(world, "one", "two")
     old = one.link
     assert one.come(was_active=True) == ["SUBSCRIBED"]

@@ -52,7 +52,7 @@ def test_every_terminal_state_frees_the_tasks_resources(scene, state):
     assert [task.state for task in scene.record.completed_tasks] == [state]
 
 
-def test_terminal_latest_state_frees_resources_before_the_framework_sees_it(scene):
+def test_non_terminal_update_with_a_terminal_latest_state_frees_the_tasks_resources(scene):
     scene.report(pb.TASK_STARTING, latest=pb.TASK_FINISHED)
     assert scene.used == EMPTY
     assert scene.states() == [("t1", pb.TASK_STARTING)]

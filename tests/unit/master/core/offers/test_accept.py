@@ -102,7 +102,7 @@ def test_launch_clears_a_pending_kill_for_the_same_task_id():
     assert list(record.early_kills) == ["t2"]
 
 
-def test_labels_user_kill_policy_discovery_and_limits_are_stored(scene):
+def test_task_labels_user_kill_policy_discovery_and_limits_are_stored(scene):
     task = scene.task()
     task.labels.labels.add(key="a", value="b")
     task.command.user = "nobody"

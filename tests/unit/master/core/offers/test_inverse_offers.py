@@ -91,7 +91,7 @@ def test_framework_with_a_task_on_a_scheduled_machine_gets_an_inverse_offer(scen
     assert scene.statuses() == {scene.framework.id: "UNKNOWN"}
 
 
-def test_framework_without_tasks_on_the_machine_gets_no_inverse_offer(scene):
+def test_framework_without_tasks_on_a_maintenance_machine_gets_no_inverse_offer(scene):
     idle = scene.world.framework("idle")
     scene.schedule("web1", "web2")
     assert [each.agent_id.value for each in scene.asked()] == [scene.agent.id]
@@ -117,7 +117,7 @@ def test_outstanding_inverse_offer_is_not_sent_twice(scene):
     assert scene.asked() == []
 
 
-def test_launching_on_a_scheduled_machine_triggers_an_inverse_offer(scene):
+def test_launching_on_a_machine_scheduled_for_maintenance_triggers_an_inverse_offer(scene):
     scene.schedule("web1", "web2")
     scene.world.settle()
     events = scene.framework.take()

@@ -87,7 +87,7 @@ def test_multi_role_executor_resources_keep_their_original_allocation_role():
         assert {each.allocation_info.role for each in task.executor.resources} == {first}
 
 
-def test_task_fails_when_it_fits_only_without_its_executor(scene):
+def test_task_fails_if_task_plus_executor_resources_exceed_the_offer(scene):
     failed = scene.launch(scene.custom("t1", text="cpus:4;mem:32"))
     assert failed["t1"][2] == "resources.cpus: 4.5 wanted, the offers have 4 left"
     assert scene.used == EMPTY
@@ -154,5 +154,5 @@ def test_resources_stay_exact_after_many_fractional_tasks_finish():
     scene.world.check()
 
 
-def test_task_ledger_key_is_built_from_its_framework_role_and_id():
+def test_task_resource_ledger_key_is_built_from_its_framework_role_and_id():
     assert Task("f", "t", "a", "n", "*", EMPTY).holder == Holder("f", "*", "task", "t")

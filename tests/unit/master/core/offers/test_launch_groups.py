@@ -115,7 +115,7 @@ def test_groups_and_single_tasks_of_one_call_keep_their_order(scene):
     ]
 
 
-def test_whole_group_is_rejected_if_one_task_does_not_fit(scene):
+def test_whole_task_group_is_rejected_if_one_task_does_not_fit(scene):
     group = scene.group(scene.task("a"), scene.task("b", "cpus:4"), scene.task("c"))
     failed = scene.accept(group, scene.group(scene.task("d")))
     assert list(failed) == ["a", "b", "c"]
@@ -125,7 +125,7 @@ def test_whole_group_is_rejected_if_one_task_does_not_fit(scene):
     assert scene.used == Resources.parse("cpus:1.5;mem:96;disk:10")
 
 
-def test_group_is_rejected_if_tasks_plus_executor_exceed_the_offer(scene):
+def test_task_group_is_rejected_if_tasks_plus_executor_exceed_the_offer(scene):
     failed = scene.accept(scene.group(scene.task("a", "cpus:3.8")))
     assert "4.3 wanted" in of_all(failed)
     assert scene.used == EMPTY
@@ -161,7 +161,7 @@ def test_custom_executor_group_accepts_tasks_with_data_or_the_same_executor(scen
     assert scene.runs() == [(True, ["a", "b"], ["e1"])]
 
 
-def test_group_fails_if_its_executor_differs_from_the_running_one_with_that_id(scene):
+def test_task_group_fails_if_its_executor_differs_from_the_running_one_with_that_id(scene):
     scene.accept(scene.group(scene.task("a")))
     (scene.offer,) = scene.framework.offers()
     other = scene.executor(own="cpus:0.1;mem:64;disk:10")
@@ -249,7 +249,7 @@ def test_one_invalid_task_or_executor_fails_the_whole_group_with_the_same_error(
     assert scene.used == EMPTY
 
 
-def test_group_is_rejected_if_per_task_executor_copies_exceed_the_size_limit(scene):
+def test_task_group_is_rejected_if_per_task_executor_copies_exceed_the_size_limit(scene):
     executor = scene.custom_executor()
     executor.data = b"x" * 1_000_000
     tasks = [scene.world.task(f"t{n}", text="cpus:0.001;mem:1") for n in range(17)]

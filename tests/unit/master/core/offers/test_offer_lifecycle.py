@@ -113,7 +113,7 @@ def test_framework_can_hold_several_offers_for_one_agent(scripted):
 
 
 @pytest.mark.parametrize("case", ["framework", "agent", "framework away", "agent away", "role"])
-def test_grant_for_an_absent_framework_agent_or_role_is_dropped(scripted, case):
+def test_allocator_grant_for_an_absent_framework_agent_or_role_is_dropped(scripted, case):
     agent = scripted.agent()
     framework = scripted.framework(failover_timeout=60.0)
     scripted.settle()
@@ -137,7 +137,7 @@ def test_grant_for_an_absent_framework_agent_or_role_is_dropped(scripted, case):
     assert scripted.core.next_deadline_s() is not None
 
 
-def test_empty_grant_creates_no_offer(scripted):
+def test_empty_allocator_grant_creates_no_offer(scripted):
     agent, framework = scripted.agent(), scripted.framework()
     assert (
         offer_lifecycle.make_offers(
@@ -147,7 +147,7 @@ def test_empty_grant_creates_no_offer(scripted):
     )
 
 
-def test_grants_exceeding_free_resources_are_dropped_and_others_are_offered(scripted):
+def test_allocator_grants_exceeding_free_resources_are_dropped_and_others_are_offered(scripted):
     agent, framework = scripted.agent(resources="cpus:4"), scripted.framework()
     grant(scripted, framework, agent, "cpus:5")
     grant(scripted, framework, agent, "cpus:3")
@@ -303,7 +303,7 @@ def test_offer_larger_than_the_declined_one_bypasses_the_filter(world):
 
 
 @pytest.mark.parametrize("how", ["revive", "subscribe again", "disconnect", "attributes"])
-def test_filter_is_cleared_by_revive_resubscribe_or_attribute_change(world, how):
+def test_decline_filter_is_cleared_by_revive_resubscribe_or_attribute_change(world, how):
     agent = world.agent(rack="r1")
     framework = world.framework(failover_timeout=60.0)
     framework.decline(*framework.offers(), refuse_s=YEAR)
@@ -322,7 +322,7 @@ def test_filter_is_cleared_by_revive_resubscribe_or_attribute_change(world, how)
     assert len(framework.offers()) == 1
 
 
-def test_filter_survives_reregistration_of_an_unchanged_agent(world):
+def test_decline_filter_survives_reregistration_of_an_unchanged_agent(world):
     agent = world.agent(rack="r1")
     framework = world.framework()
     framework.decline(*framework.offers(), refuse_s=YEAR)

@@ -206,7 +206,9 @@ def test_operation_that_never_reached_the_agent_is_reported_dropped(world, agent
     assert reconcile(framework, ("op", agent.id)) == [("op", pb.OPERATION_UNKNOWN)]
 
 
-def test_status_of_an_operation_unknown_to_the_agent_names_both_causes(agent, framework, order):
+def test_operation_unknown_to_the_agent_is_reported_as_undelivered_or_damaged(
+    agent, framework, order
+):
     """Allow for an operation that was applied but whose record was damaged."""
     agent.disconnect()
     agent.register()

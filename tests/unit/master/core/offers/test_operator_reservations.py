@@ -135,7 +135,7 @@ def test_reserve_on_an_unknown_or_disconnected_agent_is_rejected(world, agent):
         operate(world, agent, reserve(TWO))
 
 
-def test_reserve_is_refused_on_an_agent_without_the_capability(world):
+def test_reserve_is_refused_on_an_agent_without_the_reservation_capability(world):
     agent = FakeAgent(world, "old", "cpus:4;mem:400", {})
     agent.capabilities = []
     agent.register()

@@ -253,7 +253,7 @@ def test_reserve_is_rejected_on_offers_for_short_tasks():
     world.check()
 
 
-def test_capacity_for_short_tasks_stays_constant_as_reservations_grow():
+def test_capacity_set_aside_for_short_tasks_stays_unreserved_after_repeated_reserves():
     options = AllocatorOptions(short_share=0.1, short_max_s=60.0)
     world = World(allocator=DrfAllocator(options))
     agent = world.agent(resources="cpus:10;mem:1000;cpus(ads):10")
@@ -272,7 +272,7 @@ def test_capacity_for_short_tasks_stays_constant_as_reservations_grow():
     world.check()
 
 
-def test_accept_filter_covers_leftovers_except_newly_unreserved_quantities(world, agent, framework):
+def test_accept_filter_exempts_only_the_quantity_that_the_call_unreserved(world, agent, framework):
     """Exempt only the converted quantity from the filter, not every resource with its name."""
     (offer,) = framework.offers()
     framework.accept([offer], [reserve(TWO)], refuse_s=0)
@@ -294,12 +294,14 @@ def test_accept_filter_covers_leftovers_except_newly_unreserved_quantities(world
         ("cpus(a):1;mem:1", "cpus:1;mem:1", "mem:1"),
     ],
 )
-def test_originally_offered_intersects_leftover_and_offered_resources(left, offered, refused):
+def test_accept_filter_covers_only_leftover_resources_that_were_in_the_offer(
+    left, offered, refused
+):
     made = resource_operations.originally_offered(free_total(left), free_total(offered))
     assert made == free_total(refused)
 
 
-def test_reserve_is_not_sent_to_an_agent_without_the_capability(world):
+def test_reserve_is_not_sent_to_an_agent_without_the_reservation_capability(world):
     agent = FakeAgent(world, "old", "cpus:4;mem:400", {})
     agent.capabilities = []
     agent.register()
@@ -376,7 +378,7 @@ def test_number_of_distinct_reservations_per_agent_is_limited(monkeypatch, agent
     assert len(ordered(agent)) == 5
 
 
-def test_partial_unreserve_of_a_refinement_counts_against_the_reservation_limit(
+def test_partial_unreserve_is_refused_if_it_creates_too_many_distinct_reservations(
     monkeypatch, world, agent
 ):
     monkeypatch.setattr(resource_operations, "MAX_RESERVATIONS", 1)

@@ -80,7 +80,7 @@ def test_declined_offer_on_the_same_agent_satisfies_the_revocation(scene):
     assert scene.ends() == [(("t1",), True)]
 
 
-def test_new_offer_during_a_revocation_does_not_mask_released_resources(scene):
+def test_released_resources_satisfy_a_revocation_despite_a_new_offer_to_the_victim(scene):
     scene.end("t4")
     scene.revoke("cpus:1", "t1")
     scene.world.grant(scene.framework, scene.agent, "cpus:1;mem:100")
@@ -146,7 +146,7 @@ def test_maintenance_and_revocation_inverse_offers_are_independent(scene):
 # ---- Made to ----------------------------------------------------------------------------
 
 
-def test_selected_tasks_are_killed_as_preempted_at_the_deadline(scene):
+def test_selected_tasks_are_killed_as_preempted_at_the_revocation_deadline(scene):
     scene.revoke()
     (offer,) = scene.asked()
     scene.world.advance(4.9)
@@ -236,7 +236,7 @@ def test_revocation_without_offers_or_tasks_frees_nothing(scene):
     assert scene.ends() == [((), False)]
 
 
-def test_tasks_of_a_disconnected_framework_are_killed_at_the_same_deadline(scene):
+def test_tasks_of_a_disconnected_framework_are_killed_at_the_same_revocation_deadline(scene):
     scene.framework.disconnect()
     scene.revoke("cpus:1", "t1")
     scene.world.advance(5)

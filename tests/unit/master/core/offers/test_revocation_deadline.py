@@ -70,7 +70,7 @@ def test_revocation_completes_after_teardown_only_once_a_task_exits(scene):
     assert scene.ends() == [(("t1",), True)]
 
 
-def test_partial_revocation_counts_as_freed_if_no_more_tasks_remain(scene):
+def test_revocation_that_frees_too_little_succeeds_once_all_its_known_tasks_exit(scene):
     scene.revoke("cpus:2", "t1", "unknown")
     scene.world.advance(5)
     assert scene.killed() == ["t1"]
@@ -81,7 +81,7 @@ def test_partial_revocation_counts_as_freed_if_no_more_tasks_remain(scene):
 # ---- Faults -------------------------------------------------------------------------------
 
 
-def test_kill_is_resent_with_its_reason_when_the_agent_reregisters(scene):
+def test_revocation_kill_is_resent_with_its_reason_when_the_agent_reregisters(scene):
     scene.revoke("cpus:1", "t1")
     scene.agent.disconnect()
     scene.world.advance(6)

@@ -310,7 +310,7 @@ def test_cost_of_many_volume_operations_in_one_call_is_linear(monkeypatch, world
         (amount(ADS, disk=20), amount(ADS, disk=60), amount(ADS, disk=20)),
     ],
 )
-def test_new_or_resized_volume_does_not_count_as_originally_offered(left, was, refused):
+def test_accept_filter_does_not_cover_a_new_or_resized_volume(left, was, refused):
     assert resource_operations.originally_offered(left, was) == refused
 
 
@@ -393,7 +393,7 @@ def test_executor_can_use_a_volume(world, agent, framework, stored):
     assert world.cluster.ledger.allocated(agent.id) == mine() + amount(mem=32)
 
 
-def test_group_is_rejected_if_two_tasks_use_the_same_volume(world, agent, framework, stored):
+def test_task_group_is_rejected_if_two_tasks_use_the_same_volume(world, agent, framework, stored):
     tasks = [using(world, agent, mine(path=name), name) for name in ("t1", "t2")]
     executor = pb.ExecutorInfo(type=pb.ExecutorInfo.DEFAULT)
     executor.executor_id.value = "g"

@@ -43,7 +43,7 @@ def test_guarantee_is_sent_in_subscribed_and_not_repeated_as_an_event(world):
     assert reported_guarantees(framework) == []
 
 
-def test_changed_guarantee_is_sent_once(world):
+def test_changed_guarantee_is_sent_to_the_framework_once(world):
     framework = world.framework()
     world.advance(2)
     world.script.guaranteed = {framework.id: {"cpus": 1000}}
@@ -87,7 +87,7 @@ def test_guarantee_changed_while_disconnected_is_sent_on_resubscribe(world):
     assert said_at_subscription(framework) == "cpus:1"
 
 
-def test_guarantees_are_deferred_when_many_frameworks_subscribe_at_once(world):
+def test_guarantee_notifications_are_deferred_when_many_frameworks_subscribe_at_once(world):
     class Known(dict):
         def get(self, key, default=None):
             return {"cpus": 1000}

@@ -50,7 +50,7 @@ def rows(world):
 # ---- What is stated -------------------------------------------------------------------
 
 
-def test_newly_declared_needs_replace_the_previous_ones(world):
+def test_newly_declared_resource_needs_replace_the_previous_ones(world):
     framework = world.framework(failover_timeout=60.0)
     state(framework, need("cpus:1"), need("cpus:2"))
     assert len(record(framework).requests) == 2
@@ -59,7 +59,7 @@ def test_newly_declared_needs_replace_the_previous_ones(world):
     assert record(framework).needs.rows == ()
 
 
-def test_needs_are_passed_to_the_allocator_and_confirmed_to_the_framework(world):
+def test_resource_needs_are_passed_to_the_allocator_and_confirmed_to_the_framework(world):
     framework = world.framework(roles=["a", "b"], capabilities=[MULTI_ROLE])
     rows(world)
     state(
@@ -77,7 +77,7 @@ def test_needs_are_passed_to_the_allocator_and_confirmed_to_the_framework(world)
     assert [(item.role, item.count) for item in answer.accepted] == [("b", 3), ("a", 1)]
 
 
-def test_need_marked_waiting_appears_in_explain_but_gets_no_response(world):
+def test_resource_need_flagged_as_waiting_appears_in_explain_but_skips_the_allocator(world):
     framework = world.framework()
     rows(world)
     state(framework, need("cpus:100", waiting=True, name="big"))
@@ -87,7 +87,7 @@ def test_need_marked_waiting_appears_in_explain_but_gets_no_response(world):
     assert any("'big' needs" in line for line in found)
 
 
-def test_repeated_needs_get_two_responses_but_one_allocator_update(world):
+def test_same_resource_needs_sent_twice_get_two_responses_but_one_allocator_update(world):
     framework = world.framework()
     rows(world)
     for _ in range(2):
@@ -96,7 +96,7 @@ def test_repeated_needs_get_two_responses_but_one_allocator_update(world):
     assert len(rows(world)) == 1
 
 
-def test_withdrawing_needs_gets_one_final_response(world):
+def test_withdrawing_resource_needs_gets_one_final_response(world):
     framework = world.framework()
     state(framework, need())
     answers(framework)
@@ -121,7 +121,7 @@ def test_withdrawing_needs_gets_one_final_response(world):
         (need(agent_id=pb.AgentID(value="a/b")), "requests.agent_id"),
     ],
 )
-def test_invalid_needs_are_refused_and_the_previous_ones_stay(world, bad, field):
+def test_invalid_resource_needs_are_refused_and_the_previous_ones_stay(world, bad, field):
     framework = world.framework()
     state(framework, need())
     answers(framework)
@@ -132,7 +132,7 @@ def test_invalid_needs_are_refused_and_the_previous_ones_stay(world, bad, field)
     assert len(record(framework).requests) == 1
 
 
-def test_request_with_too_many_needs_is_refused(world):
+def test_request_with_too_many_resource_needs_is_refused(world):
     framework = world.framework()
     state(framework, *[pb.Request()] * (needs.MAX_NEEDS + 1))
     (refusal,) = framework.refusals()
@@ -140,7 +140,7 @@ def test_request_with_too_many_needs_is_refused(world):
 
 
 @pytest.mark.parametrize("waiting", [False, True])
-def test_request_over_the_byte_limit_is_refused(world, waiting):
+def test_resource_request_over_the_byte_limit_is_refused(world, waiting):
     framework = world.framework()
     state(framework, need(name="x" * needs.MAX_BYTES, waiting=waiting))
     (refusal,) = framework.refusals()
@@ -148,7 +148,7 @@ def test_request_over_the_byte_limit_is_refused(world, waiting):
     assert record(framework).requests == []
 
 
-def test_needs_of_a_framework_without_roles_are_refused(world):
+def test_resource_needs_of_a_framework_without_roles_are_refused(world):
     framework = world.framework(capabilities=[MULTI_ROLE])
     state(framework, need())
     (refusal,) = framework.refusals()
@@ -164,7 +164,7 @@ def limit(world, role, **amounts):
     )
 
 
-def test_needs_over_the_limit_are_reduced_or_dropped_in_order(world):
+def test_resource_needs_over_the_roles_limit_are_reduced_or_dropped_in_request_order(world):
     limit(world, "a", cpus=10)
     framework = world.framework(role="a")
     state(
@@ -188,7 +188,7 @@ def test_needs_over_the_limit_are_reduced_or_dropped_in_order(world):
     assert any("need limit applied: need 'three'" in line for line in found)
 
 
-def test_need_limit_of_the_nearest_ancestor_is_shared_by_its_subroles(world):
+def test_resource_need_limit_of_the_nearest_ancestor_is_shared_by_its_subroles(world):
     limit(world, "a", cpus=3)
     limit(world, "a/x", cpus=1)
     framework = world.framework(roles=["a/b", "a/c", "a/x"], capabilities=[MULTI_ROLE])
@@ -197,7 +197,7 @@ def test_need_limit_of_the_nearest_ancestor_is_shared_by_its_subroles(world):
     assert [(i.role, i.count) for i in answer.accepted] == [("a/b", 2), ("a/c", 1), ("a/x", 1)]
 
 
-def test_need_limit_applies_to_each_framework_separately(world):
+def test_resource_need_limit_applies_to_each_framework_separately(world):
     limit(world, "a", cpus=1)
     for name in ("f", "g"):
         framework = world.framework(name, role="a")
@@ -205,7 +205,7 @@ def test_need_limit_applies_to_each_framework_separately(world):
         assert answers(framework)[0].message == ""
 
 
-def test_changed_need_limit_notifies_only_affected_frameworks(world):
+def test_changed_resource_need_limit_notifies_only_affected_frameworks(world):
     framework, other = world.framework(role="a"), world.framework("other", role="b")
     for each in (framework, other):
         state(each, need("cpus:1", count=4))
@@ -219,7 +219,7 @@ def test_changed_need_limit_notifies_only_affected_frameworks(world):
     assert answers(other) == []
 
 
-def test_needs_are_dropped_when_the_framework_leaves_their_role(world):
+def test_resource_needs_are_dropped_when_the_framework_leaves_their_role(world):
     framework = world.framework(roles=["a", "b"], capabilities=[MULTI_ROLE], failover_timeout=100.0)
     state(framework, need(role="a"), need(role="b"))
     answers(framework)
@@ -233,7 +233,7 @@ def test_needs_are_dropped_when_the_framework_leaves_their_role(world):
     assert "no longer has the role 'b'" in answer.message
 
 
-def test_needs_are_restored_when_the_framework_rejoins_their_role(world):
+def test_resource_needs_are_restored_when_the_framework_rejoins_their_role(world):
     framework = world.framework(roles=["a", "b"], capabilities=[MULTI_ROLE], failover_timeout=100.0)
     state(framework, need(role="b", name="x"))
     answers(framework)
@@ -271,7 +271,7 @@ def instance(framework, name, attempt):
     return framework.subscribe(instance=name, attempt=attempt)
 
 
-def test_needs_survive_a_reconnect_of_the_same_scheduler_instance(world):
+def test_resource_needs_survive_a_reconnect_of_the_same_scheduler_instance(world):
     framework = world.framework(failover_timeout=60.0)
     instance(framework, "one", 1)
     state(framework, need())
@@ -283,7 +283,7 @@ def test_needs_survive_a_reconnect_of_the_same_scheduler_instance(world):
 
 
 @pytest.mark.parametrize("away", [True, False])
-def test_new_scheduler_instance_starts_without_needs(world, away):
+def test_new_scheduler_instance_starts_without_resource_needs(world, away):
     framework = world.framework(failover_timeout=60.0)
     instance(framework, "one", 1)
     state(framework, need())
@@ -297,7 +297,7 @@ def test_new_scheduler_instance_starts_without_needs(world, away):
 
 
 @pytest.mark.parametrize("end", ["disconnect", "subscribe"])
-def test_needs_marked_waiting_are_cleared_on_disconnect_or_resubscribe(end):
+def test_resource_needs_flagged_as_waiting_are_cleared_on_disconnect_or_resubscribe(end):
     world = World()
     framework = world.framework(failover_timeout=60.0)
     state(framework, need(waiting=True))
@@ -305,7 +305,7 @@ def test_needs_marked_waiting_are_cleared_on_disconnect_or_resubscribe(end):
     assert record(framework).requests == []
 
 
-def test_teardown_discards_the_pending_needs_response(world):
+def test_teardown_discards_the_pending_resource_needs_response(world):
     framework = world.framework()
     state(framework, need())
     framework.call(type=Call.TEARDOWN)

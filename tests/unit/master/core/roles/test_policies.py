@@ -80,7 +80,7 @@ def scene():
 # ---- Merging ---------------------------------------------------------------------------
 
 
-def test_update_replaces_only_the_named_policy_fields(scene):
+def test_update_replaces_only_the_named_role_policy_fields(scene):
     scene.say(change("web", weight=2.0, priority=3, limit={"cpus": 8}, agents=["h0"]))
     scene.say(change("web", "priority", "need_limits", priority=4, need_limit={"mem": 1}))
     expected = RolePolicy(
@@ -93,14 +93,14 @@ def test_update_replaces_only_the_named_policy_fields(scene):
     assert scene.c.policies == scene.c.latest_policies == {"web": expected}
 
 
-def test_update_without_field_names_replaces_the_whole_policy(scene):
+def test_update_without_field_names_replaces_the_whole_role_policy(scene):
     scene.say(change("web", weight=2.0, priority=3))
     scene.say(change("web", limit={"cpus": 8}))
     assert scene.c.policies == {"web": RolePolicy(limit={"cpus": 8000})}
     assert list(scene.records()) == ["role/web"]
 
 
-def test_empty_policy_removes_its_registry_records(scene):
+def test_empty_role_policy_removes_its_registry_records(scene):
     scene.say(change("web", weight=2.0, guarantee={"cpus": 1}))
     assert sorted(scene.records()) == ["role/web", "weight/web"]
     scene.say(change("web"))
@@ -194,7 +194,7 @@ def test_policy_update_naming_a_role_twice_is_rejected(scene):
     assert text == "role: 'web': is in the call twice"
 
 
-def test_policy_too_large_for_the_registry_is_rejected(scene):
+def test_role_policy_too_large_for_the_registry_is_rejected(scene):
     hosts = [f"{number:0250}" for number in range(2200)]
     scene.refused(change("web", agents=hosts), error=TooLarge)
 
@@ -269,7 +269,7 @@ def test_recovered_agents_count_towards_capacity_after_failover(scene):
         )
 
 
-def test_unknown_host_in_a_policy_is_accepted_and_reported(scene):
+def test_unknown_host_in_a_role_policy_is_accepted_and_reported(scene):
     policy = RolePolicy(agents=frozenset({"h0", "h9", scene.agents[0].id}))
     scene.say(Change("web", policy_to_proto(policy)))
     assert scene.c.policies == {"web": policy}
@@ -279,7 +279,7 @@ def test_unknown_host_in_a_policy_is_accepted_and_reported(scene):
 # ---- Stored, and then in effect --------------------------------------------------------
 
 
-def test_pending_role_policy_updates_stack_and_take_effect_only_once_stored(scene):
+def test_pending_role_policy_updates_accumulate_and_take_effect_only_once_stored(scene):
     scene.say(change("web", "priority", priority=1), stored=False)
     scene.say(change("web", "limits", limit={"cpus": 1}), stored=False)
     assert (scene.c.policies, scene.done) == ({}, [])
@@ -298,7 +298,7 @@ def test_pending_guarantee_counts_when_validating_the_next_update(scene):
 
 
 @pytest.mark.parametrize("arrived", [0, 1])
-def test_policy_update_is_atomic_across_a_master_crash(scene, arrived):
+def test_role_policy_update_is_atomic_across_a_master_crash(scene, arrived):
     scene.say(change("a", weight=2.0), change("b", priority=1))
     scene.say(change("a"), change("b", priority=2, weight=3.0), stored=False)
     successor = scene.world.successor(unconfirmed=arrived)
@@ -310,7 +310,7 @@ def test_policy_update_is_atomic_across_a_master_crash(scene, arrived):
     assert successor.cluster.policies == successor.cluster.latest_policies == expected
 
 
-def test_all_policy_fields_are_recovered_after_failover(scene):
+def test_all_role_policy_fields_are_recovered_after_failover(scene):
     policy = RolePolicy(
         weight=0.5,
         priority=-7,
@@ -349,7 +349,7 @@ def test_stored_weight_overrides_the_weight_from_flags():
         ("weight/a", reg.Weight(weight=float("inf")), "must be a finite number above zero"),
     ],
 )
-def test_recovery_skips_only_the_damaged_policy_record(key, value, why):
+def test_recovery_skips_only_the_damaged_role_policy_record(key, value, why):
     good = reg.Role(policy=pb.RolePolicy(priority=1))
     world = recovered({key: value, "role/good": good, "agent/a1": agent_record("a1")})
     assert world.cluster.policies == {"good": RolePolicy(priority=1)}
@@ -365,7 +365,7 @@ def rescinded(framework):
     return framework.kinds().count("RESCIND")
 
 
-def test_lower_limit_rescinds_the_newest_offers_until_it_is_met():
+def test_lowering_a_role_limit_rescinds_the_newest_offers_until_the_limit_is_met():
     scene = Scene(agents=3)
     a = scene.framework("a")
     offers = a.offers()
@@ -381,7 +381,7 @@ def test_lower_limit_rescinds_the_newest_offers_until_it_is_met():
     assert rescinded(a) == 0
 
 
-def test_lower_limit_rescinds_offers_but_keeps_running_tasks(scene):
+def test_lowering_a_role_limit_rescinds_offers_but_keeps_running_tasks(scene):
     framework = scene.framework("a/b")
     framework.start("t1", text="cpus:2;mem:32")
     assert len(framework.offers()) == 1
@@ -390,7 +390,7 @@ def test_lower_limit_rescinds_offers_but_keeps_running_tasks(scene):
     assert list(scene.c.frameworks[framework.id].tasks) == ["t1"]
 
 
-def test_limit_on_a_resource_not_in_any_offer_rescinds_nothing(scene):
+def test_role_limit_on_a_resource_not_in_any_offer_rescinds_nothing(scene):
     framework = scene.framework("a")
     framework.offers()
     scene.say(change("a", limit={"gpus": 0}))
@@ -424,7 +424,7 @@ def test_weight_change_rescinds_offers_only_if_it_changes_the_drf_order():
     assert (rescinded(a), rescinded(b)) == (0, 0)
 
 
-def test_weight_change_rescinds_the_newest_offers_until_drf_order_holds():
+def test_lowering_a_role_weight_rescinds_its_newest_offers_above_the_fair_share():
     scene = Scene(agents=4)
     a = scene.framework("a")
     offers = a.offers()
@@ -440,7 +440,7 @@ def test_weight_change_rescinds_the_newest_offers_until_drf_order_holds():
     assert rescinded(a) == 3
 
 
-def test_weight_change_rescinds_nothing_across_different_priorities():
+def test_weight_change_rescinds_no_offers_when_the_roles_differ_in_priority():
     scene = Scene(agents=2)
     a, b = scene.framework("a"), scene.framework("b")
     assert (len(a.offers()), len(b.offers())) == (1, 1)

@@ -22,7 +22,7 @@ def test_events_are_not_sent_to_a_disconnected_agent_or_framework():
     assert not c.to_framework(c.frameworks[framework.id], sched.Event())
 
 
-def test_repeated_refusals_are_counted_in_a_bounded_table():
+def test_repeated_framework_call_refusals_are_counted_in_a_bounded_table():
     world = World()
     record = world.cluster.frameworks[world.framework().id]
     for number in range(cluster.MAX_TALLIES + 1):
@@ -35,7 +35,7 @@ def test_repeated_refusals_are_counted_in_a_bounded_table():
     assert (tally.count, tally.agent_id, len(tally.message)) == (2, "agent1", 500)
 
 
-def test_lingering_task_resources_are_released_only_once():
+def test_resources_of_a_removed_frameworks_task_are_released_only_once():
     world = World()
     agent, framework = world.agent(), world.framework()
     framework.start("t1")
@@ -49,7 +49,7 @@ def test_lingering_task_resources_are_released_only_once():
     world.check()
 
 
-def test_restore_completed_finds_only_tasks_in_the_history():
+def test_completed_task_is_restored_only_if_its_agent_and_task_ids_match():
     world = World()
     agent, framework = world.agent(), world.framework()
     record = world.cluster.frameworks[framework.id]
@@ -80,7 +80,7 @@ def test_generated_ids_skip_ids_supplied_by_frameworks_and_agents():
     assert world.cluster.new_agent_id() == "m-S1"
 
 
-def test_refusal_fields_are_truncated_to_500_characters():
+def test_scheduler_call_refusal_fields_are_truncated_to_500_characters():
     world = World()
     framework = world.framework()
     error = InvalidValue("x" * 10_000, "y" * 10_000, "z" * 10_000)

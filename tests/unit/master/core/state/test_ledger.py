@@ -40,7 +40,7 @@ def test_all_resources_of_a_new_agent_are_free(ledger):
     assert ledger.version("a") == 0
 
 
-def test_unknown_agent_has_no_resources_or_allocations(ledger):
+def test_unknown_agent_has_no_resources_or_allocations_in_the_ledger(ledger):
     assert not ledger.has("b")
     assert ledger.free("b") == ledger.total("b") == EMPTY
     assert ledger.offered("b") == ledger.allocated("b") == EMPTY
@@ -49,12 +49,12 @@ def test_unknown_agent_has_no_resources_or_allocations(ledger):
     assert ledger.release("b", task()) == EMPTY
 
 
-def test_unknown_frameworks_and_roles_hold_nothing(ledger):
+def test_unknown_frameworks_and_roles_hold_no_resources_in_the_ledger(ledger):
     assert ledger.held("f", "*") == {}
     assert ledger.held_by_role("*") == {}
 
 
-def test_an_offer_counts_towards_its_framework_until_it_is_withdrawn(ledger):
+def test_an_offer_counts_towards_its_frameworks_usage_until_withdrawn(ledger):
     ledger.offer("a", "o1", "f", "web", PART)
     assert ledger.free("a") == WHOLE - PART
     assert ledger.offered("a") == PART
@@ -196,7 +196,7 @@ def test_ledger_release_frees_the_resources_and_is_idempotent(ledger):
 # ---- Agents that come back ----------------------------------------------------------
 
 
-def test_put_agent_replaces_the_total_and_the_allocations(ledger):
+def test_ledger_put_agent_replaces_the_total_and_the_allocations(ledger):
     ledger.claim("a", [(task("old"), PART)])
     smaller = Resources.parse("cpus:2;mem:1024")
     ledger.put_agent("a", smaller, {task("new", role="web"): Resources.of(cpus=1)})
@@ -207,7 +207,7 @@ def test_put_agent_replaces_the_total_and_the_allocations(ledger):
     assert ledger.cluster_total() == {"cpus": 2000, "mem": 1_024_000}
 
 
-def test_agent_version_keeps_increasing_across_reregistration(ledger):
+def test_ledger_agent_version_keeps_increasing_across_reregistration(ledger):
     ledger.claim("a", [(task(), PART)])
     ledger.put_agent("a", WHOLE, {})
     assert ledger.version("a") == 2
@@ -216,14 +216,14 @@ def test_agent_version_keeps_increasing_across_reregistration(ledger):
     assert ledger.version("a") > 2
 
 
-def test_put_agent_conflicts_while_offers_are_outstanding(ledger):
+def test_ledger_put_agent_conflicts_while_offers_are_outstanding(ledger):
     ledger.offer("a", "o1", "f", "*", PART)
     with pytest.raises(Conflict, match="outstanding offers"):
         ledger.put_agent("a", WHOLE, {})
     assert ledger.offered("a") == PART
 
 
-def test_an_agent_that_has_less_than_its_tasks_use_is_refused(ledger):
+def test_an_agent_that_has_fewer_resources_than_its_tasks_use_is_refused(ledger):
     used = {task("t1"): Resources.of(cpus=3), task("t2"): Resources.of(cpus=2)}
     with pytest.raises(Conflict, match="tasks on the agent use 5 cpus, it has 4") as caught:
         ledger.put_agent("a", WHOLE, used)
@@ -231,7 +231,7 @@ def test_an_agent_that_has_less_than_its_tasks_use_is_refused(ledger):
     assert ledger.free("a") == WHOLE
 
 
-def test_require_fit_rejects_two_tasks_on_the_same_port():
+def test_ledger_fit_check_rejects_two_tasks_on_the_same_port():
     port = Resources.parse("ports:[31000-31000]")
     with pytest.raises(InvalidResources, match="overlaps"):
         require_fit("a", WHOLE, {task("t1"): port, task("t2"): port})

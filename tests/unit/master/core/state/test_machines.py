@@ -53,7 +53,7 @@ def test_machine_ip_addresses_are_normalized_before_matching():
 
 
 @pytest.mark.parametrize("ip", ["", "nonsense"])
-def test_agent_without_a_valid_ip_matches_by_hostname_only(ip):
+def test_agent_without_a_valid_ip_matches_the_maintenance_schedule_by_hostname_only(ip):
     assert scheduled(window("web1")).of(agent(ip=ip)) is not None
     assert scheduled(window(machine("web1", "10.0.0.1"))).of(agent(ip=ip)) is None
 
@@ -77,7 +77,7 @@ def test_agent_is_down_if_any_matching_maintenance_entry_is_down():
 # ---- Schedules -------------------------------------------------------------------------------
 
 
-def test_scheduled_machines_are_in_draining_mode():
+def test_machines_scheduled_for_maintenance_are_in_draining_mode():
     found = scheduled(window("a", "b", start_s=5, duration_s=60))
     assert [(each.id.hostname, each.mode) for each in found] == [
         ("a", MODE.DRAINING),
@@ -112,7 +112,7 @@ def test_hostname_with_and_without_an_ip_are_distinct_maintenance_entries():
     assert len(list(scheduled(window("a", machine("a", "10.0.0.1"))))) == 2
 
 
-def test_a_machine_that_is_down_must_stay_in_the_schedule():
+def test_a_machine_that_is_down_must_stay_in_the_maintenance_schedule():
     now = down(machine("a"), rest=[machine("b")])
     with pytest.raises(InvalidValue, match="'a': is down, and must stay in the schedule"):
         scheduled(window("b"), now=now)
@@ -137,7 +137,7 @@ def test_machine_down_requires_a_scheduled_machine_that_is_not_yet_down():
         machines.with_machines_down(found, [machine("a")])
 
 
-def test_machine_brought_up_is_removed_from_the_schedule():
+def test_machine_brought_up_is_removed_from_the_maintenance_schedule():
     now = down(machine("a"), rest=[machine("b")])
     found = Machines(machines.with_machines_up(now, [machine("A")]))
     assert [each.id.hostname for each in found] == ["b"]

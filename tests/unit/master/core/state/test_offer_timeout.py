@@ -37,7 +37,7 @@ def test_simultaneous_expiries_double_the_offer_timeout_only_once():
     assert patience.silent_until_s == pytest.approx(50 + 4 * 24)
 
 
-def test_fast_responses_halve_the_offer_timeout_once_per_batch_down_to_the_initial():
+def test_fast_responses_halve_the_offer_timeout_down_to_its_initial_value():
     patience = OfferTimeout(2.0, 30.0)
     for given in (2.0, 4.0, 8.0):
         patience.expired(given, 1.0, 0.0)
@@ -50,7 +50,7 @@ def test_fast_responses_halve_the_offer_timeout_once_per_batch_down_to_the_initi
     assert patience.timeout_s == 2
 
 
-def test_framework_that_always_takes_three_seconds_loses_only_one_offer():
+def test_offer_timeout_adapts_so_a_consistently_slow_framework_loses_only_one_offer():
     patience = OfferTimeout(2.0, 30.0)
     lost = 0
     for _ in range(50):
@@ -74,7 +74,7 @@ def test_offer_timeout_never_exceeds_the_maximum(first, most, begins, later):
     assert patience.timeout_s == later
 
 
-def test_unresponsive_framework_holds_offers_within_the_max_duty_cycle():
+def test_unresponsive_framework_holds_offers_for_a_bounded_fraction_of_the_time():
     patience = OfferTimeout(2.0, 30.0)
     now = patience.expired(2.0, 1.0, 2.0)
     assert now is not None
@@ -157,7 +157,7 @@ def accept_late(framework, offer):
     ],
     ids=["accept", "decline", "revive", "request", "subscribe"],
 )
-def test_call_from_an_unresponsive_framework_ends_its_backoff(say):
+def test_call_from_an_unresponsive_framework_ends_its_offer_backoff(say):
     world = contended_world()
     world.agent()
     framework = world.framework(failover_timeout=100.0)
@@ -182,7 +182,7 @@ def test_status_acknowledgement_does_not_end_the_offer_backoff():
     assert framework.offers() == []
 
 
-def test_teardown_or_disconnect_cancels_the_backoff_timer():
+def test_teardown_or_disconnect_cancels_the_offer_backoff_timer():
     for end in ("teardown", "disconnect"):
         world = contended_world()
         world.agent()
@@ -224,7 +224,7 @@ def test_decline_filter_survives_the_offer_backoff():
 
 
 @pytest.mark.parametrize("leaves", [True, False])
-def test_resubscribe_during_backoff_clears_decline_filters(leaves):
+def test_resubscribe_during_offer_backoff_clears_decline_filters(leaves):
     world = contended_world()
     first = world.agent("a")
     world.agent("b")
@@ -239,7 +239,7 @@ def test_resubscribe_during_backoff_clears_decline_filters(leaves):
 
 
 @pytest.mark.long
-def test_unresponsive_framework_costs_a_busy_one_at_most_5_percent():
+def test_unresponsive_framework_costs_a_busy_one_at_most_5_percent_of_throughput():
     """Keep 95% of the busy framework's throughput, with one agent and one-second tasks."""
     world = World()
     agent = world.agent()
@@ -354,7 +354,7 @@ def test_unanswered_offer_is_not_rescinded_if_no_other_framework_wants_it(reason
     assert rescinded(slow) == []
 
 
-def test_two_slow_frameworks_keep_their_offers():
+def test_offers_are_not_rescinded_when_both_frameworks_are_slow_to_respond():
     world = World()
     both = [world.framework(name) for name in "fg"]
     agents = [world.agent(), world.agent()]
@@ -364,7 +364,7 @@ def test_two_slow_frameworks_keep_their_offers():
 
 
 @pytest.mark.parametrize("revives", [False, True])
-def test_extended_offer_is_rescinded_when_another_framework_wants_it(revives):
+def test_offer_held_past_its_timeout_is_rescinded_when_another_framework_wants_it(revives):
     world = World()
     world.agent()
     other = world.framework("other")

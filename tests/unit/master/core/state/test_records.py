@@ -23,13 +23,13 @@ def test_ledger_holder_key_has_framework_role_kind_and_id():
     assert executor.holder == Holder("f", "web", "executor", "e")
 
 
-def test_reported_state_is_the_last_forwarded_state_else_the_latest():
+def test_reported_task_state_is_the_last_forwarded_state_else_the_latest():
     assert task(state=pb.TASK_RUNNING).reported_state == pb.TASK_RUNNING
     waiting = task(state=pb.TASK_FINISHED, update_state=pb.TASK_STARTING)
     assert waiting.reported_state == pb.TASK_STARTING
 
 
-def test_framework_or_agent_with_a_link_is_connected():
+def test_framework_or_agent_with_an_open_stream_is_connected():
     framework = Framework("f", pb.FrameworkInfo(), ("*",), NOW)
     agent = Agent("a", pb.AgentInfo(), Host("h", {}), EMPTY, "1", NOW)
     assert (framework.connected, agent.connected) == (False, False)
@@ -50,12 +50,12 @@ def test_task_lookup_returns_active_and_unreachable_tasks():
     assert framework.find("nowhere") is None
 
 
-def test_plain_task_stores_no_extra_display_fields():
+def test_task_record_has_no_optional_metadata_for_a_plain_task():
     info = pb.TaskInfo(name="t", command=pb.CommandInfo(value="true"), data=b"x")
     assert extras_of(info, "") is None
 
 
-def test_task_extras_contain_only_display_fields():
+def test_optional_task_metadata_keeps_labels_and_policies_but_not_name_or_resources():
     info = pb.TaskInfo(name="t", resources=[pb.Resource(name="cpus")])
     info.labels.labels.add(key="k")
     info.discovery.name = "web"
@@ -77,7 +77,7 @@ def test_task_extras_contain_only_display_fields():
 
 
 @pytest.mark.parametrize(("user", "limits"), [("nobody", {}), ("", {"cpus": 1.0})])
-def test_task_with_only_a_user_or_limits_stores_them_as_display_fields(user, limits):
+def test_task_with_only_a_user_or_limits_stores_them_as_optional_metadata(user, limits):
     info = pb.Task(name="t")
     for name, limit in limits.items():
         info.limits[name].value = limit

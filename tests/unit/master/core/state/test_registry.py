@@ -44,7 +44,7 @@ def test_pending_registry_writes_are_visible_to_reads():
     assert registry.read("weight/a", reg.Weight()) is None
 
 
-def test_registry_callbacks_run_in_write_order_and_one_confirmation_covers_many():
+def test_registry_confirmation_runs_the_callbacks_of_all_earlier_writes_in_order():
     outbox, registry, done = durable()
     registry.write({"weight/a": weight(1)}, lambda now: done.append("a"), NOW)
     registry.write({"weight/b": weight(1)}, lambda now: done.append("b"), NOW)

@@ -39,7 +39,7 @@ def test_removal_limiter_tokens_do_not_accumulate_while_idle():
     assert limiter.take(1001.0) is None
 
 
-def test_discarded_agent_leaves_the_removal_queue_and_costs_no_token():
+def test_cancelled_agent_removal_leaves_the_queue_without_delaying_the_next():
     limiter = filled(1, 10.0, "a", "b", "c")
     limiter.take(0.0)
     limiter.discard("b")
@@ -56,7 +56,7 @@ def test_queueing_an_agent_for_removal_again_keeps_its_position_and_reason():
     assert limiter.take(10.0) == ("a", "why a")
 
 
-def test_no_agent_is_removed_before_the_postponed_time():
+def test_paused_agent_removal_limiter_removes_no_agent_until_the_pause_ends():
     limiter = filled(1, 10.0, "a", "b")
     limiter.postpone(50.0)
     limiter.postpone(40.0)

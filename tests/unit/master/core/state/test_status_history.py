@@ -18,7 +18,7 @@ def status(state, message="", **more) -> pb.TaskStatus:
     return pb.TaskStatus(state=state, message=message, **more)
 
 
-def test_newest_status_per_state_is_kept_without_its_data():
+def test_newest_task_status_per_state_is_kept_without_its_data():
     starting, first = status(TASK_STARTING), status(TASK_RUNNING, "a", data=b"x")
     second = status(TASK_RUNNING, "b", data=b"y")
     assert kept(starting, first, second) == [starting, status(TASK_RUNNING, "b")]

@@ -33,7 +33,7 @@ def test_kill_is_forwarded_to_the_agent_with_its_grace_period(scene):
     assert scene.used == ONE
 
 
-def test_kill_without_a_policy_is_forwarded_without_one(scene):
+def test_kill_without_a_kill_policy_is_forwarded_without_one(scene):
     scene.framework.kill("t1")
     (order,) = kills(scene.agent)
     assert not order.HasField("kill_policy")

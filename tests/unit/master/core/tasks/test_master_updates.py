@@ -50,7 +50,7 @@ def test_consecutive_statuses_of_one_state_keep_only_the_newest():
     assert task.ended_wall_s == 2.0
 
 
-def test_stored_status_is_a_copy_without_the_data():
+def test_stored_task_status_is_a_copy_without_the_data():
     task = a_task()
     status = pb.TaskStatus(state=pb.TASK_RUNNING, message="m", data=b"secret")
     task.statuses.keep(status)
@@ -79,7 +79,7 @@ def test_status_history_of_a_flapping_task_is_bounded():
     assert task.ended_wall_s is None
 
 
-def test_master_status_omits_an_empty_agent_id():
+def test_master_generated_task_status_omits_an_empty_agent_id():
     status = master_updates.master_status(
         "t", "", pb.TASK_LOST, pb.TaskStatus.REASON_INVALID_OFFERS, "why", Now(0.0, 7.0)
     )
@@ -89,7 +89,7 @@ def test_master_status_omits_an_empty_agent_id():
     assert not status.HasField("uuid")
 
 
-def test_master_status_includes_the_agent_id():
+def test_master_generated_task_status_includes_the_agent_id():
     status = master_updates.master_status(
         "t", "a", pb.TASK_LOST, pb.TaskStatus.REASON_AGENT_REMOVED, "why", Now(0.0, 7.0)
     )

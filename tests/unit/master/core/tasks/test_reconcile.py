@@ -58,7 +58,7 @@ def test_reconcile_returns_the_last_forwarded_state_not_the_latest():
     assert scene.states(("t1", "")) == [("t1", pb.TASK_STARTING)]
 
 
-def test_terminal_task_is_known_until_its_update_is_acknowledged():
+def test_finished_task_reconciles_as_finished_until_its_update_is_acknowledged():
     scene = Scene()
     scene.framework.start("t1")
     uuid = scene.agent.report("t1", pb.TASK_FINISHED, scene.framework)

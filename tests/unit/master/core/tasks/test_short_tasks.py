@@ -79,7 +79,7 @@ def with_limit(task, seconds):
     return task
 
 
-def test_short_offer_has_a_max_task_duration_and_is_not_charged_as_long(scene):
+def test_short_task_offer_has_a_duration_limit_and_uses_no_long_task_capacity(scene):
     (offer,) = scene.framework.offers()
     assert offer.max_task_duration.nanoseconds == 60 * 10**9
     assert scene.long_cpus() == 0
@@ -101,7 +101,7 @@ def test_regular_offer_has_no_duration_limit_and_its_tasks_are_not_short():
     scene.world.check()
 
 
-def test_tasks_on_a_short_offer_are_marked_short_with_a_capped_time_limit(scene):
+def test_tasks_on_a_short_task_offer_are_marked_short_and_get_a_capped_time_limit(scene):
     (offer,) = scene.framework.offers()
     tasks = [
         scene.world.task("t1"),
@@ -125,7 +125,7 @@ def test_tasks_on_a_short_offer_are_marked_short_with_a_capped_time_limit(scene)
 
 
 @pytest.mark.parametrize("seconds", [0.0, -1.0, float("nan"), float("inf"), 1e10])
-def test_grant_with_an_invalid_task_duration_creates_no_offer(seconds):
+def test_allocator_grant_with_an_invalid_task_duration_creates_no_offer(seconds):
     scene = Scene(h1=seconds)
     scene.world.core.tick(scene.world.clock.advance(0.02))
     assert scene.framework.take() == []
@@ -136,7 +136,7 @@ def test_grant_with_an_invalid_task_duration_creates_no_offer(seconds):
 # ---- Offers of both kinds --------------------------------------------------------------
 
 
-def test_short_and_regular_offers_cannot_be_combined(scene):
+def test_short_task_and_regular_offers_cannot_be_combined(scene):
     made = two_offers(scene, None, 60.0)
     scene.framework.accept(made, [launch_of(scene, made[0], "t1")])
     assert scene.errors() == [
@@ -149,7 +149,7 @@ def test_short_and_regular_offers_cannot_be_combined(scene):
     ]
 
 
-def test_combined_short_offers_use_the_smallest_duration(scene):
+def test_combined_short_task_offers_use_the_smallest_duration(scene):
     made = two_offers(scene, 60.0, 30.0)
     scene.framework.accept(made, [launch_of(scene, made[0], "t1", text="cpus:4;mem:32")])
     (info,) = scene.launched()
@@ -175,7 +175,7 @@ def launch_of(scene, offer, task_id, text="cpus:1;mem:32"):
 # ---- Custom executors ------------------------------------------------------------------
 
 
-def test_executor_with_its_own_resources_is_rejected_on_a_short_offer(scene):
+def test_executor_with_its_own_resources_is_rejected_on_a_short_task_offer(scene):
     (offer,) = scene.framework.offers()
     scene.framework.launch(offer, scene.world.custom_task("t1", own="cpus:0.5;mem:64"))
     assert scene.errors() == [
@@ -189,7 +189,7 @@ def test_executor_with_its_own_resources_is_rejected_on_a_short_offer(scene):
     assert scene.c.ledger.allocated(scene.agent.id).scalars == {}
 
 
-def test_executor_without_resources_can_start_on_a_short_offer(scene):
+def test_executor_without_resources_can_start_on_a_short_task_offer(scene):
     (offer,) = scene.framework.offers()
     scene.framework.launch(offer, scene.world.custom_task("t1", own=""))
     (info,) = scene.launched()
@@ -225,7 +225,7 @@ def registered_with(short, known=None):
 
 
 @pytest.mark.parametrize(("short", "long_cpus"), [(True, 0), (False, 1000)])
-def test_new_master_recovers_the_short_flag_from_the_agent(short, long_cpus):
+def test_new_master_recovers_the_short_task_flag_from_the_agent(short, long_cpus):
     scene = registered_with(short)
     (task,) = scene.c.frameworks[scene.framework.id].tasks.values()
     assert task.short is short
@@ -237,7 +237,7 @@ def test_new_master_recovers_the_short_flag_from_the_agent(short, long_cpus):
     assert scene.c.ledger.allocated(scene.agent.id).scalars == {}
 
 
-def test_short_flag_known_to_the_master_overrides_the_agents_report(scene):
+def test_short_task_flag_known_to_the_master_overrides_the_agents_report(scene):
     (offer,) = scene.framework.offers()
     scene.framework.launch(offer, scene.world.task("t1"))
     registered_with(short=False, known=scene)
@@ -246,7 +246,7 @@ def test_short_flag_known_to_the_master_overrides_the_agents_report(scene):
     assert scene.long_cpus() == 0
 
 
-def test_task_of_a_removed_framework_is_still_charged_as_short(scene):
+def test_short_task_of_a_removed_framework_uses_no_long_task_capacity(scene):
     (offer,) = scene.framework.offers()
     scene.framework.launch(offer, scene.world.task("t1"))
     scene.framework.call(type=sched.Call.TEARDOWN)
@@ -254,7 +254,7 @@ def test_task_of_a_removed_framework_is_still_charged_as_short(scene):
     assert scene.long_cpus() == 0
 
 
-def test_unreachable_task_is_still_short_after_reregistration(scene):
+def test_unreachable_task_keeps_its_short_task_flag_when_its_agent_reregisters(scene):
     (offer,) = scene.framework.offers()
     scene.framework.launch(offer, scene.world.task("t1"))
     scene.agent.disconnect()
@@ -265,7 +265,7 @@ def test_unreachable_task_is_still_short_after_reregistration(scene):
     assert [holder.short for holder in scene.c.ledger.allocations(scene.agent.id)] == [True]
 
 
-def test_declining_a_short_offer_filters_only_short_offers(scene):
+def test_declining_a_short_task_offer_filters_only_short_task_offers(scene):
     reported: list[Event] = []
     scene.allocator.received = reported
     (offer,) = two_offers(scene, 60.0)

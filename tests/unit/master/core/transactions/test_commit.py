@@ -33,7 +33,7 @@ def policy(world, role, **fields):
     world.core.set_policy(role, RolePolicy(**fields), world.clock.now())
 
 
-def test_commit_launches_tasks_and_counts_towards_the_share(world):
+def test_transaction_commit_launches_tasks_and_adds_to_the_roles_share(world):
     a, b = world.agent(), world.agent()
     f = SharedFramework(world, role="r")
     f.view()
@@ -45,7 +45,7 @@ def test_commit_launches_tasks_and_counts_towards_the_share(world):
     assert f.replica.view().agents[a.id].free.scalar("cpus") == 2
 
 
-def test_incremental_commit_keeps_the_claims_that_fit(world):
+def test_non_gang_transaction_launches_the_tasks_that_fit_and_rejects_the_rest(world):
     a, f = world.agent(), SharedFramework(world)
     claims = [f.claim(name, a, f"cpus:{cpus}") for name, cpus in (("1", 3), ("2", 2), ("3", 1))]
     result = f.commit(*claims, f.claim("4", "nowhere"))
@@ -67,7 +67,7 @@ def test_rejected_gang_commit_changes_no_state(world):
     assert (launched(a), other.take()) == ([], [])
 
 
-def test_agent_version_changes_only_on_claims(world):
+def test_agent_version_in_cell_state_changes_on_launch_but_not_on_offers_or_task_exit(world):
     a, f, g = world.agent(), SharedFramework(world), SharedFramework(world)
     first = f.view().agents[a.id].version
     assert g.commit(g.claim("g", a)).launched == 1
@@ -79,7 +79,7 @@ def test_agent_version_changes_only_on_claims(world):
     assert f.commit(f.claim("1", a, version=second), f.claim("2", a, version=second)).launched == 2
 
 
-def test_claim_on_a_disconnected_agent_is_rejected(world):
+def test_transaction_claim_on_a_disconnected_agent_is_rejected(world):
     a, f = world.agent(), SharedFramework(world)
     a.disconnect()
     assert reasons(f.commit(f.claim("1", a))) == {"1": "AGENT_INACTIVE"}
@@ -101,7 +101,7 @@ def test_claim_on_a_disconnected_agent_is_rejected(world):
         (lambda m: setattr(m, "job", "j" * 256), "job"),
     ],
 )
-def test_malformed_commit_is_refused_whole(change, field):
+def test_malformed_transaction_commit_is_refused_whole(change, field):
     world = limited(max_claims=3)
     a, f = world.agent(), SharedFramework(world)
     message = f.message(f.claim("1", a), f.claim("2", a))
@@ -113,7 +113,7 @@ def test_malformed_commit_is_refused_whole(change, field):
     assert snapshot(world) == before
 
 
-def test_repeated_commit_returns_the_first_result(world):
+def test_repeated_transaction_commit_returns_the_first_result(world):
     a, f = world.agent(), SharedFramework(world, failover_timeout=60)
     message = f.message(f.claim("1", a), f.claim("2", a, "cpus:4"))
     first = f.send(message)
@@ -152,7 +152,7 @@ def test_role_limit_is_enforced_across_agents_and_commits(world):
     assert reasons(f.commit(f.claim("4", a))) == {"4": "LIMIT"}
 
 
-def test_commit_cannot_use_headroom_guaranteed_to_another_role(world):
+def test_transaction_commit_cannot_use_headroom_guaranteed_to_another_role(world):
     a, b = world.agent(), world.agent()
     policy(world, "web", guarantee={"cpus": 5000})
     f, web = SharedFramework(world), SharedFramework(world, role="web")
@@ -161,7 +161,7 @@ def test_commit_cannot_use_headroom_guaranteed_to_another_role(world):
     assert web.commit(web.claim("1", a, "cpus:2"), web.claim("2", b, "cpus:3")).launched == 2
 
 
-def test_commit_respects_reservations_dedicated_agents_and_the_gpu_filter(world):
+def test_transaction_commit_respects_reservations_dedicated_agents_and_the_gpu_filter(world):
     reserved = world.agent(resources="cpus:1;cpus(ads):2")
     dedicated, gpu = world.agent("mine"), world.agent(resources="cpus:4;mem:99;gpus:1")
     policy(world, "ads", agents=frozenset({"mine"}))
@@ -176,14 +176,14 @@ def test_commit_respects_reservations_dedicated_agents_and_the_gpu_filter(world)
     assert [agent.id for agent in f.view() if agent.roles] == [reserved.id]
 
 
-def test_commit_respects_the_short_task_share_but_not_the_max_offer_size():
+def test_transaction_may_exceed_the_max_offer_size_but_not_use_short_task_capacity():
     options = AllocatorOptions(short_share=0.25, max_offer=Resources.of(cpus=1))
     world = World(allocator=DrfAllocator(options))
     a, f = world.agent(), SharedFramework(world)
     assert reasons(f.commit(f.claim("1", a, "cpus:3"), f.claim("2", a))) == {"2": "GUARANTEE"}
 
 
-def test_commit_charges_a_new_executor_once(world):
+def test_transaction_commit_charges_a_new_executor_once(world):
     a, f = world.agent(), SharedFramework(world)
     tasks = [world.custom_task(name, own="cpus:1.5") for name in "123"]
     for task in tasks:
@@ -191,7 +191,7 @@ def test_commit_charges_a_new_executor_once(world):
     assert reasons(f.commit(*(Claim(task=task) for task in tasks))) == {"3": "RESOURCES"}
 
 
-def test_claims_beyond_the_held_resources_limit_are_rejected():
+def test_transaction_claims_beyond_the_frameworks_resource_limit_are_rejected():
     world = limited(max_held={"cpus": 2000})
     a, f = world.agent(), SharedFramework(world)
     assert f.commit(f.claim("1", a)).launched == 1
@@ -202,7 +202,7 @@ def test_claims_beyond_the_held_resources_limit_are_rejected():
     assert reasons(f.commit(f.claim("2", a), f.claim("3", a))) == {"3": "LIMIT"}
 
 
-def test_commit_beyond_the_job_limit_is_rejected():
+def test_transaction_commit_beyond_the_job_limit_is_rejected():
     world = limited(max_jobs=1)
     a, f = world.agent(), SharedFramework(world)
     assert f.commit(f.claim("1", a), job="x").launched == 1
@@ -213,7 +213,7 @@ def test_commit_beyond_the_job_limit_is_rejected():
     assert f.commit(f.claim("3", a), job="y").launched == 1
 
 
-def test_commit_beyond_the_rate_limit_is_rejected():
+def test_transaction_commit_beyond_the_rate_limit_is_rejected():
     world = limited(max_rate=2)
     a, f = world.agent(), SharedFramework(world)
     assert [f.commit(f.claim(name, a)).reason for name in "123"] == [0, 0, Rejection.RATE]
@@ -221,7 +221,7 @@ def test_commit_beyond_the_rate_limit_is_rejected():
     assert f.commit(f.claim("3", a)).launched == 1
 
 
-def test_precedence_limit_is_inherited_by_subroles():
+def test_task_precedence_limit_is_inherited_by_subroles():
     world = limited(max_precedence=0, role_precedence={"prod": 9})
     a = world.agent()
     dev, prod = SharedFramework(world, role="dev"), SharedFramework(world, role="prod/web")
@@ -239,7 +239,7 @@ def test_scheduler_cannot_set_the_precedence_label(world):
     assert world.cluster.frameworks[f.id].tasks["1"].precedence == 0
 
 
-def test_commit_is_refused_if_the_allocator_has_no_claim_gate():
+def test_commit_is_refused_if_the_allocator_does_not_support_transactions():
     class Plain(DrfAllocator):
         claim_gate = Allocator.claim_gate
 

@@ -51,7 +51,7 @@ def need(framework, cpus, count):
         ("", "COMMITTED"),
     ],
 )
-def test_claim_on_recently_offered_resources_waits_for_a_response_or_rescind(
+def test_transaction_on_recently_offered_resources_waits_for_an_offer_reply_or_rescind(
     world, answer, outcome
 ):
     a, other, f = world.agent(), world.framework(), SharedFramework(world)
@@ -67,7 +67,9 @@ def test_claim_on_recently_offered_resources_waits_for_a_response_or_rescind(
 
 
 @pytest.mark.parametrize(("age_s", "precedence"), [(1, 0), (0, 1)])
-def test_claim_rescinds_an_old_or_lower_precedence_offer_at_once(world, age_s, precedence):
+def test_transaction_claim_rescinds_an_old_or_lower_precedence_offer_at_once(
+    world, age_s, precedence
+):
     a, other, f = world.agent(), world.framework(), SharedFramework(world)
     (offer,) = other.offers()
     world.advance(age_s)
@@ -189,7 +191,7 @@ def test_gang_launches_only_when_all_its_claims_are_satisfied(world, event):
     assert killed(a) == (["v3"] if event == "timeout" else [])
 
 
-def test_precedence_survives_a_failover(world):
+def test_task_precedence_survives_a_master_failover(world):
     a, f = world.agent(), SharedFramework(world)
     f.commit(f.claim("1", a), precedence=7)
     (event,) = a.take(agent_pb2.Event.RUN_TASKS)
@@ -200,7 +202,7 @@ def test_precedence_survives_a_failover(world):
     assert [task.precedence for task in SharedFramework(a.world).view().agents[a.id].tasks] == [7]
 
 
-def test_needs_of_a_shared_state_framework_trigger_revocation(world):
+def test_resource_needs_of_a_shared_state_framework_trigger_revocation(world):
     a = world.agent()
     victim, f = fill(world, a, [0] * 4, role="greedy"), SharedFramework(world, role="late")
     need(f, 1, 2)
@@ -215,7 +217,7 @@ def test_needs_of_a_shared_state_framework_trigger_revocation(world):
 
 
 @pytest.mark.parametrize("guarantee", [0, 2])
-def test_only_an_operators_guarantee_revokes_tasks_with_precedence(world, guarantee):
+def test_tasks_with_precedence_are_revoked_only_to_meet_a_role_guarantee(world, guarantee):
     a = world.agent()
     fill(world, a, [1] * 4, role="urgent")
     if guarantee:

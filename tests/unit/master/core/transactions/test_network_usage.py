@@ -16,7 +16,7 @@ def report(agent, **fields):
     agent.call(type=Call.UPDATE_NETWORK, update_network=update)
 
 
-def test_network_report_changes_only_the_usage_field():
+def test_network_report_changes_only_the_agents_network_usage_in_cell_state():
     world = World()
     a, f = world.agent(), SharedFramework(world)
     f.commit(f.claim("t", a))

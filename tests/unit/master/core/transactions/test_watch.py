@@ -28,7 +28,7 @@ def test_cell_snapshot_is_paged_and_ready_only_when_complete(monkeypatch):
     }
 
 
-def test_watcher_sees_a_maintenance_window_added_and_removed():
+def test_cell_watcher_sees_a_maintenance_window_added_and_removed():
     world = World()
     world.agent()
     f, operator = SharedFramework(world), Operator(world)
@@ -97,7 +97,7 @@ def test_cell_view_reflects_agent_and_role_policy_changes():
     assert f.view().agents == {}
 
 
-def test_stopping_the_last_watch_disables_change_tracking():
+def test_stopping_the_last_cell_watch_disables_change_tracking():
     world = World()
     f = SharedFramework(world)
     f.call(type=Call.WATCH_CELL, watch_cell=Watch(stop=True))

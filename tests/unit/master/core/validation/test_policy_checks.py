@@ -80,7 +80,7 @@ def test_descendant_guarantees_above_a_roles_limit_are_a_violation():
     ]
 
 
-def test_only_cluster_capacity_violations_can_be_forced():
+def test_force_can_override_only_role_policy_violations_of_cluster_capacity():
     (problem,) = find_violations({"a": guaranteed(6), "b": guaranteed(5)}, {"cpus": 10_000}, {})
     assert (problem.name, problem.wanted, problem.available) == ("cpus", 11_000, 10_000)
     assert problem.forceable

@@ -110,7 +110,7 @@ def test_task_reusing_the_id_of_an_unreachable_task_is_rejected(framework):
     assert "unreachable agent" in refused(framework, command_task())
 
 
-def test_agent_id_that_differs_from_the_offers_is_rejected(framework):
+def test_task_agent_id_that_differs_from_the_offers_is_rejected(framework):
     task = command_task()
     task.agent_id.value = "m-S9"
     assert refused(framework, task) == "agent_id: 'm-S9': the offers are for agent m-S0"
@@ -139,7 +139,7 @@ def test_task_without_resources_is_rejected(framework):
     assert refused(framework, task) == "resources: '': a task must ask for some resources"
 
 
-def test_zero_valued_resources_are_ignored(framework):
+def test_zero_valued_task_resources_are_ignored(framework):
     task = command_task()
     before = check(framework, task)
     task.resources.add(name="gpus", type=pb.Value.SCALAR).scalar.value = 0
@@ -156,7 +156,7 @@ def test_negative_non_finite_or_huge_quantity_is_rejected(framework, amount):
     assert refused(framework, task).startswith("resources.cpus: ")
 
 
-def test_allocation_role_that_differs_from_the_offers_is_rejected(framework):
+def test_task_allocation_role_that_differs_from_the_offers_is_rejected(framework):
     task = command_task()
     check(framework, task, role="web")
     task.resources[1].allocation_info.role = "web"
@@ -393,7 +393,7 @@ def test_valid_health_check_and_check_are_accepted(framework):
         ("check", pb.CheckInfo(), "check.type: 'UNKNOWN'"),
     ],
 )
-def test_invalid_health_check_or_check_error_names_the_field(framework, field, message, words):
+def test_invalid_task_check_or_health_check_error_names_the_field(framework, field, message, words):
     task = command_task()
     getattr(task, field).CopyFrom(message)
     assert refused(framework, task).startswith(words)

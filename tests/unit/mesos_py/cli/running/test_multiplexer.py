@@ -97,7 +97,7 @@ async def test_lost_responses_neither_drop_nor_repeat_task_output(world, monkeyp
     await asyncio.gather(*map(task, "abcde"))
 
 
-async def test_bytes_discarded_by_rotation_are_reported_as_a_gap(world):
+async def test_log_bytes_discarded_by_rotation_are_reported_as_a_gap(world):
     world.cuts.cut = 4096
     world.write("t", b"rest")
     assert await world.parts("t") == [
@@ -122,13 +122,15 @@ async def test_log_truncation_by_the_task_is_reported_as_a_gap(world):
     assert [part async for part in parts] == [Gap("the file was truncated after byte 5"), b"new"]
 
 
-async def test_missing_sandbox_is_reported_as_a_gap_only_if_the_task_ran(world):
+async def test_missing_sandbox_is_reported_as_an_output_gap_only_if_the_task_ran(world):
     assert await world.parts("t", known=False) == []
     (gap,) = await world.parts("t")
     assert "sandbox was removed" in gap.reason
 
 
-async def test_read_errors_are_retried_for_live_tasks_and_raised_for_ended_ones(world, monkeypatch):
+async def test_log_read_errors_are_retried_for_live_tasks_and_raised_for_ended_ones(
+    world, monkeypatch
+):
     monkeypatch.setattr(multiplexer, "ERROR_TIMEOUT_S", 0)
     world.errors = iter([Refused("no route")] * 4)
     with pytest.raises(Refused):

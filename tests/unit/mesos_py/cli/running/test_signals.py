@@ -10,7 +10,7 @@ from mesos_py.cli.running.signals import ENDING, on_ending_signals
 
 
 @pytest.mark.parametrize("number", ENDING)
-async def test_signal_handler_applies_in_the_block_and_is_restored_after(number):
+async def test_signal_handler_applies_only_inside_its_context_manager(number):
     reported = asyncio.get_running_loop().create_future()
     with on_ending_signals(reported.set_result):
         os.kill(os.getpid(), number)

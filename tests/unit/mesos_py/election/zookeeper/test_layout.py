@@ -35,12 +35,12 @@ from mesos_py.v1 import types_pb2 as pb
         ("", None),
     ],
 )
-def test_sequence_number_is_parsed_only_from_json_info_nodes(name, number) -> None:
+def test_sequence_number_is_parsed_only_from_json_info_znodes(name, number) -> None:
     assert sequence_of(name) == number
     assert (why_skipped(name) is None) == (number is not None)
 
 
-def test_skip_reason_distinguishes_legacy_binary_nodes_from_unrelated_ones() -> None:
+def test_reason_for_ignoring_a_znode_distinguishes_legacy_binary_from_unrelated_nodes() -> None:
     assert "binary" in str(why_skipped("info_0000000001"))
     assert "binary" not in str(why_skipped("log_replicas"))
 
@@ -53,7 +53,7 @@ def test_candidate_with_the_lowest_sequence_number_leads() -> None:
 
 
 @given(st.lists(st.integers(0, 2**31 - 1), min_size=1, unique=True), st.randoms())
-def test_leader_is_also_the_lexicographically_smallest_node_name(
+def test_leader_is_also_the_lexicographically_smallest_znode_name(
     numbers: list[int], random
 ) -> None:
     names = [f"json.info_{number:010d}" for number in numbers]
@@ -72,7 +72,7 @@ def info(ip: str = "10.0.0.1", version: str = "0.1.0") -> pb.MasterInfo:
     )
 
 
-def test_master_address_round_trips_through_the_node_content() -> None:
+def test_master_address_round_trips_through_the_znode_content() -> None:
     assert decode(encode(info())) == Address("10.0.0.1", 5050)
     assert decode(encode(info("fe80::1"))) == Address("fe80::1", 5050)
     assert json.loads(encode(info("fe80::1")))["pid"] == "master@[fe80::1]:5050"

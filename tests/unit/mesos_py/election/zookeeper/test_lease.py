@@ -10,19 +10,19 @@ from hypothesis import strategies as st
 from mesos_py.election.zookeeper.lease import Lease
 
 
-def test_lease_is_invalid_before_the_first_connection() -> None:
+def test_leader_lease_is_invalid_before_the_first_zookeeper_connection() -> None:
     lease = Lease(10.0)
     assert lease.certain_until_s == lease.lost_at_s == -math.inf
 
 
-def test_connection_grants_a_lease_for_90_percent_of_the_timeout() -> None:
+def test_zookeeper_connection_grants_a_leader_lease_for_90_percent_of_the_session_timeout() -> None:
     lease = Lease(10.0)
     lease.connected(100.0)
     assert lease.certain_until_s == pytest.approx(109.0)
     assert lease.lost_at_s == 110.0
 
 
-def test_reply_extends_the_lease_only_from_an_already_forwarded_probe() -> None:
+def test_leader_lease_extends_only_from_probes_old_enough_to_reach_the_zookeeper_leader() -> None:
     lease = Lease(10.0)
     lease.connected(100.0)
     lease.answered(101.0)
@@ -38,7 +38,7 @@ def test_reply_extends_the_lease_only_from_an_already_forwarded_probe() -> None:
     assert lease.lost_at_s == 120.0
 
 
-def test_lease_stays_valid_between_timely_probes() -> None:
+def test_leader_lease_stays_valid_while_zookeeper_answers_probes_on_time() -> None:
     lease = Lease(10.0)
     lease.connected(0.0)
     now_s = 0.0
@@ -48,7 +48,7 @@ def test_lease_stays_valid_between_timely_probes() -> None:
         lease.answered(now_s)
 
 
-def test_older_connection_time_does_not_shorten_the_lease() -> None:
+def test_older_zookeeper_connection_time_does_not_shorten_the_leader_lease() -> None:
     lease = Lease(10.0)
     lease.connected(100.0)
     lease.connected(90.0)
@@ -57,7 +57,7 @@ def test_older_connection_time_does_not_shorten_the_lease() -> None:
 
 
 @pytest.mark.parametrize("timeout_s", [0.0, -1.0, math.inf, math.nan])
-def test_lease_rejects_a_non_positive_or_non_finite_timeout(timeout_s) -> None:
+def test_leader_lease_rejects_a_non_positive_or_non_finite_timeout(timeout_s) -> None:
     with pytest.raises(ValueError, match="timeout"):
         Lease(timeout_s)
 
@@ -86,7 +86,7 @@ class Ensemble:
     st.sampled_from([0.0, 0.1, 0.25]),
     st.lists(st.tuples(st.floats(0.001, 0.3), st.sampled_from([True, True, False])), max_size=60),
 )
-def test_lease_never_outlasts_the_zookeeper_session(
+def test_leader_lease_never_outlasts_the_zookeeper_session(
     half_tick: float, probes: list[tuple[float, bool]]
 ) -> None:
     """Assume that the servers are partitioned after any sequence of probes, answered or not."""

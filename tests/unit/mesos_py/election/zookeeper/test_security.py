@@ -10,7 +10,7 @@ from mesos_py.security.authority import Authority
 from mesos_py.security.identity import Identity
 
 
-def test_a_tls_url_round_trips_without_its_password():
+def test_zookeeper_tls_url_round_trips_without_its_password():
     text = "ZK+TLS://me:a?b@h:2281/mesos?identity=/etc/a%40b"
     url = parse_url(text)
     assert (url.tls, url.credentials, url.path) == (True, "me:a?b", "/mesos")
@@ -56,7 +56,7 @@ def test_zookeeper_identity_precedence_is_url_then_caller_then_environment(tmp_p
     assert selected("zk://h/m", caller) is None
 
 
-def test_a_tls_url_never_falls_back_to_plaintext(tmp_path):
+def test_zookeeper_tls_url_never_falls_back_to_plaintext(tmp_path):
     identity = with_identity(parse_url("zk+tls://h/m"), Identity()).identity
     assert identity is not None
     assert identity.uses_tls
@@ -75,7 +75,7 @@ def test_a_tls_url_never_falls_back_to_plaintext(tmp_path):
         ("zk://10.0.0.1/m", ["not encrypted", "no user:password"]),
     ],
 )
-def test_remote_url_without_tls_or_credentials_produces_warnings(text, expected):
+def test_remote_zookeeper_url_without_tls_or_credentials_produces_warnings(text, expected):
     for part, warning in zip(expected, exposure_warnings(parse_url(text)), strict=True):
         assert part in warning
         assert "hunter2" not in warning

@@ -52,7 +52,7 @@ def test_zookeeper_url_is_parsed_into_servers_path_and_credentials(
         ("zk://me:hunter2@h", "must end with a path"),
     ],
 )
-def test_invalid_url_is_rejected_without_revealing_the_password(text, reason) -> None:
+def test_invalid_zookeeper_url_is_rejected_without_revealing_the_password(text, reason) -> None:
     with pytest.raises(InvalidValue) as caught:
         parse_url(text, "--zk")
     assert caught.value.field == "--zk"
@@ -76,7 +76,7 @@ def test_zookeeper_url_round_trips_through_str_and_pickle() -> None:
 
 
 @given(st.text(alphabet="zk:/@,.[] abc123\n", max_size=40))
-def test_any_string_parses_to_a_valid_url_or_raises_invalid_value(text: str) -> None:
+def test_any_string_parses_to_a_valid_zookeeper_url_or_raises_invalid_value(text: str) -> None:
     try:
         url = parse_url(f"zk://{text}")
     except InvalidValue:

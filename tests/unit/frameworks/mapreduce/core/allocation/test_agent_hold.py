@@ -52,7 +52,7 @@ def needs(mem_mb: int) -> dict[str, str]:
     return {"mapreduce__map__memory__mb": str(mem_mb), "mapreduce__map__cpu__vcores": "0.1"}
 
 
-def test_large_task_starts_among_small_ones_after_the_hold_delay():
+def test_large_task_starved_by_small_ones_starts_once_an_agent_is_set_aside_for_it():
     made = Beside(hold_after_s=30.0)
     after_s = made.go_on(200, made.runs)
     # The hold delay, then at most four small maps on each agent in turn.
@@ -65,12 +65,12 @@ def test_large_task_starts_among_small_ones_after_the_hold_delay():
     assert made.idle_mb() == 48
 
 
-def test_without_holds_a_large_task_starves_behind_small_ones():
+def test_large_task_starves_behind_small_ones_if_no_agent_is_set_aside_for_it():
     made = Beside(hold_after_s=1e9)
     assert made.go_on(200, made.runs) is None
 
 
-def test_only_one_agent_is_held_at_a_time():
+def test_only_one_agent_at_a_time_is_set_aside_for_large_tasks():
     made = Beside(agents=4)
     made.large(OTHER, 1000)
     idle = []
@@ -88,14 +88,14 @@ def test_only_one_agent_is_held_at_a_time():
     assert made.go_on(100, lambda: made.runs(OTHER)) is not None
 
 
-def test_no_agent_is_held_for_a_task_that_fits_no_agent():
+def test_no_agent_is_set_aside_for_a_task_that_fits_no_agent():
     made = Beside(large_mb=2000)
     idle = []
     made.go_on(200, lambda: idle.append(made.idle_mb()))
     assert max(idle) == 48
 
 
-def test_agent_hold_is_released_after_its_time_limit():
+def test_agent_set_aside_for_a_large_task_is_released_after_a_timeout():
     made = Beside(agents=1, hold_after_s=30.0, hold_s=20.0)
     shell = made.shell
     oldest = shell.running()[0]
@@ -113,7 +113,7 @@ def test_agent_hold_is_released_after_its_time_limit():
     assert not any(idle[51:80])
 
 
-def test_no_agent_is_held_for_a_job_that_only_waits_for_locality():
+def test_no_agent_is_set_aside_for_a_job_that_only_waits_for_locality():
     made = Beside(large_mb=2000)
     choosy = spec(OTHER, 0, mesos__locality__wait__host="3600", **needs(250))
     made.shell.submit(choosy, splits(1, [("elsewhere",)]))
@@ -122,7 +122,7 @@ def test_no_agent_is_held_for_a_job_that_only_waits_for_locality():
     assert max(idle) == 48
 
 
-def test_killing_a_job_releases_its_held_agent():
+def test_killing_a_job_releases_the_agent_set_aside_for_its_tasks():
     made = Beside(agents=1)
     made.go_on(33)
     assert made.idle_mb() > 500
@@ -132,7 +132,7 @@ def test_killing_a_job_releases_its_held_agent():
     assert made.idle_mb() == 24
 
 
-def test_hold_moves_to_another_agent_when_the_held_one_is_lost():
+def test_lost_agent_that_was_set_aside_for_a_large_task_is_replaced_by_another():
     made = Beside()
     made.go_on(32)
     why = made.shell.core.view(job_id(LARGE)).waiting_for
@@ -142,7 +142,7 @@ def test_hold_moves_to_another_agent_when_the_held_one_is_lost():
     assert made.go_on(20, made.runs) is not None
 
 
-def test_priority_order_holds_no_agent_for_a_later_job_of_equal_priority():
+def test_priority_order_sets_no_agent_aside_for_a_later_job_of_equal_priority():
     made = Beside(order="priority")
     made.large(OTHER, 1000, mapreduce__job__priority="high")
     after_s = made.go_on(200, lambda: made.runs(OTHER))

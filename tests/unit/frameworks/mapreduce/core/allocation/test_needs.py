@@ -15,7 +15,7 @@ def sizes(shell):
     return [(need.resources, need.count) for need in shell.core.needs()]
 
 
-def test_declared_needs_include_all_tasks_with_the_running_ones_first():
+def test_declared_demand_includes_all_tasks_with_the_running_ones_first():
     shell = Shell()
     shell.submit(spec(), splits(4))
     shell.submit(spec(2), splits(4))
@@ -87,7 +87,7 @@ def test_a_retry_avoids_the_agent_on_which_it_failed_for_a_while():
     assert not shell.core.needs()[-1].avoid
 
 
-def test_declared_need_drops_its_input_hosts_after_the_locality_wait_without_offers():
+def test_declared_demand_drops_its_preferred_hosts_after_the_locality_wait_without_offers():
     shell = Shell()
     shell.submit(spec(), splits(2, [("h1",), ("h2",)]))
     shell.tick(STALLED_S)

@@ -25,7 +25,7 @@ def remaining(policy, requested=2, maps=100, reduces=0, map_s=1.0):
 @pytest.mark.parametrize(
     ("taken", "expected"), [(0, [50, 8, 30]), (30, [20, 8, 2]), (50, [2, 2, 2])]
 )
-def test_each_opportunistic_policy_plans_expected_slots_on_a_fifty_cpu_cluster(taken, expected):
+def test_each_opportunistic_policy_derives_a_jobs_slot_count_from_the_free_cpus(taken, expected):
     assert [plan_slots([remaining(policy)], cpus(50, taken))[0] for policy in POLICIES] == expected
 
 
@@ -50,7 +50,7 @@ def test_opportunistic_policy_speedups_are_ordered_and_bounded():
         assert most == 1 or jobs[0].runnable > shape[0]
 
 
-def test_slot_count_follows_free_capacity_without_killing_attempts():
+def test_opportunistic_slot_count_follows_free_capacity_without_killing_attempts():
     shell = Shell()
     shell.agent("a", cpus=8.1, mem=9000)
     shell.submit(

@@ -173,7 +173,7 @@ def test_reduce_that_alone_keeps_failing_to_fetch_moves_to_another_agent():
     assert (task.failures, task.attempts[0].state) == (0, "failed")
 
 
-def test_second_fetch_failure_for_the_same_map_moves_the_only_reduce():
+def test_only_reduce_of_a_job_moves_to_another_agent_after_failing_twice_to_fetch_a_map():
     shell = copying(agents=2, reduces=1)
     reduce = attempt("r", 0)
     report(shell, reduce, attempt("m", 0))

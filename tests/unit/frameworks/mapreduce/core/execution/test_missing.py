@@ -59,7 +59,7 @@ def test_job_succeeds_if_one_agent_has_the_program():
     assert view.maps.attempts_failed == MAX_AGENTS_MISSING
 
 
-def test_job_fails_once_enough_agents_lack_the_program_across_restarts():
+def test_count_of_agents_lacking_the_program_survives_restarts_and_fails_the_job():
     shell = shell_with(MAX_AGENTS_MISSING + 3, 1)
     for number in range(MAX_AGENTS_MISSING):
         [name] = shell.running()
@@ -70,7 +70,7 @@ def test_job_fails_once_enough_agents_lack_the_program_across_restarts():
     assert len(shell.launched) == MAX_AGENTS_MISSING
 
 
-def test_after_a_restart_one_agent_lacking_the_program_is_not_fatal():
+def test_one_agent_lacking_the_program_does_not_fail_the_job_after_a_tracker_restart():
     shell = shell_with(1, 1)
     [name] = shell.running()
     shell.sleep(1)

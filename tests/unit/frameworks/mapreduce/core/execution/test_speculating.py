@@ -215,7 +215,7 @@ def test_pending_tasks_take_precedence_over_speculative_attempts():
     assert len(shell.running()) == 4
 
 
-def test_views_report_progress_eta_and_status_of_running_tasks():
+def test_job_views_report_progress_eta_and_status_of_running_tasks():
     shell = straggling()
     view = shell.core.view(job_id())
     assert view.maps.progress == 0.775

@@ -57,7 +57,7 @@ def test_output_commit_failure_fails_the_job_and_survives_restart():
         assert view.failure == Failure(blame="job", message=view.why)
 
 
-def test_failed_part_move_fails_the_job_without_blaming_an_agent():
+def test_failure_to_move_an_output_file_fails_the_job_and_is_not_an_agent_failure():
     shell = Shell(options())
     shell.agent("a")
     shell.submit(spec(reduces=0), splits(1))

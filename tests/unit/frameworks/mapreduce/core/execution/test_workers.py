@@ -95,7 +95,7 @@ def test_max_workers_limits_the_number_of_agents_used():
     assert len(set(shell.agent_of.values())) == 2
 
 
-def test_purge_job_is_resent_until_the_worker_acknowledges():
+def test_job_file_purge_request_is_resent_until_the_worker_acknowledges():
     shell = Shell(options(idle_s=5.0))
     shell.agent("a0")
     shell.submit(spec(reduces=1), splits(1))
@@ -121,7 +121,7 @@ def test_worker_that_never_acknowledges_a_purge_is_still_released():
     assert shell.released == ["worker-1"]
 
 
-def test_idle_worker_with_map_outputs_gives_way_to_a_new_one_at_max_workers():
+def test_idle_worker_with_map_outputs_is_replaced_on_another_agent_at_max_workers():
     shell = Shell(options(idle_s=5.0, max_workers=1))
     shell.agent("a0", cpus=1.1)
     shell.submit(spec(reduces=1), splits(1))
@@ -234,7 +234,7 @@ def short(shell: Shell, seconds: float) -> bool:
     return any(isinstance(order, Launch) for order in shell.core.take_effects())
 
 
-def test_time_limited_offers_are_used_only_once_tasks_are_known_to_fit():
+def test_time_limited_offers_are_used_only_once_tasks_are_known_to_finish_in_time():
     shell = Shell(options())
     shell.agent("a0", cpus=1.1)
     shell.submit(spec(reduces=0), splits(9))
@@ -351,7 +351,7 @@ def test_exclusion_is_ignored_when_all_agents_are_excluded():
 # ---- What is shown -------------------------------------------------------------------------
 
 
-def test_view_explains_why_a_task_fits_no_offer():
+def test_job_status_explains_why_a_task_fits_no_offer():
     shell = Shell(options())
     shell.agent("a0", cpus=4.1, mem=4096)
     shell.submit(spec(mapreduce__map__memory__mb="8192"), splits(1))
@@ -366,7 +366,7 @@ def test_view_explains_why_a_task_fits_no_offer():
     assert (waiting.count, waiting.resources) == (1, Resources.of(cpus=1.1, mem=8192 + 64))
 
 
-def test_invalid_order_and_max_workers_are_rejected():
+def test_invalid_job_order_and_max_workers_are_rejected():
     with pytest.raises(InvalidValue, match="order"):
         options(order="random")
     with pytest.raises(InvalidValue, match="max_workers"):

@@ -41,7 +41,7 @@ def test_task_requeued_at_the_front_is_found_first_and_counted_once():
     assert made.count == 3
 
 
-def test_failed_task_is_found_only_by_find_retry_with_a_matching_filter():
+def test_task_awaiting_a_retry_is_returned_by_the_retry_lookup_not_the_locality_lookup():
     made = waiting(("a",), ("a",))
     made.take(0)
     made.add_retry(0)
@@ -76,14 +76,14 @@ def test_drain_returns_all_pending_tasks_and_empties_the_queue():
     assert made.find(["a"], set(), "host") == (1, "host")
 
 
-def test_hosts_among_returns_only_agents_that_hold_pending_input():
+def test_pending_task_host_filter_returns_only_agents_that_hold_pending_input():
     made = waiting(("a", "b"), ("elsewhere",))
     assert made.hosts_among({"a": "agent 1", "x": "agent 2"}) == {"agent 1"}
     many = {f"h{n}": f"agent {n}" for n in range(9)} | {"b": "agent b"}
     assert made.hosts_among(many) == {"agent b"}
 
 
-def test_level_of_classifies_locality_as_host_rack_or_any():
+def test_task_locality_is_classified_as_host_rack_or_any():
     racks = {"a": "r1", "b": "r1", "c": "r2"}
     assert level_of(["a"], ["x", "a"], "r1", racks) == "host"
     assert level_of(["a"], ["b"], "r1", racks) == "rack"

@@ -27,7 +27,7 @@ def shell_with(agents: int = 1, cpus: float = 2.1) -> Shell:
     return shell
 
 
-def test_restart_keeps_running_attempts_and_finished_tasks():
+def test_tracker_restart_keeps_running_attempts_and_finished_tasks():
     shell = shell_with()
     shell.submit(spec(reduces=1), splits(3))
     shell.offer()
@@ -46,7 +46,7 @@ def test_restart_keeps_running_attempts_and_finished_tasks():
     assert len(set(shell.launched)) == len(shell.launched)
 
 
-def test_unconfirmed_commits_and_finishes_are_reissued_after_restart():
+def test_unconfirmed_output_commit_and_job_finish_are_reissued_after_a_tracker_restart():
     shell = shell_with()
     shell.submit(spec(reduces=0), splits(1))
     shell.offer()
@@ -114,7 +114,7 @@ def test_restore_kills_a_speculative_attempt_of_a_finished_task():
     assert attempt("m", 0, 1) in killed
 
 
-def test_resources_for_a_new_worker_are_held_back_until_the_restored_one_reports():
+def test_restarted_tracker_leaves_capacity_for_a_new_worker_until_the_old_one_reports():
     shell = shell_with(cpus=2.1)
     shell.submit(spec(reduces=0), splits(4))
     shell.offer()
@@ -157,7 +157,7 @@ def test_worker_ids_are_not_reused_after_restart():
     assert shell.agents["a0"].workers == {"worker-2"}
 
 
-def test_restore_from_records_grouped_by_job_gives_the_same_views():
+def test_restoring_from_journal_records_grouped_by_job_gives_the_same_job_statuses():
     shell = shell_with(agents=2)
     shell.submit(spec(1), splits(2))
     shell.offer()
@@ -205,7 +205,7 @@ def test_scheduler_restore_rejects_inconsistent_journal_records(records, why):
         SchedulerCore(options()).restore(records, 0.0)
 
 
-def test_job_of_returns_the_job_id_or_none_for_worker_records():
+def test_journal_record_has_a_job_id_unless_it_is_a_worker_record():
     assert job_of(WorkerGone("a0", "worker-1", 0.0)) is None
     assert job_of(Committed(attempt("m", 0), 0.0)) == job_id()
     with pytest.raises(InvalidValue):

@@ -124,7 +124,7 @@ def test_corrupt_compressed_file_raises_unreadable(tmp_path):
 
 
 @pytest.mark.parametrize("count", [True, False])
-def test_copy_to_writes_a_large_file_to_a_pipe(tmp_path, count):
+def test_input_split_copy_writes_a_large_file_to_a_pipe(tmp_path, count):
     text = b"".join(b"line %d\r\n" % i for i in range(200_000)) + b"end"
     path = written(tmp_path, text)
     cut = text.index(b"\r\nline 7\r") + 3
@@ -136,7 +136,7 @@ def test_copy_to_writes_a_large_file_to_a_pipe(tmp_path, count):
     assert not reader.stopped
 
 
-def test_copy_to_writes_a_large_file_to_a_socket(tmp_path):
+def test_input_split_copy_writes_a_large_file_to_a_socket(tmp_path):
     def pair():
         one, two = socket.socketpair()
         return one.detach(), two.detach()
@@ -146,7 +146,7 @@ def test_copy_to_writes_a_large_file_to_a_socket(tmp_path):
 
 
 @pytest.mark.parametrize("name", ["in.txt", "in.gz"])
-def test_copy_to_stops_early_when_the_pipe_is_closed(tmp_path, name):
+def test_input_split_copy_stops_early_when_the_pipe_is_closed(tmp_path, name):
     text = os.urandom(4_000_000)
     data = Gzip().compress(text) if name.endswith("gz") else text
     reader = LineReader(
@@ -162,7 +162,7 @@ def test_copy_to_stops_early_when_the_pipe_is_closed(tmp_path, name):
     assert reader.position < len(data)
 
 
-def test_copy_to_falls_back_to_write_when_sendfile_is_refused(tmp_path):
+def test_input_split_copy_falls_back_to_write_when_sendfile_is_refused(tmp_path):
     # sendfile refuses files that are opened for appending.
     text = b"0123456\n" * 100_000 + b"end"
     out = tmp_path / "out"
@@ -176,7 +176,7 @@ def test_copy_to_falls_back_to_write_when_sendfile_is_refused(tmp_path):
     assert (reader.position, reader.records) == (len(text), 100_001)
 
 
-def test_copy_to_propagates_write_errors_such_as_enospc(tmp_path):
+def test_input_split_copy_propagates_write_errors_such_as_enospc(tmp_path):
     fd = os.open("/dev/full", os.O_WRONLY)
     try:
         with pytest.raises(OSError, match="No space left"):
@@ -212,7 +212,7 @@ def test_fifo_input_is_rejected_without_blocking(tmp_path):
         lines(Piece(f"file://{tmp_path}/in", 0, 5))
 
 
-def test_file_grown_since_planning_yields_only_lines_starting_in_the_piece(tmp_path):
+def test_input_file_grown_since_planning_yields_only_lines_starting_in_the_planned_range(tmp_path):
     path = written(tmp_path, b"one\ntw")
     known = piece(path)
     path.write_bytes(b"one\ntwo\nthree\n")

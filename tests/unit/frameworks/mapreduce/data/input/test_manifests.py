@@ -28,7 +28,7 @@ def manifest(tmp_path):
     return write
 
 
-def test_manifest_maps_files_and_directory_prefixes_to_hosts(manifest, tmp_path):
+def test_location_manifest_maps_files_and_directory_prefixes_to_hosts(manifest, tmp_path):
     blocks = [
         {"start": 0, "length": 60, "hosts": ["a"]},
         {"start": 60, "length": 40, "hosts": ["b", "c"]},
@@ -65,7 +65,7 @@ def test_manifest_maps_files_and_directory_prefixes_to_hosts(manifest, tmp_path)
     assert found[1] == [Block(0, 60, ("a",)), Block(60, 40, ("b", "c"))]
 
 
-def test_manifest_prefix_selects_the_manifest_locator(manifest):
+def test_input_locations_setting_with_the_manifest_prefix_loads_a_manifest_file(manifest):
     assert isinstance(made(f"manifest:{manifest({'files': {}})}"), Manifest)
 
 

@@ -45,13 +45,13 @@ def test_map_count_hint_shrinks_splits():
     assert len(divided([file(3)], mapreduce_job_maps=10)) == 3
 
 
-def test_unsplittable_file_is_a_single_piece():
+def test_unsplittable_file_is_a_single_input_split():
     made = divided([file(1000, "f.gz", parted=False)], max=100)
     assert cuts(made) == [[(0, -1)]]
     assert made[0].size == 1000
 
 
-def test_file_of_unknown_size_is_a_single_piece():
+def test_file_of_unknown_size_is_a_single_input_split():
     assert cuts(divided([file(-1, parted=False)])) == [[(0, -1)]]
 
 
@@ -92,7 +92,7 @@ def test_splits_cover_the_file_despite_overlapping_missing_or_invalid_blocks():
     assert [split.hosts for split in made] == [("a",), ("b",), (), ("c",)]
 
 
-def test_host_with_a_small_share_of_a_split_is_not_listed():
+def test_host_with_a_small_share_of_a_split_is_not_listed_as_its_location():
     blocks = [Block(0, 100, ("a",)), Block(100, 900, ("b",)), Block(1000, 500, ("c",))]
     assert divided([file(1500)], [blocks], min=1500)[0].hosts == ("b", "c")
 

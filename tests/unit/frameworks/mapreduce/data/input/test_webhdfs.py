@@ -161,7 +161,7 @@ async def test_unreachable_namenode_is_logged_and_yields_no_locations(caplog):
     assert "failed to get block locations" in caplog.text
 
 
-async def test_non_json_response_is_logged_and_yields_no_locations(serve, caplog):
+async def test_non_json_namenode_response_is_logged_and_yields_no_locations(serve, caplog):
     port = await serve(NameNode(garbage=True))
     found = await located(WebHdfs(f"webhdfs://127.0.0.1:{port}", {}), hdfs("/data/a b.txt"))
     assert found == [[]]

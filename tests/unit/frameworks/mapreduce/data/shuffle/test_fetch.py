@@ -215,14 +215,14 @@ def test_persistently_corrupt_output_is_reported_lost_and_replaced(job, server):
     assert server.requests["/m0_0"] >= 4
 
 
-def test_loss_report_repeats_until_the_output_is_available_again(job, server):
+def test_missing_map_output_is_reported_lost_repeatedly_until_a_fetch_succeeds(job, server):
     job.map(0)
     server.faults["/m0_0"] = [404, 404, 404]
     assert job.run(1) == job.expected
     assert job.lost == [("m0_0",)] * 3
 
 
-def test_all_outputs_of_a_host_that_is_down_are_reported(job, server):
+def test_all_map_outputs_of_a_host_that_is_down_are_reported_lost(job, server):
     for number in range(6):
         job.map(number)
     with MapServer() as gone:
@@ -251,7 +251,7 @@ def test_local_map_output_is_read_from_disk_without_http(job, server):
 
 
 @pytest.mark.parametrize("memory", [SMALL, LARGE])
-def test_mismatching_local_file_falls_back_to_http_fetch(job, server, memory):
+def test_mismatching_local_map_output_falls_back_to_http_fetch(job, server, memory):
     output = job.map(0)
     Path(output.path).write_bytes(bytes(len(server.files["/m0_0"])))
     assert job.run(1, memory) == job.expected
@@ -298,7 +298,7 @@ def test_local_spill_error_is_raised_without_reporting_a_lost_map(job, tmp_path)
     assert not job.lost
 
 
-def test_close_aborts_a_stalled_fetch_and_removes_spills(job, server, tmp_path):
+def test_shuffle_close_aborts_a_stalled_fetch_and_removes_spills(job, server, tmp_path):
     job.map(0)
     server.faults["/m0_0"] = ["stall"]
     shuffle = job.made(tmp_path, SMALL, 1, lost=job.report)
@@ -320,7 +320,9 @@ def test_close_aborts_a_stalled_fetch_and_removes_spills(job, server, tmp_path):
     assert not list(tmp_path.iterdir())
 
 
-def test_concurrent_close_waits_for_the_first_close_to_finish(job, server, tmp_path, monkeypatch):
+def test_concurrent_shuffle_close_waits_for_the_first_close_to_finish(
+    job, server, tmp_path, monkeypatch
+):
     """Guard against the second close removing files that the first one's threads still use."""
     job.map(0)
     server.faults["/m0_0"] = ["stall"]

@@ -68,12 +68,12 @@ def test_empty_shuffle_segment_needs_no_fetch(outputs):
     assert outputs.take(0.0) is None
 
 
-def test_newer_attempt_replaces_an_output_not_yet_fetched(outputs):
+def test_newer_map_attempt_replaces_an_output_not_yet_fetched(outputs):
     outputs.add_locations(maps(0, output(0), output(0, attempt=1)), 0.0)
     assert all_from(outputs) == ["m0_1"]
 
 
-def test_newer_attempt_is_fetched_when_the_earlier_fetch_fails(outputs):
+def test_newer_map_attempt_is_fetched_when_the_earlier_fetch_fails(outputs):
     outputs.add_locations(maps(0, output(0)), 0.0)
     taken = outputs.take(0.0)
     outputs.add_locations(maps(1, output(0, attempt=1, host="b")), 0.0)
@@ -82,7 +82,7 @@ def test_newer_attempt_is_fetched_when_the_earlier_fetch_fails(outputs):
     assert all_from(outputs) == ["m0_1"]
 
 
-def test_newer_attempt_is_ignored_once_the_earlier_one_is_fetched(outputs):
+def test_newer_map_attempt_is_ignored_once_the_earlier_one_is_fetched(outputs):
     outputs.add_locations(maps(0, output(0)), 0.0)
     taken = outputs.take(0.0)
     outputs.add_locations(maps(1, output(0, attempt=1)), 0.0)
@@ -92,7 +92,7 @@ def test_newer_attempt_is_ignored_once_the_earlier_one_is_fetched(outputs):
     assert outputs.done_count == 1
 
 
-def test_empty_replacement_map_output_completes_only_after_the_running_fetch_ends(outputs):
+def test_shuffle_waits_for_a_running_fetch_even_if_the_rerun_map_has_empty_output(outputs):
     outputs.add_locations(maps(0, output(0), output(1, length=0), output(2, length=0)), 0.0)
     taken = outputs.take(0.0)
     outputs.add_locations(maps(3, output(0, attempt=1, length=0)), 0.0)
@@ -179,7 +179,7 @@ def test_shuffle_fetch_order_is_randomized_by_seed():
     assert len(orders) == 5
 
 
-def test_rewound_shuffle_accepts_all_map_locations_again_in_another_order(outputs):
+def test_shuffle_accepts_map_locations_in_a_new_order_after_its_cursor_is_reset(outputs):
     outputs.add_locations(maps(0, output(0), output(1), output(1, attempt=1)), 0.0)
     outputs.rewind()
     assert outputs.since == 0

@@ -107,7 +107,9 @@ def test_each_map_output_partition_has_its_lines_sorted(places, memory, reduces,
 @pytest.mark.parametrize("memory", [100_000, MEMORY])
 @pytest.mark.parametrize("combine", [None, counted])
 @pytest.mark.extended_except("counted")
-def test_duplicate_line_counting_preserves_the_output(places, monkeypatch, memory, combine):
+def test_map_output_is_unchanged_by_storing_duplicate_lines_as_counts(
+    places, monkeypatch, memory, combine
+):
     monkeypatch.setattr(MapOutput, "SAMPLE_BYTES", 10_000)
     path, spills = places
     job = spec(3)

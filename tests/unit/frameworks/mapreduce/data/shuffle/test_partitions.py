@@ -72,7 +72,7 @@ def test_legacy_num_key_fields_property_equals_the_k_option(both):
     assert found.parts
 
 
-def test_empty_and_single_newline_blocks_are_partitioned():
+def test_partitioner_yields_empty_partitions_for_empty_input_and_keeps_a_blank_line():
     assert Partitioner(Keys(), 3).divide(b"") == [b"", b"", b""]
     assert Partitioner(Keys(), 1).divide(b"\n") == [b"\n"]
 

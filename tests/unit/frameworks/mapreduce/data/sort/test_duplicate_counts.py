@@ -34,7 +34,7 @@ def test_only_new_lines_increase_the_duplicate_counters_memory_cost():
     assert found.cost > cost
 
 
-def test_line_counting_is_skipped_when_duplicates_are_rare():
+def test_duplicate_line_counting_is_skipped_when_duplicates_are_rare():
     numbers = [b"%d" % number for number in range(100)]
     assert LineCounts.of([block(numbers), block(numbers * 2)]) is None
     assert LineCounts.of([block(numbers), block(numbers * 3)]) is not None

@@ -58,13 +58,13 @@ def test_invalid_key_property_is_named_in_the_error(name, value):
         Keys.of({name: value})
 
 
-def test_sortable_form_round_trips_and_keeps_the_length_of_plain_lines():
+def test_sortable_line_encoding_round_trips_and_keeps_the_length_of_plain_lines():
     block = b"b\t1\nno separator\na\tx\ty\n\n\t\n"
     assert Keys().sortable(block) == b"b\x001\nno separator\na\x00x\ty\n\n\x00\n"
     assert Keys().plain(Keys().sortable(block)) == block
 
 
-def test_sortable_form_escapes_bytes_0_and_1_in_keys():
+def test_sortable_line_encoding_escapes_bytes_0_and_1_in_keys():
     form = Keys().sortable(b"\x00\x01\t\x00\x01\n")
     assert form == b"\x01\x01\x01\x02\x00\x00\x01\n"
     assert Keys().plain(form) == b"\x00\x01\t\x00\x01\n"

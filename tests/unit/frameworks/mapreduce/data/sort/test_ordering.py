@@ -37,7 +37,7 @@ def test_order_of_many_similar_lines_matches_python_sorted(seed):
 
 
 @pytest.mark.parametrize("most", [1, 2, 300, 2**32 - 1])
-def test_lines_are_ordered_by_group_and_then_by_content(most):
+def test_lines_are_ordered_by_group_number_and_then_by_content(most):
     lines = made(3000, 7)
     groups = np.random.default_rng(7).integers(0, most, len(lines), np.uint32, endpoint=True)
     found = Lines.of(b"".join(lines))

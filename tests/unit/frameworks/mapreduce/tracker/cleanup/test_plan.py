@@ -78,7 +78,7 @@ def test_failed_cleanup_task_is_retried_and_reported_at_the_deadline():
     assert world.cleaning.due(LIMIT_S) == [CleanupResult(JOB, 0, {"host-a1": "exit code 1"})]
 
 
-def test_worker_that_dies_before_acknowledging_needs_a_cleanup_task():
+def test_worker_that_dies_before_confirming_job_file_removal_needs_a_cleanup_task():
     world = World(HERE)
     world.begin(HERE)
     world.cleaning.due(0.0)

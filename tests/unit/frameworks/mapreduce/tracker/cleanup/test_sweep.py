@@ -65,7 +65,7 @@ def test_cleanup_sweep_succeeds_when_the_worker_has_no_sandbox(executors):
     assert swept(executors).returncode == 0
 
 
-def test_sweep_does_not_follow_symlinks_in_the_sandbox(executors, tmp_path):
+def test_cleanup_sweep_does_not_follow_symlinks_in_the_sandbox(executors, tmp_path):
     mine = sandbox(executors)
     theirs = tmp_path / "theirs"
     (theirs / JOB).mkdir(parents=True)
@@ -80,7 +80,7 @@ def test_sweep_does_not_follow_symlinks_in_the_sandbox(executors, tmp_path):
     assert not (mine / "published" / JOB).is_symlink()
 
 
-def test_sweep_refuses_a_symlinked_worker_directory(executors, tmp_path):
+def test_cleanup_sweep_refuses_a_symlinked_worker_directory(executors, tmp_path):
     elsewhere = sandbox(tmp_path / "elsewhere")
     (executors / WORKER).symlink_to(elsewhere.parents[1])
     found = swept(executors)
@@ -89,7 +89,7 @@ def test_sweep_refuses_a_symlinked_worker_directory(executors, tmp_path):
     assert all((elsewhere / name).exists() for name in NAMES)
 
 
-def test_sweep_fails_and_removes_nothing_on_an_unexpected_sandbox_layout(executors):
+def test_cleanup_sweep_fails_and_removes_nothing_on_an_unexpected_sandbox_layout(executors):
     mine = sandbox(executors)
     (executors / "other" / "runs" / "own").mkdir(parents=True)
     found = swept(executors, "other/runs/own")

@@ -34,12 +34,14 @@ def place(tmp_path: Path) -> StateDirectory:
 
 
 @pytest.mark.parametrize("ours", [True, False])
-def test_job_in_the_trackers_own_state_directory_is_abandoned_only_if_unknown(tmp_path, ours):
+def test_output_directory_of_a_trackers_own_job_is_abandoned_only_if_the_job_is_unknown(
+    tmp_path, ours
+):
     state = f"file://{tmp_path}"
     assert is_abandoned(Owner(JOB, state), state, lambda job_id: ours, "x") == (not ours)
 
 
-def test_job_in_another_trackers_shared_state_is_not_abandoned(tmp_path):
+def test_output_directory_of_a_job_on_another_shared_tracker_is_not_abandoned(tmp_path):
     place = StateDirectory(str(tmp_path / "shared"))
     writer = journal(place)
     assert not asked(place.url)
@@ -48,13 +50,13 @@ def test_job_in_another_trackers_shared_state_is_not_abandoned(tmp_path):
     assert not asked("")
 
 
-def test_started_job_is_not_abandoned_and_its_tracker_is_not_fenced(place):
+def test_output_directory_of_a_started_job_is_not_abandoned_nor_its_tracker_fenced(place):
     writer = journal(place, JOB)
     assert not asked(place.url)
     writer.append([Entry(JOB, b"{}")])
 
 
-def test_unstarted_job_is_abandoned_and_its_tracker_is_fenced(place):
+def test_output_directory_of_an_unstarted_job_is_abandoned_and_its_tracker_fenced(place):
     writer = journal(place, "-")
     assert asked(place.url)
     with pytest.raises(Superseded):
@@ -62,5 +64,5 @@ def test_unstarted_job_is_abandoned_and_its_tracker_is_fenced(place):
     assert asked(place.url)
 
 
-def test_job_without_a_state_directory_is_abandoned(place):
+def test_output_directory_of_a_job_without_tracker_state_is_abandoned(place):
     assert asked(place.url)

@@ -88,7 +88,7 @@ def test_output_directory_setup_resumes_from_any_partial_state(output, there):
     assert content(there) == {"_temporary/_job": f"{JOB}\n"}
 
 
-def test_output_of_an_abandoned_job_is_taken_over(output, there):
+def test_output_directory_of_an_abandoned_job_is_taken_over_by_a_new_job(output, there):
     output.prepare(state="file:///s")
     asked: list[Owner] = []
 
@@ -114,7 +114,9 @@ def test_output_of_an_abandoned_job_is_taken_over(output, there):
     assert content(there) == {"part-00000": "one\n", "_SUCCESS": ""}
 
 
-def test_job_can_reclaim_its_output_from_an_abandoned_successor(output, there):
+def test_job_can_reclaim_its_output_directory_from_an_abandoned_job_that_took_it_over(
+    output, there
+):
     after = OutputCommitter(spec(str(there), OTHER))
     output.prepare()
     after.prepare(is_abandoned=lambda owner: owner.job_id == JOB)
@@ -125,7 +127,7 @@ def test_job_can_reclaim_its_output_from_an_abandoned_successor(output, there):
     assert not there.exists()
 
 
-def test_job_failure_removes_owner_files_left_by_an_interrupted_cleanup(output, there):
+def test_failed_job_removes_its_output_directory_after_an_interrupted_cleanup(output, there):
     after = OutputCommitter(spec(str(there), OTHER))
     output.prepare()
     after.prepare(is_abandoned=lambda _: True)
@@ -135,7 +137,7 @@ def test_job_failure_removes_owner_files_left_by_an_interrupted_cleanup(output, 
 
 
 @pytest.mark.parametrize("name", ["part-00000", "_temporary/attempt_x/part-00000", "notes.txt"])
-def test_output_containing_data_is_never_taken_over(output, there, name):
+def test_output_directory_containing_data_is_never_taken_over_by_another_job(output, there, name):
     output.prepare()
     (there / name).parent.mkdir(exist_ok=True)
     (there / name).write_text("mine")
@@ -226,7 +228,7 @@ def test_interrupted_output_commit_or_abort_completes_on_retry(
     assert content(there) == expected
 
 
-def test_a_job_that_failed_before_any_part_can_be_run_again(output, there):
+def test_a_job_that_failed_before_any_output_file_can_be_run_again(output, there):
     output.prepare()
     write(there, "a0")
     output.fail()

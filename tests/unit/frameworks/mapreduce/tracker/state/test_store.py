@@ -77,7 +77,7 @@ def launched(job_id: str, worker: str) -> Launched:
     return Launched(f"attempt_{job_id[4:]}_m_000000_0", "a", "h", worker, "any", False, 1.0)
 
 
-def test_framework_id_is_stable_until_forgotten(store):
+def test_stored_tracker_framework_id_is_stable_until_deleted(store):
     found = store.framework_id()
     assert store.framework_id() == found
     store.forget_framework()
@@ -145,7 +145,7 @@ def test_journal_records_round_trip():
         decode_entries([Entry(JOB, b'{"type":"Unheard"}')])
 
 
-def test_live_journal_records_keep_only_surviving_workers_of_cleaned_jobs():
+def test_journal_compaction_drops_cleaned_up_jobs_but_keeps_their_live_workers():
     lines: list[JournalRecord] = [
         Submitted(spec(), (), 1.0),
         launched(JOB, "w1"),

@@ -80,7 +80,7 @@ def test_lambdas_are_serialized_with_the_cloudpickle_fallback(file):
     assert (array.sum(), function(1)) == (9000, 2)
 
 
-def test_frame_file_read_returns_only_the_batches_before_the_given_end(file):
+def test_frame_file_read_returns_only_the_batches_before_the_end_offset(file):
     file.sink.add([1])
     end = file.sink.size
     file.sink.add([2])
@@ -119,7 +119,7 @@ def lengths(count: int, record_bytes: int) -> list[int]:
     return found
 
 
-def test_batch_length_doubles_up_to_a_pickled_size_limit():
+def test_serialization_batch_length_doubles_up_to_a_pickled_size_limit():
     found = lengths(10_000, 100)
     assert found[:6] == [1, 2, 4, 8, 16, 32]
     # About 256 kB.
@@ -127,5 +127,5 @@ def test_batch_length_doubles_up_to_a_pickled_size_limit():
     assert sum(found) == 10_000
 
 
-def test_big_elements_are_batched_alone():
+def test_big_elements_get_their_own_serialization_batch():
     assert lengths(20, 10_000_000) == [1] * 20

@@ -61,7 +61,7 @@ def in_memory(data: bytes, **how) -> Block:
     return Block(BLOCK, len(data), fd, **how)
 
 
-def test_block_recreated_while_its_predecessor_spills_stays_in_memory(tmp_path):
+def test_block_recreated_while_its_old_copy_spills_to_disk_stays_in_memory(tmp_path):
     async def scenario() -> None:
         keeper = keeper_in(tmp_path)
         old = in_memory(b"o" * 90, spill=True)
@@ -84,7 +84,7 @@ def test_block_recreated_while_its_predecessor_spills_stays_in_memory(tmp_path):
     asyncio.run(scenario())
 
 
-def test_fetched_block_is_truncated_to_the_successful_peers_length(tmp_path):
+def test_block_fetched_from_a_peer_has_no_leftover_bytes(tmp_path):
     async def scenario() -> None:
         fd = await keeper_in(tmp_path, b"short").get(BLOCK)
         assert os.fstat(fd).st_size == 5

@@ -65,7 +65,7 @@ def test_dict_size_estimate_is_accurate_to_within_a_third(key):
     assert true * 2 / 3 < meter.size_bytes < true * 4 / 3
 
 
-def test_dict_size_meter_detects_the_limit_promptly_with_large_values():
+def test_dict_size_meter_promptly_detects_large_values_exceeding_the_memory_limit():
     meter, entries = DictMeter(10_000_000), {}
     for number in range(1000):
         entries[number] = bytes(1_000_000)
@@ -74,7 +74,7 @@ def test_dict_size_meter_detects_the_limit_promptly_with_large_values():
     assert 10 <= len(entries) <= 13
 
 
-def test_list_size_meter_detects_the_limit_promptly_with_large_values():
+def test_list_size_meter_promptly_detects_large_values_exceeding_the_memory_limit():
     meter = ListMeter(10_000_000)
     count = 0
     while not meter.exceeds_limit(bytes(1_000_000), meter.step):

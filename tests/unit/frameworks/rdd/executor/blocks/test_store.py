@@ -53,14 +53,14 @@ def test_block_store_reservations_count_as_used_memory(store):
     assert store.victims(("rdd", 2, 0), 50) == []
 
 
-def test_release_frees_only_that_workers_memory_reservations(store):
+def test_block_store_releases_only_the_given_workers_memory_reservations(store):
     store.reserve(1, ("rdd", 1, 0), 60)
     store.reserve(2, ("rdd", 1, 1), 10)
     store.release(1)
     assert store.used_bytes == 10
 
 
-def test_peak_bytes_tracks_the_maximum_including_reservations(store):
+def test_block_store_peak_bytes_tracks_the_maximum_including_reservations(store):
     store.reserve(1, ("rdd", 1, 0), 80)
     store.reserve(1, ("rdd", 1, 0), 0)
     store.put(block(1, 0, 20))

@@ -16,18 +16,18 @@ def test_concatenated_shuffle_chunks_decode_in_order():
     assert unpacked(first + second) == [([1, 2], len(first)), ([("a", None)], len(second))]
 
 
-def test_empty_input_decodes_to_no_chunks():
+def test_empty_input_decodes_to_no_shuffle_chunks():
     assert unpacked(b"") == []
 
 
-def test_truncation_at_any_offset_raises_corrupt_chunk():
+def test_shuffle_data_truncation_at_any_offset_raises_corrupt_chunk():
     data = chunks.encode([1, 2]) + chunks.encode([3])
     for end in range(1, len(data)):
         with pytest.raises(chunks.CorruptChunk):
             unpacked(data[:end], len(data))
 
 
-def test_bit_flip_in_any_byte_raises_corrupt_chunk():
+def test_bit_flip_in_any_shuffle_byte_raises_corrupt_chunk():
     data = chunks.encode(["abc", 1])
     for place in range(len(data)):
         with pytest.raises(chunks.CorruptChunk):

@@ -14,7 +14,7 @@ def certificates(directory):
     return {path.parent.name: path.read_bytes() for path in directory.glob("*/cert.pem")}
 
 
-def test_a_restart_issues_only_missing_expiring_and_revoked_certificates(tmp_path):
+def test_local_cluster_restart_issues_only_missing_expiring_or_revoked_certificates(tmp_path):
     prepare(tmp_path, 2)
     authority = Authority(tmp_path)
     authority.issue_certificate("master", ["127.0.0.1"], datetime.timedelta(days=3))
@@ -45,7 +45,7 @@ def test_local_cluster_rejects_a_security_directory_it_did_not_create(tmp_path):
         prepare(tmp_path, 1)
 
 
-def test_local_cluster_identities_follow_the_port_of_the_running_master(tmp_path):
+def test_local_cluster_identities_default_to_the_current_master_address(tmp_path):
     prepare(tmp_path, 1)
     authority = Authority(tmp_path)
     for name, master in (("ann", "127.0.0.1:7000"), ("bob", "127.0.0.1:7001")):

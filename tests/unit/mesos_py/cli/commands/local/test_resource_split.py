@@ -16,7 +16,7 @@ def divided(machine: Machine, agents: int, text: str = "") -> list[Resources]:
 
 
 @pytest.mark.parametrize("agents", [1, 2, 3, 100])
-def test_agent_ports_do_not_overlap_and_avoid_the_ephemeral_range(agents):
+def test_local_agent_ports_do_not_overlap_and_avoid_the_ephemeral_range(agents):
     parts = divided(MACHINE, agents)
     assert len(parts) == agents
     together = [span for part in parts for span in part.ranges["ports"]]
@@ -32,7 +32,7 @@ def test_local_agents_split_resources_evenly_with_at_least_two_cpus_each():
         assert part.scalar("disk") == 30_000 // agents
 
 
-def test_agents_on_a_tiny_machine_get_the_minimum_resources():
+def test_local_agents_on_a_tiny_machine_get_the_minimum_resources():
     part = divided(Machine(1, 100, 10), 5)[0]
     assert (part.scalar("cpus"), part.scalar("mem"), part.scalar("disk")) == (2, 64, 64)
 
@@ -47,28 +47,28 @@ def test_given_ports_are_split_and_other_resources_are_copied_to_each_agent():
     ]
 
 
-def test_default_port_range_is_split_if_no_ports_are_given():
+def test_default_port_range_is_split_among_local_agents_if_no_ports_are_given():
     first, second = divided(MACHINE, 2, "cpus:1")
     assert first.ranges["ports"] == ((20_000, 20_999),)
     assert second.ranges["ports"] == ((21_000, 21_999),)
 
 
-def test_non_contiguous_port_ranges_are_split_evenly():
+def test_non_contiguous_port_ranges_are_split_evenly_among_local_agents():
     parts = with_own_ports(Resources.parse("cpus:1;ports:[1-2,5-5,9-9]"), 2)
     assert [part.ranges["ports"] for part in parts] == [((1, 2),), ((5, 5), (9, 9))]
 
 
-def test_fewer_ports_than_agents_is_an_error():
+def test_fewer_ports_than_local_agents_is_an_error():
     with pytest.raises(InvalidValue, match="agents: 3"):
         with_own_ports(Resources.parse("cpus:1;ports:[1-2]"), 3)
 
 
-def test_unspecified_resources_default_to_an_equal_share_of_the_machine():
+def test_local_agent_resources_default_to_an_equal_share_of_the_machine():
     part = divided(MACHINE, 3, "cpus:9;gpus:1")[0]
     assert str(part) == "mem:3000;disk:10000;cpus:9;gpus:1;ports:[20000-20999]"
 
 
-def test_explicit_zero_or_empty_resource_overrides_the_default_share():
+def test_explicit_zero_or_empty_resource_overrides_a_local_agents_default():
     assert (
         shares(MACHINE, 2, " disk:0; ports:[] ;cpus:1") == ["mem:4500;cpus:1;disk:0;ports:[]"] * 2
     )
@@ -93,7 +93,7 @@ def test_json_and_text_resources_are_split_identically_among_local_agents():
     assert list(map(parse, shares(MACHINE, 2, given))) == list(map(parse, expected))
 
 
-def test_reserved_resources_are_copied_to_each_agent():
+def test_reserved_resources_are_copied_to_each_local_agent():
     parts = shares(MACHINE, 2, "cpus:3;cpus(web):1;bag(web):{a,b}")
     assert parts == [
         "mem:4500;disk:15000;cpus:3;cpus(web):1;ports:[20000-20999];bag(web):{a,b}",
@@ -101,13 +101,13 @@ def test_reserved_resources_are_copied_to_each_agent():
     ]
 
 
-def test_resource_given_only_as_reserved_gets_no_unreserved_default():
+def test_local_agent_resource_given_only_as_reserved_gets_no_unreserved_default():
     """Default only the resources that are not named at all, as the agent's flag does."""
     part = divided(MACHINE, 1, "cpus(web):1;ports(web):[5-9]")[0]
     assert str(part) == "mem:9000;disk:30000;cpus(web):1;ports(web):[5-9]"
 
 
-def test_ports_of_each_reservation_are_split_separately():
+def test_ports_of_each_reservation_are_split_separately_among_local_agents():
     parts = divided(MACHINE, 2, "ports:[1-4];ports(web):[11-12];ports(x/y):[20-21]")
     assert [dict(part.ranges) for part in parts] == [
         {"ports": ((1, 2),), "ports(web)": ((11, 11),), "ports(x/y)": ((20, 20),)},
@@ -115,12 +115,12 @@ def test_ports_of_each_reservation_are_split_separately():
     ]
 
 
-def test_fewer_ports_of_a_role_than_agents_is_an_error():
+def test_fewer_ports_of_a_role_than_local_agents_is_an_error():
     with pytest.raises(InvalidValue, match=r"agents: 3: only 2 ports\(web\)"):
         shares(MACHINE, 3, "ports:[1-9];ports(web):[11-12]")
 
 
-def test_zero_or_empty_reserved_resources_are_passed_through():
+def test_zero_or_empty_reserved_resources_are_passed_through_to_local_agents():
     (part,) = shares(MACHINE, 1, "cpus:1;ports(web):[]; cpus(web) : 0;bag:{ }")
     assert part == "mem:9000;disk:30000;cpus:1;ports(web):[];cpus(web) : 0;bag:{ }"
 

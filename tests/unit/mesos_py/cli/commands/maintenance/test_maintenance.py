@@ -88,7 +88,9 @@ def test_maintenance_schedule_file_in_mesos_format_is_accepted(master, cli, tmp_
 
 
 @pytest.mark.parametrize("text", ["", "[]", '{"windows": 3}', '{"window": []}', "\xff"])
-def test_invalid_schedule_file_is_rejected_and_changes_nothing(planned, cli, tmp_path, text):
+def test_invalid_maintenance_schedule_file_is_rejected_and_changes_nothing(
+    planned, cli, tmp_path, text
+):
     file = tmp_path / "schedule.json"
     file.write_bytes(text.encode("latin-1"))
     ended = cli("maintenance", "schedule", str(file))
@@ -107,7 +109,7 @@ def test_invalid_schedule_file_is_rejected_and_changes_nothing(planned, cli, tmp
         (["-", "--machine", "a"], "machine: 'a': cannot be given together with a file"),
     ],
 )
-def test_invalid_schedule_options_exit_with_a_usage_error(planned, cli, args, error):
+def test_invalid_maintenance_schedule_options_exit_with_a_usage_error(planned, cli, args, error):
     ended = cli("maintenance", "schedule", *args)
     assert ended.code == 2
     assert error in ended.err

@@ -205,7 +205,7 @@ def test_unreserve_refuses_disk_that_holds_a_volume(has, cli):
 # ---- reservations ----------------------------------------------------------------------------
 
 
-def test_reservations_lists_role_principal_and_usage(has, cli):
+def test_reservations_command_lists_role_principal_and_usage(has, cli):
     offered = amount(ALICE, cpus=0.5)
     has(PLAIN + STATIC + amount(ALICE, cpus=2) + ORDERS, amount(ALICE, cpus=1) + ORDERS, offered)
     ended = cli("reservations", "--json")
@@ -364,7 +364,9 @@ def test_volume_destroy_requires_yes_without_a_terminal(master, has, cli):
     assert orders(master) == []
 
 
-def test_volume_destroy_and_gone_require_yes_when_stdin_is_closed(master, has, cli, monkeypatch):
+def test_volume_destroy_and_agent_gone_require_yes_when_stdin_is_closed(
+    master, has, cli, monkeypatch
+):
     has(PLAIN + ORDERS)
     for words in (("volume", "destroy", "host0", "orders"), ("gone", "host0")):
         monkeypatch.setattr("sys.stdin", None)

@@ -102,7 +102,7 @@ def test_roles_command_rejects_options_before_a_subcommand(cli, args, option):
 # --- show ---------------------------------------------------------------------
 
 
-def test_show_prints_all_fields_of_a_role(master, cli):
+def test_roles_show_prints_all_fields_of_a_role(master, cli):
     master.roles.append(dev())
     master.agents.append(fake.agent(0))
     assert cli("roles", "show", "dev").out.splitlines() == [
@@ -121,7 +121,7 @@ def test_show_prints_all_fields_of_a_role(master, cli):
     assert row["agents"] == ["host0", "host9"]
 
 
-def test_show_of_an_unknown_role_exits_with_1(master, cli):
+def test_roles_show_of_an_unknown_role_exits_with_1(master, cli):
     ended = cli("roles", "show", "nobody")
     assert ended.code == 1
     assert ended.err == ("mesos-py: error: role 'nobody': has no frameworks and no policy\n")

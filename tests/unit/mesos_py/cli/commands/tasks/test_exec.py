@@ -94,7 +94,7 @@ def variables_of(command):
     return [(each.name, each.value) for each in command.environment.variables]
 
 
-def test_exec_env_options_set_or_inherit_variables_and_come_after_term(monkeypatch):
+def test_exec_env_options_set_or_inherit_variables_and_can_override_the_term_variable(monkeypatch):
     monkeypatch.setenv("MINE", "from here")
     made = subject.command_of(["id"], term="xterm", env=["A=1=2", "B=", "MINE", "TERM=vt100"])
     assert variables_of(made) == [
@@ -110,14 +110,14 @@ def test_exec_env_options_set_or_inherit_variables_and_come_after_term(monkeypat
 @pytest.mark.parametrize(
     ("words", "line"), [(["pwd; id"], ["/bin/sh", "-c", "pwd; id"]), (["ls", "-l"], ["ls", "-l"])]
 )
-def test_workdir_wraps_the_command_in_a_shell_with_the_directory(directory, path, words, line):
+def test_exec_workdir_option_wraps_the_command_in_a_shell(directory, path, words, line):
     made = subject.command_of(words, directory=directory)
     assert (made.shell, made.value) == (False, "/bin/sh")
     assert list(made.arguments)[:2] == ["sh", "-c"]
     assert list(made.arguments)[3:] == ["sh", path, *line]
 
 
-async def test_env_and_workdir_options_are_sent_to_the_agent(agent, cli):
+async def test_exec_env_and_workdir_options_are_sent_to_the_agent(agent, cli):
     agent.end()
     ended = await asyncio.to_thread(
         cli, "exec", "-e", "A=1", "--env", "B=2", "-w", "x", "web", "id"
@@ -149,7 +149,7 @@ def test_exec_reports_invalid_options_before_the_task_lookup(master, cli, option
     assert text in ended.err
 
 
-def test_inherited_variable_that_is_not_utf_8_is_rejected(master, cli, monkeypatch):
+def test_exec_rejects_an_inherited_variable_that_is_not_utf_8(master, cli, monkeypatch):
     monkeypatch.setenv("MINE", "\udcff")
     ended = cli("exec", "-e", "MINE", "no-such-task", "id")
     assert (ended.code, ended.err) == (
@@ -160,7 +160,7 @@ def test_inherited_variable_that_is_not_utf_8_is_rejected(master, cli, monkeypat
 
 @pytest.mark.parametrize("words", [["\udcff"], ["ls", "\udcff"]])
 @pytest.mark.parametrize("command", [["exec", "no-such-task"], ["run", "--"]])
-def test_command_arguments_that_are_not_utf_8_are_rejected(master, cli, command, words):
+def test_exec_command_arguments_that_are_not_utf_8_are_rejected(master, cli, command, words):
     ended = cli(*command, *words)
     assert ended.code == 2
     assert r"COMMAND: '\udcff': must be UTF-8" in ended.err
@@ -189,7 +189,7 @@ def test_exec_fails_if_the_task_has_no_container_id(master, cli):
     assert "has not reported a container id" in cli("exec", "web-1", "id").err
 
 
-def test_container_id_comes_from_the_latest_status_that_has_one():
+def test_exec_container_id_comes_from_the_latest_status_that_has_one():
     task = fake.task("t", statuses=[in_container("a"), in_container("b"), TaskStatus()])
     assert subject.container_of(task).value == "b"
 

@@ -104,7 +104,7 @@ async def test_exec_sends_regular_file_input_completely(agent, tmp_path):
     assert agent.text == content
 
 
-async def test_terminal_session_sends_resizes_and_eof_as_ctrl_d(agent, pipe):
+async def test_exec_terminal_session_sends_resizes_and_eof_as_ctrl_d(agent, pipe):
     reading, writing = pipe
     given = Input(reading.fileno(), terminal=True)
     running = asyncio.create_task(run(agent, given))
@@ -163,7 +163,7 @@ async def test_exec_session_succeeds_if_the_command_exits_before_input_attaches(
     assert (await run(agent))[0] == 0
 
 
-async def test_exit_status_is_none_if_the_agent_has_forgotten_it(agent):
+async def test_exec_exit_status_is_none_if_the_agent_has_forgotten_it(agent):
     agent.end()
     agent.status = None
     assert (await run(agent))[0] is None

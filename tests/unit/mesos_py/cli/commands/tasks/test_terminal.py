@@ -32,7 +32,7 @@ def is_raw(fd: int) -> bool:
     return not termios.tcgetattr(fd)[3] & (termios.ICANON | termios.ISIG | termios.ECHO)
 
 
-def test_raw_mode_applies_inside_the_block_and_is_restored_after(tty):
+def test_raw_terminal_mode_applies_only_inside_its_context_manager(tty):
     before = termios.tcgetattr(tty)
     with terminal.raw(tty):
         assert is_raw(tty)
