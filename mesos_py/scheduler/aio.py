@@ -223,7 +223,7 @@ class SchedulerClient(SchedulerCalls):
                         if self._on_disconnected is not None:
                             self._on_disconnected(item.reason)
                         continue
-                    self._track_active(item)
+                    self._delivering(item)
                     yield item
                     if self._implicit and item.type == Event.UPDATE:
                         acks.add(item.update.status)
@@ -248,8 +248,8 @@ class SchedulerClient(SchedulerCalls):
         async for batch in self._inbox.batches():
             yield batch
 
-    def _track_active(self, item: Item) -> None:
-        """Update the active or standby status just before `item` is delivered.
+    def _delivering(self, item: Item) -> None:
+        """Update the standby status and pending reconciliation just before `item` is delivered.
 
         Undelivered events do not count, so a caller that stops what it believes is a standby cannot
         tear down the framework.
@@ -259,6 +259,9 @@ class SchedulerClient(SchedulerCalls):
         if item.type in (Event.SUBSCRIBED, Event.STANDBY):
             with self._shared.lock:
                 self._active = item.type == Event.SUBSCRIBED
+        elif item.type == Event.UPDATE and self._shared.session.reconciling:
+            with self._shared.lock:
+                self._shared.session.delivered(item.update.status)
 
     def _recheck_in(self, delay_s: float) -> None:
         loop = asyncio.get_running_loop()

@@ -363,7 +363,7 @@ class SchedulerDriver(SchedulerCalls, CallbackDriver[Item]):
 
     def _dispatch_item(self, item: Item) -> None:
         scheduler = self._scheduler
-        self._client._track_active(item)
+        self._client._delivering(item)
         if isinstance(item, Disconnected):
             scheduler.disconnected(self)
         elif item.type == Event.UPDATE:

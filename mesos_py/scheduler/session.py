@@ -37,6 +37,7 @@ from mesos_py.errors import (
     Unavailable,
     UnsupportedProtocol,
 )
+from mesos_py.model.task_states import TERMINAL
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import EMPTY
 from mesos_py.scheduler import local_updates, needs, validation
@@ -481,10 +482,20 @@ class SchedulerSession:
         if not self.closed and not self.standing_by:
             self._tasks.killing(call)
 
+    def delivered(self, status: TaskStatus) -> None:
+        """Stop reconciling a task once the framework has its terminal update.
+
+        The framework may have asked while the update was queued. The master forgets the task after
+        the acknowledgement, and would then report it as lost.
+        """
+        if status.state in TERMINAL:
+            self._reconciliation.discard(status.task_id.value)
+
     def acknowledge(self, statuses: Iterable[TaskStatus]) -> None:
         """Queue an acknowledgement for each status that has a UUID."""
         for status in statuses:
             if status.uuid:
+                self.delivered(status)
                 self._tasks.acknowledged(status)
                 self._acknowledge(status)
 

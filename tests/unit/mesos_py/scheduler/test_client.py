@@ -6,6 +6,7 @@ from typing import Any
 import pytest
 
 from mesos_py.errors import MasterUnreachable, Refused, Unavailable
+from mesos_py.model.task_states import TASK_FINISHED
 from mesos_py.scheduler import SchedulerClient
 from mesos_py.scheduler.aio import Acknowledgements
 from mesos_py.testing.builders import (
@@ -230,3 +231,14 @@ def test_status_acknowledgements_are_flushed_early_during_a_slow_event_batch(mon
     done.flush()
     done.flush()
     assert sent[1:] == [[third]]
+
+
+async def test_client_does_not_reconcile_a_task_whose_terminal_update_was_queued(master):
+    async with client_of(master) as client:
+        events = aiter(client)
+        await next_of(events, Event.SUBSCRIBED)
+        master.update(make_status("other"), make_status("t1", TASK_FINISHED))
+        await next_of(events, Event.UPDATE)
+        client.reconcile_tasks(["t1"], until_answered=True)
+        await next_of(events, Event.UPDATE)
+        assert not client._shared.session.reconciling

@@ -5,7 +5,7 @@ import threading
 
 import pytest
 
-from mesos_py import FrameworkRemoved, InvalidValue, Refused
+from mesos_py import TASK_ERROR, FrameworkRemoved, InvalidValue, Refused
 from mesos_py.testing.builders import make_status
 from mesos_py.testing.fake_master import FakeMaster
 from mesos_py.v1.scheduler_pb2 import Call, Event
@@ -99,3 +99,17 @@ def test_driver_detects_framework_removal_from_the_error_reason_or_legacy_messag
     with pytest.raises(Refused) as raised:
         driver.join(TIMEOUT_S)
     assert (type(raised.value), raised.value.code) == (kind, "refused")
+
+
+def test_driver_does_not_reconcile_a_task_whose_terminal_update_was_queued(master, started):
+    pending = queue.Queue()
+
+    def status_update(driver, status):
+        if status.task_id.value == "other":
+            driver.reconcile_tasks(["t1"], until_answered=True)
+        else:
+            pending.put(driver._shared.session.reconciling)
+
+    started(Recorder(status_update=status_update))
+    master.update(make_status("other"), make_status("t1", TASK_ERROR, acknowledged=False))
+    assert not pending.get(timeout=TIMEOUT_S)

@@ -3,7 +3,7 @@
 import pytest
 
 from mesos_py.errors import InvalidValue
-from mesos_py.model.task_states import TASK_LOST, TASK_RUNNING
+from mesos_py.model.task_states import TASK_FINISHED, TASK_LOST, TASK_RUNNING
 from mesos_py.testing.builders import make_offer, make_status, make_task
 from mesos_py.v1.cell_pb2 import Commit, CommitResult, Rejection
 from mesos_py.v1.scheduler_pb2 import Call, Event
@@ -97,3 +97,12 @@ def test_rejected_transaction_ends_reconciliation_of_its_task():
     result.rejections.add(task_id="t1", reason=Rejection.STALE_EPOCH)
     session.receive([Event(type=Event.COMMIT_RESULT, commit_result=result)])
     assert not session.reconciling
+
+
+def test_acknowledging_an_earlier_update_ends_reconciliation_only_if_it_is_terminal():
+    session = subscribed_session()
+    statuses = [make_status("t1", TASK_FINISHED), make_status("t2", TASK_RUNNING)]
+    session.receive([update(status) for status in statuses])
+    session.reconcile_until_answered(["t1", "t2"])
+    session.acknowledge(statuses)
+    assert asked_after(session, 1) == [("t2", "")]
