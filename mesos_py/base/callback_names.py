@@ -26,13 +26,11 @@ def warn_of_misspelled_callbacks(receiver: object, interface: type) -> None:
     methods = dict(inspect.getmembers_static(kind, inspect.isfunction))
     inherited = {
         _normalized(name): name
-        for name, callback in vars(interface).items()
-        if name in methods
-        and methods[name] is callback
-        and name not in getattr(receiver, "__dict__", ())
+        for name in vars(interface)
+        if _is_from_the_sdk(methods.get(name)) and _is_from_the_sdk(getattr(receiver, name))
     }
     for name, method in methods.items():
-        if name.startswith("_") or hasattr(interface, name):
+        if name.startswith("_") or hasattr(interface, name) or _is_from_the_sdk(method):
             continue
         spelling = _normalized(name)
         for match in difflib.get_close_matches(spelling, inherited, 1, _MIN_SIMILARITY):
@@ -62,6 +60,10 @@ def warn_of_unusable_callbacks(receiver: object, interface: type) -> None:
         except TypeError:
             expected = ", ".join(wanted)
             log.warning("this callback takes the wrong arguments", method=label, expected=expected)
+
+
+def _is_from_the_sdk(method: object) -> bool:
+    return str(getattr(method, "__module__", "")).startswith("mesos_py.")
 
 
 def _normalized(name: str) -> str:

@@ -157,7 +157,9 @@ def volume(container_path: str, path: str, *, of_parent: bool = False) -> Link:
     return Link("volumes[3]", "volumes[3].path", container_path, path, of_parent)
 
 
-def test_volume_links_point_into_the_own_or_the_parents_sandbox(opened, place, tmp_path, outside):
+def test_volume_links_point_into_the_containers_or_its_parents_sandbox(
+    opened, place, tmp_path, outside
+):
     own = volume_links.SandboxDir(opened, str(place), *ME)
     with sandbox.open_root(str(outside)) as fd:
         parent = volume_links.SandboxDir(fd, str(outside), *ME)

@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from mesos_py import Executor, FrameworkInfo, Scheduler, SchedulerDriver
+from mesos_py import Executor, FrameworkInfo, Scheduler, SchedulerDriver, SharedStateScheduler
 from mesos_py.base import callback_names
 
 
@@ -62,7 +62,7 @@ def test_driver_warns_of_a_misspelled_callback_in_a_mixin(warnings):
     assert [each["did_you_mean"] for each in warnings] == ["status_update"]
 
 
-def test_driver_reports_a_coroutine_callback_and_a_missing_parameter(warnings):
+def test_driver_warns_of_callbacks_that_are_async_or_lack_a_parameter(warnings):
     class Mine(Scheduler):
         async def status_update(self, driver, status):
             pass
@@ -78,3 +78,16 @@ def test_driver_reports_a_coroutine_callback_and_a_missing_parameter(warnings):
         {"method": "Mine.reregistered", "expected": "self, driver, master_info"},
         {"method": "Mine.status_update"},
     ]
+
+
+def test_misspelled_callback_of_a_shared_state_scheduler_is_reported(warnings):
+    mine = type("Mine", (SharedStateScheduler,), {"place": callback, "statusUpdate": callback})
+    SchedulerDriver(mine(), FrameworkInfo(name="n"), "127.0.0.1:1")
+    assert warnings == [{"method": "Mine.statusUpdate", "did_you_mean": "status_update"}]
+
+
+def test_method_assigned_as_a_callback_is_not_reported_as_misspelled(warnings):
+    receiver = type("Mine", (Scheduler,), {"statusUpdate": callback})()
+    receiver.status_update = receiver.statusUpdate
+    callback_names.warn_of_misspelled_callbacks(receiver, Scheduler)
+    assert warnings == []
