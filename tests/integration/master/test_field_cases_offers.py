@@ -265,7 +265,7 @@ def test_explain_compares_an_oversized_request_with_the_largest_agent(cluster, f
     cluster.wait_until(lambda: expected in explained(cluster, framework))
 
 
-def test_explain_names_an_attribute_that_no_agent_has(cluster, framework):
+def test_explain_command_reports_a_required_attribute_that_no_agent_has(cluster, framework):
     constraint = AttributeConstraint()
     constraint.selector.attribute_name = "gpu"
     constraint.predicate.exists.SetInParent()

@@ -303,7 +303,7 @@ def test_tty_task_gets_its_window_size_and_all_output_reaches_stdout(cluster, fr
     assert log(cluster, framework, task_id).splitlines() == ["30 90", "err", "tty", *numbers]
 
 
-def test_a_task_on_a_terminal_gets_its_grace_period_and_reports_its_signal(cluster, framework):
+def test_killed_tty_task_gets_its_grace_period_and_reports_its_exit_signal(cluster, framework):
     command = "trap 'echo bye; kill -USR1 $$' TERM; echo ready; while :; do sleep 0.05; done"
     task_id = launch_in(framework, command, tty_info={})
     framework.status(task_id, TASK_RUNNING)

@@ -418,7 +418,7 @@ def test_sandbox_request_restricted_to_other_unix_users_is_denied_even_for_an_ad
         assert world.rpc(admin, methods["AgentFiles/ListFiles"], listing) == expected
 
 
-def test_a_sandbox_can_be_shared_with_a_token(world):
+def test_token_listed_in_a_sandbox_grants_read_access_to_that_sandbox(world):
     token, env = tokens.new_token(), world.env("web")
     who, path = world.bearer(token), urlsplit(env["MESOS_PY_FILES_URL"]).path
     readers = Path(env["MESOS_SANDBOX"], tokens.SANDBOX_READERS)

@@ -275,9 +275,7 @@ async def test_deleted_election_path_is_recreated_and_a_new_leader_elected(zk, p
             await second.wait_for(LEADING)
 
 
-async def test_leadership_is_lost_when_a_foreign_znode_replaces_the_leaders(
-    zk, path, admin
-) -> None:
+async def test_leader_steps_down_when_another_client_replaces_its_znode(zk, path, admin) -> None:
     async with contending(zk.url(path), 10.0) as leader:
         await leader.wait_for(LEADING)
         (name,) = admin.get_children(path)

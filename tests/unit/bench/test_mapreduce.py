@@ -108,7 +108,7 @@ def test_cpu_time_of_an_orphaned_process_is_metered():
         assert took.wall_s > 0
 
 
-def test_mapreduce_benchmark_computes_cluster_overhead_against_each_rounds_local_run():
+def test_mapreduce_benchmark_compares_cluster_and_local_runs_of_the_same_round():
     def job(text):
         return Variant(text, lambda out: {})
 

@@ -29,7 +29,7 @@ def test_backfill_reservation_is_ready_only_when_all_needed_resources_are_releas
     assert plan_hold([machine], {"cpus": 1000, "mem": 5000}, 1) == ({"a": 1}, 30.0)
 
 
-def test_gang_backfill_reservation_respects_the_per_agent_limit_or_is_not_placed():
+def test_backfill_plan_for_a_gang_respects_its_limit_of_tasks_per_agent():
     machines = [Machine("a", TWO, []), Machine("b", {}, [(10.0, TWO)])]
     assert plan_hold(machines, ONE, 2, per_agent=1) == ({"a": 1, "b": 1}, 10.0)
     assert plan_hold(machines, ONE, 3, per_agent=1) is None

@@ -156,7 +156,7 @@ def test_child_process_with_no_known_container_delays_only_the_first_exit_report
     assert looks == [1, 0]
 
 
-def test_process_without_environment_is_attributed_by_its_process_group(start):
+def test_process_without_environment_is_matched_to_its_container_by_process_group(start):
     first, second = start(SLEEP, {}, 0), start(SLEEP, {}, 0)
     left = start(SLEEP, {}, first.pid)
     mine = processes.Processes(shared=True)

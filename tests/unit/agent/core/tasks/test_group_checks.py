@@ -303,7 +303,7 @@ def test_invalid_check_of_one_task_is_a_task_error_for_the_whole_group(world):
     assert world.specs() == []
 
 
-def test_check_name_is_short_and_alphanumeric_for_any_task_id(world):
+def test_health_check_gets_a_short_alphanumeric_name_for_a_long_task_id(world):
     long = "..".join(["ä b"] * 20)
     running(world, of_group(long, health_check=health_command("true")), of_group("b"))
     found = name(world, long)

@@ -119,7 +119,7 @@ def test_wrapped_quota_error_is_blamed_on_the_agent():
     assert isinstance(caught.value.__cause__, RuntimeError)
 
 
-def test_existing_attempt_failure_is_reraised_unchanged():
+def test_mapreduce_error_context_does_not_rewrap_an_attempt_failed_exception():
     failed = AttemptFailed("job", "so it is")
     with pytest.raises(AttemptFailed) as caught, doing("data", "writing"):
         raise failed

@@ -79,7 +79,7 @@ def test_large_high_priority_need_preempts_tasks_on_a_single_agent():
     assert len({one.agent_id for one in found}) == 1
 
 
-def test_preempted_framework_does_not_revoke_the_resources_back():
+def test_nothing_is_revoked_for_a_framework_that_a_higher_priority_preempted():
     h = full()
     wants(h, 4)
     h.carry_out(h.round())

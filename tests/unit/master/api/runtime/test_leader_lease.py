@@ -36,7 +36,7 @@ async def test_suspend_invalidates_the_leader_lease_until_resume():
     assert (watch.lease.is_valid(), watch.lease.suspended) == (True, False)
 
 
-async def test_wait_returns_when_the_leader_lease_is_extended():
+async def test_extending_the_leader_lease_wakes_its_waiters():
     watch = Watch(now_s=11.0)
     waiting = asyncio.create_task(watch.lease.wait())
     await asyncio.sleep(0)

@@ -400,7 +400,7 @@ def test_reconnecting_active_scheduler_does_not_wait_behind_its_old_stream(world
     assert two.received() == []
 
 
-def test_standby_resubscribing_as_non_standby_leaves_the_queue(world: World):
+def test_scheduler_that_resubscribes_as_active_leaves_the_standby_queue(world: World):
     _, two, three = instances(world, "one", "two", "three")
     assert two.come(standby=False) == ["SUBSCRIBED"]
     assert three.received() == ["STANDBY 0"]
