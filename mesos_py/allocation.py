@@ -558,6 +558,13 @@ class Allocator(ABC):
         """
         return []
 
+    def set_preempting(self, agent_id: str, preempting: bool) -> None:
+        """Record whether a transaction waits for preempted tasks on an agent (default: ignore).
+
+        What they free is meant for the transaction, and must not be held for their framework.
+        """
+        return
+
     def reduced(self) -> list[tuple[Revocation, Revocation]]:
         """Return revocations in progress, each with a smaller one to replace it (default: none).
 

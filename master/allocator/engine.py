@@ -367,6 +367,13 @@ class Engine(Allocator):
             [grant], lambda pair: subtract(self.revoker.allocated_to(view, pair), claimed)
         )
 
+    def set_preempting(self, agent_id: str, preempting: bool) -> None:
+        agents = self.revoker.replacements.preempting
+        if preempting:
+            agents.add(agent_id)
+        else:
+            agents.discard(agent_id)
+
     def reduced(self) -> list[tuple[Revocation, Revocation]]:
         return self.revoker.progress.reduced()
 

@@ -116,7 +116,7 @@ class Revoker:
         self.unadmitted: Collection[str] = ()
         self.progress = Progress(options)
         self.large_work = LargeWork(options, agents, self.progress.holds)
-        self._replacements = Replacements(self.progress.holds, self._can_host)
+        self.replacements = Replacements(self.progress.holds, self._can_host)
         self.due_offers = DueOffers(roster)
         # Declared needs, by framework and role.
         self._demands: dict[str, dict[str, Demand]] = {}
@@ -282,13 +282,13 @@ class Revoker:
         is_raced = claimant is not None or bool(self.progress.holds.waiting)
         released = {
             one: amounts
-            for one, amounts in self._replacements.released(view, contenders).items()
+            for one, amounts in self.replacements.released(view, contenders).items()
             if one is not claimant and (is_raced or not one.contending)
         }
         if released and agent_ids and not self._turn_needs_headroom():
             waiting = self.waiting_needs(view, _ignore)
             policy = self.hold_policy(view, _ignore)
-            for hold in self._replacements.holds(view, now_s, released, waiting, agent_ids, policy):
+            for hold in self.replacements.holds(view, now_s, released, waiting, agent_ids, policy):
                 self.progress.track(hold, (), now_s)
 
     def _turn_needs_headroom(self) -> bool:

@@ -103,6 +103,8 @@ def begin(c: Cluster, pending: PendingCommit, earmarks: Iterable[Earmark], now: 
         pending.earmarks[earmark.agent_id] = earmark
         history.pending_tasks.update(dict.fromkeys(earmark.tasks, earmark))
         c.transactions.earmarks.setdefault(earmark.agent_id, []).append(earmark)
+        if earmark.revocations:
+            c.allocator.set_preempting(earmark.agent_id, True)
         c.recheck_earmarks(earmark.agent_id, now)
         pending.result.pending += len(earmark.tasks)
     pending.incomplete.update(pending.earmarks)
@@ -293,6 +295,7 @@ def _remove(c: Cluster, earmark: Earmark, now: Now, *, hand_over: bool = False) 
     queue.remove(earmark)
     if not queue:
         del state.earmarks[agent_id]
+        c.allocator.set_preempting(agent_id, False)
         state.touched.pop(agent_id, None)
         c.timers.cancel(("earmarks", agent_id))
     _release(c, earmark, now)

@@ -249,3 +249,22 @@ def test_preemption_at_a_role_limit_does_linear_work(monkeypatch):
         return sum(spy.call_count for spy in calls)
 
     assert reads(40) < 4.5 * reads(10)
+
+
+@pytest.mark.parametrize("cpus", [1, 2, 3, 4])
+@pytest.mark.parametrize("exit_s", [0.0, 1.5, 10.0])
+@pytest.mark.parametrize("declares", [False, True])
+def test_preempted_resources_are_not_held_for_the_victims_needs(world, cpus, exit_s, declares):
+    a = world.agent()
+    victim, f = fill(world, a, [0] * 4), SharedFramework(world)
+    need(victim, 1, 4)
+    world.advance(1)
+    if declares:
+        need(f, cpus, 1)
+    f.commit(f.claim("1", a, f"cpus:{cpus}"), precedence=5, preempt=True)
+    world.advance(GRACE_S)
+    for task_id in killed(a):
+        world.advance(exit_s / cpus)
+        a.report(task_id, TASK_KILLED, victim)
+    assert (f.latest.outcome, reasons(f.latest)) == (CommitResult.COMMITTED, {})
+    assert not world.cluster.allocator.revoker.replacements.preempting
