@@ -32,6 +32,8 @@ log = logs.get("agent.docker")
 
 # How long to wait for a start request that timed out but may still be in progress.
 START_CONFIRM_TIMEOUT_S: Final = 60.0
+# How often to retry a create whose name is taken by a container that is not visible yet.
+MAX_NAME_CONFLICTS: Final = 10
 
 
 class UriFetcher(Protocol):
@@ -91,6 +93,7 @@ class ContainerStarter:
         Timeouts are retried, and a container created by an earlier attempt is reused. Raises
         NotStarted or EngineError, in which case the container may still exist.
         """
+        conflicts = 0
         async for _ in _attempts(container):
             try:
                 docker_id = await self._engine.create(request)
@@ -106,6 +109,10 @@ class ContainerStarter:
                 found = None
                 if error.conflict:
                     found = await retry_forever(lambda: self._engine.inspect(request.name))
+                    # dockerd reserves the name before an earlier attempt's container is visible.
+                    if found is None and (conflicts := conflicts + 1) <= MAX_NAME_CONFLICTS:
+                        _raise_if_killed(container)
+                        continue
                 labels = request.config["labels"].items()
                 if found is None or not found.is_new or not labels <= found.labels.items():
                     raise
