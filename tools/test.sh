@@ -81,6 +81,7 @@ report_coverage() {
 in_process=(tests/unit tests/compat)
 [ "$mode" = fast ] || in_process+=(tests/property)
 
+.venv/bin/python tools/time_slice.py $$ 30
 if [ "$mode" = coverage ]; then
     .venv/bin/coverage erase
 else
@@ -90,6 +91,8 @@ for part in $(seq "$cores"); do
     suite "unit$part" --part "$part/$cores" "${in_process[@]}" >"$scratch/unit$part.log" &
 done
 case $mode in default | all)
+    # With a shorter slice than the jobs above, a daemon preempts them when a message arrives.
+    .venv/bin/python tools/time_slice.py $$ 6
     process_suite process "$workers" tests/system tests/integration --ignore "$HEAVY_TESTS"
     [ "$mode" != all ] || process_suite http "$workers" --transport http "${HTTP_TESTS[@]}"
     wait
