@@ -12,6 +12,8 @@ set -euo pipefail
 
 # Large packages of which only a small part is ever imported. Python compiles that part on first use.
 UNCOMPILED='/tests?/|/(fontTools|matplotlib|mpl_toolkits|mypyc?|networkx|pandas|pip|playwright|pygments|pyspark|setuptools|uv)/'
+# PySpark has no wheel, and building one would spend most of its time compressing JAR files.
+UNCOMPRESSED_PYSPARK=pyspark:--build-option=--compression=stored
 
 # Debian packages that the tests need.
 TEST_PACKAGES=(
@@ -163,7 +165,8 @@ pip_install() { "$VENV/bin/python" -m pip --disable-pip-version-check install -q
 uv_install() {
     ! "$VENV/bin/python" -m pip config list | grep -qE '\.(no-)?index[-=]' &&
         pip_install --constraint constraints.txt uv &&
-        "$VENV/bin/uv" pip install --quiet --link-mode copy --python "$VENV/bin/python" "$@"
+        "$VENV/bin/uv" pip install --quiet --link-mode copy --python "$VENV/bin/python" \
+            --config-settings-package "$UNCOMPRESSED_PYSPARK" "$@"
 }
 
 install_package() {
