@@ -90,7 +90,8 @@ def locator(conf: Mapping[str, str]) -> Locator:
     field = properties.LOCATIONS.name
     text = properties.LOCATIONS.of(conf).strip() or "auto"
     name = text.partition(":")[0]
-    if name not in plugins.names(GROUP, _BUILTINS):
+    # Listing the plug-ins reads the metadata of every installed package.
+    if name not in _BUILTINS and name not in plugins.names(GROUP, _BUILTINS):
         name, text = "manifest", f"manifest:{text}"
     made = plugins.resolve(GROUP, _BUILTINS, name, field)(text, conf)
     if not isinstance(made, Locator):
