@@ -18,6 +18,7 @@ from mesos_py import TASK_FAILED, TASK_FINISHED
 from mesos_py.resources.overlap import without
 from tests.kit.flow.cell import Cell
 from tests.kit.flow.networks import RandomCell, lower_bound
+from tests.kit.seeds import seeds
 
 pytestmark = pytest.mark.long
 HOSTS = [f"{rack}{number}" for rack in "abc" for number in range(3)]
@@ -97,7 +98,7 @@ def test_flow_scheduler_placements_always_fit_and_no_task_waits_needlessly(
     monkeypatch, policy, shapes
 ):
     monkeypatch.setattr(machines, "_MIN_REMOVED", -3)
-    for seed in range(12):
+    for seed in seeds(12):
         rng = random.Random(seed)
         cell = Cell(policy(), CheckedSolver(), **dict.fromkeys(HOSTS[::2], "cpus:4;mem:1024"))
         for step in range(20):

@@ -15,6 +15,7 @@ from frameworks.flow.core.policies.quincy import Quincy
 from frameworks.flow.solvers import from_scratch, incremental, kernel
 from frameworks.flow.solvers.dimacs import write_dimacs
 from tests.kit.flow.networks import RandomCell, arcs_of, lower_bound, networkx_cost
+from tests.kit.seeds import seeds
 
 pytestmark = pytest.mark.long
 
@@ -42,7 +43,7 @@ def placement_cost(network, moves):
 
 
 @pytest.mark.parametrize("candidates", [1, 200])
-@pytest.mark.parametrize("block", range(3))
+@pytest.mark.parametrize("block", seeds(3))
 def test_three_flow_solvers_agree_and_dual_prices_prove_optimality(monkeypatch, block, candidates):
     # With few candidates, most rows join only after a sweep has found them misplaced.
     monkeypatch.setattr(incremental, "_MIN_CANDIDATES", candidates)

@@ -11,8 +11,9 @@ from master.allocator.plan import schedule
 from master.plans.values import clock_text
 from tests.kit.master.plan_world import apply, column, join, need, new_world, read, successor
 from tests.kit.master.plans import planned, random_consumers
+from tests.kit.seeds import seeds
 
-pytestmark = pytest.mark.parametrize("seed", range(12))
+pytestmark = pytest.mark.parametrize("seed", seeds(12))
 
 # Time zones, each with a day before a daylight saving change.
 CLOCK_CHANGES = [

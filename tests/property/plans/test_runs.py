@@ -11,12 +11,13 @@ from master.core import invariants
 from master.core.offers import revocation
 from mesos_py.resources.vector import MILLI
 from tests.kit.master.plans import GROUP, consumer, plan_text, planned, random_consumers
+from tests.kit.seeds import seeds
 
 GRACE_S = 4.0
 OPTIONS = 'reclaim_delay = "2s"\ndeadband = 0\nmax_reclaim_per_round = 0.5'
 # The reclaim delay, the grace period and the time until a deficit is noticed.
 RETURN_S = 2.0 + GRACE_S + 1.0
-pytestmark = [pytest.mark.parametrize("seed", range(12)), pytest.mark.long]
+pytestmark = [pytest.mark.parametrize("seed", seeds(12)), pytest.mark.long]
 
 
 class Scene:
@@ -93,7 +94,6 @@ def test_allocations_converge_to_resource_plan_targets_without_further_kills(see
         assert scene.kills == kills
 
 
-@pytest.mark.extended_except("4", "5", "7", "9")
 def test_resource_plan_preemptions_stop_under_steady_demand_even_with_large_tasks(seed):
     scene = Scene(seed, sizes=(1, 2, 3, 6))
     for _ in range(2):

@@ -13,9 +13,10 @@ from master.allocator.plan.room import LenderSets, Room
 from master.allocator.plan.targets import Calculator
 from master.allocator.plan.tree import Column, Tree
 from tests.kit.master.plans import load_plan, random_consumers
+from tests.kit.seeds import seeds
 
 PLANS_PER_SEED = 60
-pytestmark = pytest.mark.parametrize("seed", range(4))
+pytestmark = pytest.mark.parametrize("seed", seeds(4))
 
 
 @dataclass
