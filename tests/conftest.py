@@ -269,14 +269,15 @@ def leak_check(request: pytest.FixtureRequest) -> Iterator[None]:
         probes["stray processes"] = lambda: _strays(base)
     before = {what: probe() for what, probe in probes.items()}
     yield
-    if not _still_there(probes, before):
-        return
-    gc.collect()
     until = time.monotonic() + GRACE
+    # A full collection is slow, and most cleanup finishes without one.
+    generations = [0, 1, 2]
     while leaks := _still_there(probes, before):
-        if time.monotonic() > until:
+        if generations:
+            gc.collect(generations.pop(0))
+        elif time.monotonic() > until:
             pytest.fail(f"left behind: {leaks}", pytrace=False)
-        time.sleep(0.02)
+        time.sleep(0.01)
 
 
 @pytest.fixture(autouse=True)

@@ -36,6 +36,9 @@ _PRELOADED: Final = (
     "agent.app",
     "mesos_py.cli.commands.cluster.agents",
     "mesos_py.cli.commands.tasks.run",
+    "mesos_py.cli.running.job",
+    "mesos_py.security.authority",
+    "mesos_py.security.tls.self_check",
     "rich.table",
 )
 _CONTEXT: Final = multiprocessing.get_context("forkserver")

@@ -80,15 +80,18 @@ class Local:
 
     def cli(self, *args: str, **options: Any) -> Ended:
         """Run a command and wait for it."""
+        if not options:
+            ended = run_command([*MESOS_PY, *args], self.directory, environment(self.master))
+            return Ended(ended.returncode, ended.stdout, ended.stderr)
         process = self.start(*args, **options)
         out, err = process.communicate(timeout=LIMIT_S)
         return Ended(process.returncode, out, err)
 
     def json(self, *args: str) -> list[dict[str, Any]]:
         """Run a listing command with --json and return its rows."""
-        ended = run_command([*MESOS_PY, *args, "--json"], self.directory, environment(self.master))
-        assert ended.returncode == 0, ended.stderr
-        rows: list[dict[str, Any]] = json.loads(ended.stdout)
+        ended = self.cli(*args, "--json")
+        assert ended.code == 0, ended.err
+        rows: list[dict[str, Any]] = json.loads(ended.out)
         return rows
 
 

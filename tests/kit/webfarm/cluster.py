@@ -25,6 +25,7 @@ from typing import Any, Final, Self
 
 from mesos_py.operator import OperatorClient
 from tests.kit.cluster import LOOPBACK, Cluster, Daemon
+from tests.kit.forkserver import run_command
 from tests.kit.local import END_WITH_THE_TESTS, LIMIT_S, MESOS_PY, Ended, environment
 from tests.kit.waiting import gone, until
 
@@ -169,12 +170,11 @@ class Farm:
         return self.log_file.read_text(errors="replace") if self.log_file.exists() else ""
 
     def cli(self, command: str, *args: str) -> Ended:
-        ended = subprocess.run(
+        ended = run_command(
             [*MESOS_PY, "webfarm", command, "--state-dir", str(self.state), *args],
-            cwd=self.directory,
-            env=environment(self.cluster.address),
-            capture_output=True,
-            timeout=LIMIT_S * 2,
+            self.directory,
+            environment(self.cluster.address),
+            LIMIT_S * 2,
         )
         return Ended(ended.returncode, ended.stdout, ended.stderr)
 
