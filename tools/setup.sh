@@ -165,7 +165,7 @@ pip_install() { "$VENV/bin/python" -m pip --disable-pip-version-check install -q
 uv_install() {
     ! "$VENV/bin/python" -m pip config list | grep -qE '\.(no-)?index[-=]' &&
         pip_install --constraint constraints.txt uv &&
-        "$VENV/bin/uv" pip install --quiet --link-mode copy --python "$VENV/bin/python" \
+        "$VENV/bin/uv" pip install --quiet --python "$VENV/bin/python" \
             --config-settings-package "$UNCOMPRESSED_PYSPARK" "$@"
 }
 
