@@ -3,6 +3,7 @@
 #
 #   tools/test.sh fast|default|all|coverage [PYTEST ARGUMENT]...
 set -uo pipefail
+shopt -s extglob
 
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 python=(.venv/bin/python)
@@ -78,9 +79,6 @@ report_coverage() {
     $coverage combine --quiet && $coverage html --quiet && $coverage report
 }
 
-in_process=(tests/unit tests/compat)
-[ "$mode" = fast ] || in_process+=(tests/property)
-
 .venv/bin/python tools/time_slice.py $$ 30
 if [ "$mode" = coverage ]; then
     .venv/bin/coverage erase
@@ -88,7 +86,10 @@ else
     checks >"$scratch/checks.log" &
 fi
 for part in $(seq "$cores"); do
-    suite "unit$part" --part "$part/$cores" "${in_process[@]}" >"$scratch/unit$part.log" &
+    suite "unit$part" --part "$part/$cores" tests/unit tests/compat >"$scratch/unit$part.log" &
+    # Beside the unit tests, not after them, or a few long ones would be left to run on one core.
+    [ "$mode" = fast ] ||
+        suite "property$part" --part "$part/$cores" tests/property >"$scratch/property$part.log" &
 done
 case $mode in default | all)
     # With a shorter slice than the jobs above, a daemon preempts them when a message arrives.
@@ -102,12 +103,13 @@ wait
 cat "$scratch"/*.log
 [ "$mode" != coverage ] || step coverage report_coverage
 
+readonly SUITES='@(unit*|property*|process|http|heavy)'
 failed=() tested=false
 for file in "$scratch"/*.status; do
     name=$(basename "$file" .status)
     case "$name:$(<"$file")" in
-        unit*:0 | process:0 | http:0 | heavy:0) tested=true ;;
-        *:0 | unit*:$NO_TESTS | process:$NO_TESTS | http:$NO_TESTS | heavy:$NO_TESTS) ;;
+        $SUITES:0) tested=true ;;
+        *:0 | $SUITES:$NO_TESTS) ;;
         *) failed+=("$name") ;;
     esac
 done

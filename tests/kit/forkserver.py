@@ -30,6 +30,8 @@ _PRELOADED: Final = (
     "mesos_py.cli.main",
     "master.cli",
     "master.app",
+    "master.allocator.drf",
+    "master.api.http2.server",
     "master.registry.zookeeper",
     "mesos_py.election.zookeeper.contender",
     "agent.cli",
@@ -37,8 +39,11 @@ _PRELOADED: Final = (
     "mesos_py.cli.commands.cluster.agents",
     "mesos_py.cli.commands.tasks.run",
     "mesos_py.cli.running.job",
+    "mesos_py.cli.running.runner",
+    "mesos_py.operator",
     "mesos_py.security.authority",
     "mesos_py.security.tls.self_check",
+    "grpc._channel",
     "rich.table",
 )
 _CONTEXT: Final = multiprocessing.get_context("forkserver")

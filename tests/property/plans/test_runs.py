@@ -17,7 +17,9 @@ GRACE_S = 4.0
 OPTIONS = 'reclaim_delay = "2s"\ndeadband = 0\nmax_reclaim_per_round = 0.5'
 # The reclaim delay, the grace period and the time until a deficit is noticed.
 RETURN_S = 2.0 + GRACE_S + 1.0
-pytestmark = [pytest.mark.parametrize("seed", seeds(12)), pytest.mark.long]
+# Quick ones first, for `make test`.
+SEEDS = (4, 5, 7, 9, 0, 1, 2, 3, 6, 8, 10, 11)
+pytestmark = [pytest.mark.parametrize("seed", [SEEDS[n] for n in seeds(12)]), pytest.mark.long]
 
 
 class Scene:
