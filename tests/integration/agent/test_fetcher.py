@@ -343,6 +343,7 @@ async def test_fetcher_runs_with_the_permissions_of_the_task_user(master, agent,
 
 
 @pytest.mark.needs("root", "unshare", "mount")
+@pytest.mark.extended
 async def test_fetch_failure_on_a_full_disk_reports_the_cause(master, web, tmp_path, monkeypatch):
     web.files["/f"] = b"x" * 3_000_000
     # The agent has a private mount namespace, so the mount disappears when it exits.

@@ -107,6 +107,7 @@ async def test_log_follow_streams_new_output_until_the_task_ends(master, agent, 
     await master.status("t", pb.TASK_FINISHED)
 
 
+@pytest.mark.extended
 async def test_log_follow_can_start_before_the_task_and_file_exist(master, agent, reader):
     following = asyncio.create_task(reader.read("t", "late", follow=True))
     # The wait for a task that never appears is short.

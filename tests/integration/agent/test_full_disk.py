@@ -40,6 +40,7 @@ async def test_agent_registers_once_disk_space_is_freed(waiting):
 
 
 @pytest.mark.parametrize(("number", "code"), [(signal.SIGTERM, 0), (signal.SIGINT, 2)])
+@pytest.mark.extended
 async def test_agent_waiting_for_disk_space_exits_0_on_sigterm_and_2_on_sigint(
     waiting, number, code
 ):

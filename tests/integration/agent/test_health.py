@@ -247,6 +247,7 @@ def wardens(agent: AgentProcess) -> list[int]:
     return found
 
 
+@pytest.mark.extended
 async def test_pausing_the_agent_does_not_fail_health_checks(master, agent, unused_port):
     times: dict[str, Any] = {**SOON, "timeout_s": 3.0, "failures": 1}
     script = "echo $$; exec sleep 1000"

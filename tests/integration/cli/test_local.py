@@ -68,6 +68,7 @@ def test_local_cluster_command_sees_all_agents_and_has_exclusive_stdout(tmp_path
     assert re.fullmatch(r"web console: http://127\.0\.0\.1:\d+/ui/", ended.err.splitlines()[1])
 
 
+@pytest.mark.extended
 def test_local_cluster_command_gets_the_master_http_address_in_its_environment(tmp_path):
     script = (
         "import os, urllib.request;"
@@ -78,6 +79,7 @@ def test_local_cluster_command_gets_the_master_http_address_in_its_environment(t
     assert (ended.code, ended.out) == (0, b"200\n")
 
 
+@pytest.mark.extended
 def test_local_cluster_command_inherits_stdin(tmp_path):
     argv = [*MESOS_PY, "local", "--agents", "0", "--", "cat"]
     process = subprocess.run(
@@ -86,11 +88,13 @@ def test_local_cluster_command_inherits_stdin(tmp_path):
     assert (process.returncode, process.stdout) == (0, b"typed")
 
 
+@pytest.mark.extended
 def test_local_cluster_removes_its_temporary_directory_on_exit(tmp_path):
     local(tmp_path, "--agents", "1", "--", "true")
     assert list(tmp_path.iterdir()) == []
 
 
+@pytest.mark.extended
 def test_local_cluster_kills_background_processes_of_its_command_on_exit(tmp_path):
     script = f"setsid sleep 600 & echo $! > {tmp_path}/pid"
     assert local(tmp_path, "--agents", "0", "--", "sh", "-c", script).code == 0
@@ -214,7 +218,7 @@ def test_sigkill_of_local_cluster_leaves_no_processes_or_temporary_directory(tmp
 
 
 @pytest.mark.parametrize("name", ["master", "agent-2"])
-@pytest.mark.extended_except("agent")
+@pytest.mark.extended
 def test_daemon_crash_stops_local_cluster_and_prints_the_daemons_log_tail(tmp_path, name):
     with Local(tmp_path, "--agents", "2") as cluster:
         (keeper,) = map(int, _children(cluster.process.pid))
@@ -276,6 +280,7 @@ def test_malformed_resources_exit_2_with_a_one_line_error(tmp_path, text):
     assert len(ended.err.splitlines()) == 1
 
 
+@pytest.mark.extended
 def test_master_port_in_use_fails_with_an_error_naming_the_port(tmp_path):
     with socket.socket() as taken:
         taken.bind(("127.0.0.1", 0))

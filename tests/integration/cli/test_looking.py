@@ -141,6 +141,7 @@ def test_exec_forwards_stdin_output_and_exit_code(cluster, host):
     assert (process.returncode, out, err) == (7, b"typed\n", b"err\n")
 
 
+@pytest.mark.extended
 def test_exec_applies_the_requested_environment_and_working_directory(cluster, host, tmp_path):
     options = ["exec", "--timeout", "60s", "-e", "A=x y", "-e", "B", "-w", str(tmp_path), host]
     ended = cluster.cli(*options, "echo $A-$B; pwd", env={"B": "ours"})

@@ -195,6 +195,7 @@ def test_run_on_an_unknown_host_prints_a_waiting_message_and_times_out(cluster):
     assert "mesos-py run: waiting: " in ended.err
 
 
+@pytest.mark.extended
 def test_waiting_task_starts_once_resources_are_freed(cluster, tmp_path):
     fill = f"touch {tmp_path}/full.$MESOS_PY_INSTANCE; "
     fill += f"while ! [ -e {tmp_path}/go ]; do sleep 0.05; done"
@@ -235,6 +236,7 @@ def test_interrupted_run_kills_its_tasks_before_exiting(cluster, tmp_path, numbe
     assert b"interrupted; killing 1 task" in err
 
 
+@pytest.mark.extended
 def test_run_exits_on_a_second_interrupt_without_waiting_for_its_tasks(cluster, tmp_path):
     command = f"trap '' TERM; echo $$ > {tmp_path}/pid; sleep 600"
     process = cluster.start("run", command)
@@ -268,6 +270,7 @@ def test_run_exits_143_when_an_operator_kills_its_task(cluster, tmp_path):
     assert gone(pid)
 
 
+@pytest.mark.extended
 def test_run_exits_with_an_error_when_its_framework_is_torn_down(cluster, tmp_path):
     process, pid = running(cluster, tmp_path, "--name", "torn")
     assert cluster.cli("teardown", "torn").code == 0
@@ -285,6 +288,7 @@ def test_tasks_are_killed_after_run_gets_sigkill(cluster, tmp_path):
     until(lambda: gone(pid))
 
 
+@pytest.mark.extended
 def test_run_prints_the_last_output_of_a_killed_task(cluster, tmp_path):
     command = (
         f"trap 'echo last words; exit 0' TERM; echo $$ > {tmp_path}/pid;"

@@ -107,6 +107,7 @@ def test_guaranteed_resources_are_reclaimed_from_another_role(cluster, tmp_path)
     assert cluster.cli("roles", "unset", "prod").code == 0
 
 
+@pytest.mark.extended
 def test_run_output_survives_restarts_of_master_and_agent(tmp_path):
     with Cluster(tmp_path) as cluster:
         agent = cluster.start_agent(tasks_on_exit="keep", max_log_size="64KB")
@@ -122,6 +123,7 @@ def test_run_output_survives_restarts_of_master_and_agent(tmp_path):
     assert first + rest == numbers(200_000)
 
 
+@pytest.mark.extended
 def test_run_retries_a_task_lost_during_a_failover(tmp_path):
     with Cluster(tmp_path, agent_reregister_timeout="1s") as cluster:
         agent = cluster.start_agent()

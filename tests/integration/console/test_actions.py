@@ -60,6 +60,7 @@ def test_console_actions_take_effect_only_after_confirmation(connect, tmp_path):
             assert "removed" in str(framework.failure())
 
 
+@pytest.mark.extended
 def test_console_can_edit_dry_run_apply_and_roll_back_a_resource_plan(connect, tmp_path):
     text = (
         plan_text({"web": "", "batch": 'reclaim_grace = "1h"'}, 'switch = "rebalance"')
@@ -141,6 +142,7 @@ def test_the_console_uses_the_logins_acls_and_audit_log_of_the_api(connect, tmp_
 
 
 @pytest.mark.needs("java")
+@pytest.mark.extended
 def test_console_redirects_to_the_new_leader_after_failover(connect, tmp_path):
     with MastersWithPortFiles(tmp_path, count=2, hostname="127.0.0.1") as cluster:
         leader = cluster.leader()

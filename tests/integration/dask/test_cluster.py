@@ -174,6 +174,7 @@ def test_closing_a_dask_cluster_drops_connections_still_in_their_tls_handshake(t
         assert stalled.recv(1) == b""
 
 
+@pytest.mark.extended
 def test_dask_missing_on_the_agents_fails_with_an_install_hint(tmp_path):
     python = tmp_path / "python"
     block = "import sys; sys.modules['distributed'] = None"

@@ -118,6 +118,7 @@ def test_scheduler_guide_example_retries_a_failure_and_returns_its_exit_code(env
     ]
 
 
+@pytest.mark.extended
 def test_the_first_command_of_the_readme_runs(env, tmp_path):
     script = next(each for each in blocks("sh", "README.md") if each.startswith("mesos-py "))
     output = subprocess.check_output(

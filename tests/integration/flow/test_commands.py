@@ -184,6 +184,7 @@ def test_flow_jobs_survive_crashes_of_the_scheduler_solver_and_master(own_cluste
     assert sorted(started.read_text().split()) == expected
 
 
+@pytest.mark.extended
 def test_flow_scheduler_queue_resumes_its_jobs_after_a_framework_teardown(cluster, tmp_path):
     with Service(cluster, tmp_path, "--solver", "ortools") as service:
         job = service.submit("--restartable", gate(tmp_path / "go"))

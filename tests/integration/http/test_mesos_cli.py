@@ -51,6 +51,7 @@ def test_mesos_cli_lists_and_inspects_agents_frameworks_and_tasks(
         assert scheduler.process.wait(60) == 0
 
 
+@pytest.mark.extended
 def test_mesos_cli_task_exec_forwards_input_output_and_exit_code(
     cluster: Cluster, tmp_path: Path
 ) -> None:

@@ -51,6 +51,7 @@ def test_mesoshttp_launches_reconciles_and_kills_command_tasks(
     cluster.wait_until(lambda: not cluster.operator.frameworks().frameworks)
 
 
+@pytest.mark.extended
 def test_restarted_mesoshttp_scheduler_resubscribes_and_keeps_its_tasks(
     cluster: Cluster, tmp_path: Path
 ) -> None:

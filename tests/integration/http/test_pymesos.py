@@ -80,6 +80,7 @@ def test_restarted_pymesos_scheduler_reregisters_and_keeps_its_tasks(
         assert second.leave() == 0
 
 
+@pytest.mark.extended
 def test_pymesos_executor_survives_an_agent_restart(cluster: Cluster, tmp_path: Path) -> None:
     agent = cluster.start_agent("a", tasks_on_exit="keep", executor_reregistration_timeout="60s")
     with Scheduler(tmp_path / "p", master_of(cluster), executor=EXECUTOR) as scheduler:

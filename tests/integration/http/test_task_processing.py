@@ -60,6 +60,7 @@ def test_task_processing_library_constraints_select_agents_by_attribute(
     cluster.wait_until(lambda: not cluster.operator.frameworks().frameworks)
 
 
+@pytest.mark.extended
 def test_task_processing_library_retries_failed_tasks_and_tails_task_output(
     cluster: Cluster, tmp_path: Path
 ) -> None:

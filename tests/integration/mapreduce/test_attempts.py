@@ -171,6 +171,7 @@ def test_externally_killed_mapreduce_attempt_is_classified_as_a_host_failure(att
     assert attempts.programs() == []
 
 
+@pytest.mark.extended
 def test_hung_mapreduce_attempt_is_killed_after_the_hang_timeout(tmp_path):
     (tmp_path / "patience").mkdir()
     impatient = Attempts(tmp_path / "patience", hang_timeout_s=5)
@@ -254,6 +255,7 @@ def test_running_mapreduce_attempt_reports_its_phase_and_progress(attempts):
 
 
 @pytest.mark.parametrize(("count", "progress"), [(0, 0.0), (50_000, 0.45), (100_000, 0.9)])
+@pytest.mark.extended
 def test_map_attempt_progress_follows_the_input_consumed_and_is_capped_at_90_percent(
     attempts, count, progress
 ):

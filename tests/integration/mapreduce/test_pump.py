@@ -117,6 +117,7 @@ def test_exit_code_of_a_piped_program_is_awaited_after_it_closes_stdout(programs
     assert programs.run("sh -c 'exec >&- 2>&-; sleep 0.3; exit 5'", [b"x\n"]) == (b"", 5)
 
 
+@pytest.mark.extended
 def test_output_of_background_children_is_read_after_the_piped_program_exits(programs, monkeypatch):
     monkeypatch.setattr(pump, "_ORPHAN_IDLE_S", 2.0)
     monkeypatch.setattr(pump, "time", Turns())

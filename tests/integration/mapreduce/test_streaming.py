@@ -399,6 +399,7 @@ def test_syntax_error_raised_while_a_mapper_parses_data_is_classified_as_a_progr
     assert outcome.failure.blame == "program"
 
 
+@pytest.mark.extended
 def test_inactive_streaming_program_is_killed_after_the_task_timeout(jobs):
     conf = {**ONCE, "mapreduce.task.timeout": "4000"}
     outcome = jobs.run("a\n", "sh -c 'echo stuck >&2; sleep 1000'", conf=conf)
@@ -424,6 +425,7 @@ def test_truncated_gzip_input_fails_the_job_as_a_data_error(jobs):
 
 
 @pytest.mark.parametrize("reduces", [0, 1])
+@pytest.mark.extended
 def test_full_disk_in_a_streaming_attempt_is_classified_as_a_host_failure(jobs, reduces, tmp_path):
     """Simulate a full disk with a file size limit of 300 kB."""
     program = (

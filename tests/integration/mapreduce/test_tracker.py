@@ -111,6 +111,7 @@ def test_job_tracker_with_min_slots_gets_resources_on_a_cluster_filled_by_anothe
         assert output(spec) == output(blocking) == COUNTS
 
 
+@pytest.mark.extended
 def test_standby_tracker_finishes_the_job_when_the_active_one_dies(cluster):
     spec = cluster.wordcount(*TEXTS, gated="reduce")
     first = cluster.active(cluster.tracker("first", standby=""))

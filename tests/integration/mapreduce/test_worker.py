@@ -233,6 +233,7 @@ def test_map_output_is_served_when_its_worker_has_been_killed(tracker):
     until(lambda: not workers(tracker.directory))
 
 
+@pytest.mark.extended
 def test_mapreduce_attempts_survive_an_agent_restart(tmp_path):
     with Cluster(tmp_path / "cluster") as cluster:
         agent = cluster.start_agent(tasks_on_exit="keep")

@@ -316,6 +316,7 @@ def test_recovered_framework_that_never_reregistered_can_be_torn_down(tmp_path):
         until(lambda: gone(pid_of(running)))
 
 
+@pytest.mark.extended
 def test_paused_master_does_not_time_out_agents_or_frameworks(tmp_path):
     """Check that heartbeats missed while the master could not receive are not counted."""
     impatient = {"agent_reregister_timeout": "5s", "heartbeat": "1s"}

@@ -125,6 +125,7 @@ def test_drain_continues_after_an_agent_restart(cluster, framework, tmp_path):
     agent.flags["tasks_on_exit"] = "end"
 
 
+@pytest.mark.extended
 def test_drain_continues_after_a_master_restart(cluster, framework, tmp_path):
     cluster.start_agent("a", registration_backoff="50ms")
     stubborn = run_stubborn(framework, tmp_path)

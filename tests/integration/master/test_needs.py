@@ -97,6 +97,7 @@ def test_framework_can_choose_which_task_to_give_up_for_a_revocation(patient_clu
         assert greedy.states(question.task_ids[0])[-1] == "RUNNING"
 
 
+@pytest.mark.extended
 def test_preemption_reason_survives_an_agent_restart(tmp_path):
     """Restart the agent during the grace period of a task that ignores SIGTERM."""
     with Cluster(tmp_path, revocation_grace="100ms", revocation_patience="0s") as cluster:

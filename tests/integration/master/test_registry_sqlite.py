@@ -115,6 +115,7 @@ def test_sqlite_registry_crash_at_an_arbitrary_time_keeps_confirmed_writes_atomi
     assert found in (records(2 * confirmed), records(2 * confirmed + 2))
 
 
+@pytest.mark.extended
 async def test_master_blocked_on_a_locked_registry_still_exits_on_sigterm(tmp_path):
     daemon = Daemon("master", "m", tmp_path, {})
     daemon.work_dir.mkdir()

@@ -48,6 +48,7 @@ def test_capacity_for_short_tasks_is_offered_separately_with_an_enforced_time_li
         assert framework.states("long")[-1] == "RUNNING"
 
 
+@pytest.mark.extended
 def test_run_avoids_time_limited_offers_for_a_command_of_unknown_duration(cluster):
     ended = cluster.cli("run", "-n", "2", "--cpus", "1", "--timeout", "40s", "sleep 2; echo done")
     assert ended.code == 0

@@ -166,6 +166,7 @@ def test_killing_a_rank_terminates_the_mpi_job(parts):
 
 
 @pytest.mark.parametrize("mpi", KILLABLE_MPIS, indirect=True, ids=lambda mpi: mpi.name)
+@pytest.mark.extended
 def test_killing_a_ranks_wrapper_shell_terminates_the_mpi_job(parts, mpi):
     parts.keepers[1].kill()
     code, err = parts.end()
@@ -191,6 +192,7 @@ def test_killing_the_launcher_terminates_the_mpi_job(parts):
 
 
 @pytest.mark.parametrize("mpi", KILLABLE_MPIS, indirect=True, ids=lambda mpi: mpi.name)
+@pytest.mark.extended
 def test_sigkill_of_mpi_run_terminates_the_job(parts):
     sockets = [
         Path(str(each.laddr)) for each in psutil.Process(parts.wrapper.pid).net_connections("unix")
@@ -215,7 +217,7 @@ def test_sighup_terminates_the_mpi_job_with_exit_code_129(parts):
     assert (code, "interrupted by SIGHUP" in err) == (129, True), err
 
 
-@pytest.mark.extended_except("openmpi")
+@pytest.mark.extended
 def test_program_built_for_another_mpi_implementation_fails_with_a_backend_hint(
     cluster, mpi, tmp_path
 ):

@@ -229,6 +229,7 @@ def test_rdd_submit_returns_the_programs_exit_code_and_leaves_no_executors(clust
         until(lambda: executors(cluster) == [], LIMIT_S)
 
 
+@pytest.mark.extended
 def test_oversized_or_unstartable_rdd_executors_are_reported(cluster):
     conf = {"spark.executor.memory": "2g", "spark.ui.enabled": "false"}
     with context(cluster, **conf) as sc:

@@ -5,6 +5,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from tests.kit.local import environment
 from tests.kit.rdd.differential import cases
 
@@ -42,6 +44,7 @@ DIFFERENT = {
 }
 
 
+@pytest.mark.extended
 def test_rdd_results_match_pyspark_except_for_documented_differences(tmp_path):
     recorded = json.loads(Path(cases.__file__).with_name("answers.json").read_text())
     assert list(recorded) == cases.cases(), "the cases changed: record the answers again"

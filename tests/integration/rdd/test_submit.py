@@ -74,6 +74,7 @@ def test_rdd_submit_makes_user_modules_and_pyspark_importable_in_driver_and_exec
     assert (done.returncode, done.stdout) == (0, "real\n"), done.stderr
 
 
+@pytest.mark.extended
 def test_rdd_shell_provides_a_spark_session_and_imports_no_files_from_the_cwd(tmp_path):
     for name in ("agent", "master", "frameworks", "mesos_py"):
         (tmp_path / f"{name}.py").write_text(TRAP)

@@ -3,6 +3,8 @@
 import asyncio
 import contextlib
 
+import pytest
+
 from mesos_py.election.zookeeper.session import Session
 from mesos_py.election.zookeeper.url import parse_url
 
@@ -10,6 +12,7 @@ from mesos_py.election.zookeeper.url import parse_url
 SESSION_S = 12.0
 
 
+@pytest.mark.extended
 async def test_unresponsive_zookeeper_server_is_retried_within_the_session_timeout():
     came: asyncio.Queue[None] = asyncio.Queue()
     over = asyncio.Event()

@@ -98,6 +98,7 @@ def test_webfarm_status_watch_shows_farm_changes_on_a_terminal_until_ctrl_c(stat
         assert process.wait(LIMIT_S) == Exit.INTERRUPTED
 
 
+@pytest.mark.extended
 def test_webfarm_status_watch_exits_when_the_farm_is_removed(state):
     show(state, 1)
     with on_terminal(state) as (screen, process):

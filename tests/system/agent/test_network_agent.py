@@ -82,6 +82,7 @@ async def test_task_is_reachable_on_its_port_and_its_network_is_cleaned_up(
     assert device_names() == PLAIN
 
 
+@pytest.mark.extended
 async def test_two_tasks_listen_on_the_same_port_each_in_its_own_network(
     here, master, agent, tmp_path
 ):
@@ -93,6 +94,7 @@ async def test_two_tasks_listen_on_the_same_port_each_in_its_own_network(
     assert here.outside(lambda: greet(ADDRESS, 31001)) == "two"
 
 
+@pytest.mark.extended
 async def test_port_is_reusable_as_soon_as_the_previous_task_has_ended(
     here, master, agent, tmp_path
 ):
@@ -118,6 +120,7 @@ async def test_mapping_an_unallocated_port_fails_the_task_naming_field_and_value
     )
 
 
+@pytest.mark.extended
 async def test_next_agent_run_removes_network_leftovers_after_sigkill(
     here, master, agent, tmp_path
 ):
@@ -189,6 +192,7 @@ async def test_agent_cleanup_removes_all_network_devices_and_port_mappings(here,
     assert mapped_ports() == []
 
 
+@pytest.mark.extended
 async def test_agent_without_ip_forwarding_exits_with_a_sysctl_hint(here, master, tmp_path):
     here.forward(False)
     agent = AgentProcess(master.address, tmp_path / "agent", *FLAGS)

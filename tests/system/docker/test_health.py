@@ -35,6 +35,7 @@ async def test_a_command_check_runs_in_the_container_and_kills_the_task_when_it_
     assert "the command exited with status 3: gone" in ended.message
 
 
+@pytest.mark.extended
 async def test_hanging_health_check_times_out_and_kills_the_task(master, agent, dockerd):
     check = health_command("sleep 1000", **{**SOON, "timeout_s": 0.3, "grace_s": 0})
     master.run(docker_task("t", "sleep 1000", health_check=check))
@@ -43,6 +44,7 @@ async def test_hanging_health_check_times_out_and_kills_the_task(master, agent, 
     await eventually(lambda: not dockerd.ids(agent_id="A1"))
 
 
+@pytest.mark.extended
 async def test_tcp_health_check_runs_in_the_containers_network_namespace(master, agent):
     # The agent listens at this port; the container has a network of its own.
     port = master.registrations[-1].agent_info.port

@@ -57,6 +57,7 @@ async def test_lines_longer_than_dockers_log_chunks_are_not_split(here):
     assert here.output() == "y" * 100_000
 
 
+@pytest.mark.extended
 async def test_docker_log_rotation_loses_and_duplicates_no_lines(dockerd, tmp_path):
     script = "i=0; while [ $i -lt 250 ]; do seq 1 100; i=$((i+1)); sleep 0.01; done"
     async with rig(dockerd, tmp_path / "agent", log_size="1m") as here:
@@ -157,6 +158,7 @@ async def test_sigterm_reaches_the_program_behind_a_shell(here):
     ("interrupt", "expected"),
     [("kill $$", 143), ("sh -c 'kill $PPID'", 143), ("sh -c 'kill $PPID; exit 3'", 3)],
 )
+@pytest.mark.extended
 async def test_docker_script_interrupted_by_sigterm_does_not_succeed(here, interrupt, expected):
     here.launcher.launch(container_spec(f"echo before; {interrupt}; echo after"))
     assert await ended(here) == code(expected)

@@ -285,6 +285,7 @@ async def test_tasks_that_die_with_dockerd_are_reported_after_its_restart(own_do
         assert counted_all(here.output())
 
 
+@pytest.mark.extended
 async def test_live_restore_tasks_survive_a_dockerd_restart_with_all_output(own_dockerd, tmp_path):
     own_dockerd.stop()
     own_dockerd.start("--live-restore")

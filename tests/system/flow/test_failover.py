@@ -8,6 +8,7 @@ from tests.kit.masters import Masters
 pytestmark = pytest.mark.needs("java")
 
 
+@pytest.mark.extended
 def test_every_flow_scheduler_task_runs_once_across_a_leader_change(tmp_path):
     started, go = tmp_path / "started", tmp_path / "go"
     script = f"echo $MESOS_PY_INSTANCE >> {started}; until [ -e {go} ]; do sleep 0.05; done"

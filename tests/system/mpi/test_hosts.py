@@ -56,6 +56,7 @@ def _dotted(address: str) -> str:
 
 
 @pytest.mark.parametrize("mpi", KILLABLE_MPIS, ids=lambda mpi: mpi.name)
+@pytest.mark.extended
 def test_mpi_ranks_connect_across_hosts_and_a_partitioned_host_fails_the_job(
     cluster, mpi, tmp_path
 ):

@@ -4,6 +4,8 @@ import os
 import signal
 from pathlib import Path
 
+import pytest
+
 from mesos_py.resources import Resources
 from tests.kit.cluster import Cluster, Daemon
 from tests.kit.sdk.instances import Instance
@@ -48,6 +50,7 @@ def _last_runs(lines: list[str]) -> bool:
     return any(line.startswith(f"{task_id}: RUNNING") for line in lines)
 
 
+@pytest.mark.extended
 def test_counter_example_count_survives_task_agent_and_scheduler_kills(tmp_path: Path) -> None:
     def counter(name: str, *args: str) -> Instance:
         given = ("--master", cluster.address, "--state", "counter.json", *args)

@@ -408,6 +408,7 @@ async def test_leader_detector_signals_a_change_only_for_a_different_or_reelecte
     await detector.close()
 
 
+@pytest.mark.extended
 async def test_disconnected_detector_keeps_the_leader_for_one_session_timeout(zk, path) -> None:
     async with AsyncExitStack() as stack:
         proxy = stack.enter_context(Proxy(zk.hosts))
@@ -470,6 +471,7 @@ def test_find_leader_returns_the_leader_or_raises_master_unreachable(zk, path) -
         assert find_leader(parse_url(zk.url(path)), 10.0, 10.0) == Address("127.0.0.1", 5001)
 
 
+@pytest.mark.extended
 def test_repeated_zookeeper_leader_search_returns_the_current_leader(zk, path) -> None:
     url = parse_url(zk.url(path))
     last = Address("elsewhere", 1)

@@ -77,6 +77,7 @@ async def test_resigning_leadership_takes_bounded_time_while_all_zookeeper_serve
             await until(lambda: candidates(admin, path) == [])
 
 
+@pytest.mark.extended
 async def test_zookeeper_server_without_quorum_does_not_extend_the_leader_lease(zk, path) -> None:
     """Cover the period in which it still answers reads while the others may elect a new leader."""
     alone, *others = sorted(zk.servers, key=lambda each: each.mode == "leader")

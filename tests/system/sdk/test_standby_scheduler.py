@@ -127,6 +127,7 @@ def test_successor_scheduler_reconciles_the_running_task_before_launching_new_ta
     work.assert_each_ran_once()
 
 
+@pytest.mark.extended
 def test_jobs_run_once_when_schedulers_repeatedly_lose_and_regain_leadership(
     running: Cluster, zk: Ensemble, directory: Path
 ) -> None:

@@ -41,6 +41,7 @@ def batch() -> Iterator[Batch]:
                 yield made
 
 
+@pytest.mark.extended
 def test_slurm_nodes_start_for_queued_jobs_and_stop_when_idle(batch):
     """Check that jobs queue without nodes, then run and release the nodes, repeatedly."""
     server = batch.pid_of("slurmctld")

@@ -44,6 +44,7 @@ class TestPlanAllocatorWithoutAPlan(Contract):
         return PlanAllocator(options)
 
 
+@pytest.mark.extended
 class TestPlanAllocatorWithOneConsumer(Contract):
     def make(self, options: AllocatorOptions) -> Allocator:
         allocator = PlanAllocator(options)
