@@ -206,11 +206,12 @@ main() {
         fingerprint >"$stamp"
         say "ready after $((SECONDS - started)) s"
     fi
-    compile_sources
+    compile_sources &
     if [ "${#packages[@]}" -gt 0 ]; then
         install_test_packages "${packages[@]}"
         install_pymesos
     fi
+    wait
 }
 
 main "$@"
