@@ -54,6 +54,9 @@ suite() {
         "${selection[@]}" "${@:2}"
 }
 
+# pytest lists all remaining temporary directories whenever it creates one.
+in_process_suite() { suite "$@" -o tmp_path_retention_policy=failed >"$scratch/$1.log"; }
+
 # process_suite NAME WORKERS [PYTEST ARGUMENT]...
 process_suite() {
     local workers=$2 parallel=()
@@ -74,6 +77,17 @@ checks() {
     [ "$mode" != all ] || step versions tools/check_versions.sh
 }
 
+# Some tests leave read-only directories.
+remove() { rm -rf "$1" 2>/dev/null || { chmod -R u+rwx "$1" && rm -rf "$1"; }; }
+
+# Remove the work directories of the suites that have passed, which mostly waits for the disk.
+remove_passed() {
+    local file
+    for file in "$scratch"/*.status; do
+        [ "$(<"$file")" != 0 ] || remove "${file%.status}"
+    done
+}
+
 report_coverage() {
     local coverage=.venv/bin/coverage
     $coverage combine --quiet && $coverage html --quiet && $coverage report
@@ -86,10 +100,9 @@ else
     checks >"$scratch/checks.log" &
 fi
 for part in $(seq "$cores"); do
-    suite "unit$part" --part "$part/$cores" tests/unit tests/compat >"$scratch/unit$part.log" &
+    in_process_suite "unit$part" --part "$part/$cores" tests/unit tests/compat &
     # Beside the unit tests, not after them, or a few long ones would be left to run on one core.
-    [ "$mode" = fast ] ||
-        suite "property$part" --part "$part/$cores" tests/property >"$scratch/property$part.log" &
+    [ "$mode" = fast ] || in_process_suite "property$part" --part "$part/$cores" tests/property &
 done
 case $mode in default | all)
     # With a shorter slice than the jobs above, a daemon preempts them when a message arrives.
@@ -97,6 +110,7 @@ case $mode in default | all)
     process_suite process "$workers" tests/system tests/integration --ignore "$HEAVY_TESTS"
     [ "$mode" != all ] || process_suite http "$workers" --transport http "${HTTP_TESTS[@]}"
     wait
+    remove_passed &
     process_suite heavy 1 "$HEAVY_TESTS"
 esac
 wait
@@ -119,7 +133,6 @@ if [ "${#failed[@]}" -gt 0 ]; then
     echo "test: FAILED: ${failed[*]}; logs and work directories are in $scratch" >&2
     exit 1
 fi
-# Some tests leave read-only directories.
-rm -rf "$scratch" 2>/dev/null || { chmod -R u+rwx "$scratch" && rm -rf "$scratch"; }
+remove "$scratch"
 $tested || { echo "test: no tests were selected" >&2; exit $NO_TESTS; }
 echo "test: passed in $SECONDS s"
