@@ -33,7 +33,12 @@ def dask_cluster(cluster, **options):
 
 
 def names(cluster):
-    return {ws.name for ws in list(cluster.scheduler.workers.values())}
+    """Return the workers' names, read on the scheduler's thread, which modifies them."""
+
+    async def read():
+        return {ws.name for ws in cluster.scheduler.workers.values()}
+
+    return cluster.sync(read)
 
 
 def unrepeatable(client, name):
