@@ -6,11 +6,11 @@ set -uo pipefail
 shopt -s extglob
 
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
-python=(.venv/bin/python)
+python=(.venv/bin/python) real_processes=false
 case "${1:-}" in
     fast) profile=fast selection=(-m 'not long and not extended') ;;
-    default) profile=ci selection=(-m 'not extended') ;;
-    all) profile=full selection=(--exec-daemons) ;;
+    default) profile=ci selection=(-m 'not extended') real_processes=true ;;
+    all) profile=full selection=(--exec-daemons) real_processes=true ;;
     coverage) profile=fast selection=(-m 'not extended') python+=(-m coverage run) ;;
     *) echo "usage: $0 fast|default|all|coverage [PYTEST ARGUMENT]..." >&2; exit 2 ;;
 esac
@@ -54,8 +54,17 @@ suite() {
         "${selection[@]}" "${@:2}"
 }
 
-# pytest lists all remaining temporary directories whenever it creates one.
-in_process_suite() { suite "$@" -o tmp_path_retention_policy=failed >"$scratch/$1.log"; }
+# start_parts NAME COUNT DIRECTORY...
+start_parts() {
+    local part
+    for part in $(seq "$2"); do
+        # pytest lists all remaining temporary directories whenever it creates one.
+        suite "$1$part" --part "$part/$2" -o tmp_path_retention_policy=failed "${@:3}" \
+            >"$scratch/$1$part.log" &
+    done
+}
+
+time_slice() { .venv/bin/python tools/time_slice.py $$ "$1"; }
 
 # process_suite NAME WORKERS [PYTEST ARGUMENT]...
 process_suite() {
@@ -80,40 +89,33 @@ checks() {
 # Some tests leave read-only directories.
 remove() { rm -rf "$1" 2>/dev/null || { chmod -R u+rwx "$1" && rm -rf "$1"; }; }
 
-# Remove the work directories of the suites that have passed, which mostly waits for the disk.
-remove_passed() {
-    local file
-    for file in "$scratch"/*.status; do
-        [ "$(<"$file")" != 0 ] || remove "${file%.status}"
-    done
-}
-
 report_coverage() {
     local coverage=.venv/bin/coverage
     $coverage combine --quiet && $coverage html --quiet && $coverage report
 }
 
-.venv/bin/python tools/time_slice.py $$ 30
+time_slice 30
 if [ "$mode" = coverage ]; then
     .venv/bin/coverage erase
 else
     checks >"$scratch/checks.log" &
 fi
-for part in $(seq "$cores"); do
-    in_process_suite "unit$part" --part "$part/$cores" tests/unit tests/compat &
-    # Beside the unit tests, not after them, or a few long ones would be left to run on one core.
-    [ "$mode" = fast ] || in_process_suite "property$part" --part "$part/$cores" tests/property &
-done
-case $mode in default | all)
+case $mode in
+    default) start_parts property $(((cores + 1) / 2)) tests/property ;;
+    all | coverage) start_parts property "$cores" tests/property ;;
+esac
+if $real_processes; then
     # With a shorter slice than the jobs above, a daemon preempts them when a message arrives.
-    .venv/bin/python tools/time_slice.py $$ 6
+    time_slice 6
     process_suite process "$workers" tests/system tests/integration --ignore "$HEAVY_TESTS"
     [ "$mode" != all ] || process_suite http "$workers" --transport http "${HTTP_TESTS[@]}"
-    wait
-    remove_passed &
-    process_suite heavy 1 "$HEAVY_TESTS"
-esac
+    # This takes a while and mostly waits for the disk.
+    [ "$(<"$scratch/process.status")" != 0 ] || remove "$scratch/process" &
+    time_slice 30
+fi
+start_parts unit $((cores + 1)) tests/unit tests/compat
 wait
+! $real_processes || process_suite heavy 1 "$HEAVY_TESTS"
 cat "$scratch"/*.log
 [ "$mode" != coverage ] || step coverage report_coverage
 
