@@ -366,6 +366,13 @@ class Book:
             holding = Holding(scalars, account.meter.cost(scalars))
         self._replace(agent_id, pair, holding)
 
+    def release(self, agent_id: str, pair: Pair, scalars: Mapping[str, int]) -> None:
+        """Subtract resources from a holding, leaving what is prepaid available to its framework."""
+        account = self.accounts[agent_id]
+        if (known := account.holdings.get(pair)) is not None:
+            left = _combined(known.scalars, scalars, -1)
+            self._replace(agent_id, pair, Holding(left, account.meter.cost(left), known.prepaid))
+
     def prepay(self, agent_id: str, pair: Pair, scalars: Mapping[str, int]) -> None:
         """Charge for resources that a framework takes later, as far as the hard rules allow."""
         account, leaf = self.accounts[agent_id], self.leaf(pair[1])

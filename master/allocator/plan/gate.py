@@ -81,7 +81,10 @@ class PlanGate:
     def release(self, agent_id: str, tenant: Tenant, sign: int = 1) -> None:
         self._inner.release(agent_id, tenant, sign)
         pair = tenant.framework_id, tenant.role
-        self._book(agent_id).charge(agent_id, pair, tenant.resources.scalars, -sign)
+        if pair == self._pair and sign > 0:
+            self._book(agent_id).release(agent_id, pair, tenant.resources.scalars)
+        else:
+            self._book(agent_id).charge(agent_id, pair, tenant.resources.scalars, -sign)
 
     def protects(self, tenant: Tenant) -> bool:
         if self._inner.protects(tenant):
