@@ -28,7 +28,7 @@ from __future__ import annotations
 
 import math
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final, Protocol, TypeAlias
 
@@ -558,10 +558,11 @@ class Allocator(ABC):
         """
         return []
 
-    def set_preempting(self, agent_id: str, preempting: bool) -> None:
-        """Record whether a transaction waits for preempted tasks on an agent (default: ignore).
+    def set_preempting(self, agent_id: str, claimants: Collection[tuple[str, str]]) -> None:
+        """Record whose transactions wait for preempted tasks on an agent (default: ignore).
 
-        What they free is meant for the transaction, and must not be held for their framework.
+        `claimants` has (framework ID, role) pairs. What the victims free is meant for them, so it
+        must not be held for the victims, and nothing else should be revoked for them meanwhile.
         """
         return
 

@@ -367,12 +367,11 @@ class Engine(Allocator):
             [grant], lambda pair: subtract(self.revoker.allocated_to(view, pair), claimed)
         )
 
-    def set_preempting(self, agent_id: str, preempting: bool) -> None:
-        agents = self.revoker.replacements.preempting
-        if preempting:
-            agents.add(agent_id)
+    def set_preempting(self, agent_id: str, claimants: Collection[tuple[str, str]]) -> None:
+        if claimants:
+            self.revoker.preempting[agent_id] = claimants
         else:
-            agents.discard(agent_id)
+            self.revoker.preempting.pop(agent_id, None)
 
     def reduced(self) -> list[tuple[Revocation, Revocation]]:
         return self.revoker.progress.reduced()

@@ -349,6 +349,7 @@ class Reclaimer(Revoker):
         """Update how long each claim has waited, and return the groups in which it is due."""
         deficits, due = {}, dict[Contender, list[str]]()
         floors = {name: Floors(state.books[name], each) for name, each in state.surveys.items()}
+        preemptors = self._preemptors()
         for book, one, prices in _claimants(state, now_s):
             key = book.group.name, one
             deficit = deficits[key] = self._deficits.get(key) or _Deficit(now_s)
@@ -365,7 +366,7 @@ class Reclaimer(Revoker):
                 deficit.since_s = deficit.since_s if was_claim else now_s
             elif (due_s := self._claim_due_s(book, one, deficit)) > now_s:
                 self._check_s = min(self._check_s, due_s)
-            elif not self.backoff_s(one, now_s):
+            elif not self.backoff_s(one, now_s) and one not in preemptors:
                 due.setdefault(one, []).append(key[0])
         self._deficits = deficits
         state.stuck &= deficits.keys()

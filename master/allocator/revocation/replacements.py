@@ -28,8 +28,6 @@ class Replacements:
         self._holds = holds
         self._can_host = can_host
         self._allocated: dict[Contender, Quantities] = {}
-        # Agents on which a transaction waits for what its victims free.
-        self.preempting: set[str] = set()
 
     def released(
         self, view: ClusterView, contenders: Collection[Contender]
@@ -61,8 +59,6 @@ class Replacements:
             for agent_id in agent_ids:
                 if not any(covers(left, bundle.resources.scalars) for bundle in bundles):
                     break
-                if agent_id in self.preempting:
-                    continue
                 if kept := self._fill(view, contender, agent_id, bundles, left):
                     pair = contender.framework_id, contender.role
                     yield Hold(

@@ -116,8 +116,10 @@ class Revoker:
         self.unadmitted: Collection[str] = ()
         self.progress = Progress(options)
         self.large_work = LargeWork(options, agents, self.progress.holds)
-        self.replacements = Replacements(self.progress.holds, self._can_host)
+        self._replacements = Replacements(self.progress.holds, self._can_host)
         self.due_offers = DueOffers(roster)
+        # By agent, the frameworks whose transactions wait for what their victims free.
+        self.preempting: dict[str, Collection[Pair]] = {}
         # Declared needs, by framework and role.
         self._demands: dict[str, dict[str, Demand]] = {}
         # Includes former roles, under which a framework may still have tasks.
@@ -282,13 +284,14 @@ class Revoker:
         is_raced = claimant is not None or bool(self.progress.holds.waiting)
         released = {
             one: amounts
-            for one, amounts in self.replacements.released(view, contenders).items()
+            for one, amounts in self._replacements.released(view, contenders).items()
             if one is not claimant and (is_raced or not one.contending)
         }
         if released and agent_ids and not self._turn_needs_headroom():
             waiting = self.waiting_needs(view, _ignore)
             policy = self.hold_policy(view, _ignore)
-            for hold in self.replacements.holds(view, now_s, released, waiting, agent_ids, policy):
+            agent_ids = [each for each in agent_ids if each not in self.preempting]
+            for hold in self._replacements.holds(view, now_s, released, waiting, agent_ids, policy):
                 self.progress.track(hold, (), now_s)
 
     def _turn_needs_headroom(self) -> bool:
@@ -479,6 +482,7 @@ class Revoker:
             for one, unmet in lacking.items()
             if self._is_due(one, now_s) and not self._is_covered(one, unmet)
         }
+        due -= self._preemptors()
         if not due:
             return []
         wanted = ((one, *each) for one in lacking if one in due for each in lacking[one].items())
@@ -520,6 +524,11 @@ class Revoker:
             self._round_s = now_s
             self.progress.note_baselines(partial(self.allocated_to, view))
         return found
+
+    def _preemptors(self) -> set[Contender]:
+        """Return the contenders for which a round would duplicate their own preemptions."""
+        pairs = {pair for claimants in self.preempting.values() for pair in claimants}
+        return {one for pair in pairs if (one := self._roster.contender(*pair)) is not None}
 
     def _claim_of(self, one: Contender, scope: Scope) -> Claim:
         waited_s = self._now_s - self._shortfalls[one.framework_id, one.role].since_s

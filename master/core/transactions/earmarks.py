@@ -104,7 +104,7 @@ def begin(c: Cluster, pending: PendingCommit, earmarks: Iterable[Earmark], now: 
         history.pending_tasks.update(dict.fromkeys(earmark.tasks, earmark))
         c.transactions.earmarks.setdefault(earmark.agent_id, []).append(earmark)
         if earmark.revocations:
-            c.allocator.set_preempting(earmark.agent_id, True)
+            _report_preemptors(c, earmark.agent_id)
         c.recheck_earmarks(earmark.agent_id, now)
         pending.result.pending += len(earmark.tasks)
     pending.incomplete.update(pending.earmarks)
@@ -295,16 +295,23 @@ def _remove(c: Cluster, earmark: Earmark, now: Now, *, hand_over: bool = False) 
     queue.remove(earmark)
     if not queue:
         del state.earmarks[agent_id]
-        c.allocator.set_preempting(agent_id, False)
         state.touched.pop(agent_id, None)
         c.timers.cancel(("earmarks", agent_id))
     _release(c, earmark, now)
     heir = next((each for each in queue if hand_over and lacking(c, each)), None)
     if heir is not None:
         heir.revocations += earmark.revocations
-        return
-    for active in earmark.revocations:
-        revocation.call_off(c, active, now)
+    else:
+        for active in earmark.revocations:
+            revocation.call_off(c, active, now)
+    if earmark.revocations:
+        _report_preemptors(c, agent_id)
+
+
+def _report_preemptors(c: Cluster, agent_id: str) -> None:
+    """Tell the allocator whose earmarks on an agent have victims."""
+    commits = (e.commit for e in c.transactions.earmarks.get(agent_id, ()) if e.revocations)
+    c.allocator.set_preempting(agent_id, {(each.framework_id, each.role) for each in commits})
 
 
 def _report(c: Cluster, pending: PendingCommit, now: Now) -> None:
