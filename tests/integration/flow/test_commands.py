@@ -116,7 +116,16 @@ def test_missing_ortools_fails_with_an_install_hint():
 def test_flow_scheduler_queue_preempts_explains_waiting_tasks_and_rejects_invalid_jobs(
     cluster, tmp_path
 ):
+    cluster.wait_until(lambda: not cluster.used())
     with Service(cluster, tmp_path) as service:
+        # This job comes first, because the scheduler sees freed resources only after a delay.
+        (tmp_path / "job.toml").write_text(example("toml"))
+        waited = service.cli("submit", "--wait", "-f", str(tmp_path / "job.toml"))
+        assert (waited.code, waited.err) == (0, "")
+        job = waited.out.decode().strip()
+        assert [task["host"] for task in service.json("status", job)["tasks"]] == ["node1", "node3"]
+        assert cluster.cli("logs", f"{job}.1").out == b"scanning part-1\n"
+
         low = service.submit("-n", "6", "--restartable", "--name", "low", "sleep 1000")
         service.wait_for(low, *["running"] * 6)
 
@@ -136,20 +145,13 @@ def test_flow_scheduler_queue_preempts_explains_waiting_tasks_and_rejects_invali
         assert "none of 3 agents has cpus:1;mem:128 free (3 lack cpus)" in text
         assert "last event: preempted on node3" in text
         assert service.json("explain", f"{urgent}.0")["costs"]["arc"] == 0
-        assert re.search(r"low-1 +running +0 +2 +4 +0 +0", service.cli("status").out.decode())
+        assert re.search(r"low-2 +running +0 +2 +4 +0 +0", service.cli("status").out.decode())
         assert "preempted on node3" in service.cli("status", low).out.decode()
 
         (tmp_path / "go").touch()
         service.wait_for(low, *["running"] * 6)
-        assert service.cli("kill", low).out == b"low-1: stopping\n"
+        assert service.cli("kill", low).out == b"low-2: stopping\n"
         assert service.wait(low) == 128 + signal.SIGTERM
-
-        (tmp_path / "job.toml").write_text(example("toml"))
-        waited = service.cli("submit", "--wait", "-f", str(tmp_path / "job.toml"))
-        assert (waited.code, waited.err) == (0, "")
-        job = waited.out.decode().strip()
-        assert [task["host"] for task in service.json("status", job)["tasks"]] == ["node1", "node3"]
-        assert cluster.cli("logs", f"{job}.1").out == b"scanning part-1\n"
     assert not cluster.operator.frameworks().frameworks
 
 
