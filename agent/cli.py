@@ -29,7 +29,7 @@ _NEEDS: Final = {
     "cgroups-limit-swap": ("cgroups",),
     "cgroups-io-max": ("cgroups",),
     "container-disk-": ("disk",),
-    "network-": ("network",),
+    "network-range": ("network",),
     "docker-": ("docker",),
 }
 

@@ -90,12 +90,18 @@ def test_mesos_style_setting_sets_the_matching_flag(line, field, value):
         ("agent --resources=memory(a):5", "did you mean 'mem'"),
         ("agent --isolation=cgroups/net_cls", "cgroups/net_cls"),
         ("agent --cgroups_enable_cfs", "no effect"),
+        ("agent --network-range=10.9.0.0/24", "no effect"),
     ],
 )
 def test_ignored_or_risky_setting_produces_a_warning(line, warning):
     _, warnings = load(line)
     assert warning in warnings
     assert "hunter2" not in warnings
+
+
+@pytest.mark.parametrize("flag", ["speed=1000", "interface=lo", "sample-interval=7s"])
+def test_network_measurement_flag_does_not_warn_without_network_isolation(flag):
+    assert load(f"agent --network-{flag}")[1] == load("agent")[1]
 
 
 @pytest.mark.parametrize(
