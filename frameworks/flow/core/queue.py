@@ -234,7 +234,8 @@ class Queue:
 
     def _on_exit(self, task: Task, status: TaskStatus, now_s: float) -> None:
         if status.state == TASK_FINISHED:
-            self._finish(task, Exit.OK, task.note)
+            note = "finished before it could be preempted or moved" if task.evicted else task.note
+            self._finish(task, Exit.OK, note)
             return
         spec, ran = task.job.spec, task.ran or status.HasField("exit_status")
         note = f"{describe_status(status)} (on {task.hostname})"

@@ -157,6 +157,7 @@ def test_preemption_victim_that_finishes_first_is_not_rerun(cell):
     cell.end("low.0")
     cell.settle()
     assert (list(cell.running), low.exit_code) == (["urgent.0"], 0)
+    assert low.tasks[0].note == "finished before it could be preempted or moved"
 
 
 def test_job_can_be_killed_while_its_launch_transaction_is_in_flight(cell):
