@@ -1,6 +1,7 @@
 """The fake cluster, running typical user-written frameworks."""
 
 import threading
+from contextlib import contextmanager
 from typing import Any
 
 import pytest
@@ -20,36 +21,57 @@ from mesos_py.testing.builders import make_framework, make_task
 from mesos_py.testing.fake_cluster import FINISHES, FakeCluster
 from mesos_py.transport.rpc import LinkTimeouts
 from mesos_py.v1.types_pb2 import TaskStatus
+from tests.kit.waiting import until
 
 TIMEOUT_S = 60
+JOBS = [f"t{n}" for n in range(50)]
 NEED = Resources.of(cpus=1, mem=16)
 AGENTS = {"a1": Resources.of(cpus=2, mem=64), "a2": Resources.of(cpus=2, mem=64)}
 QUICK = LinkTimeouts(backoff_first_s=0.01, backoff_cap_s=0.02)
 
 
 class Batch(Scheduler):
-    """Scheduler that runs each task until it finishes, then stops."""
+    """Scheduler that runs each job until it finishes, with a new task ID for every attempt."""
 
-    def __init__(self, count):
-        self.waiting = [f"t{n}" for n in range(count)]
+    def __init__(self):
+        self.waiting = [(job, 0) for job in JOBS]
+        self.running = {}
         self.finished = []
         self.states = []
+        self.done = threading.Event()
 
     def resource_offers(self, driver, offers):
         placed, self.waiting = match_offers(offers, self.waiting, lambda _: NEED)
         for offer, chosen in placed:
-            driver.launch_tasks(offer, [make_task(t, resources=NEED) for t in chosen])
+            attempts = {f"{job}.{attempt}": (job, attempt) for job, attempt in chosen}
+            self.running.update(attempts)
+            driver.launch_tasks(offer, [make_task(t, resources=NEED) for t in attempts])
 
     def status_update(self, driver, status):
         task_id = status.task_id.value
         self.states.append((task_id, status.state))
+        # Reconciliation can report the end of a task more than once.
+        if not is_terminal(status.state) or task_id not in self.running:
+            return
+        job, attempt = self.running.pop(task_id)
         if status.state == TASK_FINISHED:
-            self.finished.append(task_id)
-        elif is_terminal(status.state):
-            self.waiting.append(task_id)
+            self.finished.append(job)
+        else:
+            self.waiting.append((job, attempt + 1))
             driver.set_needs_offers(True)
-        if len(self.finished) == 50:
-            driver.stop()
+        if not self.waiting and not self.running:
+            self.done.set()
+
+
+@contextmanager
+def running(cluster, scheduler):
+    driver = SchedulerDriver(scheduler, make_framework(), cluster.address, timeouts=QUICK)
+    driver.start()
+    try:
+        yield
+    finally:
+        driver.stop()
+        assert driver.join(TIMEOUT_S)
 
 
 def run(cluster, scheduler):
@@ -59,42 +81,34 @@ def run(cluster, scheduler):
 
 
 def test_fifty_tasks_finish_on_a_cluster_with_four_slots():
-    scheduler = Batch(50)
-    with FakeCluster(AGENTS) as cluster:
-        run(cluster, scheduler)
-    assert sorted(scheduler.finished) == sorted(f"t{n}" for n in range(50))
+    scheduler = Batch()
+    with FakeCluster(AGENTS) as cluster, running(cluster, scheduler):
+        assert scheduler.done.wait(TIMEOUT_S)
+    assert sorted(scheduler.finished) == sorted(JOBS)
     assert {agent_id for _, agent_id in cluster.launched} == {"a1", "a2"}
-    assert [state for task_id, state in scheduler.states if task_id == "t7"] == list(FINISHES)
+    assert [state for task_id, state in scheduler.states if task_id == "t7.0"] == list(FINISHES)
 
 
 @pytest.mark.long
 def test_all_tasks_finish_despite_failures_and_disconnects():
-    failures = {f"t{n}" for n in range(0, 50, 7)}
+    failures = set(JOBS[::7])
 
     def outcome(info):
-        if info.task_id.value in failures:
-            failures.discard(info.task_id.value)
+        if (job := info.task_id.value.partition(".")[0]) in failures:
+            failures.discard(job)
             return (TASK_RUNNING, TASK_FAILED)
         return FINISHES
 
-    scheduler = Batch(50)
-    with FakeCluster(AGENTS, outcome) as cluster:
-        driver = SchedulerDriver(scheduler, make_framework(), cluster.address, timeouts=QUICK)
-        driver.start()
+    scheduler = Batch()
+    with FakeCluster(AGENTS, outcome) as cluster, running(cluster, scheduler):
         for count in range(1, 4):
             cluster.wait_for_subscription(count)
-            if not driver.join(0):
-                try:
-                    cluster.cut()
-                except AssertionError:
-                    break  # already finished
+            cluster.cut()
+        cluster.wait_for_subscription(4)
         # Heartbeats trigger the reconciliation of launches that the master may have lost.
-        while not driver.join(0.05):
-            try:
-                cluster.heartbeat()
-            except AssertionError:
-                continue
-    assert sorted(set(scheduler.finished)) == sorted(f"t{n}" for n in range(50))
+        until(lambda: cluster.heartbeat() or scheduler.done.is_set(), TIMEOUT_S)
+    assert sorted(scheduler.finished) == sorted(JOBS)
+    assert not failures
 
 
 class Holder(Scheduler):
