@@ -134,12 +134,16 @@ class FakeCluster(FakeMaster):
             agent.free = agent.free + resources
             agent.offer_id = None
 
+    def _answer_offer(self, agent: _Agent) -> None:
+        # The scheduler cannot have refused resources that were freed after the offer was made.
+        agent.refused = not agent.free
+        self._reclaim_offer(agent)
+
     def _decline(self, offer_ids: list[str]) -> None:
         for offer_id in offer_ids:
             if offer_id in self._offered:
-                agent = self._agents[self._offered[offer_id][0]]
-                self._reclaim_offer(agent)
-                agent.refused = True
+                self._answer_offer(self._agents[self._offered[offer_id][0]])
+        self._offer()
 
     def _accept(self, accept: Call.Accept) -> None:
         offer_ids = [item.value for item in accept.offer_ids]
@@ -147,8 +151,7 @@ class FakeCluster(FakeMaster):
         if known:
             agent_id = self._offered[offer_ids[0]][0]
             agent = self._agents[agent_id]
-            self._reclaim_offer(agent)
-            agent.refused = True
+            self._answer_offer(agent)
         for operation in accept.operations:
             for info in operation.launch.task_infos:
                 if not known:
@@ -158,6 +161,7 @@ class FakeCluster(FakeMaster):
                     self._launch(info, agent_id, agent)
                 except MesosPyError as error:
                     self._report_lost(info, error.message)
+        self._offer()
 
     # ---- Tasks ---------------------------------------------------------------
 

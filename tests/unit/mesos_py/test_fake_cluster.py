@@ -1,5 +1,6 @@
 """The fake cluster, running typical user-written frameworks."""
 
+import queue
 import threading
 from contextlib import contextmanager
 from typing import Any
@@ -185,3 +186,28 @@ def test_fake_cluster_raises_assertion_error_without_a_client_or_before_start():
             cluster.wait_for(1, timeout_s=0)
     with pytest.raises(AssertionError, match="with"):
         FakeCluster({}).heartbeat()
+
+
+@pytest.mark.parametrize("accepts", [False, True])
+def test_resources_freed_during_an_outstanding_offer_are_offered_after_its_answer(accepts):
+    offered, ended = queue.Queue(), threading.Event()
+
+    class Collector(Scheduler):
+        def resource_offers(self, driver, offers):
+            offered.put((driver, *offers))
+
+        def status_update(self, driver, status):
+            if is_terminal(status.state):
+                ended.set()
+
+    agents = {"a1": NEED + NEED}
+    with FakeCluster(agents, lambda _: [TASK_RUNNING]) as cluster, running(cluster, Collector()):
+        driver, whole = offered.get(timeout=TIMEOUT_S)
+        driver.launch_tasks(whole, [make_task("first", resources=NEED)])
+        driver.set_needs_offers(True)
+        _, rest = offered.get(timeout=TIMEOUT_S)
+        driver.kill_task("first")
+        assert ended.wait(TIMEOUT_S)
+        driver.launch_tasks(rest, [make_task("second", resources=NEED)] if accepts else [])
+        _, freed = offered.get(timeout=TIMEOUT_S)
+    assert Resources.from_proto("offer", freed.resources) == (NEED if accepts else NEED + NEED)
