@@ -2816,7 +2816,8 @@ class TaskStatus(_message.Message):
     """A 16-byte RFC 4122 UUID, set if and only if the update must be acknowledged."""
     not_on_agent: _builtins.bool
     """Set in a reconciliation answer if the agent is registered but does not have the task. Without
-    PARTITION_AWARE, the state is TASK_LOST both for this and for a lost agent.
+    PARTITION_AWARE, the state is TASK_LOST both for this and for a lost agent. Also set when an
+    unhealthy agent returns a launch that it did not start.
     """
     @_builtins.property
     def task_id(self) -> Global___TaskID: ...
@@ -5270,3 +5271,28 @@ class NetworkUsage(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___NetworkUsage: _TypeAlias = NetworkUsage  # noqa: Y015
+
+@_typing.final
+class AgentProblem(_message.Message):
+    """A failing health check of an agent. Specific to mesos-py."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    CHECK_FIELD_NUMBER: _builtins.int
+    MESSAGE_FIELD_NUMBER: _builtins.int
+    check: _builtins.str
+    """"work_dir", "disk_space", "inodes", "launcher", "docker", "launches" or "script"."""
+    message: _builtins.str
+    def __init__(
+        self,
+        *,
+        check: _builtins.str = ...,
+        message: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["check", b"check", "message", b"message"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___AgentProblem: _TypeAlias = AgentProblem  # noqa: Y015

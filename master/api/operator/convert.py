@@ -75,6 +75,8 @@ def agent_message(c: Cluster, agent: Agent) -> op.Response.GetAgents.Agent:
         state=state,
         running_tasks=sum(_is_active_task(c, *key) for key in agent.tasks),
     )
+    for check, text in agent.problems.items():
+        message.problems.add(check=check, message=text)
     if (current := security_policy.is_current(c, agent)) is not None:
         message.security_policy_current = current
     if agent.policy is not None and agent.policy.digest:

@@ -472,6 +472,8 @@ class Agent:
     network: pb.NetworkUsage | None = None
     # None if the agent does not report it.
     policy: PolicyStatus | None = None
+    # Its failing health checks: name -> message.
+    problems: dict[str, str] = field(default_factory=dict)
     # The cores and MB that its containers used at its last ping reply.
     usage: tuple[float, float] | None = None
     # Both are set by `set_info`. A message object would take ten times the memory.
@@ -510,7 +512,11 @@ class Agent:
             return "the agent is deactivated by an operator"
         if self.leaving:
             return "the agent is unresponsive or shutting down"
-        return "" if self.connected else "the agent is disconnected"
+        if not self.connected:
+            return "the agent is disconnected"
+        if self.problems:
+            return f"the agent is unhealthy: {'; '.join(self.problems.values())}"
+        return ""
 
     @property
     def connected(self) -> bool:
