@@ -58,6 +58,8 @@ nav:
       - operations/backup.md
       - operations/maintenance.md
       - operations/monitoring.md
+      - operations/agent-health.md
+      - operations/history.md
       - operations/troubleshooting.md
       - operations/simulator.md
       - operations/isolation.md

@@ -49,6 +49,8 @@ SECTIONS: Final[dict[str, dict[str, str]]] = {
         "offers": "List outstanding offers.",
         "roles": "List roles or change their weights, guarantees and limits.",
         "explain": "Explain why a framework, task or role is waiting.",
+        "usage": "Report allocated CPU, memory and GPU hours.",
+        "doctor": "Check a host or cluster and say what to fix.",
     },
     "Other": {
         "simulate": "Compare scheduler architectures or replay a trace in virtual time.",
