@@ -10,6 +10,7 @@ import os
 import random
 import signal
 import socket
+from collections.abc import Coroutine
 from typing import TYPE_CHECKING, Final
 
 import grpc.aio
@@ -24,11 +25,12 @@ from agent.api.files import FileService
 from agent.api.http.flags import executor_ip
 from agent.api.http.sandboxes import SandboxFiles
 from agent.api.http.server import AgentHttp
+from agent.api.http.waiting import waiting_server
 from agent.api.master_link import MasterLink
 from agent.api.metrics import PREFIX, StartupInfo, serve_operator_api, usage_reader
 from agent.api.shell import WRITE_RETRY_S, Shell
 from agent.api.v0.metrics import RecoveryStats
-from agent.checkpoint import cleanup
+from agent.checkpoint import cleanup, clones
 from agent.checkpoint.store import Checkpoint, CheckpointUnwritable, DiskFull, boot_id
 from agent.containers import containerizers
 from agent.containers.credentials import ExecutorCredentials
@@ -38,13 +40,16 @@ from agent.containers.probe_routing import create_prober
 from agent.containers.router import Router
 from agent.containers.warden.server import OnAgentLoss
 from agent.core.agent import AgentCore
-from agent.core.recovery import SavedContainer, require_compatible
+from agent.core.recovery import SavedContainer, agent_record, require_compatible
 from agent.core.state.agent_state import Settings
 from agent.core.tasks.nested import NestedPolicy
 from agent.default_executor.program import command_line, python_path
 from agent.executor_key import ExecutorSigner, load_key
 from agent.fetcher.fetcher import Fetcher
 from agent.flags import AgentFlags
+from agent.health.disk import Disk
+from agent.health.monitor import HealthMonitor, Host
+from agent.health.processes import ProcessChecks, check_script
 from agent.ids import RandomIds
 from agent.isolation import base as isolation
 from agent.isolation.runner import IsolatorRunner
@@ -101,6 +106,8 @@ class AgentDaemon:
         self._failure: MesosPyError | None = None
         self._created = SystemClock().now()
         self._recovery = RecoveryStats()
+        self._metrics = Metrics(prefix=PREFIX)
+        self._metrics.report_version()
         self._stop_requests = 0
         # Whether to leave tasks running on exit.
         self._keep_tasks = False
@@ -133,6 +140,8 @@ class AgentDaemon:
             raise InvalidValue("enforce-container-disk-quota", "true", reason)
         containerizers.check(flags.containerizers)
         check_interface(flags.network_interface)
+        if flags.health_script is not None:
+            check_script(flags.health_script)
         async with contextlib.AsyncExitStack() as stack:
             self._guard = security.make_guard(flags)
             stack.callback(self._guard.close)
@@ -143,6 +152,7 @@ class AgentDaemon:
             stack.push_async_callback(detector.close)
             stack.callback(DirectoryLock(self.work_dir).release)
             self._resources = offered(flags.resources, self.work_dir, flags.default_role)
+            self._health = HealthMonitor(Disk(self.work_dir, flags), flags, self._metrics)
             if (checkpoint := await self._open_checkpoint()) is None:
                 return
             self._checkpoint = checkpoint
@@ -183,15 +193,25 @@ class AgentDaemon:
 
     async def _open_checkpoint(self) -> Checkpoint | None:
         """Open the checkpoint, waiting while the disk is full. Return None if told to exit."""
-        while not self._keep_tasks:
-            try:
-                return Checkpoint(self.work_dir)
-            except DiskFull as error:
-                if self._stop_requests:
-                    # The tasks cannot be stopped without their records.
-                    raise
-                log.error("checkpoint cannot be written; the agent waits", error=error)
-            await asyncio.wait([self.ended], timeout=WRITE_RETRY_S)
+        self._health.check_space()
+        if self._health.disk.is_short:
+            self._health.disk.release_reserve()
+        async with contextlib.AsyncExitStack() as stack:
+            waiting = False
+            while not self._keep_tasks:
+                try:
+                    return Checkpoint(self.work_dir)
+                except DiskFull as error:
+                    if self._stop_requests:
+                        # The tasks cannot be stopped without their records.
+                        raise
+                    if not waiting:
+                        waiting = True
+                        log.error("checkpoint cannot be written; the agent waits", error=error)
+                        server = waiting_server(error.reason, self._metrics, self._guard)
+                        await server.start(self.flags.ip, self.flags.http_port)
+                        stack.push_async_callback(server.close)
+                await asyncio.wait([self.ended], timeout=WRITE_RETRY_S)
         return None
 
     def _set_up_logins(self) -> None:
@@ -226,8 +246,7 @@ class AgentDaemon:
         executor_server = ExecutorServer(self.work_dir)
         on_loss = OnAgentLoss.WAIT if flags.tasks_on_exit == "keep" else OnAgentLoss.KILL
         stack.push_async_callback(executor_server.close)
-        metrics = Metrics(prefix=PREFIX)
-        metrics.report_version()
+        metrics = self._metrics
         sandboxes, sandbox_files = self._sandboxes(stack, metrics)
         http = await self._http(stack, sandbox_files, metrics)
         info.http_port = flags.advertise_http_port or http.port
@@ -238,7 +257,9 @@ class AgentDaemon:
         )
         core, saved, volumes = self._core(settings, info, metrics)
         sandbox_files.user_of = core.user_of
-        shell = self._shell = Shell(core, SystemClock(), metrics, self._checkpoint, self, sandboxes)
+        shell = self._shell = Shell(
+            core, SystemClock(), metrics, self._checkpoint, self, sandboxes, self._health
+        )
         stack.callback(shell.close)
         files = FileService(
             work_dir,
@@ -292,6 +313,7 @@ class AgentDaemon:
         agent_pb2_grpc.add_AgentFilesServicer_to_server(files, server)
         await server.start()
         self._started = True
+        self._start_health(stack, core, launcher, link, sandboxes)
         self._start_link(stack, link, UsageCollector(core.state, used, SystemClock()))
         listening = Listening(flags.ip, self.port, http.port)
         check = warn_if_unreachable(
@@ -299,13 +321,45 @@ class AgentDaemon:
         )
         stack.push_async_callback(_cancel_and_wait, asyncio.create_task(check))
 
+    def _start_health(
+        self,
+        stack: contextlib.AsyncExitStack,
+        core: AgentCore,
+        launcher: Launcher,
+        link: MasterLink,
+        sandboxes: SandboxManager,
+    ) -> None:
+        health = self._health
+
+        def changed() -> None:
+            link.report_health(health.problems)
+            core.on_health(health.reason)
+            sandboxes.set_urgent(health.disk.is_short)
+
+        checks = ProcessChecks(launcher, self.work_dir).by_name(self.flags.health_script)
+        if self._docker is not None:
+            checks["docker"] = self._docker.check
+        host = Host(checks, lambda: self._agent_id, launcher.replace_warden, changed)
+        self._run_essential(stack, "health monitor", health.run(host))
+
+    def _run_essential(
+        self, stack: contextlib.AsyncExitStack, name: str, work: Coroutine[None, None, None]
+    ) -> None:
+        """Run a background task whose failure makes the agent exit."""
+
+        def ended(task: asyncio.Task[None]) -> None:
+            if not task.cancelled() and (error := task.exception()) is not None:
+                self._fail(InternalError(f"{name}: {type(error).__name__}: {error}"))
+
+        task = asyncio.create_task(work)
+        task.add_done_callback(ended)
+        stack.push_async_callback(_cancel_and_wait, task)
+
     def _start_link(
         self, stack: contextlib.AsyncExitStack, link: MasterLink, usage: UsageCollector
     ) -> None:
         """Start connecting to the master and sampling the usage to report to it."""
-        linking = asyncio.create_task(link.run())
-        linking.add_done_callback(self._link_ended)
-        stack.push_async_callback(_cancel_and_wait, linking)
+        self._run_essential(stack, "link to the master", link.run())
         flags = self.flags
         if interval_s := flags.usage_sample_interval_s:
             totals = asyncio.create_task(report_totals(usage, interval_s, link.report_usage))
@@ -380,6 +434,7 @@ class AgentDaemon:
             executor_reregistration_timeout_s=flags.executor_reregistration_timeout_s,
             recovery_timeout_s=flags.recovery_timeout_s if flags.tasks_on_exit == "keep" else 0.0,
             boot_id=boot_id(),
+            origin=clones.origin_of(self.work_dir),
             provided=isolation.provided(isolation.resolve(flags.isolation))
             | containerizers.provided(flags.containerizers),
             default_executor=command_line(
@@ -406,7 +461,10 @@ class AgentDaemon:
         self, core: AgentCore, info: pb.AgentInfo, store: VolumeStore
     ) -> list[SavedContainer]:
         now = SystemClock().now()
-        restored = core.restore(self._checkpoint.read(), now)
+        records = self._checkpoint.read()
+        clones.require_no_local_original(self.work_dir, agent_record(records))
+        restored = core.restore(records, now)
+        clones.require_unmarked(self.work_dir, core.state.agent_id)
         for text in restored.damaged:
             log.error("damaged record", record=text)
         self._recovery.errors = len(restored.damaged)
@@ -503,10 +561,8 @@ class AgentDaemon:
         if not self.ended.done():
             self.ended.set_result(None)
 
-    def _link_ended(self, linking: asyncio.Task[None]) -> None:
-        if not linking.cancelled() and (error := linking.exception()) is not None:
-            log.error("master link failed", error=error)
-            self._fail(InternalError(f"link to the master: {type(error).__name__}: {error}"))
+    def refused_as_clone(self, reason: str) -> None:
+        self._fail(clones.mark(self.work_dir, self._agent_id, reason))
 
     def _fail(self, error: MesosPyError) -> None:
         """Exit because of a fatal error, which `close` then raises."""

@@ -6,13 +6,14 @@ import asyncio
 import contextlib
 import copy
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Final, Protocol
 
 from agent.usage.network_rates import should_report
 from mesos_py.base.address import Address, parse_address
 from mesos_py.election import Backoff, Detector, Patience, rest
 from mesos_py.errors import (
+    AlreadyExists,
     Forbidden,
     InvalidValue,
     MesosPyError,
@@ -31,7 +32,7 @@ from mesos_py.transport.grpc_stream import RpcConversation
 from mesos_py.transport.rpc import LINK_TIMEOUTS, LinkTimeouts
 from mesos_py.v1 import agent_pb2, security_pb2
 from mesos_py.v1.agent_pb2_grpc import AgentServiceStub
-from mesos_py.v1.types_pb2 import NetworkUsage
+from mesos_py.v1.types_pb2 import AgentProblem, NetworkUsage
 
 log = logs.get("agent.link")
 
@@ -56,7 +57,7 @@ class LinkEvents(Protocol):
     """Handler for master link events. Its methods are called on the event loop."""
 
     async def may_register(self) -> None:
-        """Wait until the reservations that `register_call` will report are checkpointed."""
+        """Wait until the agent's health is known and its reservations are checkpointed."""
         ...
 
     def register_call(self) -> Call:
@@ -76,6 +77,10 @@ class LinkEvents(Protocol):
 
     def refused_permanently(self, reason: str, *, shut_down: bool) -> None:
         """Handle a permanent rejection. If `shut_down` is set, all tasks must be killed."""
+        ...
+
+    def refused_as_clone(self, reason: str) -> None:
+        """Handle a permanent rejection because another running agent has the same id."""
         ...
 
 
@@ -124,6 +129,9 @@ class MasterLink:
         self._network_reported: NetworkUsage | None = None
         self._master_accepts_network = False
         self._usage: Call.Usage | None = None
+        # The failing health checks, and those last sent, or None if the master takes no updates.
+        self._problems: list[AgentProblem] = []
+        self._problems_reported: list[AgentProblem] | None = None
 
     def send(self, call: Call) -> bool:
         """Queue a call for the master. Return False if it was dropped for lack of a connection."""
@@ -160,6 +168,17 @@ class MasterLink:
             update = Call.UpdateNetwork(usage=usage)
             if self.send(Call(type=Call.UPDATE_NETWORK, update_network=update)):
                 self._network_reported = usage
+
+    def report_health(self, problems: Mapping[str, str]) -> None:
+        """Record the messages of the failing health checks, and send them if they have changed."""
+        self._problems = [AgentProblem(check=name, message=text) for name, text in problems.items()]
+        self._report_health()
+
+    def _report_health(self) -> None:
+        if self._problems_reported not in (None, self._problems) and not self._closing:
+            update = Call.UpdateHealth(problems=self._problems)
+            if self.send(Call(type=Call.UPDATE_HEALTH, update_health=update)):
+                self._problems_reported = self._problems
 
     def _report_policy(self) -> None:
         status = self._policy.status
@@ -200,6 +219,8 @@ class MasterLink:
         opening.register.access_token = self._access_token
         self._policy_reported = self._policy.status
         opening.register.security_policy.CopyFrom(self._policy_reported)
+        self._problems_reported = self._problems
+        opening.register.problems.extend(self._problems)
         self._epoch = opening.register.epoch = max(self._epoch, opening.register.epoch)
         conversation = self._conversation = RpcConversation(
             AgentServiceStub(channel).Connect,
@@ -273,8 +294,10 @@ class MasterLink:
         first = message.events[0]
         if first.type == Event.REFUSED:
             refused = first.refused
-            if refused.final:
-                self._closing = True
+            self._closing |= refused.final
+            if refused.final and refused.code == AlreadyExists.code:
+                self._events.refused_as_clone(refused.message)
+            elif refused.final:
                 self._events.refused_permanently(refused.message, shut_down=refused.shut_down)
             return Refused(f"the master refused this agent: {refused.message}")
         if first.type != Event.REGISTERED:
@@ -294,6 +317,9 @@ class MasterLink:
         if not first.registered.accepts_security_status:
             self._policy_reported = None
         self._report_policy()
+        if not first.registered.accepts_health:
+            self._problems_reported = None
+        self._report_health()
         return None
 
     async def _watch_leader(

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Any, Final, Protocol, TypeVar
 
 from agent.api.executor_streams import INTERNAL, ExecutorStreams
@@ -42,6 +43,7 @@ from agent.core.state.effects import (
 from agent.core.state.journal import DURABLE_KINDS, Change
 from agent.core.state.records import Exit
 from agent.core.tasks.executors import SubscriptionStatus
+from agent.health.monitor import HealthMonitor
 from agent.isolation.base import Limitation
 from agent.volumes.manager import VolumeManager
 from mesos_py.base.clock import Clock, Now
@@ -75,6 +77,10 @@ class ShellEvents(Protocol):
         """Exit because the master shut this agent down. All its tasks have already exited."""
         ...
 
+    def refused_as_clone(self, reason: str) -> None:
+        """Exit because another running agent has this agent's id."""
+        ...
+
 
 class Sandboxes(Protocol):
     """The part of the sandbox manager that the shell uses."""
@@ -95,8 +101,10 @@ class Shell:
         checkpoint: Checkpoint,
         events: ShellEvents,
         sandboxes: Sandboxes,
+        health: HealthMonitor,
     ) -> None:
         self.core = core
+        self._health = health
         self._clock = clock
         self._checkpoint = checkpoint
         # Pending checkpoint changes, and the effects that wait for them.
@@ -191,6 +199,7 @@ class Shell:
     # --- LinkEvents ------------------------------------------------------------------------------
 
     async def may_register(self) -> None:
+        await self._health.checked.wait()
         await self._durable_written.wait()
 
     def register_call(self) -> agent_pb2.Call:
@@ -200,6 +209,8 @@ class Shell:
         now = self._clock.now()
         self.core.on_epoch(epoch)
         for event in events:
+            if event.type == agent_pb2.Event.RUN_TASKS:
+                self._health.check_space()
             self._guarded("master event", self.core.on_master_event, event, now)
             if event.type == agent_pb2.Event.SHUTDOWN:
                 self._log_master_shutdown(event.shutdown.message)
@@ -218,6 +229,9 @@ class Shell:
             self._run_effects()
         else:
             self._events.must_exit(f"the master permanently refused this agent: {reason}", False)
+
+    def refused_as_clone(self, reason: str) -> None:
+        self._events.refused_as_clone(reason)
 
     def _log_master_shutdown(self, reason: str) -> None:
         log.error("the master shut down this agent; killing its tasks", reason=reason)
@@ -262,9 +276,21 @@ class Shell:
         now = self._now()
         self._guarded("start", self.core.on_container_started, container_id, pid, now, start_ticks)
 
-    def container_failed(self, container_id: str, message: str) -> None:
+    def container_failed(self, container_id: str, message: str, *, never_ran: bool = False) -> None:
+        executor = self.core.state.containers.get(container_id)
+        if never_ran and executor is not None and not executor.killed:
+            self._health.diagnose(partial(self._diagnosed, container_id, message))
+        else:
+            self._end_launch(container_id, message)
+
+    def _diagnosed(self, container_id: str, message: str, host_fault: str) -> None:
+        self._end_launch(container_id, message, host_fault)
+        self._run_effects()
+
+    def _end_launch(self, container_id: str, message: str, host_fault: str = "") -> None:
         sandbox = self._sandbox_of(container_id)
-        self._guarded("failure", self.core.on_container_failed, container_id, message, self._now())
+        end = self.core.on_container_returned if host_fault else self.core.on_container_failed
+        self._guarded("failure", end, container_id, host_fault or message, self._now())
         self._notify_nested(container_id, Exit(None, message))
         self._sandboxes.ended(sandbox)
 
@@ -334,40 +360,36 @@ class Shell:
                 ):
                     self._durable_written.clear()
                 self._schedule_retry(error)
-                return self._take_kills()
+                return self._take_unblocked(error)
             self._unwritten.clear()
             self._durable_written.set()
             if self._blocked:
                 self._blocked = False
                 log.info("checkpoint can be written again")
                 self.core.on_checkpoint(writable=True, now=self._now())
+                self._health.on_checkpoint("")
         effects, self._held = self._held, []
         return effects
 
     def _schedule_retry(self, error: CheckpointUnwritable) -> None:
         """Schedule a retry of a failed checkpoint write. Effects are held until it succeeds."""
         if self._retry is None and not self._closed:
-            log.error("checkpoint cannot be written; the agent waits", error=error)
             self._metrics.drop("checkpoint not written")
             if not self._blocked:
                 self._blocked = True
                 self.core.on_checkpoint(writable=False, now=self._now())
+                log.error("checkpoint cannot be written; the agent waits", error=error)
+                self._health.on_checkpoint(str(error))
             loop = asyncio.get_running_loop()
             self._retry = loop.call_later(WRITE_RETRY_S, self._retry_write)
 
-    def _take_kills(self) -> list[Effect]:
-        """Take the held kill and stop effects, which need no checkpoint and may free disk space."""
-        launches = {e.spec.container_id for e in self._held if isinstance(e, LaunchContainer)}
-        kills: list[Effect] = []
-        waiting: list[Effect] = []
-        for effect in self._held:
-            safe = isinstance(effect, Stop | MasterShutdown) or (
-                isinstance(effect, KillContainer | StopProbe)
-                and effect.container_id not in launches
-            )
-            (kills if safe else waiting).append(effect)
-        self._held = waiting
-        return kills
+    def _take_unblocked(self, error: CheckpointUnwritable) -> list[Effect]:
+        """Return the held launches to the master, and take the effects that need not wait."""
+        now, reason = self._now(), f"the checkpoint cannot be written: {error}"
+        held = [each for each in self._held if not self.core.withdraw_launch(each, reason, now)]
+        held += self.core.take_effects()
+        self._held = [each for each in held if _needs_checkpoint(each)]
+        return [each for each in held if not _needs_checkpoint(each)]
 
     def _retry_write(self) -> None:
         self._retry = None
@@ -432,3 +454,14 @@ class Shell:
         # If a handler raises, the remaining timers stay due and are rescheduled below.
         self._guarded("timer", self.core.on_time, self._now())
         self._run_effects()
+
+
+def _needs_checkpoint(effect: Effect) -> bool:
+    """Return whether an effect must wait while the checkpoint is unwritable.
+
+    Kills may free disk space. A status update is at worst repeated after a restart, because the
+    warden or the executor keeps its source until it is checkpointed.
+    """
+    if isinstance(effect, SendMaster):
+        return effect.call.type == agent_pb2.Call.UPDATE_OPERATION
+    return not isinstance(effect, Stop | MasterShutdown | KillContainer | StopProbe | TaskEnded)

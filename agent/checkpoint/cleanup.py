@@ -11,6 +11,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
+from agent.checkpoint.clones import require_no_local_original
 from agent.checkpoint.store import Checkpoint, CheckpointUnwritable, delete_checkpoint
 from agent.checks.command import kill_orphaned_probes
 from agent.containers import containerizers
@@ -118,6 +119,7 @@ def _read(work_dir: Path) -> tuple[str, dict[str, pidfd_watcher.LiveProcess]]:
     except InvalidValue as error:
         log.warning("checkpoint cannot be read", error=error)
         return "", {}
+    require_no_local_original(work_dir, own)
     leftovers: dict[str, pidfd_watcher.LiveProcess] = {}
     saved = core.saved_containers()
     kill_orphaned_probes({each.container_id for each in saved})

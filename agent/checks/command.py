@@ -7,6 +7,7 @@ import os
 import signal
 from collections.abc import Callable, Collection, Iterable
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, Final, TypeAlias
 
 from agent.checks.failure_messages import describe_exit
@@ -34,9 +35,8 @@ class _ProbeSpec:
 
     request: StartRequest
     container_id: str
-    kind: str
-    number: int
     timeout_s: float
+    on_outcome: Callable[[Outcome], None]
 
 
 @dataclass(slots=True)
@@ -69,14 +69,18 @@ class CommandProbes:
         command: pb.CommandInfo,
         timeout_s: float,
         template: StartRequest | None = None,
+        *,
+        on_outcome: Callable[[Outcome], None] | None = None,
     ) -> None:
         """Queue a probe. The caller must flush the launcher.
 
         `template` is the task's start request, if the task is not the container's main process.
+        `on_outcome` receives the result instead of the usual callback.
         """
         base = template or self._bases.get(container_id)
         request = _request(base, container_id, kind, command)
-        spec = _ProbeSpec(request, container_id, kind, number, timeout_s)
+        on_outcome = on_outcome or partial(self._ended, container_id, kind, number)
+        spec = _ProbeSpec(request, container_id, timeout_s, on_outcome)
         running = self._running.get(request["id"])
         if running is not None:
             # The previous probe was stopped but has not exited yet.
@@ -143,9 +147,8 @@ class CommandProbes:
         self._send(["probe", spec.request, [spec.container_id, limit_s]])
 
     def _report(self, running: _Running, outcome: Outcome) -> None:
-        spec = running.spec
         if not running.stopped:
-            self._ended(spec.container_id, spec.kind, spec.number, outcome)
+            running.spec.on_outcome(outcome)
 
 
 def kill_orphaned_probes(container_ids: Collection[str]) -> None:

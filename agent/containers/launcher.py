@@ -33,6 +33,7 @@ from agent.containers.warden.client import WardenClient, attach, remove_results
 from agent.containers.warden.server import OnAgentLoss
 from agent.core.recovery import SavedContainer
 from agent.core.resources.sandbox_paths import links_of, named_volumes_of, secrets_of
+from agent.core.state.check_state import Outcome
 from agent.core.state.effects import ContainerSpec, Signal
 from agent.core.state.records import Exit
 from agent.core.tasks.nested import is_nested_id, terminal_size
@@ -56,6 +57,8 @@ from mesos_py.v1 import types_pb2 as pb
 log = logs.get("agent.containers")
 
 STOPPED = "stopped before it was started"
+# Takes the place of a container id in the agent's own probes.
+_AGENT = "agent"
 # Throttle restarts of a warden that keeps crashing.
 RESTART_PAUSE_S = 1.0
 QUICK_RESTARTS = 3
@@ -270,6 +273,24 @@ class Launcher:
         if self._warden is not None:
             self._warden.flush()
 
+    async def run_probe(
+        self, name: str, command: pb.CommandInfo, template: StartRequest | None
+    ) -> Outcome:
+        """Run one of the agent's own commands. Cancellation kills all of its processes."""
+        done: asyncio.Future[Outcome] = asyncio.get_running_loop().create_future()
+        self.probes.probe(_AGENT, name, 0, command, 0.0, template, on_outcome=done.set_result)
+        self.flush()
+        try:
+            return await asyncio.shield(done)
+        finally:
+            self.probes.stop_probe(_AGENT, name)
+            self.flush()
+
+    def replace_warden(self) -> None:
+        """Kill an unresponsive warden. Its tasks keep running, as after a crash."""
+        if self._warden is not None:
+            self._warden.kill()
+
     async def close(self) -> None:
         """Kill all containers and stop the warden."""
         await self._fetcher.close()
@@ -349,7 +370,7 @@ class Launcher:
             text = error.message
         else:
             text = f"cannot prepare the container: {type(error).__name__}: {error}"
-        self._fail(container.container_id, text)
+        self._fail(container.container_id, text, never_ran=True)
         self._events.flush_container_events()
 
     def _request(
@@ -397,7 +418,7 @@ class Launcher:
         if event == "started":
             self._started(container_id, detail)
         elif event == "failed":
-            self._fail(container_id, detail)
+            self._fail(container_id, detail, never_ran=True)
         elif event == "ended":
             self._ended(container_id, Exit(detail))
         elif is_nested_id(container_id):
@@ -442,11 +463,11 @@ class Launcher:
             self._events.container_limited(container_id, limitation)
             self._events.flush_container_events()
 
-    def _fail(self, container_id: str, message: str) -> None:
+    def _fail(self, container_id: str, message: str, *, never_ran: bool = False) -> None:
         if self._containers.pop(container_id, None) is not None:
             self.probes.forget(container_id)
             self.isolator_runner.cleanup(container_id)
-            self._events.container_failed(container_id, message)
+            self._events.container_failed(container_id, message, never_ran=never_ran)
 
     def _ended(self, container_id: str, exit: Exit) -> None:
         container = self._containers.get(container_id)

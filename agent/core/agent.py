@@ -31,6 +31,7 @@ from agent.core.tasks import (
     container_events,
     executors,
     launch,
+    returns,
 )
 from mesos_py.base.clock import Now
 from mesos_py.v1 import agent_pb2, executor_pb2
@@ -115,6 +116,20 @@ class AgentCore:
             s.blocked_since_s = None
             executors.restart_timeouts(s, now)
             check_results.restart_probes(s, lost_s, now)
+
+    # --- Health ----------------------------------------------------------------------------------
+
+    def on_health(self, reason: str) -> None:
+        """Return all new tasks with `reason`, or accept them again if it is empty."""
+        self.state.unhealthy = reason
+
+    def on_container_returned(self, container_id: str, reason: str, now: Now) -> None:
+        """Handle a container that never started because of a fault of this host."""
+        returns.return_container(self.state, container_id, reason, now)
+
+    def withdraw_launch(self, effect: Effect, reason: str, now: Now) -> bool:
+        """Return the tasks that `effect` would launch. If there are any, it must not be run."""
+        return returns.withdraw(self.state, effect, reason, now)
 
     # --- Recovery --------------------------------------------------------------------------------
 

@@ -37,6 +37,8 @@ def register_call(s: AgentState, version: str, protocol_version: int) -> agent_p
         version=version,
         protocol_version=protocol_version,
         epoch=s.epoch,
+        origin=s.settings.origin,
+        moved=s.moved,
         capabilities=[pb.AgentInfo.Capability(type=each) for each in CAPABILITIES],
         draining=s.drain is not None,
         reserved=s.reserved.to_proto(),
@@ -82,7 +84,7 @@ def registered(s: AgentState, event: agent_pb2.Event.Registered, now: Now) -> No
         return
     s.info.id.value = agent_id
     s.checkpoint_agent()
-    s.registered = True
+    s.registered, s.moved = True, False
     # The master now has the agent's actual resources.
     s.blocked_volumes.clear()
     s.master = event.master_info

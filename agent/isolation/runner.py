@@ -39,10 +39,19 @@ class IsolatorRunner:
         # Pending resource updates, coalesced per container.
         self._newest: dict[str, Resources] = {}
         self._closed = False
+        self._without_plugins: IsolatorRunner | None = None
 
     @property
     def active(self) -> bool:
         return bool(self._isolators)
+
+    def without_plugins(self) -> IsolatorRunner:
+        """Return a runner of the built-in isolators that never waits for a task's calls."""
+        if self._without_plugins is None:
+            self._without_plugins = IsolatorRunner(
+                [each for each in self._isolators if each.__module__.startswith("agent.isolation.")]
+            )
+        return self._without_plugins
 
     def run(self, container_id: str, work: Callable[[], T]) -> asyncio.Future[T]:
         """Run `work` in the container's thread, after its earlier calls."""
@@ -229,9 +238,10 @@ class IsolatorRunner:
 
     async def close(self) -> None:
         """Wait for pending calls, stop the threads and close the isolators."""
-        self._closed = True
-        for each in self._threads:
-            await asyncio.to_thread(each.shutdown)
+        for runner in filter(None, (self, self._without_plugins)):
+            runner._closed = True
+            for each in runner._threads:
+                await asyncio.to_thread(each.shutdown)
         for isolator in reversed(self._isolators):
             await asyncio.to_thread(self._close, isolator)
 

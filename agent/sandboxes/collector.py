@@ -64,9 +64,13 @@ def age_limit_s(limits: Limits, usage: float) -> float:
 
 
 def disk_usage(path: str) -> float:
-    """Return the used fraction of a filesystem. As in Mesos, root's reserve counts as free."""
+    """Return the used fraction of a filesystem's blocks or inodes, whichever is higher.
+
+    As in Mesos, root's reserve counts as free.
+    """
     found = os.statvfs(path)
-    return (found.f_blocks - found.f_bfree) / found.f_blocks if found.f_blocks else 0.0
+    counts = (found.f_blocks, found.f_bfree), (found.f_files, found.f_ffree)
+    return max((total - free) / total if total else 0.0 for total, free in counts)
 
 
 class Collector:
@@ -90,6 +94,8 @@ class Collector:
         self._is_live = is_live
         self._removals = removals
         self._usage = usage
+        # Set while the agent lacks space for new tasks, which counts as a full disk.
+        self.urgent = False
         self._ended: list[tuple[str, ...]] = []
         # Known sandboxes -> time of last activity.
         self._idle: dict[tuple[str, ...], float] = {}
@@ -114,7 +120,7 @@ class Collector:
         next_s = time.monotonic()
         while True:
             await asyncio.to_thread(self._touch_exited)
-            if time.monotonic() >= next_s:
+            if self.urgent or time.monotonic() >= next_s:
                 try:
                     await asyncio.to_thread(self.sweep, time.time())
                 except Exception as error:
@@ -130,6 +136,9 @@ class Collector:
         """
         usage = self._usage(self._work_dir)
         oldest_s = now_wall_s - age_limit_s(self._limits, usage)
+        if self.urgent:
+            # Leave clients a moment to read the last output.
+            oldest_s = now_wall_s - min(TOUCH_INTERVAL_S, self._limits.interval_s)
         with sandbox.open_root(self._work_dir) as root:
             trash = Trash(root, TRASH)
             try:

@@ -65,6 +65,10 @@ class SandboxManager:
             self._collector.ended(parts)
             self.on_ended(parts)
 
+    def set_urgent(self, urgent: bool) -> None:
+        """Start or stop removing completed sandboxes regardless of their age."""
+        self._collector.urgent = urgent
+
     def cuts(self, container_id: str, name: str, directory: int) -> RotationState:
         return self._rotator.cuts(container_id, name, directory)
 

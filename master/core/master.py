@@ -21,7 +21,7 @@ from typing import Final
 
 from master.allocator.engine import Engine
 from master.core import scheduler_calls, security_policy
-from master.core.agents import decommission, liveness, network_usage, recovery, registration
+from master.core.agents import decommission, health, liveness, network_usage, recovery, registration
 from master.core.frameworks import (
     executor_messages,
     framework_lifecycle,
@@ -39,7 +39,7 @@ from master.core.offers import (
 from master.core.roles import guarantees, needs, plans, policies
 from master.core.state.cluster import LIVENESS_TIMERS, STALL_S, Cluster, Options
 from master.core.state.outbox import Outbox
-from master.core.state.records import Task
+from master.core.state.records import Agent, Task
 from master.core.tasks import kills
 from master.core.transactions import earmarks, watch
 from mesos_py.allocation import Allocator
@@ -136,8 +136,12 @@ class Master:
             return
         if kind == _UPDATE:
             status_updates.on_update(c, agent, call.update, now)
-            return
-        match kind:
+        else:
+            self._other_agent_call(agent, call, now)
+
+    def _other_agent_call(self, agent: Agent, call: agent_pb2.Call, now: Now) -> None:
+        c = self.cluster
+        match call.type:
             case agent_pb2.Call.PONG:
                 liveness.pong(c, agent, now)
                 liveness.record_reply(agent, call.pong)
@@ -150,6 +154,8 @@ class Master:
                     liveness.force_reregistration(
                         c, agent, "the agent's resources differ from the master's record", now
                     )
+            case agent_pb2.Call.UPDATE_HEALTH:
+                health.on_update(c, agent, call.update_health.problems, now)
             case agent_pb2.Call.UPDATE_NETWORK:
                 network_usage.on_update(c, agent, call.update_network)
             case agent_pb2.Call.UPDATE_SECURITY_POLICY:
@@ -157,7 +163,7 @@ class Master:
             case agent_pb2.Call.UNREGISTER:
                 liveness.unregister(c, agent, call.unregister.message or "it unregistered", now)
             case _:
-                c.drop("agent-call-unknown", agent=agent_id, call=call.type)
+                c.drop("agent-call-unknown", agent=agent.agent_id, call=call.type)
 
     def agent_disconnected(self, link: int, now: Now) -> None:
         self.cluster.callers.pop(link, None)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import fcntl
 import os
 from pathlib import Path
@@ -77,8 +78,19 @@ class DirectoryLock:
                 value=str(directory),
                 pid=holder,
             ) from None
-        os.ftruncate(self._fd, 0)
-        os.pwrite(self._fd, f"{os.getpid()}\n".encode(), 0)
+        # The lock also works on a full disk.
+        with contextlib.suppress(OSError):
+            os.ftruncate(self._fd, os.pwrite(self._fd, f"{os.getpid()}\n".encode(), 0))
+
+    @classmethod
+    def is_held(cls, directory: Path) -> bool:
+        """Return whether a process has locked the directory. Raises OSError."""
+        with (directory / cls.NAME).open("rb") as file:
+            try:
+                fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
+            except BlockingIOError:
+                return True
+        return False
 
     def release(self) -> None:
         """Release the lock. The file stays, because deleting it would race with the next holder."""

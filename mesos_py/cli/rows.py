@@ -46,6 +46,7 @@ def agent_row(agent: pb.Response.GetAgents.Agent) -> Json:
         "active": agent.active,
         "deactivated": agent.deactivated,
         "drain": _drain(agent),
+        "problems": {each.check: each.message for each in agent.problems},
         "version": agent.version,
         "policy": _policy(agent),
         "attributes": {each.name: _attribute(each) for each in info.attributes},

@@ -87,6 +87,7 @@ class Call(_message.Message):
         UPDATE_OPERATION: Call._Type.ValueType  # 7
         UPDATE_NETWORK: Call._Type.ValueType  # 8
         UPDATE_SECURITY_POLICY: Call._Type.ValueType  # 9
+        UPDATE_HEALTH: Call._Type.ValueType  # 10
 
     class Type(_Type, metaclass=_TypeEnumTypeWrapper): ...
     UNKNOWN: Call.Type.ValueType  # 0
@@ -99,6 +100,7 @@ class Call(_message.Message):
     UPDATE_OPERATION: Call.Type.ValueType  # 7
     UPDATE_NETWORK: Call.Type.ValueType  # 8
     UPDATE_SECURITY_POLICY: Call.Type.ValueType  # 9
+    UPDATE_HEALTH: Call.Type.ValueType  # 10
 
     @_typing.final
     class Register(_message.Message):
@@ -125,6 +127,9 @@ class Call(_message.Message):
         ACCESS_TOKEN_FIELD_NUMBER: _builtins.int
         OWNERS_FIELD_NUMBER: _builtins.int
         SECURITY_POLICY_FIELD_NUMBER: _builtins.int
+        PROBLEMS_FIELD_NUMBER: _builtins.int
+        ORIGIN_FIELD_NUMBER: _builtins.int
+        MOVED_FIELD_NUMBER: _builtins.int
         version: _builtins.str
         protocol_version: _builtins.int
         instance: _builtins.str
@@ -139,6 +144,10 @@ class Call(_message.Message):
         """Whether the agent has received DRAIN and drops new tasks."""
         access_token: _builtins.str
         """The bearer token with which the master must call this agent. Empty if none is needed."""
+        origin: _builtins.str
+        """Identifies the work directory during one boot of its host. Empty if unknown."""
+        moved: _builtins.bool
+        """Whether the agent ID was last registered from another origin."""
         @_builtins.property
         def agent_info(self) -> _types_pb2.AgentInfo: ...
         @_builtins.property
@@ -175,6 +184,8 @@ class Call(_message.Message):
         def security_policy(self) -> _security_pb2.Status:
             """Unset if the agent does not handle SECURITY_POLICY."""
 
+        @_builtins.property
+        def problems(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.AgentProblem]: ...
         def __init__(
             self,
             *,
@@ -195,10 +206,13 @@ class Call(_message.Message):
             access_token: _builtins.str = ...,
             owners: _abc.Iterable[Global___Call.Owner] | None = ...,
             security_policy: _security_pb2.Status | None = ...,
+            problems: _abc.Iterable[_types_pb2.AgentProblem] | None = ...,
+            origin: _builtins.str = ...,
+            moved: _builtins.bool = ...,
         ) -> None: ...
         _HasFieldArgType: _TypeAlias = _typing.Literal["agent_info", b"agent_info", "security_policy", b"security_policy"]  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["access_token", b"access_token", "agent_info", b"agent_info", "attempt", b"attempt", "capabilities", b"capabilities", "draining", b"draining", "epoch", b"epoch", "executors", b"executors", "frameworks", b"frameworks", "instance", b"instance", "not_done", b"not_done", "operations", b"operations", "owners", b"owners", "protocol_version", b"protocol_version", "reserved", b"reserved", "security_policy", b"security_policy", "tasks", b"tasks", "version", b"version"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["access_token", b"access_token", "agent_info", b"agent_info", "attempt", b"attempt", "capabilities", b"capabilities", "draining", b"draining", "epoch", b"epoch", "executors", b"executors", "frameworks", b"frameworks", "instance", b"instance", "moved", b"moved", "not_done", b"not_done", "operations", b"operations", "origin", b"origin", "owners", b"owners", "problems", b"problems", "protocol_version", b"protocol_version", "reserved", b"reserved", "security_policy", b"security_policy", "tasks", b"tasks", "version", b"version"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -402,6 +416,26 @@ class Call(_message.Message):
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
     @_typing.final
+    class UpdateHealth(_message.Message):
+        """Requires `Registered.accepts_health`. Replaces the problems reported before."""
+
+        DESCRIPTOR: _descriptor.Descriptor
+
+        PROBLEMS_FIELD_NUMBER: _builtins.int
+        @_builtins.property
+        def problems(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.AgentProblem]: ...
+        def __init__(
+            self,
+            *,
+            problems: _abc.Iterable[_types_pb2.AgentProblem] | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["problems", b"problems"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    @_typing.final
     class Unregister(_message.Message):
         DESCRIPTOR: _descriptor.Descriptor
 
@@ -428,6 +462,7 @@ class Call(_message.Message):
     UPDATE_OPERATION_FIELD_NUMBER: _builtins.int
     UPDATE_NETWORK_FIELD_NUMBER: _builtins.int
     UPDATE_SECURITY_POLICY_FIELD_NUMBER: _builtins.int
+    UPDATE_HEALTH_FIELD_NUMBER: _builtins.int
     type: Global___Call.Type.ValueType
     @_builtins.property
     def register(self) -> Global___Call.Register: ...
@@ -449,6 +484,8 @@ class Call(_message.Message):
     def update_security_policy(self) -> _security_pb2.Status:
         """Requires `Registered.accepts_security_status`. Sent when the status changes."""
 
+    @_builtins.property
+    def update_health(self) -> Global___Call.UpdateHealth: ...
     def __init__(
         self,
         *,
@@ -462,10 +499,11 @@ class Call(_message.Message):
         update_operation: Global___Call.UpdateOperation | None = ...,
         update_network: Global___Call.UpdateNetwork | None = ...,
         update_security_policy: _security_pb2.Status | None = ...,
+        update_health: Global___Call.UpdateHealth | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["executor_exited", b"executor_exited", "executor_message", b"executor_message", "pong", b"pong", "register", b"register", "unregister", b"unregister", "update", b"update", "update_network", b"update_network", "update_operation", b"update_operation", "update_security_policy", b"update_security_policy"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["executor_exited", b"executor_exited", "executor_message", b"executor_message", "pong", b"pong", "register", b"register", "unregister", b"unregister", "update", b"update", "update_health", b"update_health", "update_network", b"update_network", "update_operation", b"update_operation", "update_security_policy", b"update_security_policy"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["executor_exited", b"executor_exited", "executor_message", b"executor_message", "pong", b"pong", "register", b"register", "type", b"type", "unregister", b"unregister", "update", b"update", "update_network", b"update_network", "update_operation", b"update_operation", "update_security_policy", b"update_security_policy"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["executor_exited", b"executor_exited", "executor_message", b"executor_message", "pong", b"pong", "register", b"register", "type", b"type", "unregister", b"unregister", "update", b"update", "update_health", b"update_health", "update_network", b"update_network", "update_operation", b"update_operation", "update_security_policy", b"update_security_policy"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -530,6 +568,7 @@ class Event(_message.Message):
         PROTOCOL_VERSION_FIELD_NUMBER: _builtins.int
         ACCEPTS_NETWORK_USAGE_FIELD_NUMBER: _builtins.int
         ACCEPTS_SECURITY_STATUS_FIELD_NUMBER: _builtins.int
+        ACCEPTS_HEALTH_FIELD_NUMBER: _builtins.int
         ping_timeout_seconds: _builtins.float
         """The agent reconnects if it receives no ping within this time."""
         protocol_version: _builtins.int
@@ -537,6 +576,8 @@ class Event(_message.Message):
         """Whether the master handles UPDATE_NETWORK."""
         accepts_security_status: _builtins.bool
         """Whether the master handles UPDATE_SECURITY_POLICY."""
+        accepts_health: _builtins.bool
+        """Whether the master handles UPDATE_HEALTH."""
         @_builtins.property
         def agent_id(self) -> _types_pb2.AgentID: ...
         @_builtins.property
@@ -550,10 +591,11 @@ class Event(_message.Message):
             protocol_version: _builtins.int = ...,
             accepts_network_usage: _builtins.bool = ...,
             accepts_security_status: _builtins.bool = ...,
+            accepts_health: _builtins.bool = ...,
         ) -> None: ...
         _HasFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "master_info", b"master_info"]  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["accepts_network_usage", b"accepts_network_usage", "accepts_security_status", b"accepts_security_status", "agent_id", b"agent_id", "master_info", b"master_info", "ping_timeout_seconds", b"ping_timeout_seconds", "protocol_version", b"protocol_version"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["accepts_health", b"accepts_health", "accepts_network_usage", b"accepts_network_usage", "accepts_security_status", b"accepts_security_status", "agent_id", b"agent_id", "master_info", b"master_info", "ping_timeout_seconds", b"ping_timeout_seconds", "protocol_version", b"protocol_version"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -32,10 +32,15 @@ class Agent(_message.Message):
     BOOT_ID_FIELD_NUMBER: _builtins.int
     DRAIN_FIELD_NUMBER: _builtins.int
     EPOCH_FIELD_NUMBER: _builtins.int
+    WORK_DIR_FIELD_NUMBER: _builtins.int
+    ORIGIN_FIELD_NUMBER: _builtins.int
     boot_id: _builtins.str
     """Kernel boot ID. If it has changed, no recorded process is still running."""
     epoch: _builtins.int
     """Highest leader epoch from which the agent has accepted commands; 0 if none."""
+    work_dir: _builtins.str
+    """Where this record was written, to detect copies. See `agent.Call.Register.origin`."""
+    origin: _builtins.str
     @_builtins.property
     def info(self) -> _types_pb2.AgentInfo: ...
     @_builtins.property
@@ -49,10 +54,12 @@ class Agent(_message.Message):
         boot_id: _builtins.str = ...,
         drain: _types_pb2.DrainConfig | None = ...,
         epoch: _builtins.int = ...,
+        work_dir: _builtins.str = ...,
+        origin: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["drain", b"drain", "info", b"info"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["boot_id", b"boot_id", "drain", b"drain", "epoch", b"epoch", "info", b"info"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["boot_id", b"boot_id", "drain", b"drain", "epoch", b"epoch", "info", b"info", "origin", b"origin", "work_dir", b"work_dir"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -105,6 +105,13 @@ class Engine:
             timeout=aiohttp.ClientTimeout(total=None, sock_connect=self._settings.timeout_s),
         )
 
+    async def ping(self) -> None:
+        """Raise EngineError unless dockerd responds. Does not queue behind other calls."""
+        if self._session is None:
+            raise EngineUnreachable("not connected yet")
+        async with self._stream("GET", "/_ping", {}) as response:
+            await response.read()
+
     async def close(self) -> None:
         if self._session is not None:
             await self._session.close()

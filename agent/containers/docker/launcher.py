@@ -197,6 +197,14 @@ class DockerLauncher:
     def flush(self) -> None:
         """Do nothing: Docker requests are not batched."""
 
+    async def check(self) -> str:
+        """Ping dockerd. Return the problem, or "" if it responds."""
+        try:
+            await self._engine.ping()
+        except EngineError as error:
+            return f"dockerd is not responding: {error}"
+        return ""
+
     async def usage(self, container_id: str) -> dict[str, float]:
         """Return a container's resource usage, or an empty dict if it is unavailable."""
         container = self._containers.get(container_id)
@@ -289,18 +297,19 @@ class DockerLauncher:
     # --- Container lifecycle ---------------------------------------------------------------------
 
     async def _launch(self, container: Container, spec: ContainerSpec) -> None:
-        create_sent = False
+        create_sent = start_sent = False
         try:
             await unless_killed(container, self._connected.wait())
             request = await self._starter.prepare(container, spec)
             create_sent = True
             self._identify(container, await self._starter.create(container, request))
+            start_sent = True
             await self._starter.start(container)
             await self._starter.size_terminal(container, request)
         except (NotStarted, MesosPyError, EngineError, OSError, ValueError) as error:
             if create_sent:
                 await self._remove(container)
-            self._failed(container, _error_message(error))
+            self._failed(container, _error_message(error), never_ran=not start_sent)
             return
         await self._run(container, spec.sandbox, known=False)
 
@@ -379,10 +388,10 @@ class DockerLauncher:
             fatal=fatal,
         )
 
-    def _failed(self, container: Container, text: str) -> None:
+    def _failed(self, container: Container, text: str, *, never_ran: bool = False) -> None:
         self._forget(container)
         self._exited[container.container_id] = ""
-        self._events.container_failed(container.container_id, text)
+        self._events.container_failed(container.container_id, text, never_ran=never_ran)
         self._events.flush_container_events()
 
     async def _abort(self, container: Container, error: Exception) -> None:

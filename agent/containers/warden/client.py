@@ -190,6 +190,12 @@ class WardenClient(asyncio.Protocol):
             self._queue.clear()
             self._forgotten.clear()
 
+    def kill(self) -> None:
+        """Kill the warden, which the listener then sees as lost."""
+        log.error("warden is not responding", pid=self.pid)
+        if self._transport is not None:
+            self._transport.abort()
+
     async def close(self) -> None:
         """Tell the warden to kill all containers and exit, and wait until it has."""
         self._closing = True

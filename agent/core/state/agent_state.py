@@ -23,7 +23,7 @@ from agent.core.state.effects import (
     UnlinkVolumes,
 )
 from agent.core.state.history import CompletedExecutors, Counters, record_completion, record_status
-from agent.core.state.journal import Journal, Kind
+from agent.core.state.journal import AGENT_KEY, Journal, Kind
 from agent.core.state.operation_updates import OperationUpdates
 from agent.core.state.records import (
     Cause,
@@ -43,7 +43,7 @@ from mesos_py.base.timers import Timers
 from mesos_py.model.task_states import is_terminal, may_follow
 from mesos_py.resources import Resources
 from mesos_py.resources.conversions import reserved_part
-from mesos_py.v1 import agent_pb2
+from mesos_py.v1 import agent_pb2, checkpoint_pb2
 from mesos_py.v1 import types_pb2 as pb
 
 
@@ -69,6 +69,8 @@ class Settings:
     recovery_timeout_s: float = 0.0
     # The kernel's boot id, used to detect reboots.
     boot_id: str = ""
+    # Identifies the work directory during this boot, to detect copies of it.
+    origin: str = ""
     # Optional features of the enabled isolators (Isolator.provides) and containerizers.
     provided: frozenset[str] = frozenset()
     # Command line and PYTHONPATH of the default executor. Empty if it is unavailable.
@@ -105,6 +107,10 @@ class AgentState:
         self.stopped = False
         # None unless the agent is draining.
         self.drain: pb.DrainConfig | None = None
+        # Why the agent returns new tasks, or "" if it is healthy.
+        self.unhealthy = ""
+        # Whether the agent id was last registered from another origin.
+        self.moved = False
         self.effects: list[Effect] = []
         self.timers: Timers[tuple[str, ...]] = Timers()
         self.journal = Journal()
@@ -147,8 +153,16 @@ class AgentState:
         return reserved_part(self.total)
 
     def checkpoint_agent(self) -> None:
-        """Queue a checkpoint of the agent's info, boot id, epoch and drain state."""
-        self.journal.agent(self.info, self.settings.boot_id, self.epoch, self.drain)
+        """Queue a checkpoint of the agent's info, origin, epoch and drain state."""
+        record = checkpoint_pb2.Agent(
+            info=self.info,
+            boot_id=self.settings.boot_id,
+            work_dir=self.settings.work_dir,
+            origin=self.settings.origin,
+            epoch=self.epoch,
+            drain=self.drain,
+        )
+        self.journal.put(Kind.AGENT, AGENT_KEY, record.SerializeToString)
 
     # ---- Output -------------------------------------------------------------------
 
@@ -230,6 +244,7 @@ class AgentState:
         message: str | None = None,
         exit: Exit | None = None,
         limitation: pb.TaskResourceLimitation | None = None,
+        returned: bool = False,
     ) -> None:
         """Create a status update for the task and queue it for delivery."""
         status = pb.TaskStatus()
@@ -247,6 +262,8 @@ class AgentState:
             exit.fill(status)
         if limitation is not None:
             status.limitation.CopyFrom(limitation)
+        if returned:
+            status.not_on_agent = True
         task.fill(status)
         self.apply_status(task, status, now)
 
@@ -355,6 +372,7 @@ class AgentState:
         message: str,
         *,
         state: State | None = None,
+        returned: bool = False,
     ) -> None:
         """Send a terminal update for a task that is not here, by default as DROPPED or LOST."""
         if state is None:
@@ -368,6 +386,7 @@ class AgentState:
             agent_id=self.info.id,
             timestamp=now.wall_s,
             uuid=self.ids.uuid(),
+            not_on_agent=returned or None,
         )
         self.updates.add(key, status, state, now)
 

@@ -124,14 +124,21 @@ def _send_launch(s: AgentState, executor: Executor, batch: list[Task]) -> None:
         _send(s, executor, event)
 
 
-def delivery_failed(s: AgentState, key: ExecutorKey, task_id: str, why: str, now: Now) -> None:
-    """Fail a task that was not sent to its executor because its volumes could not be linked."""
+def take_back(s: AgentState, key: ExecutorKey, task_id: str) -> Task | None:
+    """Release the resources of a task that was not sent after all. Return it if it is active."""
     executor = s.executors.get(key)
     task = executor.tasks.get(task_id) if executor is not None else None
     if executor is None or task is None:
-        return
+        return None
     executor.resources = executor.resources - task.resources
     s.effects.append(_limits(executor))
+    return task
+
+
+def delivery_failed(s: AgentState, key: ExecutorKey, task_id: str, why: str, now: Now) -> None:
+    """Fail a task that was not sent to its executor because its volumes could not be linked."""
+    if (task := take_back(s, key, task_id)) is None:
+        return
     reason = pb.TaskStatus.REASON_CONTAINER_UPDATE_FAILED
     source = pb.TaskStatus.SOURCE_AGENT
     s.report(task, pb.TASK_FAILED, now, source=source, reason=reason, message=why)

@@ -32,6 +32,10 @@ class _Refused(Exception):
         self.state = state
 
 
+class _Returned(_Refused):
+    """A launch was rejected because the agent is unhealthy."""
+
+
 def run_tasks(s: AgentState, event: agent_pb2.Event.RunTasks, now: Now) -> None:
     """Launch the tasks in order. An invalid task affects the others only if they form a group."""
     framework = s.framework(event.framework_info)
@@ -46,14 +50,7 @@ def run_tasks(s: AgentState, event: agent_pb2.Event.RunTasks, now: Now) -> None:
         try:
             _run(s, framework, key, info, now)
         except _Refused as refused:
-            s.report_absent_task(
-                key,
-                framework.partition_aware,
-                now,
-                refused.reason,
-                refused.message,
-                state=refused.state,
-            )
+            _refuse(s, framework, [key], refused, now)
     for executor_id in event.new_executors:
         executor_key = (framework.framework_id, executor_id.value)
         # A command task can have the id of an executor that it prevented from starting.
@@ -82,6 +79,9 @@ def _require_accepting(s: AgentState) -> None:
         raise _Refused(pb.TaskStatus.REASON_AGENT_REMOVED, "the agent is shutting down")
     if s.drain is not None:
         raise _Refused(pb.TaskStatus.REASON_AGENT_DRAINING, "the agent is being drained")
+    if s.unhealthy:
+        text = f"the agent is unhealthy: {s.unhealthy}"
+        raise _Returned(pb.TaskStatus.REASON_CONTAINER_LAUNCH_FAILED, text)
 
 
 def _require_volumes(s: AgentState, info: pb.TaskInfo) -> None:
@@ -226,17 +226,24 @@ def _run_group(
         _start_group(s, framework, event, now)
     except MesosPyError as error:
         invalid = pb.TaskStatus.REASON_TASK_GROUP_INVALID
-        _refuse_group(s, framework, missing, _Refused(invalid, error.message, pb.TASK_ERROR), now)
+        _refuse(s, framework, missing, _Refused(invalid, error.message, pb.TASK_ERROR), now)
     except _Refused as refused:
-        _refuse_group(s, framework, missing, refused, now)
+        _refuse(s, framework, missing, refused, now)
 
 
-def _refuse_group(
+def _refuse(
     s: AgentState, framework: Framework, keys: list[TaskKey], refused: _Refused, now: Now
 ) -> None:
-    aware = framework.partition_aware
     for key in keys:
-        s.report_absent_task(key, aware, now, refused.reason, refused.message, state=refused.state)
+        s.report_absent_task(
+            key,
+            framework.partition_aware,
+            now,
+            refused.reason,
+            refused.message,
+            state=refused.state,
+            returned=isinstance(refused, _Returned),
+        )
 
 
 def _start_group(

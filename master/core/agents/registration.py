@@ -15,7 +15,15 @@ from typing import Final
 from google.protobuf.message import Message
 
 from master.core import security_policy
-from master.core.agents import draining, liveness, recovery, registry_record, reregistration
+from master.core.agents import (
+    clones,
+    draining,
+    health,
+    liveness,
+    recovery,
+    registry_record,
+    reregistration,
+)
 from master.core.agents.registry_record import AgentGone, is_gone
 from master.core.agents.report import Report, parse_report
 from master.core.offers import offer_lifecycle
@@ -90,6 +98,7 @@ def register(c: Cluster, link: int, call: agent_pb2.Call.Register, now: Now) -> 
     info.CopyFrom(call.agent_info)
     try:
         checked = _validate(c, info, call)
+        clones.require_original(c, call)
     except MesosPyError as error:
         _refuse(c, link, call, error)
         return
@@ -351,6 +360,7 @@ def _complete(c: Cluster, admission: Admission, checked: _Validated, now: Now) -
     agent.pings_unanswered = 0
     # The agent may have restarted with sampling turned off.
     agent.network = None
+    agent.origin, agent.problems = call.origin, health.parse(call.problems)
     c.timers.cancel(("unreachable", agent_id))
     c.timers.cancel(("expected", agent_id))
     liveness.schedule_ping(c, agent_id, now)
@@ -378,6 +388,7 @@ def _send_registered(c: Cluster, agent: Agent) -> None:
     registered.master_info.CopyFrom(c.info)
     registered.protocol_version = c.options.protocol_version
     registered.accepts_network_usage = registered.accepts_security_status = True
+    registered.accepts_health = True
     c.to_agent(agent, event)
 
 

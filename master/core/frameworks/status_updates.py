@@ -32,6 +32,7 @@ MAX_TERMINAL_ACKS: Final = 200
 # may predate it, and the last leaves time to checkpoint it.
 CONFIRMING_PINGS: Final = 3
 _TRANSITIONS: Final = frozenset((a, b) for a in STORED for b in STORED if may_follow(a, b))
+_RETURNED: Final = frozenset({pb.TASK_DROPPED, pb.TASK_LOST})
 _COUNTERS: Final = {state: f"task_states/{pb.TaskState.Name(state)}" for state in STORED}
 
 
@@ -110,6 +111,8 @@ def apply(
         # The processes have exited, even if the state transition was rejected.
         c.release(task.agent_id, task.holder, now)
     if task.update_state is None or (task.update_state, state) in _TRANSITIONS:
+        if state in _RETURNED and state != task.update_state and status.not_on_agent:
+            c.counters["launches_returned"] += 1
         master_updates.record(c, task, status, now, raw)
         task.update_state = state
         task.update_uuid = status.uuid

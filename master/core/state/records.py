@@ -472,6 +472,10 @@ class Agent:
     network: pb.NetworkUsage | None = None
     # None if the agent does not report it.
     policy: PolicyStatus | None = None
+    # See `master.core.agents.clones`.
+    origin: str = ""
+    # Other processes that claimed its ID: instance -> value of `round_trips` at that time.
+    rivals: dict[str, int] = field(default_factory=dict)
     # Its failing health checks: name -> message.
     problems: dict[str, str] = field(default_factory=dict)
     # The cores and MB that its containers used at its last ping reply.

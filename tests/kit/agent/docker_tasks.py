@@ -94,7 +94,7 @@ class RecordingListener:
     def container_started(self, container_id: str, pid: int, start_ticks: int) -> None:
         self.events.append(("started", container_id))
 
-    def container_failed(self, container_id: str, message: str) -> None:
+    def container_failed(self, container_id: str, message: str, *, never_ran=False) -> None:
         self.events.append(("failed", container_id, message))
         self.forget(container_id)
 

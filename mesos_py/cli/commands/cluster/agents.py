@@ -28,13 +28,16 @@ def command(client: OperatorClient, *, with_gone: bool, as_json: bool) -> None:
 
     CPUS and MEM (in MB) show allocated/total. --json adds offered and free resources. On a secure
     cluster, POLICY is the version of the security policy that the agent enforces. VERSION appears
-    while the agents run different releases.
+    while the agents run different releases. The problems of unhealthy agents follow the table.
     """
     from mesos_py.cli import rows
 
     listed = [rows.agent_row(each) for each in client.agents()]
     listed = [row for row in listed if with_gone or row["state"] != "gone"]
     output.show(listed, columns(listed, time.time()), as_json=as_json, empty="no agents")
+    for row in () if as_json else listed:
+        for problem in row["problems"].values():
+            click.echo(output.printable(f"{agent_name(row['hostname'])}: {problem}"), err=True)
 
 
 def columns(listed: Sequence[Row], now: float) -> list[Column]:
@@ -57,8 +60,9 @@ def columns(listed: Sequence[Row], now: float) -> list[Column]:
 
 
 def state(row: Row) -> str:
-    """Format an agent's connection state together with its drain or deactivation state."""
+    """Format an agent's connection state together with the reasons that it takes no tasks."""
     service = row["drain"] or ("deactivated" if row["deactivated"] else "")
+    service = ", ".join(filter(None, (service, "unhealthy" if row.get("problems") else "")))
     if not service or row["state"] == "gone":
         return str(row["state"])
     return service if row["state"] == "connected" else f"{row['state']}, {service}"

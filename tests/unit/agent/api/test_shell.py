@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from typing import Any
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
@@ -13,6 +14,7 @@ from agent.checkpoint.store import CheckpointUnwritable
 from agent.core.agent import AgentCore
 from agent.core.state.agent_state import Settings
 from agent.core.state.effects import LinkVolumes, Signal
+from agent.core.state.records import Exit
 from agent.core.state.volume_mounts import VolumeKey, VolumeMount
 from mesos_py.base.clock import SystemClock
 from mesos_py.telemetry.metrics import Metrics
@@ -64,12 +66,27 @@ async def launcher() -> Recorder:
 
 
 @pytest.fixture
-async def shell(disk: FullDisk, launcher: Recorder, monkeypatch: pytest.MonkeyPatch):
+async def link():
+    return Mock()
+
+
+@pytest.fixture
+async def executors():
+    return Mock()
+
+
+@pytest.fixture
+async def health():
+    return Mock(checked=AsyncMock())
+
+
+@pytest.fixture
+async def shell(disk, launcher, link, executors, health, monkeypatch):
     monkeypatch.setattr(shells, "WRITE_RETRY_S", 0.01)
     core = AgentCore(Settings("/srv/agent", executor_endpoint=""), agent_info(), CountingIds())
     others: Any = Recorder()
-    made = Shell(core, SystemClock(), Metrics(), disk, others, others)  # type: ignore[arg-type]
-    made.wire(others, launcher, others, others, others)
+    made = Shell(core, SystemClock(), Metrics(), disk, others, others, health)  # type: ignore[arg-type]
+    made.wire(link, launcher, executors, others, others)
     registered = Event.Registered(agent_id=pb.AgentID(value="A1"))
     made.on_master_events([Event(type=Event.REGISTERED, registered=registered)])
     yield made
@@ -98,13 +115,92 @@ async def test_task_is_checkpointed_before_it_is_launched(shell, disk, launcher)
     assert disk.count > 0
 
 
-async def test_launch_waits_until_the_checkpoint_is_writable(shell, disk, launcher):
+def last_status(shell, link):
+    """Acknowledge updates until no more arrive, and return the last."""
+    while True:
+        calls = [each.args[0] for each in link.send.call_args_list]
+        update = [call.update for call in calls if call.HasField("update")][-1]
+        status = update.status
+        ack = Event.Acknowledge(
+            framework_id=update.framework_id, task_id=status.task_id, uuid=status.uuid
+        )
+        shell.on_master_events([Event(type=Event.ACKNOWLEDGE, acknowledge=ack)])
+        if link.send.call_count == len(calls):
+            return status
+
+
+async def test_launch_that_cannot_be_checkpointed_is_returned_and_never_runs(
+    shell, disk, launcher, link, health
+):
     disk.full = True
     shell.on_master_events([run("t")])
-    assert launcher.done == []
+    status = last_status(shell, link)
+    assert (status.state, status.not_on_agent) == (pb.TASK_LOST, True)
+    health.on_checkpoint.assert_called_with("database or disk is full")
     disk.full = False
     await launcher.news.wait()
-    assert launcher.done == ["launch"]
+    assert launcher.done == ["forget"]
+    health.on_checkpoint.assert_called_with("")
+
+
+async def test_task_for_a_running_executor_is_returned_on_a_full_disk(shell, disk, link, executors):
+    def launch(task_id):
+        order = Event.RunTasks(framework_info=framework_info(), tasks=[for_executor(task_id)])
+        shell.on_master_events([Event(type=Event.RUN_TASKS, run_tasks=order)])
+
+    launch("first")
+    (executor,) = shell.core.state.executors.values()
+    shell.container_started(executor.container_id, 7)
+    shell.executor_subscribed(executor.key, executor_pb2.Call.Subscribe())
+    shell.flush_executor_events()
+    before = executor.resources, executors.send.call_count
+    disk.full = True
+    launch("second")
+    status = last_status(shell, link)
+    assert (status.task_id.value, status.not_on_agent) == ("second", True)
+    disk.full = False
+    shell.flush_executor_events()
+    assert (executor.resources, executors.send.call_count) == before
+
+
+async def test_exit_is_reported_on_a_full_disk_and_kept_by_the_warden(shell, disk, launcher, link):
+    shell.on_master_events([run("t")])
+    (container_id,) = shell.core.state.containers
+    shell.container_started(container_id, 7)
+    disk.full = True
+    shell.container_ended(container_id, Exit(0))
+    shell.flush_container_events()
+    assert last_status(shell, link).state == pb.TASK_FINISHED
+    assert "forget" not in launcher.done
+
+
+@pytest.mark.parametrize(
+    ("never_ran", "host_fault", "state", "message"),
+    [
+        (True, "no cgroups", pb.TASK_LOST, "the agent is unhealthy: no cgroups"),
+        (True, "", pb.TASK_FAILED, "cannot run"),
+        (False, "no cgroups", pb.TASK_FAILED, "cannot run"),
+    ],
+)
+async def test_failed_launch_is_returned_only_if_it_never_ran_and_the_host_is_at_fault(
+    shell, link, health, never_ran, host_fault, state, message
+):
+    health.diagnose = lambda done: done(host_fault)
+    shell.on_master_events([run("t")])
+    shell.container_failed(*shell.core.state.containers, "cannot run", never_ran=never_ran)
+    status = last_status(shell, link)
+    assert (status.state, status.message) == (state, message)
+
+
+async def test_unhealthy_agent_keeps_its_tasks_and_returns_new_ones(shell, launcher, link):
+    shell.on_master_events([run("old")])
+    shell.core.on_health("too hot")
+    shell.on_master_events([run("new")])
+    status = last_status(shell, link)
+    assert (status.message, status.not_on_agent) == ("the agent is unhealthy: too hot", True)
+    shell.core.on_health("")
+    shell.on_master_events([run("later")])
+    assert launcher.done == ["launch", "launch"]
 
 
 async def test_running_task_can_be_killed_while_the_disk_is_full(shell, disk, launcher):
@@ -121,13 +217,11 @@ async def test_operator_kill_request_reaches_the_launcher(shell, launcher):
     assert launcher.done == ["launch", "kill"]
 
 
-async def test_kill_is_ordered_after_a_launch_that_waits_for_the_checkpoint(shell, disk, launcher):
+async def test_launch_that_is_killed_on_a_full_disk_is_not_returned(shell, disk, launcher, link):
     disk.full = True
     shell.on_master_events([run("t"), kill("t")])
-    assert launcher.done == []
-    disk.full = False
-    await launcher.news.wait()
-    assert launcher.done == ["launch", "kill"]
+    assert last_status(shell, link).state == pb.TASK_KILLED
+    assert "launch" not in launcher.done
 
 
 async def test_agent_registration_waits_until_reservations_are_checkpointed(shell, disk):

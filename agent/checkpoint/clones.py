@@ -1,0 +1,53 @@
+"""Recognize a work directory that is a copy of another agent's."""
+
+from __future__ import annotations
+
+import contextlib
+from pathlib import Path
+from typing import Final
+
+from agent.checkpoint.store import boot_id
+from mesos_py.base.atomic_files import DirectoryLock, write_atomically
+from mesos_py.errors import InvalidValue
+from mesos_py.v1 import checkpoint_pb2
+
+# An empty file with this name and the agent ID records that the master found the ID in use.
+_MARK: Final = "clone-of-"
+
+
+def origin_of(work_dir: Path) -> str:
+    """Identify a directory during this boot. A copy has another origin. Raises OSError."""
+    found = work_dir.stat()
+    return f"{boot_id()}/{found.st_dev}/{found.st_ino}"
+
+
+def require_no_local_original(work_dir: Path, saved: checkpoint_pb2.Agent | None) -> None:
+    """Raise InvalidValue if the original runs on this host, where a copy could kill its tasks."""
+    if saved is None or saved.origin in ("", origin_of(work_dir)):
+        return
+    original = Path(saved.work_dir)
+    with contextlib.suppress(OSError):
+        if origin_of(original) == saved.origin and DirectoryLock.is_held(original):
+            reason = f"is a copy of {original}, whose agent is running; use an empty directory"
+            raise InvalidValue("work-dir", str(work_dir), reason)
+
+
+def require_unmarked(work_dir: Path, agent_id: str) -> None:
+    """Raise InvalidValue if the master has refused this directory as a clone."""
+    if (work_dir / f"{_MARK}{agent_id}").exists():
+        raise _refusal(work_dir, agent_id, f"agent {agent_id} was found running elsewhere")
+
+
+def mark(work_dir: Path, agent_id: str, why: str) -> InvalidValue:
+    """Keep a refused clone from trying again while the original is away. Return the error."""
+    with contextlib.suppress(OSError):
+        write_atomically(work_dir / f"{_MARK}{agent_id}", "")
+    return _refusal(work_dir, agent_id, why)
+
+
+def _refusal(work_dir: Path, agent_id: str, why: str) -> InvalidValue:
+    reason = (
+        f"is a copy: {why}. Give this host its own name and an empty work directory. "
+        f"If it is the original, stop the other agent and delete {_MARK}{agent_id}"
+    )
+    return InvalidValue("work-dir", str(work_dir), reason)

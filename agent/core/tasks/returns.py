@@ -1,0 +1,46 @@
+"""Return launches that an unhealthy agent cannot start, so that they are placed elsewhere."""
+
+from __future__ import annotations
+
+from agent.core.state.agent_state import AgentState
+from agent.core.state.effects import Effect, LaunchContainer, LinkVolumes, SendExecutor
+from agent.core.state.records import Task
+from agent.core.tasks import container_events, executors
+from mesos_py.base.clock import Now
+from mesos_py.v1 import types_pb2 as pb
+
+
+def return_container(s: AgentState, container_id: str, why: str, now: Now) -> None:
+    """Return the tasks of a container whose process never started."""
+    executor = s.containers.get(container_id)
+    if executor is not None and not executor.killed:
+        for task in list(executor.tasks.values()):
+            _report(s, task, why, now)
+    container_events.failed(s, container_id, why, now)
+
+
+def withdraw(s: AgentState, effect: Effect, why: str, now: Now) -> bool:
+    """Return the tasks of an effect that will not run. Return False if it launches nothing."""
+    if isinstance(effect, LaunchContainer):
+        return_container(s, effect.spec.container_id, why, now)
+        return True
+    if not isinstance(effect, SendExecutor | LinkVolumes):
+        return False
+    event = effect.event
+    infos = [event.launch.task] if event.HasField("launch") else event.launch_group.task_group.tasks
+    for info in infos:
+        if (task := executors.take_back(s, effect.key, info.task_id.value)) is not None:
+            _report(s, task, why, now)
+    return bool(infos)
+
+
+def _report(s: AgentState, task: Task, why: str, now: Now) -> None:
+    s.report(
+        task,
+        task.executor.framework.lost_or(pb.TASK_DROPPED),
+        now,
+        source=pb.TaskStatus.SOURCE_AGENT,
+        reason=pb.TaskStatus.REASON_CONTAINER_LAUNCH_FAILED,
+        message=f"the agent is unhealthy: {why}",
+        returned=True,
+    )

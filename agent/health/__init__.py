@@ -1,0 +1,1 @@
+"""The checks with which an agent decides whether it can take new tasks."""

@@ -1,0 +1,54 @@
+"""Keep a copy of an agent's work directory from taking over that agent.
+
+An agent's origin identifies its work directory during one boot. The directory is locked, so a
+registration from the same origin is a restart. Any other may be a reboot, a move or a clone, and
+has to wait until the previous holder of the ID is known to be gone.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from master.core.state import encoded_events
+from master.core.state.cluster import Cluster
+from master.core.state.records import Agent
+from mesos_py.errors import AlreadyExists, Unavailable
+from mesos_py.v1 import agent_pb2
+
+MAX_RIVALS: Final = 100
+
+
+def require_original(c: Cluster, call: agent_pb2.Call.Register) -> None:
+    """Raise AlreadyExists for a proven clone, or Unavailable while that is undecided."""
+    info, agent_id = call.agent_info, call.agent_info.id.value
+    agent = c.agents.get(agent_id)
+    known = agent or c.expected.get(agent_id)
+    if known is None or not call.origin or agent_id in c.removals:
+        return
+    if agent is not None:
+        if agent.origin == call.origin or agent.unreachable is not None:
+            return
+        if agent.link is not None:
+            raise _challenge(c, agent, agent.link, call.instance)
+    # Two running hosts cannot share an address.
+    if call.moved and not (info.ip and info.ip == known.info.ip):
+        raise Unavailable(
+            f"agent {agent_id} may still be running on another host; its ID is free once it has "
+            f"been away for {c.options.agent_timeout_s:g} s"
+        )
+
+
+def _challenge(c: Cluster, agent: Agent, link: int, rival: str) -> AlreadyExists | Unavailable:
+    """Ping the connected agent. A reply proves that it and the process `rival` run at once."""
+    where = agent.info.ip or agent.info.hostname
+    if rival not in agent.rivals:
+        if len(agent.rivals) >= MAX_RIVALS:
+            del agent.rivals[next(iter(agent.rivals))]
+        agent.rivals[rival] = agent.round_trips
+        # After a power loss, this also makes the rebooted host reset the stale connection.
+        agent.ping_sequence += 1
+        c.encoded.encoded_to_agent(link, encoded_events.ping(agent.ping_sequence))
+    elif agent.round_trips > agent.rivals[rival]:
+        c.counters["agent_clones_refused"] += 1
+        return AlreadyExists(f"agent {agent.agent_id} is already running on {where}")
+    return Unavailable(f"agent {agent.agent_id} is still connected from {where}")
