@@ -72,6 +72,16 @@ def describe_status(status: TaskStatus) -> str:
     return f"{short_name(status.state).lower()}{': ' if message else ''}{message}"
 
 
+def is_handed_back(status: TaskStatus) -> bool:
+    """Return whether an unhealthy, draining or stopping agent refused to start the task."""
+    if status.state not in (TASK_LOST, TASK_DROPPED):
+        return False
+    if status.reason == TaskStatus.REASON_CONTAINER_LAUNCH_FAILED:
+        return status.not_on_agent
+    closing = (TaskStatus.REASON_AGENT_DRAINING, TaskStatus.REASON_AGENT_REMOVED)
+    return status.source == TaskStatus.SOURCE_AGENT and status.reason in closing
+
+
 def never_arrived(status: TaskStatus, *, ran: bool) -> bool:
     """Return whether a launch was dropped before the task started, so repeating it is safe.
 
@@ -79,6 +89,8 @@ def never_arrived(status: TaskStatus, *, ran: bool) -> bool:
     """
     if status.state not in (TASK_LOST, TASK_DROPPED, TASK_GONE):
         return False
+    if is_handed_back(status):
+        return True
     from_master = status.source == TaskStatus.SOURCE_MASTER
     if from_master and status.reason == TaskStatus.REASON_INVALID_OFFERS:
         return True
@@ -142,6 +154,7 @@ __all__ = [
     "has_ended",
     "is_fault",
     "is_framework_removed",
+    "is_handed_back",
     "is_overdue",
     "is_retryable",
     "is_unhealthy",

@@ -31,6 +31,7 @@ FREE, COUNTED = Retry(1, 0.0), Retry(2, 1.0)
         (status("LOST", "INVALID_OFFERS"), FREE, FREE),
         (status("DROPPED", "INVALID_OFFERS"), FREE, FREE),
         (status("LOST", "AGENT_REMOVED"), COUNTED, FREE),
+        (status("LOST", "CONTAINER_LAUNCH_FAILED"), COUNTED, FREE),
         (status("UNREACHABLE"), COUNTED, FREE),
         (status("KILLED", "AGENT_DRAINING"), None, FREE),
     ],
@@ -38,6 +39,20 @@ FREE, COUNTED = Retry(1, 0.0), Retry(2, 1.0)
 def test_retry_policy_decides_by_task_state_and_reason(update, plain, restartable):
     assert RetryPolicy(2).after(update, 1) == plain
     assert RetryPolicy(2, restartable=True).after(update, 1) == restartable
+
+
+@pytest.mark.parametrize("state", ["LOST", "DROPPED"])
+@pytest.mark.parametrize(
+    "fields",
+    [
+        {"reason": "CONTAINER_LAUNCH_FAILED", "not_on_agent": True, "source": "SOURCE_MASTER"},
+        {"reason": "CONTAINER_LAUNCH_FAILED", "not_on_agent": True, "source": "SOURCE_AGENT"},
+        {"reason": "AGENT_DRAINING", "source": "SOURCE_AGENT"},
+        {"reason": "AGENT_REMOVED", "source": "SOURCE_AGENT"},
+    ],
+)
+def test_launch_handed_back_by_its_agent_is_repeated_without_retries(state, fields):
+    assert RetryPolicy().after(status(state, **fields), 0) == Retry(0, 0.0)
 
 
 def test_retry_delay_doubles_up_to_its_limit_until_the_retries_are_used_up():
