@@ -25,7 +25,7 @@ from tests.kit.chaos.run import Size, round_of_faults
 @click.option("--length-s", type=float, default=60.0, show_default=True, help="length of a round")
 @click.option("--masters", type=int, default=3, show_default=True)
 @click.option("--zookeepers", type=int, default=3, show_default=True, help="0: no election")
-@click.option("--agents", type=int, default=2, show_default=True)
+@click.option("--agents", type=click.IntRange(2), default=3, show_default=True)
 @click.option("--secure/--no-secure", default=True, show_default=True, help="TLS and ACLs")
 def main(minutes: float, seed: int | None, **size: Any) -> None:
     """Run rounds of random faults for the given time, and at least one round."""

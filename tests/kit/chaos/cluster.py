@@ -26,12 +26,14 @@ from agent.isolation.network import namespaces
 from mesos_py.security.authority import Authority
 from mesos_py.security.authorization import grants
 from mesos_py.security.authorization.actions import Action
-from tests.kit.chaos import checker, leaders, ledger, marks, probe, writer
+from tests.kit.chaos import checker, jobs, leaders, ledger, marks, probe, writer
 from tests.kit.chaos.checker import View
 from tests.kit.chaos.daemons import (
     AnyDaemon,
+    CloneDaemon,
     Disk,
     HostDaemon,
+    JobsDaemon,
     SchedulerDaemon,
     WriterDaemon,
     ZooKeeperDaemon,
@@ -59,6 +61,8 @@ AGENT_FLAGS: Final = {
     "resources": "cpus:4;mem:1024;disk:0;ports:[21000-21099]",
     "registration_backoff": "200ms",
     "executor_shutdown_grace_period": "1s",
+    "health_interval": "1s",
+    "health_timeout": "6s",
 }
 DISK_SIZE: Final = "32m"
 # The time allowed for recovery after all faults are healed.
@@ -105,6 +109,9 @@ class ChaosCluster:
         self.shared_plan = replace(self.plan, directory=own, long=1, shared=True)
         self.shared = SchedulerDaemon(self.network.host("scheduler1"), directory, self.shared_plan)
         self._writer = WriterDaemon(self.network.host("operator"), directory, self._addresses)
+        # These two run only if a test starts them.
+        self.jobs = JobsDaemon(self.network.host("jobs"), self.plan, self.agents[-1])
+        self.clone = CloneDaemon("agent", self.network.host("clone"), directory, {})
         if secure:
             self._secure()
         # Daemons that are down on purpose, and unexpected exits.
@@ -122,7 +129,7 @@ class ChaosCluster:
                 identity = authority.issue_daemon("agent", daemon.name, hosts)
                 authority.grant(daemon.name, grants.AGENT)
             daemon.flags |= {"security_dir": str(identity), "audit_log": "audit.log"}
-        for scheduler in (self.scheduler, self.shared):
+        for scheduler in (self.scheduler, self.shared, self.jobs):
             scheduler.identity = authority.issue_certificate(scheduler.name)
             allowed = grants.user_grants(scheduler.name, ["*"], [getpass.getuser()])
             authority.grant(scheduler.name, {**allowed, Action.USE_PRECEDENCE: ["*"]})
@@ -151,7 +158,11 @@ class ChaosCluster:
         return HostDaemon(kind, self.network.host(name), self.directory, flags)
 
     def _agent(self, name: str, disks: Collection[str]) -> HostDaemon:
+        script = self.directory / f"{name}.check"
+        script.write_text(f"#!/bin/sh\ntest ! -e '{self.sick_file(name)}'\n")
+        script.chmod(0o755)
         flags = {**AGENT_FLAGS, "master": self.address, "hostname": name}
+        flags["health_script"] = str(script)
         agent = self._daemon("agent", name, flags)
         if name in disks:
             agent.disk = Disk(agent.work_dir, DISK_SIZE)
@@ -169,6 +180,10 @@ class ChaosCluster:
     def daemon(self, name: str) -> AnyDaemon:
         (found,) = [daemon for daemon in self.daemons if daemon.name == name]
         return found
+
+    def sick_file(self, name: str) -> Path:
+        """Return the file that makes the agent's health script fail."""
+        return self.directory / f"{name}.sick"
 
     def disk(self, name: str) -> Disk:
         disk = self.daemon(name).disk
@@ -211,7 +226,8 @@ class ChaosCluster:
 
     def _kill_all(self) -> None:
         """Kill every process that was started, including tasks."""
-        for daemon in (self._writer, self.scheduler, self.shared, *self.agents, *self.masters):
+        clients = self._writer, self.jobs, self.scheduler, self.shared
+        for daemon in (*clients, self.clone, *self.agents, *self.masters):
             if daemon.alive:
                 daemon.kill()
         end = time.monotonic() + REST_S
@@ -326,7 +342,12 @@ class ChaosCluster:
         """Return the violations after all faults are healed; see `checker`."""
         self.finish(limit_s)
         self._writer.stop()
+        self._supervise_until(lambda: not self.jobs.alive, limit_s)
         view, found = self._at_rest()
+        if self.jobs.started:
+            found += jobs.findings(self.jobs.results)
+        if self.clone.started and leaders.epochs_obeyed(self.clone.log):
+            found.append("the clone was registered")
         found += self._leader_findings(view)
         plan = self.plan
         # A task is expected to fail if the disk is too full for its sandbox.

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import contextlib
+import itertools
+import shutil
 import signal
 import subprocess
 import sys
@@ -10,12 +12,17 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final, Self, TypeAlias
 
+from agent.checkpoint import store
+from agent.core.recovery import agent_record
+from agent.core.state.journal import AGENT_KEY, Change, Kind
 from tests.kit.chaos.hosts import Host
 from tests.kit.chaos.workload import ROOT, Plan
 from tests.kit.cluster import Daemon
 from tests.kit.zookeeper import Ensemble, Server
 
-_MOUNT: Final = 'mount -t tmpfs -o "size=$2" tmpfs "$1" && echo mounted && exec sleep infinity'
+_MOUNT: Final = (
+    'mount -t tmpfs -o "size=$2,nr_inodes=20k" tmpfs "$1" && echo mounted && exec sleep infinity'
+)
 _BLOCK: Final = b"\0" * 65_536
 
 
@@ -70,6 +77,39 @@ class WriterDaemon(HostDaemon):
 
     def argv(self) -> list[str]:
         return self.module("writer", str(self.file), self._masters)
+
+
+class JobsDaemon(HostDaemon):
+    """A user who runs one job after another. All their tasks fail on the agent `broken`."""
+
+    def __init__(self, host: Host, plan: Plan, broken: HostDaemon) -> None:
+        super().__init__("jobs", host, Path(plan.directory), {})
+        self.results = plan.path("job-results")
+        self._arguments = [plan.master, *map(str, (self.results, plan.enough, broken.work_dir))]
+
+    def argv(self) -> list[str]:
+        return self.module("jobs", *self._arguments)
+
+
+class CloneDaemon(HostDaemon):
+    """An agent on another machine with the name, identity and checkpoint of a running one."""
+
+    def copy(self, original: HostDaemon) -> None:
+        own = {name: self.flags[name] for name in self.flags if name in ("ip", "work_dir")}
+        self.flags |= {**original.flags, **own}
+        copy_checkpoint(original.disk.path if original.disk else original.work_dir, self.work_dir)
+
+
+def copy_checkpoint(source: Path, target: Path) -> None:
+    """Copy a running agent's checkpoint so that it appears to come from another machine."""
+    target.mkdir()
+    # The log goes last, so that it is at least as new as the database.
+    for suffix in ("", "-wal"):
+        shutil.copy(source / f"{store.NAME}{suffix}", target)
+    with contextlib.closing(store.Checkpoint(target)) as checkpoint:
+        record = agent_record(checkpoint.read())
+        record.boot_id = record.origin = "template"
+        checkpoint.write([Change(Kind.AGENT, AGENT_KEY, record.SerializeToString())])
 
 
 class ZooKeeperDaemon:
@@ -148,7 +188,15 @@ class Disk:
             while True:
                 filler.write(b"\0")
 
+    def use_up_inodes(self) -> None:
+        """Create empty files until no inode is left."""
+        with contextlib.suppress(OSError):
+            (self.path / "fillers").mkdir()
+            for number in itertools.count():
+                (self.path / "fillers" / str(number)).touch()
+
     def free(self) -> None:
+        shutil.rmtree(self.path / "fillers", ignore_errors=True)
         self._filler.unlink(missing_ok=True)
 
     @property

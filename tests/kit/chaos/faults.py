@@ -5,11 +5,16 @@ Each fault lasts a limited time. Ending it removes the cause and leaves recovery
 
 from __future__ import annotations
 
+import contextlib
 import random
+import re
+import signal
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final, TypeAlias
+
+import psutil
 
 from tests.kit.chaos.cluster import ChaosCluster
 from tests.kit.chaos.wires import Drop, both_ways, lossy, one_way
@@ -215,6 +220,66 @@ class FullDisk(Fault):
         cluster.disk(hosts[0]).free()
 
 
+class NoInodes(FullDisk):
+    """A disk without free inodes on an agent."""
+
+    def begin(self, cluster: ChaosCluster, hosts: Names) -> None:
+        cluster.disk(hosts[0]).use_up_inodes()
+
+
+class Sick(Fault):
+    """A failing health script on an agent."""
+
+    lasts_s = (2.0, 20.0)
+
+    def targets(self, roster: Roster) -> Sequence[Names]:
+        return _each(roster.agents)
+
+    def begin(self, cluster: ChaosCluster, hosts: Names) -> None:
+        cluster.sick_file(hosts[0]).touch()
+
+    def end(self, cluster: ChaosCluster, hosts: Names) -> None:
+        cluster.sick_file(hosts[0]).unlink(missing_ok=True)
+
+
+class HungLauncher(Sick):
+    """SIGSTOP followed by SIGCONT for an agent's warden."""
+
+    occupies = True
+    lasts_s = (2.0, 9.0)
+
+    def begin(self, cluster: ChaosCluster, hosts: Names) -> None:
+        self._signal(cluster, hosts[0], signal.SIGSTOP)
+
+    def end(self, cluster: ChaosCluster, hosts: Names) -> None:
+        self._signal(cluster, hosts[0], signal.SIGCONT)
+
+    def _signal(self, cluster: ChaosCluster, name: str, number: int) -> None:
+        agent = cluster.daemon(name)
+        for pid in set(re.findall(r"warden started\D+(\d+)", agent.log)):
+            with contextlib.suppress(psutil.NoSuchProcess):
+                warden = psutil.Process(int(pid))
+                if str(agent.work_dir) in warden.cmdline():
+                    warden.send_signal(number)
+
+
+class CloneReturns(Fault):
+    """Another start of the clone that was refused at the beginning of the round."""
+
+    occupies = True
+    lasts_s = (3.0, 10.0)
+
+    def targets(self, roster: Roster) -> Sequence[Names]:
+        return [("clone",)]
+
+    def begin(self, cluster: ChaosCluster, hosts: Names) -> None:
+        cluster.clone.launch()
+
+    def end(self, cluster: ChaosCluster, hosts: Names) -> None:
+        if cluster.clone.alive:
+            cluster.clone.kill()
+
+
 FAULTS: Final[dict[str, Fault]] = {
     "kill": Kill(),
     "restart": Restart(),
@@ -226,6 +291,10 @@ FAULTS: Final[dict[str, Fault]] = {
     "lossy": Lossy(),
     "slow": Slow(),
     "full disk": FullDisk(),
+    "no inodes": NoInodes(),
+    "sick": Sick(),
+    "hung launcher": HungLauncher(),
+    "clone": CloneReturns(),
 }
 # The range of the interval between the starts of faults. Some faults overlap.
 _PAUSE_S: Final = (0.5, 6.0)

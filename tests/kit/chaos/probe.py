@@ -73,7 +73,7 @@ def _agent(row: op.Response.GetAgents.Agent) -> AgentView:
     info = row.agent_info
     return AgentView(
         name=info.hostname,
-        state=row.state,
+        state="unhealthy" if row.problems else row.state,
         total=_text(row.total_resources),
         allocated=_text(row.allocated_resources),
         offered=_text(row.offered_resources),

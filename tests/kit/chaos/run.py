@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
+from tests.kit.chaos import jobs
 from tests.kit.chaos.cluster import ChaosCluster
 from tests.kit.chaos.faults import FAULTS, LEADER, Names, Roster, Step, schedule
 from tests.kit.chaos.workload import Plan
@@ -24,7 +25,7 @@ class Size:
     length_s: float = 60.0
     masters: int = 1
     zookeepers: int = 0
-    agents: int = 2
+    agents: int = 3
     long: int = 4
     seconds: float = 1.0
     cpus: float = 1.0
@@ -50,10 +51,25 @@ def round_of_faults(
         for step in steps:
             emit(str(step))
         cluster.wait_for("update", 1, state="FINISHED")
+        cluster.jobs.launch()
+        start_clone(cluster, seed)
         perform(cluster, steps)
         found = cluster.findings()
         emit(f"ledger: {cluster.summary()}")
+        emit(jobs.summary(cluster.jobs.results))
         return found
+
+
+def start_clone(cluster: ChaosCluster, seed: int) -> None:
+    """Start a copy of a busy agent and wait for its refusal. Odd seeds add a failover."""
+    cluster.clone.copy(cluster.agents[seed % len(cluster.agents)])
+    cluster.clone.launch()
+    if seed % 2:
+        leader = cluster.leader().name
+        cluster.take_down(leader, "kill")
+        cluster.bring_up(leader)
+    cluster.wait_until(lambda: not cluster.clone.alive)
+    assert "is already running" in cluster.clone.log, cluster.clone.tail()
 
 
 def roster_of(cluster: ChaosCluster) -> Roster:
