@@ -238,6 +238,12 @@ class AgentFlags(DockerFlags, HealthFlags, SandboxFlags, HttpFlags, AgentSecurit
         group="Isolation",
         help="Kill containers that use more than their allocated disk space",
     )
+    container_disk_default_quota_bytes: int = flag(
+        0,
+        kind=flags.size_bytes,
+        group="Isolation",
+        help="Disk quota of containers that have no disk resource; 0 means none",
+    )
     nested_containers: str = flag(
         "own-user",
         kind=flags.choice("off", "own-user", "any-user"),

@@ -1,7 +1,7 @@
 """The `disk` isolator, which measures sandbox sizes and optionally enforces quotas.
 
-The quota is the container's `disk` resource, if it has one. Usage is polled, so a container can
-exceed its quota between checks.
+The quota is the container's `disk` resource, or else the default. Usage is polled, so a container
+can exceed its quota between checks.
 """
 
 from __future__ import annotations
@@ -62,8 +62,12 @@ class DiskIsolator(Isolator):
         super().__init__(facts)
         self._interval_s: float = facts.flags.get("container_disk_watch_interval_s", 15.0)
         self._enforce: bool = facts.flags.get("enforce_container_disk_quota", False)
+        self._default: int = facts.flags.get("container_disk_default_quota_bytes", 0)
         self._states: dict[str, _DiskState] = {}
         self._poller = PeriodicWorkers(self._check, "disk-usage", THREADS)
+
+    def _limit(self, resources: Resources) -> int | None:
+        return limit_of(resources) or self._default or None
 
     def recover(self, containers: Sequence[Recovered]) -> None:
         for each in containers:
@@ -73,19 +77,19 @@ class DiskIsolator(Isolator):
                 *("executors", each.executor_id),
                 *("runs", each.container_id),
             )
-            self._states[each.container_id] = _DiskState(path, limit_of(each.resources))
+            self._states[each.container_id] = _DiskState(path, self._limit(each.resources))
 
     def prepare(self, container: Container) -> Preparation:
         path = container.sandbox.removeprefix(self.facts.work_dir).strip("/")
         self._states[container.container_id] = _DiskState(
-            tuple(path.split("/")), limit_of(container.resources)
+            tuple(path.split("/")), self._limit(container.resources)
         )
         return NOTHING
 
     def update(self, container_id: str, resources: Resources) -> None:
         state = self._states.get(container_id)
         if state is not None:
-            state.limit = limit_of(resources)
+            state.limit = self._limit(resources)
             if state.exceeded is not None:
                 self._poller.add(container_id, min(FIRST_CHECK_S, self._interval_s))
 

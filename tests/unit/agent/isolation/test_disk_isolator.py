@@ -145,3 +145,11 @@ def test_disk_quota_is_enforced_for_a_recovered_container(tmp_path):
     disk.watch("c1", recorder)
     assert recorder.event.wait(LIMIT_S)
     disk.cleanup("c1")
+
+
+def test_default_quota_applies_only_without_a_disk_resource(tmp_path):
+    disk = isolator(tmp_path, container_disk_default_quota_bytes=MB)
+    disk.prepare(container(tmp_path, Resources.of(cpus=1)))
+    assert disk.usage("c1") == {"disk_limit_bytes": MB}
+    disk.update("c1", Resources.of(disk=5))
+    assert disk.usage("c1") == {"disk_limit_bytes": 5 * MB}
