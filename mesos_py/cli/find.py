@@ -78,11 +78,25 @@ def agent(client: OperatorClient, text: str) -> str:
     return agent_entry(client, text).agent_info.id.value
 
 
-def agent_entry(client: OperatorClient, text: str) -> Response.GetAgents.Agent:
-    """Find an agent by host name or id, preferring agents that are not marked gone."""
+def agent_entry(
+    client: OperatorClient, text: str, *, connected: bool = True
+) -> Response.GetAgents.Agent:
+    """Find an agent by host name or id, preferring agents that are not marked gone.
+
+    A reinstalled host has an old and a new agent. Its name means the one that is connected, or
+    with `connected=False` the one that is not.
+    """
     candidates = client.agents()
+    available = [each for each in candidates if each.state != "gone"]
+    preferred = [
+        each
+        for each in available
+        if text in (each.agent_info.hostname, agent_name(each.agent_info.hostname))
+        and (each.state == "connected") == connected
+    ]
+    if len(preferred) == 1:
+        return preferred[0]
     try:
-        available = [each for each in candidates if each.state != "gone"]
         return resolve("agent", text, available, _agent_name)
     except NotFound:
         return resolve("agent", text, candidates, _agent_name)

@@ -25,8 +25,8 @@ def free(agent: pb.Response.GetAgents.Agent) -> Json:
     """Return the agent's resources that are neither allocated nor offered."""
     left = res.Resources.from_proto("total", agent.total_resources)
     for name, part in (
-        ("allocated", agent.allocated_resources),
-        ("offered", agent.offered_resources),
+        ("allocated", [*agent.allocated_resources, *agent.allocated_to_others]),
+        ("offered", [*agent.offered_resources, *agent.offered_to_others]),
     ):
         taken = res.Resources.from_proto(name, part)
         if not left.contains(taken):
@@ -51,8 +51,8 @@ def agent_row(agent: pb.Response.GetAgents.Agent) -> Json:
         "policy": _policy(agent),
         "attributes": {each.name: _attribute(each) for each in info.attributes},
         "total": resources(agent.total_resources),
-        "allocated": resources(agent.allocated_resources),
-        "offered": resources(agent.offered_resources),
+        "allocated": resources([*agent.allocated_resources, *agent.allocated_to_others]),
+        "offered": resources([*agent.offered_resources, *agent.offered_to_others]),
         "free": free(agent),
         "tasks": agent.running_tasks,
         "registered": _timestamp(agent, "registered_time"),

@@ -12,6 +12,7 @@ from typing import Final
 from master.core.state.cluster import Cluster
 from master.core.state.disclosure import Disclosure
 from master.core.state.records import Executor, Framework, Task
+from mesos_py.resources import Resources
 from mesos_py.security.authorization.actions import Action
 from mesos_py.security.authorization.launches import effective_user
 from mesos_py.security.caller import UNRESTRICTED, Caller
@@ -86,10 +87,21 @@ class Visibility:
     def filter_agent(self, agent: op.Response.GetAgents.Agent) -> None:
         """Remove the resources of invisible roles in place."""
         if not self.everything:
+            agent.allocated_to_others.extend(self._held_by_others(agent.allocated_resources))
+            agent.offered_to_others.extend(self._held_by_others(agent.offered_resources))
             self._filter(agent.agent_info.resources)
             self._filter(agent.total_resources)
             self._filter(agent.allocated_resources)
             self._filter(agent.offered_resources)
+
+    def _held_by_others(self, resources: Iterable[pb.Resource]) -> Iterable[pb.Resource]:
+        """Sum the unreserved scalars of invisible roles, without naming the roles."""
+        found = [
+            each
+            for each in resources
+            if each.type == pb.Value.SCALAR and not each.reservations and not self.resource(each)
+        ]
+        return Resources.from_proto("resources", found).to_proto()
 
     def _filter(self, resources: MutableSequence[pb.Resource]) -> None:
         for index in reversed(range(len(resources))):

@@ -24,11 +24,12 @@ def command(client: OperatorClient, *, agent: str, yes: bool) -> None:
     """Mark AGENT (a host name, id or id prefix) as permanently gone.
 
     Use this for a lost machine, so that frameworks can replace its tasks immediately. If the agent
-    is still running, it kills its tasks and exits. Its id can never register again.
+    is still running, it kills its tasks and exits. Its id can never register again. If a host
+    name belongs to a connected agent and to a lost one, it means the lost one.
     """
     from mesos_py.cli import find
 
-    found = find.agent_entry(client, agent)
+    found = find.agent_entry(client, agent, connected=False)
     agent_id, host = found.agent_info.id.value, found.agent_info.hostname
     if not yes:
         if not sys.stdin.isatty():

@@ -68,7 +68,10 @@ def schedule(
     if (start or duration_s is not None) and not machines:
         raise InvalidValue("machine", "", "must be given with --start and --duration")
     if file is not None:
-        wanted = windows.from_json(file.read(textfiles.MAX_BYTES + 1))
+        wanted = windows.from_json(
+            file.read(textfiles.MAX_BYTES + 1),
+            lambda text: click.echo(f"mesos-py: warning: {text}", err=True),
+        )
         client.update_maintenance_schedule(wanted)
         click.echo(f"scheduled {sum(len(each.machine_ids) for each in wanted.windows)} machines")
         return

@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import datetime
+import difflib
 import ipaddress
-from collections.abc import Collection
+import warnings
+from collections.abc import Callable, Collection, Iterator
 from typing import Any
 
 from google.protobuf import json_format
 
 from mesos_py.config import textfiles
 from mesos_py.config.types import MAX_INTEGER, duration_s
-from mesos_py.errors import Conflict, InvalidValue, NotFound
+from mesos_py.errors import Conflict, InvalidValue, NotFound, shown
 from mesos_py.http import jsonpb
 from mesos_py.v1.maintenance_pb2 import ClusterStatus, InverseOfferStatus, Schedule, Window
 from mesos_py.v1.types_pb2 import MachineID
@@ -126,8 +128,11 @@ def without(schedule: Schedule, machines: Collection[MachineID]) -> Schedule:
 # --- JSON and table rows -------------------------------------------------------------------------
 
 
-def from_json(data: bytes) -> Schedule:
-    """Parse a maintenance schedule in Mesos JSON format. Raises InvalidValue."""
+def from_json(data: bytes, warn: Callable[[str], None] = warnings.warn) -> Schedule:
+    """Parse a maintenance schedule in Mesos JSON format. Raises InvalidValue.
+
+    Like the HTTP API, this skips unknown members, but it calls `warn` for each.
+    """
     if len(data) > textfiles.MAX_BYTES:
         raise InvalidValue("schedule", "the file", f"is larger than {textfiles.MAX_BYTES} bytes")
     try:
@@ -136,14 +141,32 @@ def from_json(data: bytes) -> Schedule:
         # json_format would accept an empty list as an empty message.
         if not isinstance(content, dict):
             raise ValueError("not an object")
-        schedule = json_format.Parse(text, Schedule())
+        if content and "windows" not in content:
+            raise ValueError(f'it has {shown(next(iter(content)))} but no "windows"')
+        schedule = json_format.Parse(text, Schedule(), ignore_unknown_fields=True)
     except InvalidValue as error:
         raise InvalidValue("schedule", "the file", f"is invalid: {error.reason}") from None
     except (json_format.ParseError, ValueError) as error:
         raise InvalidValue("schedule", "the file", f"is invalid: {error}") from None
     # Check required fields as the HTTP API does; json_format would default them to 0.
     jsonpb.from_object(Schedule, content, "schedule")
+    for path in _unknown_members(content, Schedule.DESCRIPTOR, ""):
+        warn(f"schedule: ignoring the unknown member {shown(path)}")
     return schedule
+
+
+def _unknown_members(value: object, kind: Any, prefix: str) -> Iterator[str]:
+    """Yield the paths that the descriptor `kind` lacks. Raise InvalidValue for a misspelling."""
+    for item in value if isinstance(value, list) else [value]:
+        for name, member in item.items() if isinstance(item, dict) else ():
+            field = kind.fields_by_name.get(name) or kind.fields_by_camelcase_name.get(name)
+            if field is not None:
+                yield from _unknown_members(member, field.message_type, f"{prefix}{name}.")
+            elif close := difflib.get_close_matches(name.lower(), kind.fields_by_name, 1, 0.75):
+                reason = f"is unknown; did you mean {close[0]!r}?"
+                raise InvalidValue("schedule", prefix + name, reason)
+            else:
+                yield prefix + name
 
 
 def to_json(schedule: Schedule) -> str:

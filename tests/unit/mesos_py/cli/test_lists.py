@@ -208,6 +208,7 @@ def test_agent_json_row_contains_all_fields(master, cli):
             "active": True,
             "deactivated": False,
             "drain": None,
+            "problems": {},
             "version": "0.1.0",
             "policy": None,
             "attributes": {"rack": "a"},

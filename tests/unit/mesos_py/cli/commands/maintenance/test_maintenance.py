@@ -223,3 +223,17 @@ def test_maintenance_schedule_file_is_decoded_and_validated():
         windows.from_json(b"[" * 5000 + b"]" * 5000)
     with pytest.raises(InvalidValue, match=r"start\.nanoseconds"):
         windows.from_json(b'{"windows": [{"unavailability": {"start": {}}}]}')
+
+
+def test_schedule_file_skips_unknown_members_with_a_warning_but_rejects_misspellings():
+    def parse(member):
+        warnings = []
+        text = '{"windows": [{"unavailability": {"start": {"nanoseconds": 1}, "NAME": {}}}]}'
+        assert windows.from_json(text.replace("NAME", member).encode(), warnings.append).windows
+        return warnings
+
+    assert parse("note") == ["schedule: ignoring the unknown member 'windows.unavailability.note'"]
+    with pytest.raises(InvalidValue, match="did you mean 'duration'"):
+        parse("duraton")
+    with pytest.raises(InvalidValue, match='no "windows"'):
+        windows.from_json(b'{"schedule": {}}')
