@@ -6,6 +6,7 @@ The rules follow Mesos v1, src/master/validation.cpp.
 from __future__ import annotations
 
 import math
+from collections.abc import Sequence
 from typing import Final, Literal
 
 from master.core.state.records import Executor, Framework
@@ -15,6 +16,7 @@ from mesos_py.errors import InvalidValue, TooLarge
 from mesos_py.model.check_specs import check_plan, health_plan
 from mesos_py.model.executor_equality import same_executor
 from mesos_py.resources import Resources
+from mesos_py.resources.scalars import to_milli
 from mesos_py.resources.vector import EMPTY
 from mesos_py.security.redaction import redacted
 from mesos_py.v1 import types_pb2 as pb
@@ -65,6 +67,8 @@ def check_task(
         raise InvalidValue("command", has, "exactly one of command and executor must be given")
     messages = task.resources[:]
     resources = Resources.from_proto("resources", messages)
+    if len(messages) > len(resources.scalars):
+        _refuse_rounded_away("resources", messages)
     if not resources:
         raise InvalidValue("resources", "", "a task must ask for some resources")
     user = _check_command("command", task.command) if has_command else ""
@@ -72,6 +76,14 @@ def check_task(
         _check_optional_fields(task, resources)
     _require_role(messages, role)
     return task_id, resources, user, basic
+
+
+def _refuse_rounded_away(field: str, messages: Sequence[pb.Resource]) -> None:
+    """Raise InvalidValue if a container asks for CPUs or memory but would get none."""
+    for name in ("cpus", "mem"):
+        amounts = [each.scalar.value for each in messages if each.name == name]
+        if (largest := max(amounts, default=0)) > 0:
+            to_milli(f"{field}.{name}", largest)
 
 
 def _check_optional_fields(task: pb.TaskInfo, resources: Resources) -> None:
@@ -123,6 +135,7 @@ def executor_resources(
         if not executor.HasField("command"):
             raise InvalidValue("executor.command", "", "is missing")
         _check_command("executor.command", executor.command)
+    _refuse_rounded_away("executor.resources", executor.resources)
     _check_volumes("executor.container", executor.container)
     _check_grace_period("executor.shutdown_grace_period", executor, "shutdown_grace_period")
     if running is not None:
