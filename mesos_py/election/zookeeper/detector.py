@@ -13,6 +13,7 @@ from mesos_py.election.base import Detector
 from mesos_py.election.zookeeper import layout
 from mesos_py.election.zookeeper.security import with_identity
 from mesos_py.election.zookeeper.session import Link, Session, SessionLost
+from mesos_py.election.zookeeper.sockets import CLOSED
 from mesos_py.election.zookeeper.url import ZooKeeperUrl
 from mesos_py.errors import (
     InvalidValue,
@@ -107,10 +108,14 @@ class ZooKeeperDetector(Detector):
     def _tls_failures(self) -> dict[Address, str]:
         return {} if self._session is None else self._session.tls_failures
 
+    def _rejections(self) -> int:
+        # A server that only closed the connection may be back in a moment.
+        return sum(not each.endswith(CLOSED) for each in self._tls_failures().values())
+
     async def _leader_unless_rejected(self) -> Address | None:
         """Wait for the leader, or return None once TLS has failed with every server."""
         with self._watching() as changed:
-            while self._leader is None and len(self._tls_failures()) < len(self._url.hosts):
+            while self._leader is None and self._rejections() < len(self._url.hosts):
                 changed.clear()
                 await changed.wait()
             return self._leader

@@ -8,12 +8,17 @@ from __future__ import annotations
 
 import ssl
 from collections.abc import Sequence
-from typing import Any
+from typing import Any, Final
 
 from kazoo.handlers.threading import SequentialThreadingHandler
 
 from mesos_py.security.identity import Identity
 from mesos_py.security.tls import tls_errors
+
+CLOSED: Final = (
+    "it closed the connection during the TLS handshake: "
+    "it is restarting, has no quorum or does not use TLS on this port"
+)
 
 
 class Handler(SequentialThreadingHandler):  # type: ignore[misc]
@@ -36,8 +41,7 @@ class Handler(SequentialThreadingHandler):  # type: ignore[misc]
             try:
                 return context.wrap_socket(connection, server_hostname=self.server_name)
             except (ssl.SSLEOFError, ssl.SSLZeroReturnError, ConnectionError) as error:
-                reason = "TLS handshake failed: it closed the connection; is this its TLS port?"
-                raise HandshakeClosed(0, reason) from error
+                raise HandshakeClosed(0, CLOSED) from error
 
     def explain(self, error: ssl.SSLError) -> str:
         """Describe why a TLS handshake failed."""

@@ -15,6 +15,7 @@ from master.registry.buckets import MAX_TRANSACTION
 from master.registry.zookeeper import open_storage
 from mesos_py.base.address import Address
 from mesos_py.election import parse_contender, parse_master
+from mesos_py.election.zookeeper.detector import ZooKeeperDetector
 from mesos_py.election.zookeeper.security import with_identity
 from mesos_py.election.zookeeper.session import kazoo_client
 from mesos_py.election.zookeeper.sockets import Handler
@@ -151,8 +152,15 @@ def test_missing_or_untrusted_client_certificate_gives_a_specific_error(
     assert expected in failure(zk.tls_url("/m"), identity)
 
 
-def test_tls_connection_to_a_plaintext_zookeeper_port_fails_with_a_hint(zk, identity):
-    assert "is this its TLS port?" in failure(f"zk+tls://{zk.hosts}/m", identity)
+async def test_closed_tls_handshake_is_explained_and_does_not_end_the_lookup(zk, identity):
+    url = with_identity(parse_url(f"zk+tls://{zk.hosts}/m"), identity)
+    detector = ZooKeeperDetector(url, 10)
+    lookup = asyncio.create_task(detector._leader_unless_rejected())
+    await until(lambda: detector.problem)
+    assert "is restarting, has no quorum or does not use TLS" in detector.problem
+    assert not lookup.done()
+    lookup.cancel()
+    await detector.close()
 
 
 def test_zookeeper_responses_that_share_a_tls_record_are_not_missed(identity):
