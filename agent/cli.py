@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import stat
 from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final
@@ -15,6 +16,7 @@ from agent.flags import ENV_PREFIX, AgentFlags
 from agent.isolation import names
 from agent.mesos_flags import TABLE
 from agent.security import warnings_of
+from mesos_py.cli.daemon import unattended
 from mesos_py.config import flags as config
 from mesos_py.config import mesos_compat
 from mesos_py.resources import agent_flag
@@ -36,14 +38,15 @@ _NEEDS: Final = {
 
 @click.command("agent", cls=mesos_compat.MesosCommand, short_help="Run an agent.")
 @config.click_options(AgentFlags, ENV_PREFIX)
+@unattended()
 def command(**options: Any) -> None:
     """Run an agent, which advertises this host's resources and runs tasks on them.
 
     On SIGTERM, the agent exits and handles tasks according to --tasks-on-exit. SIGINT or SIGUSR1
     kills the tasks first; a second signal skips their grace period.
 
-    Exit codes: 0 clean shutdown; 1 work directory or port in use, or permanently refused by the
-    master; 2 invalid flag; 70 internal error.
+    Exit codes: 0 clean shutdown; 1 work directory, address or certificate not usable now, or
+    permanently refused by the master; 2 invalid flag or cloned work directory; 70 internal error.
     """
     warnings: list[str] = []
     flags, useless = mesos_compat.from_command(
@@ -54,6 +57,8 @@ def command(**options: Any) -> None:
     logs.setup("warning", flags.log_format)
     mesos_compat.tell(useless, warnings)
     logs.setup(flags.log_level, flags.log_format)
+    # Tasks of other users must reach their sandboxes. Private files get explicit modes.
+    os.umask(0o022)
     asyncio.run(serve(flags))
 
 
@@ -68,6 +73,8 @@ def review(flags: AgentFlags, warn: config.Warn) -> AgentFlags:
     flags = flags.with_security_defaults(flags.work_dir)
     for warning in warnings_of(flags, flags.ip, switch_user=flags.switch_user):
         warn(warning)
+    if flags.switch_user and os.geteuid() == 0 and _is_closed(flags.work_dir):
+        warn(f"--work-dir: tasks of other users cannot enter {flags.work_dir}; run chmod o+x on it")
     isolation = names.select(flags.isolation, warn)
     containerizers = tuple("posix" if name == "mesos" else name for name in flags.containerizers)
     enabled = {*isolation, *containerizers}
@@ -84,3 +91,7 @@ def review(flags: AgentFlags, warn: config.Warn) -> AgentFlags:
         warn(warning)
     port = mesos_compat.grpc_port(flags, warn)
     return replace(flags, isolation=isolation, containerizers=containerizers, port=port)
+
+
+def _is_closed(directory: Path) -> bool:
+    return directory.is_dir() and not directory.stat().st_mode & stat.S_IXOTH

@@ -13,6 +13,7 @@ from master.app import serve
 from master.flags import ENV_PREFIX, MasterFlags
 from master.mesos_flags import TABLE
 from master.security import warnings_of
+from mesos_py.cli.daemon import unattended
 from mesos_py.config import flags as config
 from mesos_py.config import mesos_compat
 from mesos_py.election.zookeeper.security import exposure_warnings
@@ -23,6 +24,7 @@ from mesos_py.telemetry import logs
 
 @click.command("master", cls=mesos_compat.MesosCommand, short_help="Run a master.")
 @config.click_options(MasterFlags, ENV_PREFIX)
+@unattended()
 def command(**options: Any) -> None:
     """Run a master, which offers the resources of its agents to frameworks.
 

@@ -99,8 +99,12 @@ class Leadership:
     async def _lead(self, contender: Contender, info: pb.MasterInfo) -> bool:
         """Claim the registry and serve one term. Return False if a registry error ended it."""
         lease = self._lease = LeaderLease(contender.certain_until_s)
+        try:
+            storage = self._open_storage()
+        except Unavailable as error:
+            self._give_up(info, error)
+            return False
         watching = asyncio.create_task(self._watch(contender, lease))
-        storage = self._open_storage()
         try:
             claimed = await _run_until(lease.ended, storage.claim())
             if claimed is None:
@@ -115,8 +119,13 @@ class Leadership:
             # Close concurrently: if ZooKeeper is down, each one runs into its timeout.
             await asyncio.gather(contender.resign(), storage.close())
         if lost is not None:
-            log.warning("leadership given up", id=info.id, why=lost.message)
+            self._give_up(info, lost)
         return lost is None
+
+    def _give_up(self, info: pb.MasterInfo, error: MesosPyError) -> None:
+        if error.message != self._leader_state.registry_error:
+            log.warning("leadership given up", id=info.id, why=error.message)
+        self._leader_state.registry_error = error.message
 
     async def _watch(self, contender: Contender, lease: LeaderLease) -> None:
         """Mirror the election status into the leader lease until leadership is lost."""

@@ -103,6 +103,12 @@ class InvalidResources(InvalidValue):
     code = "invalid-resources"
 
 
+class HostNotReady(InvalidValue):
+    """A setting does not match the host's current addresses or clock, but may do so later."""
+
+    code = "host-not-ready"
+
+
 class NotFound(MesosPyError):
     """An object does not exist. `kind` is its type, such as "task", and `name` is its id."""
 

@@ -8,8 +8,7 @@ docs/internals/decisions/0003-checkpoint.md.
 
 from __future__ import annotations
 
-import errno
-import os
+import contextlib
 import sqlite3
 import threading
 import zlib
@@ -19,6 +18,7 @@ from typing import Final
 
 from agent.core.recovery import Record
 from agent.core.state.journal import DURABLE_KINDS, Change, Kind
+from mesos_py.base.full_disk import is_disk_full
 from mesos_py.errors import InvalidValue
 from mesos_py.telemetry import logs
 
@@ -37,8 +37,6 @@ _FORMAT_VOLUMES: Final = 3
 _APPLICATION_ID: Final = 0x6D706361
 # Number of transactions between background WAL checkpoints.
 _WAL_CHECKPOINT_EVERY: Final = 2_000
-# With less free space, an I/O error is attributed to a full disk.
-_MIN_FREE_BYTES: Final = 1 << 20
 
 _SCHEMA: Final = """
 CREATE TABLE IF NOT EXISTS records (
@@ -59,17 +57,6 @@ class DiskFull(InvalidValue):
     """The checkpoint cannot be opened until its disk has free space."""
 
 
-def _is_disk_full(error: sqlite3.Error | OSError, directory: Path) -> bool:
-    if isinstance(error, OSError):
-        return error.errno in (errno.ENOSPC, errno.EDQUOT)
-    name = getattr(error, "sqlite_errorname", "")
-    if name.startswith(("SQLITE_IOERR", "SQLITE_CANTOPEN")):
-        # SQLite reports a WAL index that it cannot create or extend as a generic error.
-        disk = os.statvfs(directory)
-        return disk.f_bavail * disk.f_frsize < _MIN_FREE_BYTES or disk.f_files > disk.f_favail == 0
-    return name == "SQLITE_FULL"
-
-
 class Checkpoint:
     """The checkpoint database. Single-threaded; WAL checkpoints use a separate connection."""
 
@@ -87,7 +74,7 @@ class Checkpoint:
         try:
             self._db = self._open()
         except (sqlite3.Error, OSError) as error:
-            if _is_disk_full(error, work_dir):
+            if is_disk_full(error, work_dir):
                 raise DiskFull("checkpoint", str(self.path), "the disk is full") from None
             raise InvalidValue(
                 "checkpoint", str(self.path), f"cannot be used: {error}; see --recover"
@@ -165,6 +152,9 @@ class Checkpoint:
         except sqlite3.Error as error:
             if db.in_transaction:
                 db.execute("ROLLBACK")
+            # On a full disk, this lets the next write reuse the space that the WAL already has.
+            with contextlib.suppress(sqlite3.Error):
+                db.execute("PRAGMA wal_checkpoint(PASSIVE)")
             raise CheckpointUnwritable(str(error)) from error
         finally:
             if durable:

@@ -14,7 +14,7 @@ from typing import Final
 import psutil
 
 from agent.usage.network_rates import Sample, usage_between
-from mesos_py.errors import InvalidValue
+from mesos_py.errors import HostNotReady
 from mesos_py.telemetry import logs
 from mesos_py.v1.types_pb2 import NetworkUsage
 
@@ -24,10 +24,10 @@ ROUTE_TABLE: Final = Path("/proc/net/route")
 
 
 def check_interface(name: str | None) -> None:
-    """Raise InvalidValue if `--network-interface` names an unknown interface."""
+    """Raise HostNotReady if `--network-interface` names an unknown interface."""
     if name is not None and name not in (available := psutil.net_io_counters(pernic=True)):
         reason = f"is not a network interface (available: {', '.join(sorted(available))})"
-        raise InvalidValue("network-interface", name, reason)
+        raise HostNotReady("network-interface", name, reason)
 
 
 def default_interface(addresses: Sequence[str]) -> str | None:

@@ -48,6 +48,8 @@ class LeaderState:
         # This master's advertised gRPC and HTTP addresses.
         self.own: Address | None = None
         self.own_http: Address | None = None
+        # Why this master's last attempt to lead failed, until it or another master leads.
+        self.registry_error = ""
         self._detected: Address | None = None
         self._changed = asyncio.Event()
 
@@ -59,11 +61,14 @@ class LeaderState:
     @detected.setter
     def detected(self, leader: Address | None) -> None:
         self._detected = leader
+        if leader not in (None, self.own):
+            self.registry_error = ""
         self._wake()
 
     def begin(self, streams: Streams, operator: OperatorService) -> None:
         """Publish the services of a new term."""
         self.streams, self.operator = streams, operator
+        self.registry_error = ""
         self._wake()
 
     def end(self) -> None:

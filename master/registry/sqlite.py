@@ -17,6 +17,7 @@ from typing import Final
 
 from master.core.state.registry import format_for
 from master.registry.base import Claimed, Operation, Storage, check, coalesce, next_epoch
+from mesos_py.base.full_disk import is_disk_full
 from mesos_py.errors import InternalError, InvalidValue, Superseded, Unavailable, shown
 
 NAME: Final = "registry.sqlite"
@@ -44,7 +45,8 @@ class SqliteStorage(Storage):
     def __init__(self, work_dir: Path) -> None:
         """Open or create the database, and block until it has been verified.
 
-        Raises InvalidValue if the file is not a registry, is too new, is corrupt or is unusable.
+        Raises InvalidValue if the file is not a registry, is too new, is corrupt or is unusable,
+        and Unavailable if the disk is full.
         """
         self._thread = ThreadPoolExecutor(1, thread_name_prefix="registry")
         try:
@@ -83,12 +85,14 @@ class _File:
             path.touch(mode=0o600)
             self._db = sqlite3.connect(path, isolation_level=None, timeout=_BUSY_TIMEOUT_S)
         except (sqlite3.Error, OSError) as error:
+            self._require_space(error)
             raise self._invalid(f"cannot be opened: {error}") from None
         try:
             self._open()
             self._read()
         except sqlite3.Error as error:
             self._db.close()
+            self._require_space(error)
             raise self._invalid(f"cannot be used: {error}; {_RECOVERY_HINT}") from None
         except InvalidValue:
             self._db.close()
@@ -196,6 +200,10 @@ class _File:
             raise Unavailable(
                 f"registry {self.path}: {error}", path=str(self.path), reason=str(error)
             ) from error
+
+    def _require_space(self, error: Exception) -> None:
+        if self.path.parent.is_dir() and is_disk_full(error, self.path.parent):
+            raise Unavailable(f"registry {self.path}: the disk is full") from error
 
     def _invalid(self, reason: str) -> InvalidValue:
         return InvalidValue("registry", str(self.path), reason)

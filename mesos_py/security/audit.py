@@ -13,6 +13,7 @@ from typing import Final
 
 from mesos_py.errors import InvalidValue, shortened
 from mesos_py.telemetry import logs
+from mesos_py.telemetry.background_writer import BackgroundWriter, may_block
 
 log = logs.get("security")
 
@@ -41,9 +42,14 @@ class AuditLog:
         self._pending: list[tuple[float, dict[str, object]]] = []
         self._denials: Counter[object] = Counter()
         self._timer: asyncio.TimerHandle | None = None
-        # Records that could not be written.
-        self.lost = 0
+        self._writer = BackgroundWriter(self._fd) if may_block(self._fd) else None
+        self._lost = 0
         self._failing = False
+
+    @property
+    def lost(self) -> int:
+        """The number of records that could not be written."""
+        return self._lost + (self._writer.failed_lines if self._writer is not None else 0)
 
     def write(self, record: dict[str, object]) -> None:
         """Queue a record."""
@@ -70,11 +76,14 @@ class AuditLog:
             return
         data = "".join(_line(wall_s, record) for wall_s, record in records).encode()
         try:
-            self._reopen_if_rotated()
-            while data:
-                data = data[os.write(self._fd, data) :]
+            if self._writer is None:
+                self._reopen_if_rotated()
+                while data:
+                    data = data[os.write(self._fd, data) :]
+            elif not self._writer.write(data):
+                raise BlockingIOError("its reader is too slow")
         except OSError as error:
-            self.lost += data.count(b"\n")
+            self._lost += data.count(b"\n")
             if not self._failing:
                 log.error("cannot write the audit log", path=str(self._path), error=error)
             self._failing = True
@@ -85,6 +94,8 @@ class AuditLog:
         """Flush and close the file. Idempotent."""
         self.flush()
         if self._fd >= 0:
+            if self._writer is not None:
+                self._writer.close()
             os.close(self._fd)
             self._fd = -1
 

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Generic, TypeVar
 
 from mesos_py.config import textfiles
-from mesos_py.errors import InvalidValue
+from mesos_py.errors import HostNotReady, InvalidValue
 from mesos_py.telemetry import logs
 
 log = logs.get("security")
@@ -38,8 +38,12 @@ class Reloadable(Generic[T]):
         try:
             self.value = self._load()
         except InvalidValue as error:
+            if error.message != self.error:
+                log.error("reload failed; keeping the previous version", of=self.name, error=error)
             self.error = error.message
-            log.error("reload failed; keeping the previous version", of=self.name, error=error)
+            if isinstance(error, HostNotReady):
+                # The same files may load once the clock is right.
+                self._seen = []
             return False
         self.error = None
         log.info("reloaded", of=self.name)

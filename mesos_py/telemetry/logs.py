@@ -15,19 +15,22 @@ application's own handlers with their fields included.
 
 from __future__ import annotations
 
+import contextlib
 import io
 import json
 import logging
 import math
+import os
 import re
 import sys
 import time
 import traceback
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from itertools import islice
-from typing import Final, TextIO
+from typing import ClassVar, Final, TextIO
 
 from mesos_py.errors import InvalidValue
+from mesos_py.telemetry.background_writer import BackgroundWriter, may_block
 
 ROOT: Final = "mesos_py"
 LEVELS: Final = ("debug", "info", "warning", "error")
@@ -37,6 +40,7 @@ MAX_VALUE_CHARS: Final = 1000
 MAX_ITEMS: Final = 100
 MAX_TRACEBACK_CHARS: Final = 20_000
 
+_STDERR: Final = 2
 _SECRET = re.compile(r"token|passw|secret|credential|api_?key|private_?key", re.IGNORECASE)
 _NOT_IN_NAME = re.compile(r"[^A-Za-z0-9_.-]")
 # Values that need no quoting in key=value output.
@@ -147,7 +151,40 @@ def level() -> str:
 
 
 class _Handler(logging.StreamHandler[TextIO]):
-    """A marker subclass that lets `setup` find and replace its own handler."""
+    """The handler that `setup` installs."""
+
+    # Takes the place of stderr within `never_blocking`.
+    writer: ClassVar[BackgroundWriter | None] = None
+    _dropped = 0
+
+    def emit(self, record: logging.LogRecord) -> None:
+        if (writer := self.writer) is None or self.stream is not sys.stderr:
+            super().emit(record)
+            return
+        text = f"{self.format(record)}\n"
+        if self._dropped:
+            event = Event("log lines dropped; stderr was blocked", {"count": self._dropped})
+            notice = logging.LogRecord(f"{ROOT}.logs", logging.WARNING, "", 0, event, None, None)
+            text = f"{self.format(notice)}\n{text}"
+        queued = writer.write(text.encode(self.stream.encoding, "backslashreplace"))
+        self._dropped = 0 if queued else self._dropped + 1
+
+
+@contextlib.contextmanager
+def never_blocking() -> Iterator[None]:
+    """Queue log lines, and drop them when the queue is full, instead of waiting for stderr."""
+    if sys.stderr is not sys.__stderr__ or not may_block(_STDERR):
+        yield
+        return
+    writer = _Handler.writer = BackgroundWriter(_STDERR)
+    logging.captureWarnings(True)
+    try:
+        yield
+    finally:
+        _Handler.writer = None
+        if not writer.close():
+            # A last error message must not keep the process from exiting.
+            os.dup2(os.open(os.devnull, os.O_WRONLY), _STDERR)
 
 
 class TextFormatter(logging.Formatter):

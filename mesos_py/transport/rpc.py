@@ -198,6 +198,8 @@ def bind_error(ip: str, port: int) -> errors.MesosPyError:
     except OSError as error:
         if error.errno == errno.EACCES:
             return errors.InvalidValue("port", port, f"no permission to bind it on {ip}")
+        if error.errno == errno.EADDRNOTAVAIL:
+            return errors.HostNotReady("ip", ip, "cannot be bound: no interface has this address")
         if error.errno != errno.EADDRINUSE:
             return errors.InvalidValue("ip", ip, f"cannot be bound: {error.strerror or error}")
     return errors.PortInUse(f"port {port} on {ip} is in use by another process", ip=ip, port=port)

@@ -7,11 +7,13 @@ from typing import Any
 from frameworks.flow.cli.loading import load_policy
 from frameworks.flow.service.server import Settings, serve
 from mesos_py.base.ids import check_role
+from mesos_py.cli.daemon import unattended
 from mesos_py.errors import InvalidValue
 from mesos_py.security.defaults import default_master
 from mesos_py.telemetry import logs
 
 
+@unattended()
 def run_server(master: str | None, options: dict[str, Any]) -> None:
     """Validate the options and run the queue."""
     if options["solver_timeout_s"] <= 0:

@@ -7,6 +7,7 @@ from typing import Any
 import click
 
 from frameworks.mapreduce.cli.flags import ENV_PREFIX, TrackerFlags, options_of
+from mesos_py.cli.daemon import unattended
 from mesos_py.cli.options import environ_with_master
 from mesos_py.config import flags as config
 from mesos_py.security.defaults import Defaults
@@ -15,6 +16,7 @@ from mesos_py.telemetry import logs
 
 @click.command("tracker", short_help="Run a standalone job tracker.")
 @config.click_options(TrackerFlags, ENV_PREFIX)
+@unattended()
 def command(**options: Any) -> None:
     """Run a tracker that accepts jobs from `run --tracker URL` and runs them concurrently.
 

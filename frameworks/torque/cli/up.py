@@ -7,6 +7,7 @@ from typing import Any
 import click
 
 from frameworks.torque.cli.flags import ENV_PREFIX, UpFlags, build_options
+from mesos_py.cli.daemon import unattended
 from mesos_py.cli.options import environ_with_master
 from mesos_py.config import flags as config
 from mesos_py.security.defaults import Defaults
@@ -15,6 +16,7 @@ from mesos_py.telemetry import logs
 
 @click.command("up", short_help="Start a batch server and scale its nodes.")
 @config.click_options(UpFlags, ENV_PREFIX)
+@unattended()
 def command(**options: Any) -> None:
     """Start a batch server and scale its nodes with the job queue.
 

@@ -8,6 +8,7 @@ from typing import Any
 import click
 
 from frameworks.webfarm.options import ENV_PREFIX, STATE_DIRECTORY, FarmFlags
+from mesos_py.cli.daemon import unattended
 from mesos_py.cli.options import DURATION, master_option
 from mesos_py.cli.summaries import SUMMARIES
 from mesos_py.config import flags as config
@@ -45,6 +46,7 @@ def command() -> None:
 @command.command("up")
 @master_option
 @config.click_options(FarmFlags, ENV_PREFIX)
+@unattended()
 def up(master: str | None, **options: Any) -> None:
     """Start or resume managing a web farm.
 

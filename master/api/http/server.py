@@ -67,6 +67,9 @@ class MasterHttpServer:
         # Clients take the first answer as a sign that a standalone master accepts calls.
         if self.starting is not None:
             await asyncio.wait([self.starting], timeout=_MAX_HEALTH_WAIT_S)
+        state = self._leader_state
+        if state.registry_error and state.detected in (None, state.own):
+            raise HttpRefusal(503, "The registry cannot be written; see the master's log")
         return empty(200)
 
 

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final, NoReturn
 
 from mesos_py.config import textfiles
-from mesos_py.errors import InvalidValue
+from mesos_py.errors import HostNotReady, InvalidValue
 
 if TYPE_CHECKING:
     import grpc
@@ -134,8 +134,8 @@ class Tls:
             if each not in self.chain[:1]:
                 reason = f"{each.subject.rfc4514_string()}: {reason}"
             if each in self.chain:
-                raise InvalidValue(CERT_FIELD, str(self.files.cert), reason)
-            raise InvalidValue(CA_FIELD, str(self.files.ca), reason)
+                raise HostNotReady(CERT_FIELD, str(self.files.cert), reason)
+            raise HostNotReady(CA_FIELD, str(self.files.ca), reason)
 
     def _context(self, protocol: ssl._SSLMethod) -> ssl.SSLContext:
         context = new_context(protocol)

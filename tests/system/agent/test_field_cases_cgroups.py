@@ -320,3 +320,11 @@ async def test_2000_short_tasks_with_orphaned_children_leak_no_resources(master,
             break
         await asyncio.sleep(0.1)
     assert left == {}
+
+
+async def test_bad_task_fails_after_a_test_launch_that_leaves_no_cgroup(master, agent):
+    bad = task("t", "/no/such/program")
+    bad.command.shell = False
+    master.run(bad)
+    assert "No such file" in (await master.status("t", pb.TASK_FAILED)).message
+    await eventually(lambda: not containers())

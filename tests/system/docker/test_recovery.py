@@ -183,8 +183,10 @@ async def test_agent_restarted_before_dockerd_waits_for_dockerd(own_dockerd, tmp
     first = Rig(own_dockerd, tmp_path / "agent")
     await first.launcher.start()
     await started(first, "sleep 1000", "c1")
-    await first.launcher.detach()
+    assert await first.launcher.check() == ""
     own_dockerd.kill()
+    assert "dockerd is not responding" in await first.launcher.check()
+    await first.launcher.detach()
     second = Rig(own_dockerd, tmp_path / "agent")
     await second.launcher.start(required=False)
     try:
@@ -192,6 +194,7 @@ async def test_agent_restarted_before_dockerd_waits_for_dockerd(own_dockerd, tmp
         second.launcher.launch(container_spec("echo new", container_id="c2"))
         own_dockerd.start("--live-restore")
         assert (await second.listener.until("ended", "c2"))[2] == Exit(0)
+        assert await second.launcher.check() == ""
         second.launcher.kill("c1", Signal.KILL)
         assert (await second.listener.until("ended"))[2] == Exit(9)
     finally:

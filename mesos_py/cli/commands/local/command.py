@@ -208,8 +208,10 @@ def _daemon_flags(option: str, given: Sequence[str], managed: dict[str, str]) ->
 
 def _run_in_work_dir(plan: Plan, keeper: Keeper) -> int:
     if plan.work_dir is not None:
-        # Creates the directory, and fails if another local cluster is using it.
+        # Creates the directory for all users, and fails if another local cluster is using it.
+        umask = os.umask(0o022)
         DirectoryLock(plan.work_dir)
+        os.umask(umask)
         return Cluster(plan, keeper, plan.work_dir.absolute()).run()
     directory = Path(tempfile.mkdtemp(prefix="mesos-py-local-"))
     # Tasks may run as other users: they must reach their sandboxes.

@@ -75,6 +75,7 @@ def tree(cls: type[errors.MesosPyError] = errors.MesosPyError) -> list[type[erro
 
 SPECIAL = [
     errors.InvalidValue("task.cpus", -1, "must not be negative"),
+    errors.HostNotReady("ip", "192.0.2.1", "cannot be bound"),
     errors.InvalidResources("resources", "cpus:x", "is not a number"),
     errors.NotFound("task", "t1"),
     errors.NotLeader("a:1"),

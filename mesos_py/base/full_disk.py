@@ -1,0 +1,23 @@
+"""Recognize errors that are caused by a full disk."""
+
+from __future__ import annotations
+
+import errno
+import os
+from pathlib import Path
+from typing import Final
+
+# With less free space, an I/O error is attributed to a full disk.
+_MIN_FREE_BYTES: Final = 1 << 20
+
+
+def is_disk_full(error: Exception, directory: Path) -> bool:
+    """Return whether an OSError or SQLite error means that `directory` has no space left."""
+    if isinstance(error, OSError):
+        return error.errno in (errno.ENOSPC, errno.EDQUOT)
+    name = getattr(error, "sqlite_errorname", "")
+    if name.startswith(("SQLITE_IOERR", "SQLITE_CANTOPEN")):
+        # SQLite reports a WAL index that it cannot create or extend as a generic error.
+        disk = os.statvfs(directory)
+        return disk.f_bavail * disk.f_frsize < _MIN_FREE_BYTES or disk.f_files > disk.f_favail == 0
+    return name == "SQLITE_FULL"

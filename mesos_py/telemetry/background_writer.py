@@ -1,0 +1,70 @@
+"""Write to a pipe, socket or terminal without ever waiting for its reader."""
+
+from __future__ import annotations
+
+import os
+import queue
+import select
+import stat
+import threading
+from typing import Final
+
+MAX_QUEUED_BYTES: Final = 4 << 20
+CLOSE_TIMEOUT_S: Final = 2.0
+
+
+def may_block(fd: int) -> bool:
+    """Return whether writes to `fd` depend on another process."""
+    return not stat.S_ISREG(os.fstat(fd).st_mode)
+
+
+class BackgroundWriter:
+    """A bounded queue and a thread that writes it to a copy of a descriptor.
+
+    Calls of `write` must not overlap.
+    """
+
+    def __init__(self, fd: int) -> None:
+        self._fd = os.dup(fd)
+        self._queue: queue.SimpleQueue[bytes | None] = queue.SimpleQueue()
+        # Each is updated by only one thread.
+        self._accepted_bytes = self._done_bytes = 0
+        # Lines that were accepted, but whose write failed.
+        self.failed_lines = 0
+        self._thread = threading.Thread(target=self._run, name="log writer", daemon=True)
+        self._thread.start()
+
+    def write(self, data: bytes) -> bool:
+        """Queue `data`, or drop it and return False if the queue is full."""
+        if self._accepted_bytes - self._done_bytes >= MAX_QUEUED_BYTES:
+            return False
+        self._accepted_bytes += len(data)
+        self._queue.put(data)
+        return True
+
+    def close(self) -> bool:
+        """Wait briefly for the queue to be written, and return whether it was."""
+        self._queue.put(None)
+        self._thread.join(CLOSE_TIMEOUT_S)
+        return not self._thread.is_alive()
+
+    def _run(self) -> None:
+        while True:
+            # Each write costs a wait for the GIL, so take everything that is queued.
+            batch = [self._queue.get() for _ in range(max(1, self._queue.qsize()))]
+            data = b"".join(filter(None, batch))
+            self._write_all(data)
+            self._done_bytes += len(data)
+            if None in batch:
+                os.close(self._fd)
+                return
+
+    def _write_all(self, data: bytes) -> None:
+        while data:
+            try:
+                data = data[os.write(self._fd, data) :]
+            except BlockingIOError:
+                select.select([], [self._fd], [])
+            except OSError:
+                self.failed_lines += data.count(b"\n")
+                return

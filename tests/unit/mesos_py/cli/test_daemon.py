@@ -1,0 +1,71 @@
+"""The behaviour that long-running commands share."""
+
+import errno
+import subprocess
+import sys
+from unittest.mock import Mock
+
+import pytest
+
+from agent.usage.network import check_interface
+from mesos_py.base.exit_codes import Exit, of_error
+from mesos_py.cli.daemon import unattended
+from mesos_py.errors import HostNotReady, InvalidValue, MesosPyError
+from mesos_py.security.reloading import Reloadable
+from mesos_py.transport import rpc
+
+FLOOD = """
+import select, sys
+from mesos_py.cli.daemon import log, logs, unattended
+from mesos_py.telemetry import background_writer
+background_writer.MAX_QUEUED_BYTES, background_writer.CLOSE_TIMEOUT_S = 200_000, 0.01
+logs.setup()
+with unattended():
+    for _ in range(1000):
+        log.info("x" * 1000)
+    print("flooded", flush=True)
+    while not select.select([0], [], [], 0.01)[0]:
+        log.info("more")
+print("last words", file=sys.stderr)
+"""
+
+
+@pytest.mark.parametrize("reader_resumes", [False, True])
+def test_blocked_stderr_stops_neither_the_daemon_nor_its_exit(reader_resumes):
+    pipes = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
+    with subprocess.Popen([sys.executable, "-c", FLOOD], **pipes) as process:
+        assert process.stdout.readline() == b"flooded\n"
+        if reader_resumes:
+            assert any(b"log lines dropped" in line for line in process.stderr)
+            process.communicate()
+        process.stdin.close()
+        assert process.wait() == 0
+
+
+def caused_by(number):
+    error = InvalidValue("work-dir", "/w", "is unusable")
+    error.__context__ = OSError(number, "")
+    return error
+
+
+@pytest.mark.parametrize(
+    ("make", "code"),
+    [
+        (lambda: rpc.bind_error("192.0.2.1", 0), Exit.NEGATIVE),
+        (lambda: check_interface("nonesuch0"), Exit.NEGATIVE),
+        (lambda: caused_by(errno.ENOSPC), Exit.NEGATIVE),
+        (lambda: caused_by(errno.ENOTDIR), Exit.USAGE),
+    ],
+)
+def test_only_permanent_start_up_errors_exit_with_the_usage_code(make, code):
+    with pytest.raises(MesosPyError) as caught, unattended():
+        raise make()
+    assert of_error(caught.value) == code
+
+
+def test_certificate_from_the_future_is_loaded_once_it_is_valid(tmp_path):
+    load = Mock(side_effect=["old", HostNotReady("cert", "", "is not valid yet"), "new"])
+    source = Reloadable("certificates", [tmp_path / "cert"], load)
+    (tmp_path / "cert").touch()
+    assert [source.refresh() for _ in range(3)] == [False, True, False]
+    assert (source.value, source.error) == ("new", None)
