@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Coroutine, Mapping
 from dataclasses import dataclass
+from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 import grpc.aio
@@ -23,6 +24,7 @@ from agent.usage.exporter import families
 from mesos_py.base.clock import Now, SystemClock
 from mesos_py.http.jsonpb import as_object
 from mesos_py.security.metrics import security_families
+from mesos_py.telemetry.host import HostMetrics
 from mesos_py.telemetry.metrics import Metrics, rendered
 from mesos_py.v1 import agent_operator_pb2_grpc
 from mesos_py.version import MESOS_VERSION
@@ -61,6 +63,11 @@ def serve_operator_api(
     usage = UsageCollector(state, usage_of, clock)
     stack.push_async_callback(usage.close)
     _watch(core, metrics)
+    isolators = startup.flags.get("isolation", "").split(",")
+    metrics.gauge("cgroups_isolation", "Whether the agent uses the cgroups isolator").set(
+        any(name.strip().partition("/")[0] == "cgroups" for name in isolators)
+    )
+    host = HostMetrics(PREFIX, Path(state.settings.work_dir))
 
     def read_metrics() -> dict[str, float]:
         return snapshot(
@@ -86,7 +93,7 @@ def serve_operator_api(
     about = ProcessInfo(MESOS_VERSION, startup.started.wall_s, startup.flags, files.own_log())
 
     async def render(view: Visibility) -> bytes:
-        own = security_families(PREFIX, http.logins.guard)
+        own = [*host.families(), *security_families(PREFIX, http.logins.guard)]
         visible = view.containers(state, await usage.collect())
         return metrics.render() + rendered([*own, *families(visible)])
 

@@ -36,7 +36,10 @@ MEANING: Final = {
     Exit.USAGE: "invalid usage or input",
     Exit.UNREACHABLE: "no master could be reached",
     Exit.NOT_RUN: "run: a task never ran, or was lost",
-    Exit.INCOMPLETE: "run, logs: output is missing; security apply: an agent is behind",
+    Exit.INCOMPLETE: (
+        "run, logs: output is missing; security apply: an agent is behind; "
+        "doctor: a check could not run"
+    ),
     Exit.INTERNAL: "internal error (set MESOS_PY_DEBUG=1 for a traceback)",
     Exit.TIMED_OUT: "run: --timeout or --time-limit expired",
     Exit.INTERRUPTED: "interrupted (Ctrl-C)",

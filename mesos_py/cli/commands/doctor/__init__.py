@@ -1,0 +1,1 @@
+"""The `mesos-py doctor` command, which gathers facts and then judges them."""

@@ -1,0 +1,328 @@
+"""Judge the facts and say what to fix. No I/O."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator, Mapping
+from typing import Final, NamedTuple
+
+from mesos_py.base.human_units import format_duration, format_size
+from mesos_py.cli.commands.doctor.facts import (
+    Agent,
+    Cluster,
+    Host,
+    Master,
+    Offset,
+    Probe,
+    Unknown,
+    Values,
+)
+from mesos_py.cli.commands.doctor.findings import Finding, Status
+
+OK, SKIPPED, WARNING, PROBLEM = Status.OK, Status.SKIPPED, Status.WARNING, Status.PROBLEM
+HERE: Final = "this host"
+
+SKEW_WARNING_S: Final = 2
+SKEW_PROBLEM_S: Final = 15
+EXPIRY_WARNING_DAYS: Final = 30
+EXPIRY_PROBLEM_DAYS: Final = 7
+LOW_DISK_FRACTION: Final = 0.05
+DISK_WARNING_BYTES: Final = 10 << 30
+DISK_PROBLEM_BYTES: Final = 256 << 20
+DISK_PROBLEM_INODES: Final = 5000
+MIN_FD_LIMIT: Final = 4096
+MAX_FD_FRACTION: Final = 0.8
+
+_RENEW: Final = "Renew it with `mesos-py security issue`, or rotate the CA if that is expiring."
+_RAISE_LIMIT: Final = "Set LimitNOFILE=65536 or more in the daemon's unit, or raise `ulimit -n`."
+_FREE_DISK: Final = "Free space and inodes on the work directory's file system, or enlarge it."
+_SEE_LOG: Final = "See the agent's log."
+_HEALTH_FIXES: Final = {
+    "work_dir": "Make the work directory writable, and look for disk errors in the kernel log.",
+    "disk_space": _FREE_DISK,
+    "inodes": _FREE_DISK,
+    "launcher": "Look for a stopped or stuck warden process on the host.",
+    "docker": "Start or restart dockerd.",
+    "launches": "Find the cause of the failed launches in the agent's log.",
+    "script": "Correct what the agent's --health-script reports.",
+}
+_CLUSTER_CHECKS: Final = (
+    *("reachability", "health", "clock", "certificate", "version"),
+    *("policy", "cgroups", "disk", "descriptors"),
+)
+
+
+class Verdict(NamedTuple):
+    status: Status
+    message: str
+    fix: str = ""
+
+
+def check_host(host: Host) -> Iterator[Finding]:
+    """Judge whether this machine can run a daemon."""
+    yield Finding("cgroups", HERE, *_controllers(host.controllers))
+    yield Finding("disk", host.work_dir, *_disk(host.disk))
+    yield Finding("descriptors", HERE, *_fd_limit(host.max_fds))
+
+
+def check_identity(expires_s: float, now_s: float) -> Finding:
+    """Judge the expiry of the caller's own certificate chain."""
+    return Finding("certificate", "this identity", *_expiry(expires_s, now_s))
+
+
+def unusable_identity(error: str) -> Iterator[Finding]:
+    """Report an identity that cannot be loaded, which prevents all checks of the cluster."""
+    fix = "Check MESOS_PY_IDENTITY and the clock, or renew it with `mesos-py security issue`."
+    yield Finding("certificate", "this identity", PROBLEM, error, fix)
+    yield from _skip_all("cluster", "the identity cannot be used")
+
+
+def check_cluster(cluster: Cluster, own_version: str, now_s: float) -> Iterator[Finding]:
+    """Judge the daemons. Clocks, versions and policies are compared with the leader's."""
+    leaders = [each for each in cluster.masters if each.leading]
+    leader = leaders[0] if leaders else Master("", Probe.missing(Unknown("no leader answers")))
+    if cluster.error:
+        fix = "Check --master and MESOS_PY_IDENTITY, and that the masters and any ZooKeeper run."
+        yield Finding("reachability", "leader", PROBLEM, cluster.error, fix)
+        yield from _skip_all("agents", "no leader listed them")
+    elif not cluster.agents:
+        fix = "Start an agent. If one is running, its log says why it cannot register."
+        yield Finding("reachability", "agents", WARNING, "found no registered agent to check", fix)
+    for gap in cluster.gaps:
+        yield Finding("reachability", "cluster", *_skipped(gap))
+    if len(leaders) > 1:
+        names = ", ".join(each.name for each in leaders)
+        fix = "Give all masters the same --zk, and list each only once in --master."
+        yield Finding("reachability", "cluster", PROBLEM, f"several leaders: {names}", fix)
+    yield Finding("clock", HERE, *_clock(Offset(0, 0), leader.probe.clock))
+    yield Finding("version", HERE, *_version(own_version, leader.version))
+    for master in cluster.masters:
+        for check, verdict in _master(master, leader, now_s):
+            yield Finding(check, master.name, *verdict)
+    for agent in cluster.agents:
+        for check, verdict in _agent(agent, leader, now_s):
+            yield Finding(check, agent.name, *verdict)
+
+
+# --- Daemons -------------------------------------------------------------------------------------
+
+
+def _master(master: Master, leader: Master, now_s: float) -> Iterator[tuple[str, Verdict]]:
+    probe, metrics = master.probe, master.probe.metrics
+    if error := master.error or probe.error:
+        fix = "Start the master, and check its certificate and the firewall for both its ports."
+        yield "reachability", Verdict(PROBLEM, error, fix)
+    else:
+        yield "reachability", Verdict(OK, "leader" if master.leading else "standby")
+    if master is not leader:
+        yield "clock", _clock(probe.clock, leader.probe.clock)
+        yield "version", _version(master.version, leader.version)
+    yield "policy", _master_policy(metrics, leader.probe.metrics)
+    yield from _process(probe, now_s)
+    # A master without --work-dir reports its process but no disk.
+    if isinstance(metrics, Unknown) or "max_fds" not in metrics or "work_dir_inodes" in metrics:
+        yield "disk", _disk(metrics)
+
+
+def _agent(agent: Agent, leader: Master, now_s: float) -> Iterator[tuple[str, Verdict]]:
+    record, probe = agent.record, agent.probe
+    for verdict in _agent_reachability(agent):
+        yield "reachability", verdict
+    if record.state != "connected":
+        for check in ("health", "policy"):
+            yield check, Verdict(SKIPPED, "it is not connected")
+    else:
+        for each in record.problems:
+            fix = _HEALTH_FIXES.get(each.check, _SEE_LOG)
+            yield "health", Verdict(PROBLEM, f"{each.check}: {each.message}", fix)
+        if not record.problems:
+            yield "health", Verdict(OK, "reports no failing check")
+        yield "policy", _agent_policy(agent)
+    yield "clock", _clock(probe.clock, leader.probe.clock)
+    yield "version", _version(record.version, leader.version)
+    yield from _process(probe, now_s)
+    yield "disk", _disk(probe.metrics)
+    yield "cgroups", _isolation(probe.metrics)
+
+
+def _agent_reachability(agent: Agent) -> Iterator[Verdict]:
+    record, probe = agent.record, agent.probe
+    if record.state != "connected":
+        status = WARNING if record.deactivated else PROBLEM
+        state = f"is {record.state}" + (" and deactivated" if record.deactivated else "")
+        if probe.error:
+            fix = "Restore the agent, or run `mesos-py gone AGENT` if it will not return."
+            yield Verdict(status, f"{state}; {probe.error}", fix)
+        else:
+            fix = "Run `mesos-py doctor --host` there, and see the agent's log."
+            yield Verdict(status, f"{state}, but its address answers this host", fix)
+        return
+    if isinstance(agent.callback_error, Unknown):
+        yield _skipped(agent.callback_error)
+    elif agent.callback_error:
+        fix = "Open the agent's --port to the masters; check --advertise-ip and its certificate."
+        yield Verdict(PROBLEM, f"the leader cannot call it: {agent.callback_error}", fix)
+    else:
+        yield Verdict(OK, "it and the leader reach each other")
+    if probe.error:
+        fix = "For `exec` and metrics, open the agent's --http-port to this host."
+        yield Verdict(WARNING, f"this host cannot reach {probe.error}", fix)
+
+
+def _process(probe: Probe, now_s: float) -> Iterator[tuple[str, Verdict]]:
+    if isinstance(probe.expires_s, Unknown):
+        yield "certificate", _skipped(probe.expires_s)
+    elif probe.expires_s is not None:
+        # The metric also covers the authorities above the certificate.
+        chain = _read(probe.metrics, "security_certificate_expiry_seconds")
+        known = [] if isinstance(chain, Unknown) else chain
+        yield "certificate", _expiry(min([probe.expires_s, *known]), now_s)
+    yield "descriptors", _descriptors(probe.metrics)
+
+
+# --- Single checks -------------------------------------------------------------------------------
+
+
+def _clock(own: Offset | Unknown, leader: Offset | Unknown) -> Verdict:
+    if isinstance(own, Unknown):
+        return _skipped(own)
+    if isinstance(leader, Unknown):
+        return Verdict(SKIPPED, "the leader's clock is unknown")
+    ahead_s, error_s = own.seconds - leader.seconds, own.error_s + leader.error_s
+    least_s, most_s = abs(ahead_s) - error_s, abs(ahead_s) + error_s
+    if least_s > SKEW_WARNING_S:
+        return Verdict(
+            PROBLEM if least_s > SKEW_PROBLEM_S else WARNING,
+            f"{format_duration(abs(ahead_s))} {'ahead of' if ahead_s > 0 else 'behind'} the leader",
+            "Synchronize both clocks, for example with `timedatectl set-ntp true`.",
+        )
+    if most_s > SKEW_PROBLEM_S:
+        return Verdict(SKIPPED, "the answers were too slow to compare clocks", "Try again.")
+    return Verdict(OK, f"within {math.ceil(most_s)} s of the leader")
+
+
+def _expiry(expires_s: float, now_s: float) -> Verdict:
+    days = (expires_s - now_s) / 86400
+    message = f"expires in {days:.1f} days" if days > 0 else "has expired"
+    if days >= EXPIRY_WARNING_DAYS:
+        return Verdict(OK, message)
+    return Verdict(PROBLEM if days < EXPIRY_PROBLEM_DAYS else WARNING, message, _RENEW)
+
+
+def _version(own: str, leader: str) -> Verdict:
+    if not own or not leader:
+        return Verdict(SKIPPED, "the leader's version is unknown" if own else "it is unknown")
+    if own != leader:
+        fix = "Finish the upgrade: masters first, then agents, then clients."
+        return Verdict(WARNING, f"runs {own}, but the leader runs {leader}", fix)
+    return Verdict(OK, f"runs {own}")
+
+
+def _master_policy(metrics: Values, leader: Values) -> Verdict:
+    own, wanted = (_read(each, "security_policy_version") for each in (metrics, leader))
+    if isinstance(own, Unknown):
+        return _skipped(own)
+    if isinstance(wanted, Unknown):
+        return Verdict(SKIPPED, "the leader's policy version is unknown")
+    if own != wanted:
+        message = f"{_enforces(own[0])}, but the leader {_enforces(wanted[0])}"
+        return Verdict(PROBLEM, message, "Check this master's connection to ZooKeeper in its log.")
+    return _stale_settings(metrics) or Verdict(OK, _enforces(own[0]))
+
+
+def _agent_policy(agent: Agent) -> Verdict:
+    record, status = agent.record, agent.record.security_policy
+    if status.problem:
+        return Verdict(PROBLEM, status.problem, _SEE_LOG)
+    if record.HasField("security_policy_current"):
+        if not record.security_policy_current:
+            fix = "Run `mesos-py security apply DIR`. Upgrade an agent that stays behind."
+            return Verdict(PROBLEM, f"{_enforces(status.version)}, not the leader's policy", fix)
+    elif agent.probe.expires_s is not None and not status.digest:
+        return Verdict(SKIPPED, "it reports no policy to compare")
+    return _stale_settings(agent.probe.metrics) or Verdict(OK, _enforces(status.version))
+
+
+def _enforces(version: float) -> str:
+    return f"enforces version {version:.0f}" if version else "uses its own settings"
+
+
+def _stale_settings(metrics: Values) -> Verdict | None:
+    if isinstance(metrics, Unknown) or not metrics.get("security_stale_settings"):
+        return None
+    fix = "Correct the file that the daemon's log names."
+    return Verdict(PROBLEM, "a security file is out of date or not in effect", fix)
+
+
+def _disk(metrics: Values) -> Verdict:
+    names = ("size_bytes", "free_bytes", "inodes", "free_inodes")
+    values = _read(metrics, *(f"work_dir_{name}" for name in names))
+    if isinstance(values, Unknown):
+        return _skipped(values)
+    size, free, inodes, free_inodes = map(int, values)
+    if not size:
+        return Verdict(SKIPPED, "the file system reports no size")
+    message = f"{format_size(free)} of {format_size(size)} free"
+    low, low_inodes = size * LOW_DISK_FRACTION, inodes * LOW_DISK_FRACTION
+    if free_inodes < low_inodes:
+        message += f", and {free_inodes} of {inodes} inodes"
+    if free < min(low, DISK_PROBLEM_BYTES) or free_inodes < min(low_inodes, DISK_PROBLEM_INODES):
+        return Verdict(PROBLEM, message, _FREE_DISK)
+    if free < min(low, DISK_WARNING_BYTES) or free_inodes < low_inodes:
+        return Verdict(WARNING, message, _FREE_DISK)
+    return Verdict(OK, message)
+
+
+def _descriptors(metrics: Values) -> Verdict:
+    values = _read(metrics, "open_fds", "max_fds")
+    if isinstance(values, Unknown):
+        return _skipped(values)
+    used, limit = map(int, values)
+    if used > limit * MAX_FD_FRACTION:
+        return Verdict(PROBLEM, f"{used} of {limit} are in use", _RAISE_LIMIT)
+    return _fd_limit(limit)
+
+
+def _fd_limit(limit: int) -> Verdict:
+    if limit < MIN_FD_LIMIT:
+        return Verdict(WARNING, f"the limit is only {limit}", _RAISE_LIMIT)
+    return Verdict(OK, f"the limit is {limit}")
+
+
+def _isolation(metrics: Values) -> Verdict:
+    values = _read(metrics, "cgroups_isolation")
+    if isinstance(values, Unknown):
+        return _skipped(values)
+    if values[0]:
+        return Verdict(OK, "uses the cgroups isolator")
+    fix = "Add cgroups to the agent's --isolation."
+    return Verdict(WARNING, "no cgroups limit the CPU and memory of tasks outside Docker", fix)
+
+
+def _controllers(writable: Mapping[str, bool] | Unknown) -> Verdict:
+    if isinstance(writable, Unknown):
+        return _skipped(writable)
+    if missing := [name for name in ("cpu", "memory") if name not in writable]:
+        fix = "Mount /sys/fs/cgroup, and enable the controllers on the kernel command line."
+        return Verdict(PROBLEM, f"missing controllers: {', '.join(missing)}", fix)
+    if not (writable["cpu"] and writable["memory"]):
+        fix = "Mount /sys/fs/cgroup read-write, which --isolation cgroups needs."
+        return Verdict(PROBLEM, "the cgroup file system is read-only", fix)
+    return Verdict(OK, "the cpu and memory controllers are mounted read-write")
+
+
+def _read(metrics: Values, *names: str) -> list[float] | Unknown:
+    if isinstance(metrics, Unknown):
+        return metrics
+    if not all(name in metrics for name in names):
+        return Unknown("it does not report this", "Upgrade it, or wait until it has started.")
+    values = [metrics[name] for name in names]
+    return values if all(map(math.isfinite, values)) else Unknown("it cannot measure this")
+
+
+def _skipped(unknown: Unknown) -> Verdict:
+    return Verdict(SKIPPED, unknown.reason, unknown.fix)
+
+
+def _skip_all(subject: str, reason: str) -> Iterator[Finding]:
+    return (Finding(check, subject, SKIPPED, reason) for check in _CLUSTER_CHECKS)

@@ -1,0 +1,154 @@
+"""Gather facts about the masters and agents, with read-only calls."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections import Counter
+from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+from typing import Final, TypeAlias
+
+from mesos_py.base.address import Address, MasterAddress
+from mesos_py.cli.commands.doctor.facts import Agent, Cluster, Master, Probe, Unknown
+from mesos_py.cli.commands.doctor.probe import DENIED, NO_ANSWER, Prober
+from mesos_py.election.parse import SESSION_TIMEOUT_S, parse_where
+from mesos_py.election.zookeeper.url import ZooKeeperUrl
+from mesos_py.errors import MesosPyError, Refused
+from mesos_py.operator import OperatorClient
+from mesos_py.security.identity import Identity
+from mesos_py.v1 import operator_pb2 as op
+
+Record: TypeAlias = op.Response.GetAgents.Agent
+
+MAX_PARALLEL: Final = 64
+# The limits of GET_USAGE: its longest timeout, and how many agents the leader calls at once.
+_MAX_CALLBACK_S: Final = 30.0
+_CALLBACK_BATCH: Final = 100
+_USE_ZOOKEEPER: Final = "Pass the ZooKeeper URL to --master."
+
+
+class Survey:
+    """One inspection of a cluster. Creating it raises InvalidValue for a malformed `master`."""
+
+    def __init__(self, master: str, identity: Identity, timeout_s: float) -> None:
+        self._master = master
+        self._where = parse_where(master, "--master", identity=identity)
+        self._timeout_s = timeout_s
+        self._connect = partial(OperatorClient, timeout_s=timeout_s, identity=identity)
+        self._prober = Prober(identity, timeout_s)
+
+    def run(self, is_wanted: Callable[[Record], bool]) -> Cluster:
+        """Inspect the masters and the wanted agents."""
+        found = Cluster()
+        with self._connect(self._master) as client, ThreadPoolExecutor(MAX_PARALLEL) as pool:
+            records, leader = [], None
+            try:
+                records = [each for each in client.agents() if each.state != "gone"]
+                info = client.execute(op.Call(type=op.Call.GET_MASTER)).get_master.master_info
+                leader = Address(info.grpc_host or info.address.ip, info.grpc_port)
+            except MesosPyError as error:
+                found.error = error.message
+            found.masters = list(pool.map(self._inspect_master, self._list_masters(found)))
+            if leader is None:
+                return found
+            if not any(each.leading for each in found.masters):
+                found.masters.append(self._inspect_master(leader))
+            if any(each.leading and each.probe.metrics is DENIED for each in found.masters):
+                # Agents enforce the same policy, and each would audit a denial.
+                self._prober.may_read_metrics = False
+            wanted = list(filter(is_wanted, records))
+            found.agents = self._inspect_agents(client, pool, wanted, len(records))
+        return found
+
+    def _list_masters(self, found: Cluster) -> Sequence[Address]:
+        if not isinstance(self._where, ZooKeeperUrl):
+            return self._where
+        try:
+            return sorted(set(asyncio.run(_candidates(self._where, self._timeout_s))))
+        except (TimeoutError, MesosPyError):
+            found.gaps.append(Unknown("ZooKeeper did not list the masters"))
+            return ()
+
+    def _inspect_master(self, address: Address) -> Master:
+        name = f"master {address}"
+        try:
+            with self._connect(str(address)) as client:
+                version = client.version().version
+                state = client.execute(op.Call(type=op.Call.GET_MASTER)).get_master
+                port = _http_port(client, address, state)
+        except MesosPyError as error:
+            return Master(name, Probe.missing(NO_ANSWER), error=error.message)
+        probe = Probe.missing(Unknown("this standby's HTTP port is unknown", _USE_ZOOKEEPER))
+        if port:
+            probe = self._prober.probe("master", Address(address.host, port))
+        return Master(name, probe, version, state.leading)
+
+    def _inspect_agents(
+        self,
+        client: OperatorClient,
+        pool: ThreadPoolExecutor,
+        records: Sequence[Record],
+        cluster_size: int,
+    ) -> list[Agent]:
+        ids = [each.agent_info.id.value for each in records]
+        errors: dict[str, str | Unknown] = {}
+        for group in [ids] if len(ids) == cluster_size else [[each] for each in ids]:
+            errors |= self._call_back(client, group)
+        hostnames = Counter(each.agent_info.hostname for each in records)
+        found = []
+        for record, probe in zip(records, pool.map(self._probe_agent, records), strict=True):
+            hostname, agent_id = record.agent_info.hostname, record.agent_info.id.value
+            name = f"agent {hostname}" + (f" ({agent_id})" if hostnames[hostname] > 1 else "")
+            error = errors.get(agent_id, Unknown("the leader did not call it"))
+            found.append(Agent(name, record, probe, error))
+        return found
+
+    def _probe_agent(self, record: Record) -> Probe:
+        info = record.agent_info
+        # Probe a disconnected agent too, because its clock or certificate may be the cause.
+        return self._prober.probe("agent", Address(info.ip or info.hostname, info.http_port))
+
+    def _call_back(self, client: OperatorClient, ids: list[str]) -> dict[str, str | Unknown]:
+        """Make the leader call one agent or all of them, and return the errors by agent ID."""
+        each_s = min(self._timeout_s, _MAX_CALLBACK_S)
+        total_s = self._timeout_s + each_s * (len(ids) // _CALLBACK_BATCH + 1)
+        # The client divides its timeout among the masters that it may try.
+        client.timeout_s = total_s * (len(self._where) + 1 if isinstance(self._where, list) else 2)
+        try:
+            usage = client.usage(agent_id=ids[0] if len(ids) == 1 else None, agents_s=each_s)
+        except MesosPyError as error:
+            return dict.fromkeys(ids, Unknown(f"the leader did not call it: {error.message}"))
+        return {
+            **{each.agent_id.value: "" for each in usage.agents},
+            **{each.agent_id.value: each.reason for each in usage.missing},
+        }
+
+
+def _http_port(client: OperatorClient, address: Address, state: op.Response.GetMaster) -> int:
+    """Return a master's HTTP port, or 0 if it is unknown."""
+    if state.leading:
+        return state.master_info.address.port
+    if isinstance(address, MasterAddress) and address.http is not None:
+        return address.http.port
+    with contextlib.suppress(Refused):
+        listed = client.execute(op.Call(type=op.Call.GET_FLAGS)).get_flags.flags
+        flags = {each.name: each.value for each in listed}
+        for name in ("advertise_http_port", "http_port"):
+            if flags.get(name, "").isdecimal():
+                return int(flags[name])
+    return 0
+
+
+async def _candidates(url: ZooKeeperUrl, timeout_s: float) -> list[MasterAddress]:
+    # Import kazoo only when it is needed.
+    from mesos_py.election.zookeeper.detector import ZooKeeperDetector
+
+    detector = ZooKeeperDetector(url, SESSION_TIMEOUT_S)
+    try:
+        async with asyncio.timeout(timeout_s):
+            await detector.leader()
+            return await detector.candidates()
+    finally:
+        await detector.close()

@@ -1,0 +1,102 @@
+"""The `mesos-py doctor` command."""
+
+from __future__ import annotations
+
+import math
+import time
+from collections.abc import Iterator
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+import click
+
+from mesos_py.base.master_address import DEFAULT_MASTER
+from mesos_py.cli import output
+from mesos_py.cli.commands.doctor.findings import Finding, exit_code, report
+from mesos_py.cli.options import DEFAULT_TIMEOUT, DURATION, json_option, master_option
+from mesos_py.cli.summaries import SUMMARIES
+from mesos_py.errors import InvalidValue, MesosPyError
+from mesos_py.version import VERSION
+
+if TYPE_CHECKING:
+    from mesos_py.cli.commands.doctor.cluster import Record
+
+WORK_DIR: Final = Path("/var/lib/mesos-py/agent")
+_MAX_TIMEOUT_S: Final = 3600
+
+
+@click.command(short_help=SUMMARIES["doctor"])
+@click.option(
+    "--host",
+    "on_host",
+    is_flag=True,
+    help="Check whether this machine can run an agent, and omit the agents of other machines.",
+)
+@click.option(
+    "--work-dir",
+    type=click.Path(file_okay=False, readable=False, path_type=Path),
+    help=f"With --host, the directory whose disk to check.  [default: {WORK_DIR}]",
+)
+@click.option("--verbose", is_flag=True, help="Print every result on its own line.")
+@json_option
+@master_option
+@click.option(
+    "--timeout",
+    "timeout_s",
+    type=DURATION,
+    default=DEFAULT_TIMEOUT,
+    show_default=True,
+    help="Timeout for each request to a master or agent.",
+)
+def command(
+    *,
+    on_host: bool,
+    work_dir: Path | None,
+    verbose: bool,
+    as_json: bool,
+    master: str | None,
+    timeout_s: float,
+) -> None:
+    """Check the cluster or this host, and say what to fix.
+
+    The checks cover reachability in both directions, agent health, clocks, certificates, versions,
+    security policies, cgroups, disk space and descriptor limits. They change nothing.
+
+    Exits with 1 if there is a problem, or else with 5 if a check could not run. Warnings do not
+    affect the exit code.
+    """
+    from mesos_py.cli.commands.doctor import checks, host
+
+    if work_dir is not None and not on_host:
+        raise InvalidValue("--work-dir", str(work_dir), "applies only with --host")
+    if not 0 < timeout_s <= _MAX_TIMEOUT_S:
+        raise InvalidValue("--timeout", f"{timeout_s:g}s", "must be more than 0s and at most 1h")
+    names = host.own_names() if on_host else None
+    findings = list(_check_cluster(master or DEFAULT_MASTER, timeout_s, names))
+    if on_host:
+        findings += checks.check_host(host.inspect_host(work_dir or WORK_DIR))
+    if as_json:
+        output.show_json([each._asdict() for each in findings])
+    else:
+        click.echo("\n".join(map(output.printable, report(findings, verbose=verbose))))
+    click.get_current_context().exit(exit_code(findings))
+
+
+def _check_cluster(master: str, timeout_s: float, names: set[str] | None) -> Iterator[Finding]:
+    """Check the masters, and all agents or those that advertise one of `names`."""
+    from mesos_py.cli.commands.doctor import checks
+    from mesos_py.cli.commands.doctor.cluster import Survey
+    from mesos_py.security.identity import Identity
+
+    def is_wanted(record: Record) -> bool:
+        return names is None or bool(names & {record.agent_info.ip, record.agent_info.hostname})
+
+    try:
+        identity = Identity.from_environment()
+    except MesosPyError as error:
+        yield from checks.unusable_identity(error.message)
+        return
+    if (tls := identity.tls()) is not None and math.isfinite(tls.expires_s):
+        yield checks.check_identity(tls.expires_s, time.time())
+    cluster = Survey(master, identity, timeout_s).run(is_wanted)
+    yield from checks.check_cluster(cluster, VERSION, time.time())

@@ -1,0 +1,85 @@
+"""What `doctor` has observed, before any judgement."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import NamedTuple, TypeAlias
+
+from mesos_py.v1 import operator_pb2 as op
+
+
+@dataclass(frozen=True)
+class Unknown:
+    """A fact that could not be observed, and how to make it observable."""
+
+    reason: str
+    fix: str = ""
+
+
+# Unlabelled metrics by name, without the daemon's prefix.
+Values: TypeAlias = Mapping[str, float] | Unknown
+
+
+class Offset(NamedTuple):
+    """How far a clock is ahead of this host's, give or take `error_s`."""
+
+    seconds: float
+    error_s: float
+
+
+@dataclass(frozen=True)
+class Probe:
+    """The answers of a daemon's HTTP port. `expires_s` is None without TLS."""
+
+    clock: Offset | Unknown
+    expires_s: float | Unknown | None
+    metrics: Values
+    # Why the port did not answer, if it was tried.
+    error: str = ""
+
+    @classmethod
+    def missing(cls, why: Unknown, error: str = "") -> Probe:
+        return cls(why, why, why, error)
+
+
+@dataclass(frozen=True)
+class Master:
+    """A master. `error` says why its gRPC port did not answer."""
+
+    name: str
+    probe: Probe
+    version: str = ""
+    leading: bool = False
+    error: str = ""
+
+
+@dataclass(frozen=True)
+class Agent:
+    """An agent. `callback_error` says why the leader could not call it, and is "" if it could."""
+
+    name: str
+    record: op.Response.GetAgents.Agent
+    probe: Probe
+    callback_error: str | Unknown = ""
+
+
+@dataclass
+class Cluster:
+    """The daemons. `error` says why the leader could not be queried."""
+
+    masters: Sequence[Master] = ()
+    agents: Sequence[Agent] = ()
+    error: str = ""
+    # Parts of the cluster that could not be listed.
+    gaps: list[Unknown] = field(default_factory=list)
+
+
+@dataclass(frozen=True)
+class Host:
+    """This machine. `controllers` maps each cgroup controller to whether its mount is writable."""
+
+    work_dir: str
+    disk: Values
+    max_fds: int
+    controllers: Mapping[str, bool] | Unknown

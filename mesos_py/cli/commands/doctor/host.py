@@ -1,0 +1,51 @@
+"""Gather facts about this machine. None of them needs root."""
+
+from __future__ import annotations
+
+import os
+import resource
+import socket
+from pathlib import Path
+
+import psutil
+
+from mesos_py.cli.commands.doctor.facts import Host, Unknown, Values
+from mesos_py.telemetry.host import disk_values
+
+
+def inspect_host(work_dir: Path) -> Host:
+    """Inspect this machine, on which `work_dir` need not exist yet."""
+    # An agent keeps the soft limit that it inherits.
+    soft_limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
+    return Host(str(work_dir), _disk(work_dir.absolute()), soft_limit, _controllers())
+
+
+def own_names() -> set[str]:
+    """Return the host name and addresses that an agent on this machine may advertise."""
+    interfaces = psutil.net_if_addrs().values()
+    return {socket.gethostname(), *(each.address for entries in interfaces for each in entries)}
+
+
+def _disk(path: Path) -> Values:
+    try:
+        return disk_values(path)
+    except OSError as error:
+        if isinstance(error, FileNotFoundError) and not os.path.lexists(path):
+            return _disk(path.parent)
+        return Unknown(f"{path}: {error.strerror}", "Check --work-dir, or run as its owner.")
+
+
+def _controllers() -> dict[str, bool] | Unknown:
+    found: dict[str, bool] = {}
+    try:
+        for mount in psutil.disk_partitions(all=True):
+            names = options = mount.opts.split(",")
+            if mount.fstype == "cgroup2":
+                names = Path(mount.mountpoint, "cgroup.controllers").read_text().split()
+            elif mount.fstype != "cgroup":
+                continue
+            for name in names:
+                found[name] = found.get(name, False) or "rw" in options
+    except OSError as error:
+        return Unknown(f"cannot read the cgroup mounts: {error}", "Run as root.")
+    return found
