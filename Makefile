@@ -40,8 +40,9 @@ proto: setup ## generate mesos_py/v1 from proto/
 proto-check: setup
 	@tools/proto.sh --check
 
-docs: setup ## regenerate the flag reference and build the manual into build/site
+docs: setup ## regenerate the flag and metrics references and build the manual into build/site
 	@$(BIN)/python tools/flags_reference.py > docs/reference/configuration.md
+	@$(BIN)/python tools/metrics_reference.py > docs/reference/metrics.md
 	@$(MAKE) --no-print-directory docs-check
 
 docs-check: setup

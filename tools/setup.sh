@@ -19,7 +19,7 @@ UNCOMPRESSED_PYSPARK=pyspark:--build-option=--compression=stored
 TEST_PACKAGES=(
     apache2-bin busybox-static chromium default-jre-headless docker-compose docker.io e2fsprogs haproxy
     hpcc httperf iproute2 libmpich-dev libopenmpi-dev mpich munge nftables openmpi-bin
-    python3-http-parser runc slurm-wlm slurm-wlm-torque systemd wrk zookeeper
+    prometheus python3-http-parser runc slurm-wlm slurm-wlm-torque systemd wrk zookeeper
 )
 # What `make test-current` and `make test-vm` need to build and run their image.
 VM_PACKAGES=(debian-archive-keyring debootstrap e2fsprogs git iproute2 qemu-system-x86)
@@ -64,6 +64,14 @@ missing_packages() {
     done
 }
 
+# Debian enables and starts Prometheus on all interfaces, but the tests start their own.
+stop_prometheus() {
+    local sudo
+    sudo=$(root_prefix) && [ -z "$(missing_packages prometheus)" ] || return 0
+    { $sudo update-rc.d prometheus disable && $sudo invoke-rc.d prometheus stop; } >/dev/null 2>&1 ||
+        say "could not turn off the prometheus service; please run: systemctl disable --now prometheus"
+}
+
 install_test_packages() {
     local missing
     command -v dpkg-query >/dev/null || { say "not a Debian system; tests use: $*"; return 0; }
@@ -71,6 +79,8 @@ install_test_packages() {
     [ "${#missing[@]}" -gt 0 ] || return 0
     # Without the packages the tests that need them skip, each naming its tool; CI fails instead.
     apt_install "${missing[@]}" || [ "${CI:-}" != true ] || die "test packages are missing: ${missing[*]}"
+    # A Prometheus that was installed before is not ours to stop.
+    [[ " ${missing[*]} " != *' prometheus '* ]] || stop_prometheus
 }
 
 pymesos_fingerprint() { { pwd; "$DEBIAN_PYTHON" --version; cat "$PYMESOS_PINS"; } | sha256sum; }

@@ -12,19 +12,29 @@ def security_families(prefix: str, guard: Guard) -> list[Metric]:
     prefix += "security_"
     found: list[Metric] = [
         CounterMetricFamily(
-            f"{prefix}failed_logins", "Rejected credentials", value=guard.failed_logins
+            f"{prefix}failed_logins",
+            "Rejected credentials and handshakes, except handshakes that grpcio rejects",
+            value=guard.failed_logins,
         ),
         CounterMetricFamily(
-            f"{prefix}lost_audit_records", "Audit records not written", value=guard.lost_records
+            f"{prefix}lost_audit_records",
+            "Audit records that could not be written",
+            value=guard.lost_records,
         ),
         GaugeMetricFamily(
-            f"{prefix}stale_settings", "Settings that are out of date", value=guard.stale_settings
+            f"{prefix}stale_settings",
+            "Files or a policy whose last change is not in effect, and revocation lists past "
+            "their nextUpdate",
+            value=guard.stale_settings,
         ),
         GaugeMetricFamily(
-            f"{prefix}policy_version", "Version of the applied policy", value=guard.policy_version
+            f"{prefix}policy_version",
+            "Version of the applied policy that the daemon enforces, or 0 for its own files",
+            value=guard.policy_version,
         ),
     ]
     if guard.tls is not None:
-        name, text = f"{prefix}certificate_expiry_seconds", "Unix time of the chain's expiry"
+        name = f"{prefix}certificate_expiry_seconds"
+        text = "Unix time at which the daemon's certificate or a CA above it expires"
         found.append(GaugeMetricFamily(name, text, value=guard.tls.current.expires_s))
     return found

@@ -108,7 +108,7 @@ def _daemons(cluster: Cluster, python: str) -> dict[str, set[str]]:
         cluster.wait_for_history("remote")
         with Framework(cluster.address, "holder") as holder:
             until(lambda: any(r.name == "ports" for o in holder.live_offers() for r in o.resources))
-            until(lambda: "guarantees_told" in live.get(ports["master"], "/metrics"))
+            until(lambda: "master/guarantees_told" in cluster.metrics())
             for command in _COMMANDS:
                 found[f"mesos-py {command}"] = _keys(live.cli(cluster, f"{command} --json", python))
             for daemon, port in ports.items():

@@ -1,38 +1,24 @@
-"""Check that docs/reference/metrics.md lists exactly the metrics that the daemons export."""
+"""Every metric has a help text, and docs/reference/metrics.md lists it."""
 
 import ast
-import re
-from collections.abc import Iterable, Iterator
+import runpy
+from collections.abc import Iterator
 from pathlib import Path
 from types import SimpleNamespace
 from unittest.mock import Mock
 
-from prometheus_client.metrics_core import Metric
+import pytest
 
-from agent.api.http.server import AgentHttp
-from agent.usage.statistics import STATISTICS, Kind
 from master.api.http.metrics import http_families
+from master.api.metrics import catalog
 from master.api.metrics.exporter import PREFIX, MasterMetrics
 from mesos_py.security.metrics import security_families
-from mesos_py.telemetry.metrics import Metrics
 from tests.kit.master.core import World
+from tests.kit.metrics import REFERENCE, documented
+
+pytestmark = pytest.mark.long
 
 ROOT = Path(__file__).parents[2]
-
-
-def documented(heading: str) -> set[str]:
-    """Return the metric names in the first column of a section's tables."""
-    page = (ROOT / "docs/reference/metrics.md").read_text()
-    section = page.split(f"\n## {heading}\n")[1].split("\n## ")[0]
-    cells = re.findall(r"^\| (`.*?) \|", section, re.MULTILINE)
-    return set(re.findall(r"`(\w+)[`{]", " ".join(cells)))
-
-
-def exported(families: Iterable[Metric], prefix: str = "") -> set[str]:
-    return {
-        each.name.removeprefix(prefix) + ("_total" if each.type == "counter" else "")
-        for each in families
-    }
 
 
 def nodes(package: str, marker: str) -> Iterator[ast.AST]:
@@ -43,7 +29,7 @@ def nodes(package: str, marker: str) -> Iterator[ast.AST]:
 
 
 def master_counters() -> Iterator[str]:
-    """Yield the core's counter names from its source, because they exist only once incremented."""
+    """Yield the core's counter names from its source."""
     yield "task_states/TASK_FAILED"  # Its keys come from a table.
     for node in nodes("master", "counters["):
         match node:
@@ -53,36 +39,30 @@ def master_counters() -> Iterator[str]:
                         yield part.value
 
 
-def test_master_metrics_match_the_reference_docs():
-    cluster = World().cluster
-    cluster.counters.update(master_counters())
-    election = Mock(shell=Mock(core=SimpleNamespace(cluster=cluster)))
-    stats = SimpleNamespace(batches=0, operations=0, bytes=0, seconds=0, last_seconds=0)
-    election.registrar = SimpleNamespace(stats=stats, waiting=0)
-    families = [*MasterMetrics(election).families(), *http_families(Mock(answered={}))]
-    assert documented("Master") == exported(families, PREFIX)
+def test_reference_page_matches_the_help_texts():
+    page = runpy.run_path(str(ROOT / "tools/metrics_reference.py"))["page"]()
+    assert REFERENCE.read_text() == page, "run `make docs`"
 
 
-def test_agent_metrics_match_the_reference_docs():
-    metrics = Metrics()
-    AgentHttp.count(Mock(), metrics)
-    metrics.report_version()
-    names = exported(metrics.registry.collect())
-    for node in nodes("agent", "metrics."):
-        match node:
-            case ast.Call(
-                func=ast.Attribute(attr="counter" | "gauge" | "histogram" | "watch"),
-                args=[ast.Constant(value=str(name)), *_],
-            ):
-                names.add(name)
-    assert documented("Agent") == names
+def test_every_metric_has_its_own_help_text():
+    texts = [(name.split("_")[2], text) for name, (text, _) in documented().items()]
+    assert len(texts) > 150
+    assert [each for each in texts if len(each[1].split()) < 2 or texts.count(each) > 1] == []
 
 
-def test_security_metrics_match_the_reference_docs():
-    assert documented("Security") == exported(security_families("", Mock()), "security_")
+def test_catalog_describes_every_counter_of_the_core():
+    for key in master_counters():
+        name = key.partition("/")[0] + "_total"
+        assert name in catalog.CORE_COUNTERS, "add it to master/api/metrics/catalog.py"
+        assert len(catalog.METRICS[name][1]) == key.count("/"), key
 
 
-def test_container_metrics_match_the_reference_docs():
-    assert documented("Containers") == {
-        name + ("_total" if each.kind is Kind.COUNTER else "") for name, each in STATISTICS.items()
-    }
+def test_new_leader_exports_each_documented_metric_once(tmp_path):
+    election = Mock(shell=Mock(core=SimpleNamespace(cluster=World().cluster)))
+    families = [
+        *MasterMetrics(election, tmp_path).families(),
+        *http_families(Mock(answered={})),
+        *security_families(PREFIX, Mock()),
+    ]
+    names = [each.name + ("_total" if each.type == "counter" else "") for each in families]
+    assert sorted(names) == sorted(name for name in documented() if name.startswith(PREFIX))

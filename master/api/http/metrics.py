@@ -1,29 +1,34 @@
-"""Prometheus metrics for the master's HTTP server."""
+"""Prometheus service discovery, and the metrics of the master's HTTP server."""
 
 from __future__ import annotations
 
-from prometheus_client.metrics_core import CounterMetricFamily, GaugeMetricFamily, Metric
+from aiohttp import web
+from prometheus_client.metrics_core import Metric
 
-from master.api.metrics.exporter import PREFIX
-from mesos_py.http.server import HttpServer
+from master.api.http.leader import require_operator
+from master.api.metrics.catalog import family, unlabelled
+from master.api.metrics.discovery import agent_targets
+from master.api.server import LeaderState
+from mesos_py.http import access
+from mesos_py.http.server import HttpServer, Routes, as_json
+
+
+def add_discovery_route(routes: Routes, leader_state: LeaderState) -> None:
+    """Register `/metrics/agents`. Without a leader it fails, so Prometheus keeps its targets."""
+
+    async def answer(request: web.Request) -> web.StreamResponse:
+        return as_json(agent_targets(require_operator(leader_state, request).cluster))
+
+    routes.add("/metrics/agents", answer, access=access.METRICS)
 
 
 def http_families(server: HttpServer) -> list[Metric]:
     """Collect the response, connection and error counts of the HTTP server."""
-    answers = CounterMetricFamily(
-        PREFIX + "http_answers", "HTTP responses sent", labels=("status",)
-    )
-    for status, count in sorted(server.answered.items()):
-        answers.add_metric((str(status),), count)
-    failures = "HTTP requests that failed with an internal error; see the master's log"
-    crowded = "HTTP connections closed or rejected because the server was at capacity"
-    unreadable = "HTTP requests with a malformed header or body"
-    return [
-        answers,
-        GaugeMetricFamily(
-            PREFIX + "http_connections", "Open HTTP connections", value=server.connections
-        ),
-        CounterMetricFamily(PREFIX + "http_failures", failures, value=server.failures),
-        CounterMetricFamily(PREFIX + "http_crowded_out", crowded, value=server.crowded_out),
-        CounterMetricFamily(PREFIX + "http_unreadable", unreadable, value=server.unreadable),
-    ]
+    answers = [((str(status),), count) for status, count in sorted(server.answered.items())]
+    values = {
+        "http_connections": server.connections,
+        "http_failures_total": server.failures,
+        "http_crowded_out_total": server.crowded_out,
+        "http_unreadable_total": server.unreadable,
+    }
+    return [family("http_answers_total", answers), *unlabelled(values)]

@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
-import re
+from pathlib import Path
 from typing import Final, Protocol
 
-from prometheus_client.metrics_core import CounterMetricFamily, GaugeMetricFamily, Metric
+from prometheus_client.metrics_core import Metric
 
+from master.api.metrics import catalog
+from master.api.metrics.agents import agent_families
+from master.api.metrics.capacity import capacity_families, demand_families
+from master.api.metrics.catalog import family, unlabelled
 from master.api.metrics.role_metrics import share_families
 from master.api.metrics.visibility import hide_series, metrics_disclosure
 from master.api.runtime.shell import Shell
@@ -16,25 +20,11 @@ from master.core.state.machines import MODE
 from master.registry.registrar import Registrar, RegistrarStats
 from mesos_py.model.task_states import is_terminal
 from mesos_py.security.caller import UNRESTRICTED, Caller
+from mesos_py.telemetry.host import HostMetrics
 from mesos_py.telemetry.metrics import build_info
 from mesos_py.v1 import types_pb2 as pb
 
-PREFIX: Final = "mesos_py_master_"
-_INVALID_NAME_CHARS: Final = re.compile(r"[^a-z0-9_]+")
-# Counters named GROUP/MEMBER form one family; this maps GROUP to the label for MEMBER.
-_GROUPS: Final = {
-    "task_states": "state",
-    "dropped": "reason",
-    "revocations": "stage",
-    "commits": "outcome",
-    "claims_rejected": "reason",
-}
-_HELP: Final = {
-    "leading": "Whether this master is the leader",
-    "epoch": "Epoch of the current leader term; 0 if not the leader",
-    "elections": "Elections won by this process",
-    "doubts": "Times this master's leadership became unconfirmed",
-}
+PREFIX: Final = catalog.PREFIX
 
 
 def gauges(c: Cluster, step_failures: int) -> dict[str, float]:
@@ -73,49 +63,43 @@ def gauges(c: Cluster, step_failures: int) -> dict[str, float]:
 
 def families(c: Cluster, step_failures: int) -> list[Metric]:
     """Collect the cluster's metrics. Per-task series are omitted to bound cardinality."""
-    found: list[Metric] = [
-        GaugeMetricFamily(PREFIX + name, "Current value", value=value)
-        for name, value in gauges(c, step_failures).items()
+    return [
+        *unlabelled(gauges(c, step_failures)),
+        *_counter_families(c),
+        *agent_families(c),
+        *capacity_families(c),
+        *demand_families(c),
+        *share_families(c),
     ]
-    groups: dict[str, CounterMetricFamily] = {}
-    for name, value in sorted(c.counters.items()):
-        group, slash, member = name.partition("/")
-        family = _INVALID_NAME_CHARS.sub("_", group.lower())
-        if not slash:
-            found.append(
-                CounterMetricFamily(PREFIX + family, "Total in this leader term", value=value)
-            )
-            continue
-        if family not in groups:
-            label = _GROUPS.get(group, "name")
-            groups[family] = CounterMetricFamily(
-                PREFIX + family, "Total in this leader term", labels=(label,)
-            )
-        groups[family].add_metric((member,), value)
-    return [*found, *groups.values(), *share_families(c, PREFIX)]
+
+
+def _counter_families(c: Cluster) -> list[Metric]:
+    """Export the core's counters, which are named NAME or NAME/LABEL_VALUE."""
+    # Prometheus sees a counter's first increase only if it has scraped the zero.
+    samples: dict[str, dict[tuple[str, ...], float]] = {
+        name: {} if catalog.METRICS[name][1] else {(): 0} for name in catalog.CORE_COUNTERS
+    }
+    samples["task_states_total"] = {(each.name,): 0 for each in pb.TaskState.DESCRIPTOR.values}
+    for key, value in c.counters.items():
+        name, *label = key.split("/", 1)
+        # A test checks that the catalog has every counter.
+        if (known := samples.get(f"{name}_total")) is not None:
+            known[tuple(label)] = value
+    return [family(name, sorted(values.items())) for name, values in samples.items()]
 
 
 def registry_families(stats: RegistrarStats, waiting: int) -> list[Metric]:
     """Collect the registry metrics of this term; `waiting` counts queued writes."""
-    gauges = {"waiting": float(waiting), "last_write_seconds": stats.last_seconds}
-    counters = {
-        "writes": float(stats.batches),
-        "operations": float(stats.operations),
-        "bytes": float(stats.bytes),
-        "write_seconds": stats.seconds,
-    }
-    return [
-        *(
-            GaugeMetricFamily(f"{PREFIX}registry_{name}", "Current value", value=value)
-            for name, value in gauges.items()
-        ),
-        *(
-            CounterMetricFamily(
-                f"{PREFIX}registry_{name}", "Total in this leader term", value=value
-            )
-            for name, value in counters.items()
-        ),
-    ]
+    return unlabelled(
+        {
+            "registry_waiting": waiting,
+            "registry_last_write_seconds": stats.last_seconds,
+            "registry_writes_total": stats.batches,
+            "registry_operations_total": stats.operations,
+            "registry_bytes_total": stats.bytes,
+            "registry_write_seconds_total": stats.seconds,
+        }
+    )
 
 
 class ElectionState(Protocol):
@@ -136,8 +120,9 @@ class ElectionState(Protocol):
 class MasterMetrics:
     """The metrics of a master process, whether or not it is the leader."""
 
-    def __init__(self, election: ElectionState) -> None:
+    def __init__(self, election: ElectionState, work_dir: Path | None = None) -> None:
         self._election = election
+        self._host = HostMetrics(PREFIX, work_dir)
 
     def local(self) -> list[pb.Metric]:
         """Return the election metrics, which a standby reports for GET_METRICS."""
@@ -146,23 +131,13 @@ class MasterMetrics:
 
     def families(self, caller: Caller = UNRESTRICTED) -> list[Metric]:
         """Collect the Prometheus metrics that `caller` may read, including the current term's."""
-        found: list[Metric] = [
-            GaugeMetricFamily(PREFIX + name, _HELP[name], value=value)
-            for name, value in self._gauges().items()
-        ]
-        found.extend(
-            CounterMetricFamily(PREFIX + name, _HELP[name], value=value)
-            for name, value in self._counters().items()
-        )
+        counters = {f"{name}_total": value for name, value in self._counters().items()}
+        found = [*unlabelled(self._gauges() | counters), *self._host.families()]
         shell = self._election.shell
         if shell is not None:
             found.extend(families(shell.core.cluster, shell.failures))
             hide_series(found, metrics_disclosure(shell.core.cluster, caller))
-            held, help = (
-                shell.lease.held,
-                "Actions delayed by an unconfirmed lease in this term",
-            )
-            found.append(CounterMetricFamily(f"{PREFIX}held", help, value=held))
+            found.extend(unlabelled({"held_total": shell.lease.held}))
         found.append(build_info(PREFIX))
         registrar = self._election.registrar
         if registrar is not None:

@@ -75,7 +75,7 @@ async def measure(size):
     pages = Pages(lambda: world.cluster, lambda: ABOUT, AS_JSON)
 
     async def metrics():
-        share_families(world.cluster, "")
+        share_families(world.cluster)
 
     for name, arguments in calls(size, large.id, frameworks[0].id):
         if name == "START_MAINTENANCE":

@@ -15,9 +15,12 @@ def samples(numbers):
     return {sample.name: sample.value for family in families for sample in family.samples}
 
 
-def test_non_leader_exports_only_election_metrics():
+def test_non_leader_exports_only_election_and_process_metrics():
     led = SimpleNamespace(elections=2, doubts=3, registrar=None, shell=None, epoch=0)
-    assert samples(MasterMetrics(led)) == {
+    found = samples(MasterMetrics(led))
+    for name in ("time_seconds", "start_time_seconds", "open_fds", "max_fds"):
+        assert found.pop(f"mesos_py_master_{name}") > 0
+    assert found == {
         "mesos_py_master_leading": 0,
         "mesos_py_master_epoch": 0,
         "mesos_py_master_elections_total": 2,

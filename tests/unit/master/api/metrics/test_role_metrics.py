@@ -21,7 +21,7 @@ def world(allocator):
 
 
 def numbers(world):
-    text = rendered(role_metrics.share_families(world.cluster, "m_")).decode()
+    text = rendered(role_metrics.share_families(world.cluster)).decode()
     return {
         (sample.name, *sample.labels.values()): sample.value
         for family in text_string_to_metric_families(text)
@@ -41,15 +41,15 @@ def test_share_and_offer_metrics_are_exported_per_role_and_framework(world, allo
         Standing("web", framework.id, 0.5, 0.5, 1.0, 1, 1, held=held, lacking=lacking),
     )
     found = numbers(world)
-    assert found["m_role_share", "web"] == 0.5
-    assert found["m_role_weighted_share", "web"] == 0.25
-    assert found["m_role_guarantee", "cpus", "web"] == 3
-    assert found["m_framework_share", framework.id, "web"] == 0.5
-    assert found["m_framework_held", framework.id, "cpus", "web"] == 1.5
-    assert found["m_framework_lacking", framework.id, "mem", "web"] == 2
-    assert found["m_role_offers_total", "web", "sent"] == 1
-    assert found["m_framework_offers_total", framework.id, "web", "declined"] == 1
-    assert found["m_role_answer_seconds_total", "web"] == pytest.approx(0.5)
+    assert found["mesos_py_master_role_share", "web"] == 0.5
+    assert found["mesos_py_master_role_weighted_share", "web"] == 0.25
+    assert found["mesos_py_master_role_guarantee", "cpus", "web"] == 3
+    assert found["mesos_py_master_framework_share", framework.id, "web"] == 0.5
+    assert found["mesos_py_master_framework_held", framework.id, "cpus", "web"] == 1.5
+    assert found["mesos_py_master_framework_lacking", framework.id, "mem", "web"] == 2
+    assert found["mesos_py_master_role_offers_total", "web", "sent"] == 1
+    assert found["mesos_py_master_framework_offers_total", framework.id, "web", "declined"] == 1
+    assert found["mesos_py_master_role_answer_seconds_total", "web"] == pytest.approx(0.5)
 
 
 def test_per_framework_metrics_are_capped_at_max_frameworks(world, allocator, monkeypatch):
@@ -58,5 +58,5 @@ def test_per_framework_metrics_are_capped_at_max_frameworks(world, allocator, mo
     allocator.fixed_standings = tuple(
         Standing("*", each.id, 0.5, 0.5, 1.0, 1, 2) for each in (first, second)
     )
-    shown = {key[1] for key in numbers(world) if key[0] == "m_framework_share"}
+    shown = {key[1] for key in numbers(world) if key[0] == "mesos_py_master_framework_share"}
     assert shown == {first.id}
