@@ -99,6 +99,7 @@ if TYPE_CHECKING:
     from mesos_py.resources import Resources
     from mesos_py.scheduler.aio import SchedulerClient
     from mesos_py.scheduler.api import Scheduler
+    from mesos_py.scheduler.avoidance import Avoidance, agent_sizes
     from mesos_py.scheduler.driver import SchedulerDriver
     from mesos_py.scheduler.needs import AskedBack, Need, asked_back
     from mesos_py.scheduler.outcomes import (
@@ -106,6 +107,7 @@ if TYPE_CHECKING:
         describe_status,
         has_ended,
         is_fault,
+        is_maintenance,
         is_overdue,
         is_retryable,
         is_unhealthy,
@@ -174,9 +176,10 @@ _HOMES = {
     "scheduler.driver": "SchedulerDriver",
     "scheduler.needs": "AskedBack Need asked_back",
     "scheduler.outcomes": (
-        "code_of describe_status has_ended is_fault is_overdue is_retryable "
+        "code_of describe_status has_ended is_fault is_maintenance is_overdue is_retryable "
         "is_unhealthy never_arrived"
     ),
+    "scheduler.avoidance": "Avoidance agent_sizes",
     "scheduler.retry": "Backoff Retry RetryPolicy",
     "model.task_states": (
         "TASK_DROPPED TASK_ERROR TASK_FAILED TASK_FINISHED TASK_GONE TASK_GONE_BY_OPERATOR "
@@ -232,6 +235,7 @@ __all__ = [
     "AlreadyExists",
     "AskedBack",
     "Attribute",
+    "Avoidance",
     "Backoff",
     "CellAgent",
     "CellTask",
@@ -297,6 +301,7 @@ __all__ = [
     "Unavailable",
     "UnsupportedProtocol",
     "__version__",
+    "agent_sizes",
     "asked_back",
     "code_of",
     "command_info",
@@ -315,6 +320,7 @@ __all__ = [
     "health_http",
     "health_tcp",
     "is_fault",
+    "is_maintenance",
     "is_overdue",
     "is_preempted",
     "is_retryable",

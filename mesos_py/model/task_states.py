@@ -53,6 +53,9 @@ STORED: Final = REPORTED | {TASK_UNREACHABLE}
 # Ends the message of a reconciliation answer that has `not_on_agent`. Masters and schedulers before
 # 0.3.0 have only this text.
 NOT_ON_AGENT: Final = "its agent does not have it"
+# Ends the message of a task lost to scheduled maintenance. Its state and reason equal those after
+# a crash, and existing schedulers depend on them.
+MACHINE_DOWN: Final = "shut down: its machine is down for maintenance"
 
 
 def is_terminal(state: TaskState.ValueType) -> bool:
@@ -88,6 +91,7 @@ def short_name(state: TaskState.ValueType) -> str:
 
 
 __all__ = [
+    "MACHINE_DOWN",
     "NOT_ON_AGENT",
     "REPORTED",
     "STORED",

@@ -7,6 +7,7 @@ from typing import Final
 from mesos_py.base.exit_codes import Exit, of_signal
 from mesos_py.errors import FrameworkRemoved
 from mesos_py.model.task_states import (
+    MACHINE_DOWN,
     NOT_ON_AGENT,
     TASK_DROPPED,
     TASK_ERROR,
@@ -104,6 +105,15 @@ def never_arrived(status: TaskStatus, *, ran: bool) -> bool:
     return from_master and status.state != TASK_GONE and status.reason in _AGENT_LEFT
 
 
+def is_maintenance(status: TaskStatus) -> bool:
+    """Return whether a task ended because its agent was drained, stopped or taken down."""
+    if status.state == TASK_FINISHED or not is_terminal(status.state):
+        return False
+    if status.reason == TaskStatus.REASON_AGENT_REMOVED:
+        return status.message.endswith(MACHINE_DOWN)
+    return status.reason == TaskStatus.REASON_AGENT_DRAINING
+
+
 def is_overdue(status: TaskStatus) -> bool:
     """Return whether a task was killed at its time limit."""
     return status.reason == TaskStatus.REASON_MAX_COMPLETION_TIME_REACHED
@@ -116,7 +126,9 @@ def is_unhealthy(status: TaskStatus) -> bool:
 
 def is_retryable(status: TaskStatus) -> bool:
     """Return False for tasks that finished, were killed on request or were invalid."""
-    return is_unhealthy(status) or status.state not in (TASK_FINISHED, TASK_KILLED, TASK_ERROR)
+    if is_unhealthy(status) or is_maintenance(status):
+        return True
+    return status.state not in (TASK_FINISHED, TASK_KILLED, TASK_ERROR)
 
 
 def code_of(status: TaskStatus, *, ran: bool = True) -> int:
@@ -155,6 +167,7 @@ __all__ = [
     "is_fault",
     "is_framework_removed",
     "is_handed_back",
+    "is_maintenance",
     "is_overdue",
     "is_retryable",
     "is_unhealthy",

@@ -10,6 +10,7 @@ from mesos_py.model.task_states import TASK_FINISHED, is_preempted
 from mesos_py.scheduler.outcomes import (
     has_ended,
     is_fault,
+    is_maintenance,
     is_overdue,
     is_retryable,
     never_arrived,
@@ -41,7 +42,8 @@ class RetryPolicy:
     """The rules for repeating a task that should run to completion.
 
     A preempted task, or a launch that never reached its agent, is repeated at once and does not
-    count as a failure. A task that finished, was invalid or was killed on request is not repeated.
+    count as a failure. So is a task ended by maintenance, unless `retries` is 0. A task that
+    finished, was invalid or was killed on request is not repeated.
 
     Attributes:
         retries: How many failures are retried.
@@ -79,6 +81,8 @@ class RetryPolicy:
             return None
         interrupted = self.restartable and not is_fault(status) and not is_overdue(status)
         if interrupted or is_preempted(status) or never_arrived(status, ran=ran):
+            return Retry(failures, 0.0)
+        if self.retries and is_maintenance(status):
             return Retry(failures, 0.0)
         if failures < self.retries and is_retryable(status):
             return Retry(failures + 1, backoff_s(failures, self.first_delay_s, self.max_delay_s))

@@ -298,6 +298,13 @@ class AgentState:
                 self._attribute_to_drain(task, status, self.drain)
             elif task.kill_cause is not None:
                 task.kill_cause.fill(status)
+            elif self.stop is not None:
+                # Without a reason, schedulers would take this for a kill on request.
+                status.reason = pb.TaskStatus.REASON_AGENT_DRAINING
+        elif status.reason == pb.TaskStatus.REASON_EXECUTOR_TERMINATED and (
+            self.stop is not None or self.drain is not None
+        ):
+            status.reason = pb.TaskStatus.REASON_AGENT_DRAINING
         if may_follow(task.state, status.state):
             task.state = status.state
         task.status = status

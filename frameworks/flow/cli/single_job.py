@@ -22,7 +22,6 @@ from frameworks.flow.core.slots import fitting
 from frameworks.flow.core.tasks import STARTING, UNUSED, WAITING
 from frameworks.flow.core.views import warnings_for
 from frameworks.flow.solvers.race import Solver, SolverFailed
-from mesos_py.cell.demand import total_needs
 from mesos_py.cell.transaction import Transaction
 from mesos_py.cell.view import CellView
 from mesos_py.cli.commands.tasks.run import execute, settings_of, spec_of
@@ -31,6 +30,7 @@ from mesos_py.cli.running.shared import MAX_BATCH, SharedOptions, SharedPlacemen
 from mesos_py.errors import InvalidValue
 from mesos_py.resources import Resources
 from mesos_py.resources.scalars import MILLI
+from mesos_py.scheduler.avoidance import NO_AGENTS
 from mesos_py.scheduler.needs import Need
 from mesos_py.security.defaults import default_master
 from mesos_py.v1.types_pb2 import AgentID, Offer
@@ -88,11 +88,8 @@ class FlowPlacement(SharedPlacement):
         job, planner, table, now_s = self._job, self._planner, self._planner.tasks, time.monotonic()
         if self._open or not job.queued:
             return None
-        for task_id in [each for each in self._rows if not job.is_live(each)]:
-            table.remove(self._rows.pop(task_id))
-        for row in np.flatnonzero(table.state == WAITING).tolist():
-            table.remove(row)
-        table.add(self._spec, range(min(job.queued, MAX_BATCH, view.max_claims)), now_s)
+        limit = min(MAX_BATCH, view.max_claims)
+        self._update_table(limit, now_s)
         for _, error in planner.update(view, now_s):
             raise InvalidValue("--policy", type(planner.policy).__name__, error)
         while self._refusals.allowed:
@@ -103,7 +100,7 @@ class FlowPlacement(SharedPlacement):
         except SolverFailed as error:
             self._warn(f"the solver failed ({error.message}); trying again")
             return None
-        rows = planner.launchable(now_s)
+        rows = planner.launchable(now_s)[:limit]
         self.wait_reason = "" if len(rows) else self._bandwidth_shortage(now_s)
         if not len(rows):
             return None
@@ -111,14 +108,15 @@ class FlowPlacement(SharedPlacement):
         # The next round follows the commit's result, and so sees these tasks in the cell state.
         table.state[rows] = STARTING
         transaction = Transaction(view, job=job.spec.ids)
-        by_agent: dict[str, list[int]] = {}
+        by_agent: dict[tuple[str, frozenset[str]], list[int]] = {}
         for row in rows.tolist():
-            by_agent.setdefault(table.agent_ids[row], []).append(row)
-        for agent_id, own in by_agent.items():
+            key = table.agent_ids[row], table.avoided.get(row, NO_AGENTS)
+            by_agent.setdefault(key, []).append(row)
+        for (agent_id, avoided), own in by_agent.items():
             agent = view.agents[agent_id]
             free = transaction.free(agent).to_proto()
             offer = Offer(agent_id=AgentID(value=agent_id), hostname=agent.hostname, resources=free)
-            for row, task in zip(own, job.on_offers([offer], len(own))[0].tasks, strict=True):
+            for row, task in zip(own, job.launch_group(offer, avoided, len(own)), strict=True):
                 self._rows[task.task_id.value] = row
                 self._open.append(task.task_id.value)
                 transaction.launch(task)
@@ -130,8 +128,20 @@ class FlowPlacement(SharedPlacement):
         if not len(rows := np.flatnonzero(planner.tasks.state != UNUSED)):
             return []
         closed = machines.usable & ~open_nodes(planner, int(rows[0]), time.monotonic())
-        avoid = [machines.agents[node].id for node in np.flatnonzero(closed).tolist()]
-        return total_needs({}, self._job.needs(avoid=avoid))
+        avoid = {machines.agents[node].id for node in np.flatnonzero(closed).tolist()}
+        # The job adds the agents that each retry avoids.
+        return self._job.needs(avoid=avoid - planner.tasks.avoided.get(int(rows[0]), NO_AGENTS))
+
+    def _update_table(self, limit: int, now_s: float) -> None:
+        """Mirror the live instances, and up to `limit` queued ones of each group."""
+        job, table = self._job, self._planner.tasks
+        for task_id in [each for each in self._rows if not job.is_live(each)]:
+            table.remove(self._rows.pop(task_id))
+        for row in np.flatnonzero(table.state == WAITING).tolist():
+            table.remove(row)
+        for avoided, count in job.groups().items():
+            for row in table.add(self._spec, range(min(count, limit)), now_s):
+                table.avoid(row, avoided)
 
     def _check(self) -> None:
         machines = self._planner.machines

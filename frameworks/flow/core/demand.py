@@ -11,7 +11,7 @@ from frameworks.flow.core.arrays import Bools, Ints, ints
 from frameworks.flow.core.machines import BANDWIDTH, BANDWIDTH_COLUMN
 from frameworks.flow.core.network import MAX_COST
 from frameworks.flow.core.planner import Planner
-from frameworks.flow.core.preferences import reachable
+from frameworks.flow.core.preferences import avoided_agents, reachable
 from frameworks.flow.core.queue import REJECTED_S
 from frameworks.flow.core.tasks import STALE, STOPPING, WAITING, TaskTable
 from mesos_py.cell.demand import Running, total_needs
@@ -68,6 +68,8 @@ def _waiting(planner: Planner, now_s: float) -> Iterator[Need]:
                 hosts = tuple({machines.labels[node] for node in np.flatnonzero(allowed).tolist()})
             else:
                 avoid = [machines.agents[node].id for node in np.flatnonzero(others).tolist()]
+        if hosts and row in tasks.avoided:
+            avoid += [each.id for each in avoided_agents(machines, tasks, row)]
         if hold is not None and not planner.holds.admits(hold, ints([row]), now_s)[0]:
             avoid.append(machines.agents[hold.node].id)
         yield Need(
@@ -79,6 +81,8 @@ def _groups(tasks: TaskTable, rows: Ints) -> list[tuple[int, int]]:
     """Return one row and the count of each set of interchangeable tasks, oldest first."""
     # A policy can tie each task of a job to other machines.
     own_arcs = (tasks.max_saving[rows] == MAX_COST) & ~tasks.pinned[rows]
+    if tasks.avoided:
+        own_arcs |= np.isin(rows, list(tasks.avoided))
     keys = (ints(tasks.job[rows]) << 32) + (tasks.first_arc[rows] + 1) * own_arcs
     _, first, counts = np.unique(keys, return_index=True, return_counts=True)
     rows, keys = rows[first], keys[first]

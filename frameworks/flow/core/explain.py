@@ -13,11 +13,12 @@ from frameworks.flow.core.machines import BANDWIDTH
 from frameworks.flow.core.network import CLUSTER, MAX_COST
 from frameworks.flow.core.planner import Planner
 from frameworks.flow.core.policies.base import MAX_SLOT_COST, PRIORITY_COST, Load
-from frameworks.flow.core.preferences import reachable
+from frameworks.flow.core.preferences import avoided_agents, reachable
 from frameworks.flow.core.records import Task
 from frameworks.flow.core.slots import fitting
 from frameworks.flow.core.tasks import STALE, STOPPING, WAITING
 from frameworks.flow.core.views import describe_needs, task_view
+from mesos_py.scheduler.avoidance import describe_avoided
 
 MAX_OPTIONS: Final = 20
 
@@ -115,7 +116,9 @@ class _Case:
             ]
         if (left_s := table.not_before_s[row] - now_s) > 0:
             return [f"it is backing off for another {left_s:.1f} s", breakdown]
-        return [*self._hold_reasons(), *self._obstacles(), breakdown]
+        hosts = [agent.hostname for agent in avoided_agents(self._machines, table, row)]
+        avoided = [describe_avoided(hosts)] if hosts else []
+        return [*avoided, *self._hold_reasons(), *self._obstacles(), breakdown]
 
     def _hold_reasons(self) -> list[str]:
         if (hold := self._hold) is None or not (hold.row == self._task.row or self._kept_out):

@@ -11,7 +11,9 @@ from frameworks.flow.core.costs import fix_launch_costs
 from frameworks.flow.core.machines import Machines
 from frameworks.flow.core.network import CLUSTER, MAX_COST
 from frameworks.flow.core.policies.base import MAX_ARC_COST, Demand, Policy, Preferences
+from frameworks.flow.core.slots import fitting
 from frameworks.flow.core.tasks import STALE, TaskTable
+from mesos_py.cell.view import CellAgent
 
 
 def compute_arcs(
@@ -45,11 +47,27 @@ def reachable(machines: Machines, tasks: TaskTable, row: int) -> Bools:
     return nodes
 
 
+def avoided_agents(machines: Machines, tasks: TaskTable, row: int) -> list[CellAgent]:
+    """Return the usable agents to which a retry has no arcs because of earlier failures."""
+    closed = machines.usable & ~reachable(machines, tasks, row)
+    nodes = sorted(machines.node_of.get(each, 0) for each in tasks.avoided.get(row, ()))
+    return [machines.agents[node] for node in nodes if closed[node]]
+
+
 def _compute(policy: Policy, machines: Machines, tasks: TaskTable, rows: Ints) -> None:
     of_row = [demand for row in rows.tolist() if (demand := tasks.demands[row]) is not None]
     demands = list({id(demand): demand for demand in of_row}.values())
     position = {id(demand): number for number, demand in enumerate(demands)}
     group = ints([position[id(demand)] for demand in of_row])
+    # Retries get a copy of their demand for each set of avoided agents.
+    copies: dict[tuple[int, frozenset[str]], int] = {}
+    retry_rows: dict[int, int] = {}
+    for index, row in enumerate(rows.tolist() if tasks.avoided else ()):
+        if row in tasks.avoided:
+            if (key := (int(group[index]), tasks.avoided[row])) not in copies:
+                copies[key], retry_rows[len(demands)] = len(demands), row
+                demands.append(of_row[index])
+            group[index] = copies[key]
 
     arcs = Preferences(*map(ints, policy.preferences(demands, machines)))
     limits = (0, len(demands) - 1), (CLUSTER, len(machines.parent) - 1), (0, MAX_ARC_COST)
@@ -60,6 +78,8 @@ def _compute(policy: Policy, machines: Machines, tasks: TaskTable, rows: Ints) -
             )
     if any(demand.job.hosts for demand in demands):
         arcs = _restrict(arcs, demands, machines)
+    if retry_rows:
+        arcs = _avoid(arcs, retry_rows, machines, tasks)
 
     order = sort_order(arcs.demand, arcs.cost)
     count = np.bincount(arcs.demand, minlength=len(demands))
@@ -76,6 +96,31 @@ def _compute(policy: Policy, machines: Machines, tasks: TaskTable, rows: Ints) -
     anywhere[arcs.demand[to_cluster]] = arcs.cost[to_cluster] - least[arcs.demand[to_cluster]]
     tasks.max_saving[rows] = anywhere[group]
     fix_launch_costs(policy, tasks, rows[tasks.machine[rows] > 0])
+
+
+def _avoid(
+    arcs: Preferences, rows: dict[int, int], machines: Machines, tasks: TaskTable
+) -> Preferences:
+    """Route the arcs of retries around their avoided agents. `rows` has one task per demand."""
+    parent, parts, kept = machines.parent, [], np.ones(len(arcs.demand), bool)
+    for demand, row in rows.items():
+        own = arcs.demand == demand
+        direct = np.full(len(parent), MAX_COST)
+        np.minimum.at(direct, arcs.node[own], arcs.cost[own])
+        cost = np.minimum(np.minimum(direct, direct[parent]), direct[CLUSTER])
+        avoided = ints([machines.node_of[a] for a in tasks.avoided[row] if a in machines.node_of])
+        closed = np.zeros(len(parent), bool)
+        closed[avoided] = closed[parent[avoided]] = closed[CLUSTER] = True
+        allowed = ~closed & (cost < MAX_COST)
+        # The policy may allow no other machine that is large enough.
+        totals = machines.total[allowed & machines.usable]
+        if fitting(totals, tasks.needs()[tasks.shape[row]]).any():
+            # An arc to a closed rack or to the cluster becomes one to each open child.
+            nodes = np.flatnonzero(allowed & (closed[parent] | (direct < MAX_COST)))
+            parts.append((np.full(len(nodes), demand), nodes, cost[nodes]))
+            kept &= ~own
+    columns = zip((column[kept] for column in arcs), *parts, strict=True)
+    return Preferences(*map(np.concatenate, columns))
 
 
 def _restrict(arcs: Preferences, demands: list[Demand], machines: Machines) -> Preferences:

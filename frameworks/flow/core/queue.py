@@ -19,6 +19,7 @@ from frameworks.flow.core.jobs import JobSpec
 from frameworks.flow.core.network import Solve
 from frameworks.flow.core.planner import Planner
 from frameworks.flow.core.records import KILLED, SAVED_FIELDS, Job, SavedTask, Task
+from frameworks.flow.core.retries import Retries
 from frameworks.flow.core.rounds import Decisions
 from frameworks.flow.core.tasks import COMMITTING, RUNNING, STARTING, STOPPING, WAITING
 from mesos_py.base.exit_codes import Exit
@@ -66,6 +67,7 @@ class Queue:
         self.launched: dict[str, Task] = {}
         self.preemptions = self.migrations = 0
         self._table = planner.tasks
+        self._retries = Retries(planner)
         self._of_row: dict[int, Task] = {}
         self._prefix = prefix
         self._commits = 0
@@ -112,6 +114,8 @@ class Queue:
         self, view: CellView, now_s: float, solve: Solve, *, pinned: bool = False
     ) -> list[Transaction]:
         """Run a round and return the transactions to commit. See `Planner.plan`."""
+        self.planner.machines.update(view)
+        self._retries.review(now_s)
         for failed, error in self.planner.update(view, now_s):
             for row in failed[self._table.state[failed] == WAITING].tolist():
                 self._finish(self._of_row[row], Exit.NOT_RUN, error)
@@ -235,6 +239,7 @@ class Queue:
     def _on_exit(self, task: Task, status: TaskStatus, now_s: float) -> None:
         if status.state == TASK_FINISHED:
             note = "finished before it could be preempted or moved" if task.evicted else task.note
+            self._retries.succeeded(task)
             self._finish(task, Exit.OK, note)
             return
         spec, ran = task.job.spec, task.ran or status.HasField("exit_status")
@@ -248,6 +253,8 @@ class Queue:
         elif task.evicted:
             self._requeue(task, now_s, task.note)
         elif retry := _retry_policy(spec).after(status, task.attempt, ran=ran):
+            if retry.failures > task.attempt:
+                self._retries.failed(task, now_s + retry.delay_s)
             task.attempt = retry.failures
             self._requeue(task, now_s, note, retry.delay_s)
         else:

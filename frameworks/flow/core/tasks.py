@@ -45,6 +45,7 @@ class TaskTable:
         share_discount: How much its job's share lowered the cost of waiting in the latest round.
         share_offset: What that round added to all costs of waiting, to keep them above any slot's.
         agent_ids: The agent on which the task has been launched, or "".
+        avoided: The agents to which a retry has no arcs, for the rows that have any.
     """
 
     def __init__(self, machines: Machines) -> None:
@@ -69,6 +70,7 @@ class TaskTable:
         self._columns = [name for name in vars(self) if not name.startswith("_")]
         self.demands: list[Demand | None] = []
         self.agent_ids: list[str] = []
+        self.avoided: dict[int, frozenset[str]] = {}
         self.shapes: list[dict[str, int]] = []
         self.heads, self.costs = compact(), compact()
         self._arcs_used = 0
@@ -105,7 +107,15 @@ class TaskTable:
         """Forget a task."""
         self.state[row], self.target[row] = UNUSED, 0
         self.demands[row], self.agent_ids[row] = None, ""
+        self.avoided.pop(row, None)
         self._unused.append(row)
+
+    def avoid(self, row: int, agent_ids: frozenset[str]) -> None:
+        """Replace the agents that a waiting task must not use."""
+        if agent_ids != self.avoided.pop(row, frozenset()):
+            self.arc_count[row], self.target[row] = STALE, 0
+        if agent_ids:
+            self.avoided[row] = agent_ids
 
     def needs(self) -> Ints:
         """Return the needs of each shape, in the columns of `Machines.free`."""

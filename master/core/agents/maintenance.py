@@ -19,12 +19,10 @@ from master.core.state.cluster import Cluster
 from master.core.state.machines import MODE, Machines
 from master.core.state.registry import AGENT, MAINTENANCE
 from mesos_py.base.clock import Now
+from mesos_py.model.task_states import MACHINE_DOWN
 from mesos_py.v1 import maintenance_pb2 as mt
 from mesos_py.v1 import registry_pb2 as reg
 from mesos_py.v1 import types_pb2 as pb
-
-_SHUTDOWN_REASON = "shut down: its machine is down for maintenance"
-
 
 # --- Operator requests ---------------------------------------------------------------------------
 
@@ -120,8 +118,8 @@ def _shut_down_agent(c: Cluster, agent_id: str, now: Now) -> None:
         return  # The machine is already up again and the agent was readmitted.
     agent = c.agents.get(agent_id)
     if agent is not None:
-        decommission.send_shutdown(c, agent, _SHUTDOWN_REASON)
-        liveness.remove(c, agent, _SHUTDOWN_REASON, now)
+        decommission.send_shutdown(c, agent, MACHINE_DOWN)
+        liveness.remove(c, agent, MACHINE_DOWN, now)
     elif agent_id in c.expected:
         recovery.stop_expecting(c, agent_id)
 

@@ -55,6 +55,7 @@ class Copies:
         # Unfinished copies.  A task keeps its entry, so that it is followed only once.
         self._by_task: dict[str, list[asyncio.Task[None]]] = {}
         self._cancelled = False
+        self._excused: set[str] = set()
         self._unwritable: set[str] = set()
         # The latest copy for each (instance, file). The next attempt's copy waits for it.
         self._last: dict[tuple[int, str], asyncio.Task[None]] = {}
@@ -72,7 +73,7 @@ class Copies:
         for name in FILES:
             source = self._logs.read(framework_id, task_id, name, known=ran)
             before = self._last.get((instance, name))
-            copy = asyncio.create_task(self._copy(source, before, title, name, ran=ran))
+            copy = asyncio.create_task(self._copy(source, before, task_id, title, name, ran=ran))
             self._last[instance, name] = copy
             self._by_task[task_id].append(copy)
             copy.add_done_callback(partial(self._forget, task_id, (instance, name)))
@@ -81,6 +82,10 @@ class Copies:
         self._by_task[task_id].remove(copy)
         if self._last.get(slot) is copy:
             del self._last[slot]
+
+    def excuse(self, task_id: str) -> None:
+        """Keep copying a task's output, but only warn if its agent stops serving it."""
+        self._excused.add(task_id)
 
     def give_up(self, task_id: str, title: str) -> None:
         """Abandon the remaining output of a task whose agent is lost."""
@@ -117,6 +122,7 @@ class Copies:
         self,
         source: AsyncIterator[bytes | Gap],
         before: asyncio.Task[None] | None,
+        task_id: str,
         title: str,
         name: str,
         *,
@@ -137,7 +143,8 @@ class Copies:
             # A task that never ran may have no sandbox.
             if ran or not isinstance(error, NotFound):
                 why = str(error) if isinstance(error, MesosPyError) else repr(error)
-                self._report(f"{title}: the rest of its {name} cannot be read: {why}")
+                report = self._warn if task_id in self._excused else self._report
+                report(f"{title}: the rest of its {name} cannot be read: {why}")
         finally:
             if isinstance(source, AsyncGenerator):
                 await source.aclose()

@@ -6,7 +6,7 @@ It turns offers and status updates into launches, retries and an exit code.
 from __future__ import annotations
 
 import math
-from collections import Counter, deque
+from collections import Counter
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from enum import Enum
@@ -14,6 +14,8 @@ from itertools import product
 from typing import Final
 
 from mesos_py.base.exit_codes import Exit
+from mesos_py.cell.demand import total_needs
+from mesos_py.cli.running.ready import ReadyQueue
 from mesos_py.config.types import duration_text
 from mesos_py.model.task_output import FOLLOWED_LABEL, PIPED_LABEL
 from mesos_py.model.task_states import (
@@ -26,8 +28,9 @@ from mesos_py.model.task_states import (
 )
 from mesos_py.resources import Resources, ranges
 from mesos_py.resources.usable import take_any, usable
+from mesos_py.scheduler.avoidance import Avoidance, describe_avoided
 from mesos_py.scheduler.needs import Need
-from mesos_py.scheduler.outcomes import code_of, is_overdue
+from mesos_py.scheduler.outcomes import code_of, is_maintenance, is_overdue
 from mesos_py.scheduler.outcomes import is_retryable as is_retryable  # noqa: PLC0414
 from mesos_py.scheduler.outcomes import never_arrived as never_arrived  # noqa: PLC0414
 from mesos_py.scheduler.retry import Retry, RetryPolicy
@@ -151,7 +154,15 @@ class Job:
         first_s = self.spec.retry_delay_s
         self._policy = RetryPolicy(self.spec.retries, first_s, max(first_s, MAX_RETRY_DELAY_S))
         # Waiting instances, except those that are backing off.
-        self._queue = deque(self.instances)
+        self._queue = ReadyQueue(self.instances)
+        self._avoidance = Avoidance()
+        self._failed_hosts: dict[str, str] = {}
+        # As of the latest `review`.
+        self._suitable: Collection[str] | None = ()
+        self._now_s = 0.0
+        self._gang = False
+        # The number of live instances on each agent that has any.
+        self._occupied: Counter[str] = Counter()
         self._counts = Counter({Stage.WAITING: len(self.instances)})
 
     # --- Queries ---------------------------------------------------------------------------------
@@ -164,6 +175,25 @@ class Job:
     def queued(self) -> int:
         """The number of instances that are ready to launch."""
         return len(self._queue)
+
+    @property
+    def retrying(self) -> bool:
+        """Whether an instance that has failed is waiting, so that `review` must be called."""
+        return any(each.attempt for each in self.waiting)
+
+    @property
+    def avoidance_reason(self) -> str:
+        """Which hosts the queued instances avoid, or "" if none."""
+        hosts = [self._failed_hosts[each] for avoided in self.groups() for each in avoided]
+        return describe_avoided(hosts) if hosts else ""
+
+    def groups(self) -> dict[frozenset[str], int]:
+        """Return the number of queued instances by the agents that they avoid."""
+        return self._queue.groups()
+
+    def accepts(self, agent_id: str) -> bool:
+        """Return whether any queued instance may use the agent."""
+        return self._queue.group_for(agent_id) is not None
 
     @property
     def live(self) -> list[Instance]:
@@ -202,11 +232,13 @@ class Job:
         if not count:
             return []
         spec, limit_s = self.spec, self.spec.time_limit_s
-        need = Need(spec.name, spec.each, count, gang=gang, max_task_s=limit_s)
-        if not avoid or not self._queue:
+        groups = self.groups()
+        need = Need(spec.name, spec.each, count, gang=gang and not any(groups), max_task_s=limit_s)
+        if not groups or not (avoid or any(groups)):
             return [need]
         live = [replace(need, count=count - self.queued)] if count > self.queued else []
-        return [*live, replace(need, count=self.queued, avoid=avoid)]
+        queued = (replace(need, count=n, avoid=sorted({*own, *avoid})) for own, n in groups.items())
+        return total_needs({}, [*live, *queued])
 
     def agent_of(self, task_id: str) -> str:
         """Return the id of the agent on which a task was launched."""
@@ -223,6 +255,24 @@ class Job:
 
     # ---- Offers ----------------------------------------------------------
 
+    def review(self, suitable: Collection[str] | None, now_s: float, *, gang: bool = False) -> None:
+        """Decide again which agents the retries avoid. See `Avoidance.avoided`."""
+        self._suitable, self._now_s, self._gang = suitable, now_s, gang
+        self._queue.regroup(self._avoided)
+
+    def _avoided(self, instance: Instance) -> frozenset[str]:
+        # Until an instance has ended, the others may be servers or wait for this one. Only the last
+        # retry is worth the risk of waiting for them forever.
+        last = instance.attempt == self.spec.retries
+        patient = not self._gang and (last or self._counts[Stage.ENDED])
+        occupied = self._occupied if patient else ()
+        return self._avoidance.avoided(instance.index, self._now_s, self._suitable, occupied)
+
+    def launch_group(self, offer: Offer, avoided: frozenset[str], count: int) -> list[TaskInfo]:
+        """Assign instances of one of the `groups` to an offer that has room for them."""
+        capacity = _OfferCapacity(offer)
+        return [self._launch(self._queue.pop(avoided), capacity) for _ in range(count)]
+
     def on_offers(self, offers: Iterable[Offer], limit: float = math.inf) -> list[Answer]:
         """Assign queued instances to offers round-robin and return a decision for each offer.
 
@@ -236,10 +286,13 @@ class Job:
         for due, reserved in product((False, True), (True, False)):
             left = [each for each in capacities if each.offer.HasField("unavailability") == due]
             while len(waiting) > stay and (
-                left := [c for c in left if c.fits(self.spec, reserved)]
+                left := [
+                    c for c in left if self.accepts(c.agent_id) and c.fits(self.spec, reserved)
+                ]
             ):
                 for capacity in left[: int(len(waiting) - stay)]:
-                    capacity.tasks.append(self._launch(waiting.popleft(), capacity))
+                    if (group := waiting.group_for(capacity.agent_id)) is not None:
+                        capacity.tasks.append(self._launch(waiting.pop(group), capacity))
         return [Answer(capacity.offer, capacity.tasks) for capacity in capacities]
 
     def on_rejected(self, task_id: str) -> None:
@@ -251,12 +304,13 @@ class Job:
             self._finish(instance, Exit.NOT_RUN, "never ran")
             return
         self._set_stage(instance, Stage.WAITING)
-        self._queue.appendleft(instance)
+        self.release(instance)
 
     def _launch(self, instance: Instance, capacity: _OfferCapacity) -> TaskInfo:
         resources, ports = capacity.take(self.spec)
         self._set_stage(instance, Stage.LAUNCHED)
-        instance.agent_id = self._agents[instance.task_id] = capacity.offer.agent_id.value
+        instance.agent_id = self._agents[instance.task_id] = capacity.agent_id
+        self._occupied[instance.agent_id] += 1
         instance.hostname = capacity.offer.hostname
         task = TaskInfo(
             name=self.title(instance),
@@ -297,7 +351,7 @@ class Job:
 
     # ---- Statuses --------------------------------------------------------
 
-    def on_status(self, status: TaskStatus) -> Heard | None:
+    def on_status(self, status: TaskStatus, now_s: float = 0.0) -> Heard | None:
         """Apply a status update and return its outcome, or None if the task is not live."""
         if not self.is_live(status.task_id.value):
             return None
@@ -323,6 +377,9 @@ class Job:
             )
         oom = instance.out_of_memory and status.state != TASK_FINISHED
         text = self._describe_status(status) + (" (out of memory; raise --mem)" if oom else "")
+        self._now_s = max(self._now_s, now_s)
+        if status.state == TASK_FINISHED:
+            self._avoidance.succeeded(instance.index, instance.agent_id)
         retry = self._prepare_retry(instance, status)
         again, delay_s = retry is not None, retry.delay_s if retry else 0.0
         if not again:
@@ -346,12 +403,14 @@ class Job:
     def release(self, instance: Instance) -> None:
         """End an instance's backoff, so that it takes the next offer."""
         if instance.stage is Stage.WAITING:
-            self._queue.appendleft(instance)
+            self._queue.push(instance, self._avoided(instance))
 
     def _prepare_retry(self, instance: Instance, status: TaskStatus) -> Retry | None:
         retry = self._policy.after(status, instance.attempt, ran=instance.ran)
         if retry is None or self.given_up is not None:
             return None
+        if retry.failures > instance.attempt:
+            self._record_failure(instance, retry.delay_s)
         instance.attempt = retry.failures
         # Use a new id so that late updates for the old task cannot affect the new one.
         instance.launches += 1
@@ -361,10 +420,19 @@ class Job:
         self._by_task[instance.task_id] = instance
         return retry
 
+    def _record_failure(self, instance: Instance, delay_s: float) -> None:
+        suspected = instance.agent_id in self._avoidance.suspects
+        self._avoidance.failed(instance.index, instance.agent_id, self._now_s + delay_s)
+        self._failed_hosts[instance.agent_id] = instance.hostname
+        if not suspected and any(self.groups()):
+            self._queue.regroup(self._avoided)
+
     def _describe_status(self, status: TaskStatus) -> str:
         if is_overdue(status) and self.spec.time_limit_s is not None:
             return f"killed at its --time-limit of {duration_text(self.spec.time_limit_s)}"
         parts = [short_name(status.state)]
+        if is_maintenance(status) and status.source != TaskStatus.SOURCE_MASTER:
+            parts.append("its agent was drained or stopped")
         if status.message:
             parts.append(status.message)
         return ": ".join(parts)
@@ -393,6 +461,10 @@ class Job:
         instance.why = why
 
     def _set_stage(self, instance: Instance, stage: Stage) -> None:
+        if instance.stage in (Stage.LAUNCHED, Stage.RUNNING) and stage is not Stage.RUNNING:
+            self._occupied[instance.agent_id] -= 1
+            if not self._occupied[instance.agent_id]:
+                del self._occupied[instance.agent_id]
         self._counts[instance.stage] -= 1
         self._counts[stage] += 1
         instance.stage = stage
@@ -407,6 +479,7 @@ class _OfferCapacity:
 
     def __init__(self, offer: Offer) -> None:
         self.offer = offer
+        self.agent_id = offer.agent_id.value
         self.remaining = Resources.from_proto("offer", offer.resources)
         self.tasks: list[TaskInfo] = []
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import os
 import random
 import signal
 import sys
@@ -21,18 +22,21 @@ from mesos_py.cli.running.relay import Relay
 from mesos_py.cli.running.shared import SharedOptions, SharedPlacement
 from mesos_py.cli.running.signals import on_ending_signals
 from mesos_py.cli.running.sink import Sink
+from mesos_py.cli.running.watchdog import Watchdog
 from mesos_py.election import ELECTION_TIMEOUT_S
-from mesos_py.errors import InvalidValue, TooLarge
+from mesos_py.errors import FrameworkRemoved, InvalidValue, TooLarge
 from mesos_py.model.task_states import TASK_FAILED, TASK_FINISHED, TASK_KILLED
 from mesos_py.scheduler import SchedulerClient
+from mesos_py.scheduler.avoidance import REVIEW_S, agent_sizes
+from mesos_py.scheduler.outcomes import is_handed_back, is_maintenance
 from mesos_py.transport.rpc import LinkTimeouts
 from mesos_py.v1.cell_pb2 import CommitResult
-from mesos_py.v1.scheduler_pb2 import Event
+from mesos_py.v1.scheduler_pb2 import Call, Event
 from mesos_py.v1.types_pb2 import FrameworkInfo, Offer, TaskStatus
 
 CONNECT_S: Final = 10.0
-# Tasks survive a disconnection of this length, and outlive a SIGKILLed client by as much.
-FAILOVER_S: Final = 10.0
+# Tasks survive a disconnection of this length by default.
+FAILOVER_S: Final = 600.0
 EXPLAIN_AFTER_S: Final = 2.0
 EXPLAIN_AGAIN_S: Final = 5.0
 # How long to wait for killed tasks after an interrupt. The teardown kills any that remain.
@@ -49,7 +53,7 @@ RESTATE_S: Final = 0.25
 LAST_RESORT_S: Final = 1.0
 # How often to check whether a gang is too large. Agents that start together join within this time.
 TOO_LARGE_S: Final = 1.0
-# Reconnect well within FAILOVER_S, even if several addresses have to be tried.
+# Reconnect well within a short --failover-timeout, even if several addresses have to be tried.
 _TIMEOUTS: Final = LinkTimeouts(backoff_cap_s=1.0)
 
 
@@ -103,6 +107,12 @@ class Runner:
         # Offers of machines that are due for maintenance, kept until the timer fires.
         self._last_resort: dict[str, Offer] = {}
         self._last_resort_timer: asyncio.TimerHandle | None = None
+        self._review_timer: asyncio.TimerHandle | None = None
+        # The agents that could fit an instance, while retries wait and the cell state is known.
+        self._suitable: set[str] | None = None
+        # The groups of queued instances for which offers may have been declined.
+        self._declined_for: set[frozenset[str]] = set()
+        self._watchdog: Watchdog | None = None
 
     async def run(self) -> int:
         """Run the job and return its exit code. Raises MesosPyError if it cannot subscribe."""
@@ -112,6 +122,7 @@ class Runner:
         if self._settings.shared is not None:
             self._client.set_needs_offers(False)
             self._client.watch_cell(tasks=self._settings.shared.preempt)
+        self._job.review(None, self._launched_at)
         self._send_needs()
         helpers: list[asyncio.Task[None]] = []
         try:
@@ -129,6 +140,13 @@ class Runner:
                     await self._until_finished()
                     await self._copies.finish()
         finally:
+            if self._review_timer is not None:
+                self._review_timer.cancel()
+            if self._watchdog is not None:
+                # After an error, the client disconnects without a teardown.
+                error = sys.exception()
+                left = isinstance(error, Exception) and not isinstance(error, FrameworkRemoved)
+                self._watchdog.close(teardown=left)
             if self._bar is not None:
                 self._bar.stop()
             for task in helpers:
@@ -159,6 +177,7 @@ class Runner:
             async for event in events:
                 match event.type:
                     case Event.SUBSCRIBED:
+                        self._start_watchdog()
                         live = [(each.task_id, each.agent_id) for each in self._job.live]
                         self._client.reconcile_tasks(live, until_answered=True)
                         self._last_resort.clear()
@@ -173,10 +192,42 @@ class Runner:
                         self._on_cell()
                     case Event.COMMIT_RESULT:
                         self._on_result(event.commit_result)
+                    case Event.REFUSED if event.refused.call == Call.WATCH_CELL:
+                        self._info(f"retries may return to a failed agent: {event.refused.message}")
                     case Event.REFUSED:
                         self._info(f"the master refused a call: {event.refused.message}")
                 if self._bar is not None:
                     self._bar.update()
+
+    def _start_watchdog(self) -> None:
+        if self._watchdog is None and os.name == "posix":
+            try:
+                self._watchdog = Watchdog(self._settings.master, self._client.framework_id)
+            except OSError as error:
+                self._info(f"if this command is killed, tasks stay for --failover-timeout: {error}")
+
+    def _review(self) -> None:
+        """Tell the job which agents could fit its retries, and repeat that while any waits."""
+        job, loop, shared = self._job, asyncio.get_running_loop(), self._settings.shared
+        if self._review_timer is not None:
+            self._review_timer.cancel()
+        if not job.retrying:
+            self._review_timer = self._suitable = None
+            if shared is None:
+                self._client.unwatch_cell()
+            return
+        self._review_timer = loop.call_later(REVIEW_S, self._review)
+        if shared is None:
+            # Offers do not show busy agents.
+            self._client.watch_cell(required=False)
+        if (view := self._client.cell()) is not None:
+            sizes = agent_sizes(view)
+            self._suitable = {each for each, size in sizes.items() if job.spec.slots_in(size)}
+        before = job.groups()
+        job.review(self._suitable, loop.time(), gang=shared is not None and shared.gang)
+        groups = job.groups()
+        if shared is not None or groups != before or not self._declined_for.issuperset(groups):
+            self._revive()
 
     def _on_offers(self, offers: Sequence[Offer]) -> None:
         if self._last_resort_timer is not None:
@@ -201,7 +252,10 @@ class Runner:
             self._on_offers(list(offers.values()))
 
     def _on_cell(self) -> None:
-        assert self._placement is not None
+        if self._placement is None:
+            if self._suitable is None:
+                self._review()
+            return
         view, now_s = self._client.cell(), asyncio.get_running_loop().time()
         if now_s < self._placement.not_before_s:
             self._client.recheck_cell(self._placement.not_before_s - now_s)
@@ -246,6 +300,7 @@ class Runner:
         self._client.request_resources((self._placement or self._job).needs())
 
     def _revive(self) -> None:
+        self._declined_for = set(self._job.groups())
         if self._placement is not None:
             self._client.recheck_cell()
         elif self._job.wants():
@@ -262,20 +317,24 @@ class Runner:
             self._client.kill_task(status.task_id, status.agent_id)
             return
         task_id = status.task_id.value
-        outcome = self._job.on_status(status)
+        outcome = self._job.on_status(status, asyncio.get_running_loop().time())
         if outcome is None:
             return
         instance, loop = outcome.instance, asyncio.get_running_loop()
         title = self._job.title(instance)
         exited = status.state in (TASK_FINISHED, TASK_FAILED, TASK_KILLED)
         lost = outcome.ended and not exited and status.source == TaskStatus.SOURCE_MASTER
-        if outcome.ran or (outcome.ended and not lost):
+        if outcome.again and (is_maintenance(status) or not outcome.ran):
+            self._copies.excuse(task_id)
+        if outcome.ran or (outcome.ended and not lost and not is_handed_back(status)):
             framework_id = self._client.framework_id
             self._copies.follow(framework_id, task_id, instance.index, title, ran=outcome.ran)
         if outcome.ended or outcome.out_of_memory:
             self._report_outcome(outcome)
         if lost:
             loop.call_later(LOST_OUTPUT_S, self._copies.give_up, task_id, title)
+        if outcome.again and instance.attempt and self._review_timer is None:
+            self._review()
         if outcome.delay_s:
             loop.call_later(outcome.delay_s, self._release, instance)
         elif outcome.again:
@@ -365,6 +424,8 @@ class Runner:
         text = findings[0] if findings else "no offer so far"
         if self._placement is not None:
             text = self._placement.wait_reason or text
+        if avoided := self._job.avoidance_reason:
+            text = f"{avoided}; {text}"
         waiting = len(self._job.waiting)
         if waiting and text != self._last_wait_reason:
             self._last_wait_reason = text

@@ -77,18 +77,20 @@ class SharedPlacement:
 
     def _place(self, view: CellView) -> Transaction | None:
         job, options = self._job, self._options
+        # Failed members are retried separately, because each avoids its own agents.
+        gang = options.gang and not any(job.groups())
         try:
             transaction = Transaction(
                 view,
-                gang=options.gang,
+                gang=gang,
                 precedence=options.precedence,
                 preempt=options.preempt,
                 job=job.spec.ids,
             )
         except InvalidValue as error:
             raise InvalidValue(f"--{error.field}", error.value, error.reason) from None
-        limit = job.queued if options.gang else min(job.queued, MAX_BATCH, view.max_claims)
-        agents = self._candidates(transaction, limit if options.gang else 1)
+        limit = job.queued if gang else min(job.queued, MAX_BATCH, view.max_claims)
+        agents = self._candidates(transaction, limit if gang else 1)
         self.too_large = ""
         if not agents:
             if options.gang and not self._started:
@@ -103,7 +105,8 @@ class SharedPlacement:
     def _candidates(self, transaction: Transaction, minimum: int) -> list[CellAgent]:
         """Return the agents with room, or none if they fit fewer than `minimum` instances."""
         slots_in = self._job.spec.slots_in
-        slots = {a.id: n for a in transaction.agents() if (n := slots_in(transaction.available(a)))}
+        agents = (agent for agent in transaction.agents() if self._job.accepts(agent.id))
+        slots = {a.id: n for a in agents if (n := slots_in(transaction.available(a)))}
         room = sum(slots.values())
         self.wait_reason = ""
         if room < minimum:
@@ -134,6 +137,7 @@ class SharedPlacement:
             return
         # Reservations first, and then the emptiest agents, to spread the instances as offers do.
         slots_in = self._job.spec.slots_in
+        agents = [agent for agent in agents if self._job.accepts(agent.id)]
         rooms = [(a, room, n) for a in agents if (n := slots_in(room := room_on(a)))]
         rooms.sort(
             key=lambda row: (row[0].unavailability is not None, not row[1].has_reserved, -row[2])
@@ -145,7 +149,7 @@ class SharedPlacement:
                 resources=room.to_proto(),
                 unavailability=agent.unavailability,
             )
-            for agent, room, _ in rooms[:limit]
+            for agent, room, _ in (rooms if len(self._job.groups()) > 1 else rooms[:limit])
         ]
         for answer in self._job.on_offers(offers, limit):
             for task in answer.tasks:

@@ -137,3 +137,54 @@ def test_run_retries_a_task_lost_during_a_failover(tmp_path):
             out, err = process.communicate(timeout=LIMIT_S)
     assert (process.returncode, out) == (0, b"1\n"), err
     assert b"LOST" in err
+
+
+@pytest.fixture(scope="module")
+def three_agents(tmp_path_factory):
+    with Cluster(tmp_path_factory.mktemp("three")) as made:
+        for name in ("broken", "b", "c"):
+            made.start_agent(name, "cpus:1;mem:512")
+        yield made
+
+
+@pytest.mark.parametrize(
+    "words",
+    [
+        "run -n 4",
+        pytest.param("run -n 4 --scheduling shared", marks=pytest.mark.extended),
+        pytest.param("run -n 3 --gang", marks=pytest.mark.extended),
+        pytest.param("flow run -n 4", marks=pytest.mark.extended),
+    ],
+)
+def test_one_retry_suffices_while_one_agent_in_three_is_broken(three_agents, words):
+    command = "case $PWD in *broken*) exit 7;; esac; sleep 0.5"
+    ended = three_agents.cli(*words.split(), "--retry", "1", "--retry-delay", "10ms", command)
+    assert (ended.code, "trying again" in ended.err) == (0, True), ended
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("words", ["run", "run --gang", "flow run"])
+def test_job_that_fails_on_every_agent_ends(three_agents, words):
+    options = "-n", "2", "--retry", "4", "--retry-delay", "10ms"
+    ended = three_agents.cli(*words.split(), *options, "echo; exit 7")
+    assert (ended.code, ended.out.count(b"\n")) == (7, 10), ended
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("how", ["drain", "down", "stop"])
+def test_maintenance_uses_no_retry_of_run(tmp_path, how):
+    with Cluster(tmp_path) as cluster:
+        agent = cluster.start_agent("a", hostname="127.0.0.2", tasks_on_exit="end")
+        command = f"mkdir {tmp_path}/once && echo up && exec sleep 600; echo $MESOS_PY_ATTEMPT"
+        with run(cluster, "--retry", "1", command) as process:
+            assert process.stdout.readline() == b"up\n"
+            if how == "drain":
+                assert cluster.cli("drain", "127.0.0.2").code == 0
+            elif how == "down":
+                cluster.cli("maintenance", "schedule", "--machine", "127.0.0.2", "--start", "+1h")
+                assert cluster.cli("maintenance", "start", "127.0.0.2").code == 0
+            else:
+                agent.stop()
+            cluster.start_agent("b")
+            out, err = process.communicate(timeout=LIMIT_S)
+    assert (process.returncode, out) == (0, b"0\n"), err

@@ -31,6 +31,7 @@ _ASSIGNMENT: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*=")
 MAX_NAME: Final = 100
 MAX_INSTANCES: Final = 10_000
 RETRY_DELAY_S: Final = 0.5
+MAX_FAILOVER_S: Final = 365 * 86400.0
 
 
 @click.command(
@@ -153,7 +154,7 @@ RETRY_DELAY_S: Final = 0.5
     type=click.IntRange(0),
     default=0,
     metavar="N",
-    help="Maximum number of retries for each failed or lost instance.",
+    help="Maximum number of retries for each failed or lost instance, on other agents if possible.",
 )
 @click.option(
     "--retry-delay",
@@ -166,6 +167,13 @@ RETRY_DELAY_S: Final = 0.5
     "timeout_s",
     type=DURATION,
     help="Kill all instances and exit with code 124 after this time.",
+)
+@click.option(
+    "--failover-timeout",
+    "failover_timeout_s",
+    type=DURATION,
+    help="How long tasks keep running while this command is suspended or cannot reach the master.  "
+    "[default: 10m]",
 )
 @click.option(
     "--time-limit",
@@ -395,11 +403,14 @@ def settings_of(master: str, job: Job, options: dict[str, Any]) -> Settings:
     from mesos_py.cli.running.runner import FAILOVER_S, Settings
     from mesos_py.v1.types_pb2 import FrameworkInfo
 
+    failover_s = options.get("failover_timeout_s")
+    if failover_s is not None and failover_s > MAX_FAILOVER_S:
+        raise InvalidValue("--failover-timeout", failover_s, "must be at most 365 days")
     framework = FrameworkInfo(
         name=job.spec.name,
         user=options["user"] or "",
         role=check_role("--role", options["role"]),
-        failover_timeout=FAILOVER_S,
+        failover_timeout=FAILOVER_S if failover_s is None else failover_s,
     )
     framework.capabilities.add(type=FrameworkInfo.Capability.RESERVATION_REFINEMENT)
     if options["gpus"]:

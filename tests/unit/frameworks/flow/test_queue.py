@@ -3,6 +3,7 @@
 import pytest
 
 from frameworks.flow.core import queue
+from frameworks.flow.core.demand import needs_of
 from frameworks.flow.core.planner import AVOID_S
 from frameworks.flow.core.policies.quincy import Quincy
 from frameworks.flow.core.policies.spread import Spread
@@ -10,6 +11,7 @@ from frameworks.flow.core.views import warnings_for
 from mesos_py import TASK_FAILED, TASK_KILLED, TASK_LOST, TASK_RUNNING, TaskStatus
 from mesos_py.cell.view import CellView
 from mesos_py.model.task_output import PIPED_LABEL
+from mesos_py.scheduler.avoidance import FIRST_WAIT_S
 from mesos_py.v1.cell_pb2 import CommitResult, Rejection
 from tests.kit.flow.cell import Cell, reads
 
@@ -229,3 +231,37 @@ def test_unknown_hosts_and_oversized_tasks_produce_warnings(cell):
         "inputs: no agent is named y",
         "no agent is large enough for cpus:1;mem:128;gpus:1; the job waits for one",
     ]
+
+
+def retry_behind_a_busy_agent(**fields):
+    cell = Cell(Quincy(), bad="cpus:1", good="cpus:1")
+    cell.submit("other", hosts=["good"])
+    cell.settle()
+    job = cell.submit("j", retries=1, **fields)
+    cell.settle()
+    cell.end("j.0", TASK_FAILED)
+    cell.settle()
+    cell.settle(2)
+    return cell, job
+
+
+@pytest.mark.parametrize("fields", [{}, {"hosts": ["bad", "good"]}])
+def test_retry_waits_for_a_busy_agent_and_says_why(fields):
+    cell, job = retry_behind_a_busy_agent(**fields)
+    assert cell.explain(job)["reasons"][0] == "retries avoid bad, where earlier attempts failed"
+    assert needs_of(cell.queue.planner, cell.now_s)[-1].avoid == ["bad"]
+    cell.end("other.0", TASK_KILLED)
+    cell.settle()
+    assert cell.places() == {"j.0": "good"}
+
+
+def test_retry_pinned_to_its_failed_agent_does_not_wait():
+    cell, _ = retry_behind_a_busy_agent(hosts=["bad"])
+    assert cell.places()["j.0"] == "bad"
+
+
+def test_retry_returns_to_its_failed_agent_when_the_wait_runs_out():
+    cell, _ = retry_behind_a_busy_agent()
+    cell.now_s += FIRST_WAIT_S
+    cell.settle()
+    assert cell.places()["j.0"] == "bad"

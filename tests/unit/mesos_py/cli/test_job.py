@@ -6,6 +6,7 @@ from hypothesis import strategies as st
 
 from mesos_py.cli.running.job import Heard, Job, Spec, Stage
 from mesos_py.resources import Resources
+from mesos_py.scheduler.avoidance import FIRST_WAIT_S
 from mesos_py.scheduler.needs import Need
 from mesos_py.v1.types_pb2 import (
     TASK_DROPPED,
@@ -476,3 +477,30 @@ def test_job_resource_request_avoids_agents_only_for_its_waiting_instances():
     work = job(instances=6)
     launch(work, offer(0))
     assert [(need.count, need.avoid) for need in work.needs(avoid=["a"])] == [(4, ()), (2, ["a"])]
+
+
+def failed_on_first_agent(**spec) -> Job:
+    """Return a job with one instance running on S1, and one that has failed on S0."""
+    work = job(**{"instances": 2, **spec})
+    work.review({"S0", "S1"}, 0.0)
+    failing, _ = launch(work, offer(0, "cpus:1;mem:100"), offer(1, "cpus:1;mem:100"))
+    deliver(work, status(failing, TASK_FAILED))
+    return work
+
+
+def test_retry_declines_its_failed_agent_without_blocking_new_instances():
+    work = failed_on_first_agent(instances=3, retries=1)
+    assert [(n.count, list(n.avoid)) for n in work.needs()] == [(1, []), (1, ["S0"]), (1, [])]
+    assert launch(work, offer(0)) == ["work-abc-2"]
+    assert work.avoidance_reason == "retries avoid host0, where earlier attempts failed"
+    assert launch(work, offer(1)) == ["work-abc-0-r1"]
+    assert not work.retrying
+
+
+@pytest.mark.parametrize(
+    ("retries", "gang", "waits"), [(1, False, True), (2, False, False), (1, True, False)]
+)
+def test_only_a_last_retry_outside_a_gang_outwaits_peers_that_may_never_end(retries, gang, waits):
+    work = failed_on_first_agent(retries=retries)
+    work.review({"S0", "S1"}, FIRST_WAIT_S, gang=gang)
+    assert work.accepts("S0") != waits

@@ -33,7 +33,7 @@ FREE, COUNTED = Retry(1, 0.0), Retry(2, 1.0)
         (status("LOST", "AGENT_REMOVED"), COUNTED, FREE),
         (status("LOST", "CONTAINER_LAUNCH_FAILED"), COUNTED, FREE),
         (status("UNREACHABLE"), COUNTED, FREE),
-        (status("KILLED", "AGENT_DRAINING"), None, FREE),
+        (status("KILLED", "AGENT_DRAINING"), FREE, FREE),
     ],
 )
 def test_retry_policy_decides_by_task_state_and_reason(update, plain, restartable):
@@ -53,6 +53,24 @@ def test_retry_policy_decides_by_task_state_and_reason(update, plain, restartabl
 )
 def test_launch_handed_back_by_its_agent_is_repeated_without_retries(state, fields):
     assert RetryPolicy().after(status(state, **fields), 0) == Retry(0, 0.0)
+
+
+@pytest.mark.parametrize(
+    "update",
+    [
+        status("KILLED", "AGENT_DRAINING"),
+        status("FAILED", "AGENT_DRAINING"),
+        status("GONE_BY_OPERATOR", "AGENT_DRAINING"),
+        status(
+            "LOST",
+            "AGENT_REMOVED",
+            message="agent removed: shut down: its machine is down for maintenance",
+        ),
+    ],
+)
+def test_maintenance_uses_no_retry_and_reruns_no_task_without_retries(update):
+    assert RetryPolicy(1).after(update, 1) == FREE
+    assert RetryPolicy(0).after(update, 0) is None
 
 
 def test_retry_delay_doubles_up_to_its_limit_until_the_retries_are_used_up():
