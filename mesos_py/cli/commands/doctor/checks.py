@@ -46,6 +46,7 @@ _HEALTH_FIXES: Final = {
     "launches": "Find the cause of the failed launches in the agent's log.",
     "script": "Correct what the agent's --health-script reports.",
 }
+_WITHOUT_HEALTH: Final = frozenset({"0.1.0", "0.2.0"})
 _CLUSTER_CHECKS: Final = (
     *("reachability", "health", "clock", "certificate", "version"),
     *("policy", "cgroups", "disk", "descriptors"),
@@ -135,7 +136,9 @@ def _agent(agent: Agent, leader: Master, now_s: float) -> Iterator[tuple[str, Ve
         for each in record.problems:
             fix = _HEALTH_FIXES.get(each.check, _SEE_LOG)
             yield "health", Verdict(PROBLEM, f"{each.check}: {each.message}", fix)
-        if not record.problems:
+        if _WITHOUT_HEALTH & {record.version, leader.version}:
+            yield "health", Verdict(SKIPPED, "its release or the leader's has no health checks")
+        elif not record.problems:
             yield "health", Verdict(OK, "reports no failing check")
         yield "policy", _agent_policy(agent)
     yield "clock", _clock(probe.clock, leader.probe.clock)
