@@ -113,7 +113,8 @@ Only the leader exports the remaining master metrics, which start from zero in e
 ### Capacity and demand
 
 These cover scalar resources, reserved or not, with `mem` and `disk` in MB. Demand is what connected
-frameworks [declare](../concepts/revocation.md), so it omits a scheduler that only waits for offers.
+frameworks report: their unmet [needs](../concepts/revocation.md) or their pending work
+(`state_waiting`), whichever has more tasks. It omits a scheduler that reports neither.
 A role's demand excludes that of its child roles, so the sum over all roles is the cluster's.
 
 {_table(catalog.CAPACITY)}

@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import Counter, defaultdict
+from collections.abc import Iterator
 
 from prometheus_client.metrics_core import Metric
 
-from master.allocator.revocation.needs import Demand, bundle_of
+from master.allocator.revocation.needs import Demand, Unmet, bundle_of
 from master.api.metrics.catalog import family
+from master.core.roles.needs import need_of
 from master.core.state.cluster import Cluster
+from master.core.state.records import Framework
 from mesos_py.resources.vector import MILLI
 
 
@@ -36,18 +39,10 @@ def capacity_families(c: Cluster) -> list[Metric]:
 
 
 def demand_families(c: Cluster) -> list[Metric]:
-    """Collect the declared needs of connected frameworks that no allocation covers."""
+    """Collect the work that frameworks have reported and that has no allocation."""
     tasks, amounts = Counter[str](), Counter[tuple[str, str]]()
     for framework in c.frameworks.values():
-        demands: dict[str, Demand] = {}
-        for need in framework.needs.rows if framework.connected else ():
-            if need.resources.scalars:
-                demands.setdefault(need.role, Demand()).parts.append((bundle_of(need), need.count))
-        for role, demand in demands.items():
-            # An offer does not end a wait, because the task may not fit into it.
-            allocated = Counter(c.ledger.held(framework.framework_id, role))
-            allocated.subtract(c.ledger.offered_to(framework.framework_id, role))
-            unmet = demand.lacking(allocated)
+        for role, unmet in _waiting(c, framework):
             tasks[role] += sum(unmet.values())
             for bundle, count in unmet.items():
                 for name, milli in bundle.resources.scalars.items():
@@ -56,3 +51,19 @@ def demand_families(c: Cluster) -> list[Metric]:
         family("role_waiting", [(key, amounts[key] / MILLI) for key in sorted(amounts)]),
         family("role_waiting_tasks", [((role,), tasks[role]) for role in sorted(tasks)]),
     ]
+
+
+def _waiting(c: Cluster, framework: Framework) -> Iterator[tuple[str, Unmet]]:
+    needs, pending = defaultdict[str, Demand](Demand), defaultdict[str, Demand](Demand)
+    for request in framework.requests:
+        need = need_of(request, request.role or next(iter(framework.roles), ""))
+        if need.role in framework.roles and need.resources.scalars:
+            demand = (pending if request.waiting else needs)[need.role]
+            demand.parts.append((bundle_of(need), need.count))
+    for role in needs.keys() | pending.keys():
+        # An offer does not end a wait, because the task may not fit into it.
+        allocated = Counter(c.ledger.held(framework.framework_id, role))
+        allocated.subtract(c.ledger.offered_to(framework.framework_id, role))
+        # A framework may describe the same work in both ways.
+        reports = needs[role].lacking(allocated), pending[role].lacking({})
+        yield role, max(reports, key=lambda unmet: sum(unmet.values()))

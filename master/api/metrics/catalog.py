@@ -47,7 +47,7 @@ CAPACITY: Final = {
         "Capacity that is allocated, offered, free or unavailable (unused, on an inactive agent)"
     ),
     "role_waiting{role,resource}": "Resources that the role's waiting tasks need",
-    "role_waiting_tasks{role}": "Units of the role's declared needs that have no allocation yet",
+    "role_waiting_tasks{role}": "Tasks or workers that the role's frameworks are waiting to start",
 }
 AGENTS: Final = {
     "agents": "Registered agents, including unreachable ones",

@@ -5,6 +5,7 @@ from master.api.metrics.discovery import agent_targets
 from master.api.metrics.exporter import PREFIX, families
 from master.api.metrics.visibility import hide_series, metrics_disclosure
 from master.core.state.cluster import Options
+from mesos_py.resources import Resources
 from mesos_py.security.authorization.authorizer import Authorizer
 from mesos_py.security.caller import UNRESTRICTED, Caller, Policy
 from mesos_py.v1 import agent_pb2
@@ -54,6 +55,18 @@ def test_demand_waits_until_it_is_allocated_even_while_offered():
     need(framework, 1)
     world.advance(2)
     assert series(world, "role_waiting_tasks") == {"*": 0}
+
+
+def test_pending_work_counts_once_and_only_in_the_frameworks_own_roles():
+    world = World()
+    framework = world.framework()
+    unit = {"resources": Resources.of(cpus=2).to_proto()}
+    pending = {**unit, "count": 5, "waiting": True}
+    requests = [{**unit, "count": 3}, pending, {**pending, "role": "other"}, {"waiting": True}]
+    framework.call(type="REQUEST", request={"requests": requests})
+    assert series(world, "role_waiting") == {"* cpus": 10}
+    framework.disconnect()
+    assert series(world, "role_waiting") == {}
 
 
 def test_demand_of_a_hidden_role_is_omitted():
