@@ -34,6 +34,8 @@ CHROOT_TESTS: Final = (
     # mrjob imports `pipes`, which Python 3.13 removed.
     "--ignore=tests/unit/frameworks/mapreduce/hadoop/test_log4j.py",
     "--ignore=tests/unit/frameworks/mapreduce/hadoop/test_main.py",
+    # The image has no Prometheus.
+    "--ignore=tests/unit/deploy/test_monitoring.py",
 )
 PACKAGES: Final = (
     *("linux-image-cloud-amd64", "systemd", "python3", "docker.io", "docker-compose"),

@@ -1,0 +1,228 @@
+# Alert rules for one mesos-py cluster. See docs/operations/monitoring.md.
+# `X > 0 unless X offset ...` catches an event that precedes the first scrape of a new leader.
+
+groups:
+  - name: mesos-py-masters
+    rules:
+      - alert: MesosPyNoLeader
+        expr: absent(mesos_py_master_leading == 1)
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "No master is the leader"
+          description: "Check the masters, their disks and the ZooKeeper quorum. No new tasks can start."
+
+      - alert: MesosPyMasterDown
+        expr: up{job="mesos-py-master"} == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "Master {{ $labels.instance }} cannot be scraped"
+          description: "Start the master, or see the error on Prometheus's targets page."
+
+      - alert: MesosPyFrequentFailovers
+        expr: max(mesos_py_master_epoch) - min(min_over_time((mesos_py_master_epoch > 0)[30m:1m])) >= 3
+        labels: {severity: warning}
+        annotations:
+          summary: "The leader changed {{ $value }} times in 30 minutes"
+          description: "Check ZooKeeper's latency and the masters' logs."
+
+      - alert: MesosPyRegistrySlow
+        expr: |
+          rate(mesos_py_master_registry_write_seconds_total[10m])
+          / rate(mesos_py_master_registry_writes_total[10m]) > 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Registry writes take {{ $value | humanizeDuration }}"
+          description: "Check the disks of ZooKeeper, or of a standalone master."
+
+      - alert: MesosPyHistoryFailing
+        expr: |
+          increase(mesos_py_master_history_write_failures_total[15m]) > 0
+          or (mesos_py_master_history_write_failures_total > 0 unless mesos_py_master_history_write_failures_total offset 15m)
+          or increase(mesos_py_master_history_records_dropped_total[15m]) > 0
+          or (mesos_py_master_history_records_dropped_total > 0 unless mesos_py_master_history_records_dropped_total offset 15m)
+        labels: {severity: warning}
+        annotations:
+          summary: "Master {{ $labels.instance }} is failing to record finished tasks"
+          description: "Check the disk of its work directory and its log. Scheduling continues."
+
+      - alert: MesosPyInternalErrors
+        expr: |
+          delta(mesos_py_master_step_failures[15m]) > 0
+          or increase(mesos_py_master_http_failures_total[15m]) > 0
+          or delta(mesos_py_agent_http_requests_failed[15m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} had an internal error"
+          description: "Report the traceback in its log as a bug."
+
+  - name: mesos-py-agents
+    rules:
+      - alert: MesosPyNoActiveAgents
+        expr: max(mesos_py_master_agent_states{state="active"}) == 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "No agent can take tasks"
+          description: "Run `mesos-py doctor`."
+
+      - alert: MesosPyAgentDown
+        expr: max by (agent, hostname) (mesos_py_master_agent_down)
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "Agent {{ $labels.hostname }} is not connected to the leader"
+          description: "Restore it, or run `mesos-py gone {{ $labels.agent }}` if it will not return."
+
+      - alert: MesosPyAgentUnhealthy
+        expr: max by (hostname, check) (mesos_py_master_agent_problem or mesos_py_agent_health_check_failing) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "Agent {{ $labels.hostname }} fails its {{ $labels.check }} check"
+          description: "It takes no new tasks. `mesos-py doctor` gives the reason."
+
+      - alert: MesosPyAgentScrapeFailing
+        expr: up{job="mesos-py-agent"} == 0 unless on (hostname) mesos_py_master_agent_down
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Agent {{ $labels.hostname }} cannot be scraped"
+          description: "Check that Prometheus can reach {{ $labels.instance }}, and the error on its targets page."
+
+      - alert: MesosPyDiscoveryFailing
+        expr: max(mesos_py_master_agents_connected) > 0 unless on () up{job="mesos-py-agent"}
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Prometheus has discovered no agents"
+          description: "Check the URLs in http_sd_configs, and Prometheus's log."
+
+      - alert: MesosPyAgentCloned
+        expr: |
+          increase(mesos_py_master_agent_clones_refused_total[15m]) > 0
+          or (mesos_py_master_agent_clones_refused_total > 0 unless mesos_py_master_agent_clones_refused_total offset 15m)
+        labels: {severity: warning}
+        annotations:
+          summary: "An agent was started from a copy of another's work directory"
+          description: "Find it in the leader's log, and give it an empty work directory."
+
+      - alert: MesosPyLaunchesReturned
+        expr: sum(increase(mesos_py_master_launches_returned_total[10m])) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Agents keep handing back tasks that they cannot start"
+          description: "Look for an agent whose health checks fail intermittently."
+
+      - alert: MesosPyPolicyOutdated
+        expr: max(mesos_py_master_agents_outdated_policy) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} agents do not enforce the current security policy"
+          description: "`mesos-py doctor` names them."
+
+  - name: mesos-py-hosts
+    rules:
+      - alert: MesosPyDiskLow
+        expr: |
+          (mesos_py_master_work_dir_free_bytes < 10 * 2^30) / mesos_py_master_work_dir_size_bytes < 0.05
+          or (mesos_py_agent_work_dir_free_bytes < 10 * 2^30) / mesos_py_agent_work_dir_size_bytes < 0.05
+          or mesos_py_master_work_dir_free_inodes / mesos_py_master_work_dir_inodes < 0.05
+          or mesos_py_agent_work_dir_free_inodes / mesos_py_agent_work_dir_inodes < 0.05
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The work directory of {{ $labels.instance }} is running out of space or inodes"
+          description: "Free some, or enlarge the file system."
+
+      - alert: MesosPyDescriptorsLow
+        expr: |
+          mesos_py_master_open_fds / mesos_py_master_max_fds > 0.8
+          or mesos_py_agent_open_fds / mesos_py_agent_max_fds > 0.8
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its file descriptors"
+          description: "Raise LimitNOFILE in its unit."
+
+      - alert: MesosPyClockSkew
+        expr: |
+          abs(mesos_py_master_time_seconds - timestamp(mesos_py_master_time_seconds)) > 15
+          or abs(mesos_py_agent_time_seconds - timestamp(mesos_py_agent_time_seconds)) > 15
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The clock of {{ $labels.instance }} is {{ $value | humanizeDuration }} from Prometheus's"
+          description: "Turn on time synchronization on both hosts."
+
+      - alert: MesosPyDaemonRestarting
+        expr: |
+          changes(mesos_py_master_start_time_seconds[30m]) >= 3
+          or changes(mesos_py_agent_start_time_seconds[30m]) >= 3
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} restarted {{ $value }} times in 30 minutes"
+          description: "See its log, and look for OOM kills in the kernel's."
+
+      - alert: MesosPyCertificateExpiring
+        expr: |
+          mesos_py_master_security_certificate_expiry_seconds - time() < 30 * 86400
+          or mesos_py_agent_security_certificate_expiry_seconds - time() < 30 * 86400
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The certificate chain of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+          description: "Renew it with `mesos-py security issue`, or rotate the CA if that is expiring."
+
+      - alert: MesosPySecuritySettingsStale
+        expr: |
+          mesos_py_master_security_stale_settings > 0
+          or mesos_py_agent_security_stale_settings > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A security file of {{ $labels.instance }} is out of date or not in effect"
+          description: "Correct the file that its log names."
+
+      - alert: MesosPyAuditRecordsLost
+        expr: |
+          increase(mesos_py_master_security_lost_audit_records_total[15m]) > 0
+          or increase(mesos_py_agent_security_lost_audit_records_total[15m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot write its audit log"
+          description: "Check the disk and permissions of --audit-log."
+
+  - name: mesos-py-workload
+    rules:
+      - alert: MesosPyCapacityLow
+        expr: |
+          sum by (resource) (mesos_py_master_resources{state=~"allocated|unavailable"})
+          / sum by (resource) (mesos_py_master_capacity) > 0.9
+        for: 30m
+        labels: {severity: info}
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of {{ $labels.resource }} is allocated or unavailable"
+          description: "Add agents, or return inactive ones to service."
+
+      - alert: MesosPyTasksWaiting
+        expr: max by (role) (mesos_py_master_role_waiting_tasks) > 0
+        for: 30m
+        labels: {severity: info}
+        annotations:
+          summary: "Role {{ $labels.role }} has had waiting tasks for 30 minutes"
+          description: "`mesos-py explain` gives the reason."
+
+      - alert: MesosPyTasksFailing
+        expr: |
+          (sum(increase(mesos_py_master_task_states_total{state=~"TASK_(FAILED|LOST|DROPPED|GONE)"}[15m])) >= 10)
+          > sum(increase(mesos_py_master_task_states_total{state="TASK_FINISHED"}[15m]))
+        for: 5m
+        labels: {severity: info}
+        annotations:
+          summary: "More tasks fail than finish"
+          description: "Look for a common agent or framework in `mesos-py tasks --all`."
