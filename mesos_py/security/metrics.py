@@ -29,12 +29,12 @@ def security_families(prefix: str, guard: Guard) -> list[Metric]:
         ),
         GaugeMetricFamily(
             f"{prefix}policy_version",
-            "Version of the applied policy that the daemon enforces, or 0 for its own files",
+            "Version of the applied policy that this process enforces, or 0 for its own files",
             value=guard.policy_version,
         ),
     ]
     if guard.tls is not None:
         name = f"{prefix}certificate_expiry_seconds"
-        text = "Unix time at which the daemon's certificate or a CA above it expires"
+        text = "Unix time at which this server's certificate or a CA above it expires"
         found.append(GaugeMetricFamily(name, text, value=guard.tls.current.expires_s))
     return found

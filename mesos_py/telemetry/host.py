@@ -13,8 +13,8 @@ import psutil
 from prometheus_client.metrics_core import GaugeMetricFamily, Metric
 
 HELP: Final = {
-    "time_seconds": "Unix time on the daemon's host",
-    "start_time_seconds": "Unix time at which the daemon started",
+    "time_seconds": "Unix time on this host",
+    "start_time_seconds": "Unix time at which this process started",
     "open_fds": "Open file descriptors",
     "max_fds": "Limit on open file descriptors",
     "work_dir_size_bytes": "Size of the work directory's file system",
