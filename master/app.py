@@ -119,7 +119,8 @@ class MasterDaemon:
                 self._open_storage,
                 self._make_term,
             )
-            stats, advertised = MasterMetrics(leadership), mesos_compat.as_texts(flags)
+            stats = MasterMetrics(leadership, flags.work_dir)
+            advertised = mesos_compat.as_texts(flags)
             server.serve(
                 self._leader_state,
                 OperatorRouter(self._leader_state, advertised, stats.local, self._guard),

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 
 from master.api.http.files import MasterFiles
+from master.api.http.metrics import add_discovery_route
 from master.api.http.operator import BodyReader, OperatorApi
 from master.api.http.v0_calls import V0Calls
 from master.api.http.v0_routes import V0Endpoints
@@ -32,6 +33,7 @@ def add_operator_routes(
     """
     v0 = V0Endpoints(leader_state, flags, render)
     v0.add_to(routes)
+    add_discovery_route(routes, leader_state)
     V0Calls(leader_state, body).add_to(routes)
     files = MasterFiles(log)
     files.add_to(routes)

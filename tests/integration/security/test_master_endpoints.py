@@ -160,6 +160,7 @@ def routes(agent_id, framework_id):
         "/api/v1/scheduler": [(OPEN, "POST", "", subscription())],
         "/flags": get(DENIED),
         "/metrics": get(DENIED),
+        "/metrics/agents": get(DENIED),
         "/metrics/snapshot": get(DENIED),
         "/logging/toggle": get(DENIED),
         "/files/debug": get(DENIED),

@@ -31,6 +31,7 @@ SCHEDULER = "/api/v1/scheduler"
 PAGES = (
     *("/flags", "/frameworks", "/health", "/maintenance/status", "/metrics", "/metrics/snapshot"),
     *("/roles", "/slaves", "/state", "/state-summary", "/system/stats.json", "/tasks", "/version"),
+    "/metrics/agents",
 )
 FILES = ("/files/browse", "/files/debug", "/files/download", "/files/read")
 CPU = {"name": "cpus", "type": "SCALAR", "scalar": {"value": 1}}
