@@ -7,7 +7,7 @@ any monotonic clock. The engine decides which executors are idle.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field
 from typing import ClassVar, Final
 
@@ -23,6 +23,10 @@ from mesos_py import (
     resources_of,
 )
 from mesos_py.resources.usable import take_any
+from mesos_py.scheduler.avoidance import (
+    NO_AGENTS,
+    describe_avoided,
+)
 from mesos_py.scheduler.outcomes import AGENT_LOST, describe_status, has_ended, is_fault
 
 # Refusal period for declined offers. New demand revives them sooner.
@@ -105,6 +109,9 @@ class ExecutorPool:
         self._failures_at_launch: dict[str, int] = {}
         self._joined = False
         self._last_failure = ""
+        self._failed_hosts: dict[str, str] = {}
+        self._suitable: Collection[str] | None = None
+        self._unwanted = self._declined = NO_AGENTS
 
     # --- Events ----------------------------------------------------------------------------------
 
@@ -113,7 +120,24 @@ class ExecutorPool:
         self._wanted = -(-slots // self.shape.slots)
 
     def offered(self, offers: Iterable[Offer]) -> None:
-        self._offers.update((offer.id.value, offer) for offer in offers)
+        for offer in offers:
+            self._offers[offer.id.value] = offer
+            self._pool.offered(offer.agent_id.value)
+
+    def request_elsewhere(self, agent_ids: frozenset[str]) -> None:
+        """Ask for an executor on none of these agents, for a retry. An empty set withdraws that."""
+        self._unwanted = agent_ids
+
+    def set_suitable(self, agent_ids: Collection[str] | None) -> None:
+        """Set the agents that would fit an executor if they were idle, or None if unknown."""
+        self._suitable = agent_ids
+        # Once an executor has registered, failed starts are unlimited and not worth a long wait.
+        self._pool.suitable = None if self._joined else agent_ids
+
+    @property
+    def wants_suitable(self) -> bool:
+        """Whether the pool depends on regular `set_suitable` calls."""
+        return bool(self._unwanted or (self._failed_starts and not self._joined))
 
     def rescinded(self, offer_id: str) -> None:
         self._offers.pop(offer_id, None)
@@ -193,7 +217,9 @@ class ExecutorPool:
                 )
                 commands.fatal_error = self._failed_start(member, reason, now_s)
                 commands.kills.append((member.task_id, member.agent_id))
-        missing = self._pool.missing(self._launch_target(now_s), now_s)
+        missing = self._pool.missing(max(self._launch_target(now_s), self._retry_target()), now_s)
+        if self._retry_target() > self._pool.rules.max_size:
+            commands.leaving = [member.task_id for member in self._pool][-1:]
         available = {name: _usable_resources(offer) for name, offer in self._offers.items()}
         while missing > 0 and (offer := self._choose_offer(available, now_s)) is not None:
             taken = take_any(available[offer.id.value], self.shape.resources)
@@ -204,19 +230,20 @@ class ExecutorPool:
         used = {start.offer.id.value for start in commands.starts}
         commands.declined = [name for name in self._offers if name not in used]
         self._offers.clear()
-        if (missing > 0) != self._needs_offers:
+        before, self._declined = self._declined, self._unwanted | self._pool.failed_agents(now_s)
+        if (missing > 0) != self._needs_offers or (missing > 0 and before - self._declined):
             self._needs_offers = commands.needs_offers = missing > 0
         return commands
 
     def needs(self, now_s: float) -> list[Need]:
         """Return the demand to declare: the executors in use, then those that could start now."""
-        pool, needed = self._pool, self._needed(now_s)
+        pool, needed = self._pool, max(self._needed(now_s), self._retry_target())
         if not (missing := pool.missing(needed, now_s)):
             active = [member for member in pool if member.phase <= Phase.SERVING]
             return held_needs(self.PLURAL, active[: pool.wanted(needed)])
         # The master would count unlisted executors that are stopping towards the missing ones.
         name = f"{WAITING} {self.PLURAL}"
-        more = Need(name, self.shape.resources, missing, avoid=pool.avoided(now_s))
+        more = Need(name, self.shape.resources, missing, avoid=pool.avoided(now_s) | self._unwanted)
         return [*held_needs(self.PLURAL, pool), more]
 
     def wake_s(self, now_s: float) -> float | None:
@@ -229,7 +256,7 @@ class ExecutorPool:
 
     def waiting(self, now_s: float) -> str:
         """Explain why there are fewer executors than needed, or return "" if there are enough."""
-        wanted = self._pool.wanted(self._wanted)
+        wanted = self._pool.wanted(max(self._wanted, self._retry_target()))
         existing = self._pool.count(Phase.SERVING)
         starting = self._pool.count(Phase.STARTING)
         if existing >= wanted:
@@ -238,6 +265,10 @@ class ExecutorPool:
             return self._last_failure
         if existing + starting >= wanted:
             return f"{starting} {self.PLURAL} are starting"
+        if avoided := self._unwanted | self._pool.failed_agents(now_s):
+            hosts = self._failed_hosts | {each.agent_id: each.hostname for each in self._pool}
+            reason = describe_avoided(hosts.get(each, each) for each in avoided)
+            return f"{reason}; no other agent has room"
         shape = self.shape
         return (
             f"{wanted - existing - starting} more {self.PLURAL} are needed, "
@@ -261,6 +292,14 @@ class ExecutorPool:
         """Return the number of executors up to which offers are accepted."""
         return self._wanted
 
+    def _retry_target(self) -> int:
+        """Return the size at which the pool has an executor for `request_elsewhere`, or 0."""
+        if not self._unwanted or self._unwanted.issuperset(self._suitable or ()):
+            return 0
+        return 1 + sum(
+            m.phase <= Phase.SERVING and m.agent_id in self._unwanted for m in self._pool
+        )
+
     def _choose_offer(self, available: dict[str, Resources], now_s: float) -> Offer | None:
         """Choose a large enough offer from the agent with the fewest executors."""
         existing = Counter(member.agent_id for member in self._pool)
@@ -268,6 +307,7 @@ class ExecutorPool:
             offer
             for name, offer in self._offers.items()
             if take_any(available[name], self.shape.resources) is not None
+            and offer.agent_id.value not in self._unwanted
             and self._pool.allows(offer.agent_id.value, now_s)
         ]
         return min(fitting, key=lambda offer: existing[offer.agent_id.value], default=None)
@@ -276,6 +316,7 @@ class ExecutorPool:
         """Record a failed launch; return the reason for giving up, or "" to keep trying."""
         if self._failures_at_launch.pop(member.task_id, -1) == self._failed_starts:
             self._failed_starts += 1
+        self._failed_hosts[member.agent_id] = member.hostname
         pause_s = self._pool.paused_until_s(now_s) - now_s
         self._last_failure = f"{reason}; retrying in {pause_s:.0f} s"
         if self._joined or self._failed_starts < MAX_FAILED_STARTS:

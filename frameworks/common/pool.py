@@ -8,11 +8,20 @@ can resume serving. Late and duplicate events are ignored.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass
 from enum import IntEnum
+from typing import Final
 
 from mesos_py import Backoff, InvalidValue, Need, Resources
+from mesos_py.scheduler.avoidance import (
+    NO_AGENTS,
+    REVIEW_S,
+    Avoidance,
+)
+
+# Members are interchangeable, so their starts count as attempts of one task.
+_START: Final = "start"
 
 
 class Phase(IntEnum):
@@ -85,12 +94,20 @@ class Pool:
     """The members of a pool and their launch backoff.
 
     All times are seconds on one monotonic clock.
+
+    Attributes:
+        suitable: The agents that a start waits for after a failure elsewhere. If None, it waits
+            only long enough for an idle agent to be offered.
     """
 
     def __init__(self, rules: PoolRules) -> None:
         self.rules = rules
         self._members: dict[str, Member] = {}
         self._agent_backoffs: dict[str, Backoff] = {}
+        self.suitable: Collection[str] | None = None
+        self._avoidance = Avoidance()
+        # At most two agents, which is enough to know that there is a choice.
+        self._offered: set[str] = set()
         self._avoided_until_s: dict[str, float] = {}
         self._pool_backoff = Backoff(rules.backoff_first_s, rules.backoff_cap_s)
 
@@ -138,6 +155,7 @@ class Pool:
         member = self._members.get(task_id)
         if member is None or member.phase != Phase.STARTING:
             return False
+        self._avoidance.succeeded(_START, member.agent_id)
         member.served_s = now_s
         member.idle_since_s = now_s
         self._set_phase(member, Phase.SERVING, now_s)
@@ -239,10 +257,23 @@ class Pool:
 
     # --- Placement and backoff -------------------------------------------------------------------
 
+    def offered(self, agent_id: str) -> None:
+        """Record that an agent was offered."""
+        if len(self._offered) < 2:
+            self._offered.add(agent_id)
+
+    def failed_agents(self, now_s: float) -> frozenset[str]:
+        """Return the agents that the next start avoids because earlier ones failed there."""
+        if self.suitable is None and len(self._offered) < 2:
+            return NO_AGENTS
+        return self._avoidance.avoided(_START, now_s, self.suitable)
+
     def allows(self, agent_id: str, now_s: float) -> bool:
         """Return whether a member may launch on this agent now; `missing` checks pool size."""
         backoff = self._agent_backoffs.get(agent_id)
         if backoff is not None and now_s < backoff.until_s:
+            return False
+        if agent_id in self.failed_agents(now_s):
             return False
         if not self.rules.one_per_agent:
             return True
@@ -259,7 +290,7 @@ class Pool:
         found = {agent_id for agent_id, one in self._agent_backoffs.items() if now_s < one.until_s}
         if self.rules.one_per_agent:
             found.update(member.agent_id for member in self._members.values())
-        return frozenset(found.union(self._avoided_until_s))
+        return frozenset(found.union(self._avoided_until_s, self.failed_agents(now_s)))
 
     def paused_until_s(self, now_s: float) -> float:
         """Return the end of the pool-wide launch backoff, or `now_s` if there is none.
@@ -286,6 +317,8 @@ class Pool:
             *self._avoided_until_s.values(),
             *(each.until_s for each in self._agent_backoffs.values()),
         ]
+        if self.failed_agents(now_s):
+            times.append(self.paused_until_s(now_s) + REVIEW_S)
         for member in self._members.values():
             if member.phase == Phase.STARTING:
                 times.append(member.since_s + rules.start_s)
@@ -319,6 +352,7 @@ class Pool:
             self._agent_backoffs[member.agent_id] = backoff
         backoff.failed(now_s)
         self._pool_backoff.failed(now_s)
+        self._avoidance.failed(_START, member.agent_id, self.paused_until_s(now_s))
         # Drop long-expired entries so that agent churn does not grow the table without bound.
         expired = [
             agent_id

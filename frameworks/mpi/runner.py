@@ -16,6 +16,7 @@ from frameworks.mpi.attempt import Attempt
 from frameworks.mpi.cluster import Agent, MasterClient, rejection_reason, reserved_for
 from frameworks.mpi.core.contention import ContentionBackoff, Transition
 from frameworks.mpi.core.job import LOST, JobResult
+from frameworks.mpi.core.relaunch import Relaunch
 from frameworks.mpi.core.shared import SharedGang
 from frameworks.mpi.output import Output
 from frameworks.mpi.settings import Settings
@@ -38,6 +39,10 @@ from mesos_py.cli.output import discard_stdout
 from mesos_py.cli.running.signals import on_ending_signals
 from mesos_py.election import ELECTION_TIMEOUT_S
 from mesos_py.resources.usable import take_any
+from mesos_py.scheduler.avoidance import (
+    NO_AGENTS,
+    describe_avoided,
+)
 from mesos_py.v1.scheduler_pb2 import Event
 
 # The exit code of a job that exceeds the cluster, role limit or guarantee.
@@ -91,7 +96,8 @@ class Runner:
         self._last_wait_reason = ""
         self._not_admitted = ""
         self._wants_offers = True
-        # Agents by task, for tasks that the master has not confirmed since we resubscribed.
+        self._relaunch = Relaunch(settings.request)
+        self._avoided = NO_AGENTS
 
     async def run(self) -> int:
         """Run the job and return its exit code. Raises MesosPyError if it cannot be submitted."""
@@ -209,7 +215,7 @@ class Runner:
                 offer.HasField("unavailability"),
             )
             hold_s = self._settings.hold_s * (1 + random.random())
-            known = offer.agent_id.value in self._agents
+            known = piece.agent_id in self._agents and piece.agent_id not in self._avoided
             short = offer.HasField("max_task_duration")
             if short or not known or not self._gang.offered(piece, now_s, hold_s):
                 self._client.decline_offers(offer, REFUSE_S)
@@ -269,10 +275,19 @@ class Runner:
 
     # --- Collecting offers -----------------------------------------------------------------------
 
+    def _rank_need(self) -> Need:
+        return replace(self._settings.request.need("rank"), avoid=tuple(sorted(self._avoided)))
+
+    def _review_avoided(self) -> bool:
+        """Update the agents to avoid, and return whether they have changed."""
+        sizes = {key: agent.size_for(self._settings.role) for key, agent in self._agents.items()}
+        before, self._avoided = self._avoided, self._relaunch.avoided(sizes, self._now_s())
+        return before != self._avoided
+
     def _needs(self) -> list[Need]:
         """Return the running ranks, or all ranks if the job would start once they fit."""
         # The master admits mandatory needs against unreserved resources only.
-        need = replace(self._settings.request.need("rank"), mandatory=not self._backoff.reserved)
+        need = replace(self._rank_need(), mandatory=not self._backoff.reserved)
         if self._result is not None:
             return []
         if self._attempt is None:
@@ -297,7 +312,7 @@ class Runner:
             self._client.set_needs_offers(wanted)
 
     def _contend(self) -> None:
-        self._client.state_waiting([self._settings.request.need("rank")])
+        self._client.state_waiting([self._rank_need()])
         self._declare()
         if self._shared is not None:
             self._client.recheck_cell()
@@ -327,6 +342,8 @@ class Runner:
         return self._result is not None
 
     def _poll_offers(self, now_s: float) -> None:
+        if self._avoided and self._review_avoided():
+            self._contend()
         share = self._client.guaranteed_share()
         transition = self._backoff.poll(share, now_s, random.random())
         if transition is Transition.CONTEND:
@@ -338,7 +355,9 @@ class Runner:
         if self._shared is None:
             shares = self._gang.complete(last_resort=self._gang.due(now_s))
         else:
-            shares = self._shared.place(self._client.cell(), self._agents, now_s)
+            shares = self._shared.place(
+                self._client.cell(), self._agents.keys() - self._avoided, now_s
+            )
         if shares is not None and not self._backoff.shortfall(share):
             self._launch(shares)
         elif self._gang.due(now_s):
@@ -422,6 +441,10 @@ class Runner:
         job.poll(now_s)
         if job.result is None:
             return
+        self._attempts -= job.result.handed_back
+        if job.result.failed_agent:
+            self._relaunch.failed(job.result.failed_agent, now_s)
+            self._review_avoided()
         if job.result.retryable and self._attempts < MAX_ATTEMPTS:
             self._starting = asyncio.create_task(self._retry(job.result.why))
         else:
@@ -487,6 +510,8 @@ class Runner:
                 if not why:
                     found = await self._master.reasons(self._client.framework_id)
                     why = found[0] if found else "no offers so far"
+                if avoided := self._avoided & self._agents.keys():
+                    why = f"{describe_avoided(self._agents[a].hostname for a in avoided)}; {why}"
                 if why != self._last_wait_reason and self._attempt is None:
                     self._last_wait_reason = why
                     self._info(f"waiting for {self._settings.request.slots} slots: {why}")

@@ -18,6 +18,7 @@ from frameworks.common.executor_pool import (
 )
 from frameworks.runtime.core_thread import CoreThread
 from mesos_py import (
+    CellView,
     FrameworkInfo,
     InverseOffer,
     MasterInfo,
@@ -29,6 +30,9 @@ from mesos_py import (
     asked_back,
 )
 from mesos_py.election import ELECTION_TIMEOUT_S
+from mesos_py.scheduler.avoidance import (
+    agent_sizes,
+)
 from mesos_py.security.identity import Identity
 
 # Leave this long before a maintenance window. It covers the longest grace period and the inverse
@@ -68,6 +72,7 @@ class PoolScheduler(Scheduler, ABC, Generic[PoolT]):
         )
         self._demand = DemandReporter(self._driver.request_resources)
         self._stopping = False
+        self._watching = False
 
     # --- Hooks -----------------------------------------------------------------------------------
 
@@ -94,6 +99,10 @@ class PoolScheduler(Scheduler, ABC, Generic[PoolT]):
     def _on_leaving(self, name: str) -> None:
         """Let a member finish its work, if the pool does not kill it at once."""
 
+    def _on_suitable(self, agent_ids: frozenset[str] | None) -> None:
+        """Handle news of the agents that would fit a member. None means unknown."""
+        self._pool.set_suitable(agent_ids)
+
     def _kill_grace_s(self) -> float | None:
         """Return the grace period for a kill, or None for the task's own."""
         return None
@@ -115,6 +124,11 @@ class PoolScheduler(Scheduler, ABC, Generic[PoolT]):
             self._avoid(offer.agent_id.value)
         usable = [offer for offer in offers if offer not in closing]
         self._core.post(lambda: self._pool.offered(usable))
+
+    def cell_changed(self, driver: SchedulerDriver, view: CellView) -> None:
+        wanted = self._pool.shape.resources
+        fit = frozenset(each for each, size in agent_sizes(view).items() if size.contains(wanted))
+        self._core.post(lambda: self._on_suitable(fit if self._watching else None))
 
     def offer_rescinded(self, driver: SchedulerDriver, offer_id: str) -> None:
         self._core.post(lambda: self._pool.rescinded(offer_id))
@@ -143,12 +157,24 @@ class PoolScheduler(Scheduler, ABC, Generic[PoolT]):
     def _settle(self) -> float | None:
         now_s, pool = time.monotonic(), self._pool
         if not self._stopping:
+            self._watch_agents()
             self._execute(pool.schedule(now_s))
         wakes = [self._on_round(now_s)]
         # The commands may have stopped the framework.
         if not self._stopping:
             wakes += [pool.wake_s(now_s), self._demand.update(lambda: pool.needs(now_s), now_s)]
         return min((at_s - now_s for at_s in wakes if at_s is not None), default=None)
+
+    def _watch_agents(self) -> None:
+        """Follow the cell state only after failures. Offers do not show busy agents."""
+        if self._watching == self._pool.wants_suitable:
+            return
+        self._watching = not self._watching
+        if self._watching:
+            self._driver.watch_cell(required=False)
+        else:
+            self._driver.unwatch_cell()
+            self._on_suitable(None)
 
     def _execute(self, commands: PoolCommands) -> None:
         for lost in commands.gone:

@@ -138,6 +138,7 @@ class Engine:
         """Hold the offers in which a waiting job's node fits, and decline the others."""
         held = False
         for offer in offers:
+            self._pool.offered(offer.agent_id.value)
             if self._is_too_small(offer):
                 # Held offers count towards our dominant share. Spare memory on busy agents would
                 # rank us behind the other frameworks for every CPU that becomes free.

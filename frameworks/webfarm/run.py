@@ -255,6 +255,7 @@ class Wrapper:
     async def _try_launch(self, offer: Offer) -> float | None:
         """Launch an instance on the offer and return None, or return how long to decline it."""
         now_s, agent_id = self._now_s(), offer.agent_id.value
+        self._farm.pool.offered(agent_id)
         if not self._farm.to_start(now_s) or offer.HasField("max_task_duration"):
             return REFUSE_S
         if offer.HasField("unavailability"):

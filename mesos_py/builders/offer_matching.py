@@ -12,7 +12,7 @@ persistent volumes match by id regardless of mount path. `Room.take_any` ignores
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Iterable
 from decimal import Decimal
 from typing import TypeVar
 
@@ -89,6 +89,7 @@ def match_offers(
     needs: Callable[[T], Resources],
     *,
     reserved: bool = False,
+    avoid: Callable[[T], Collection[str]] | None = None,
 ) -> tuple[list[tuple[Offer, list[T]]], list[T]]:
     """Place pending items on offers in round-robin order.
 
@@ -101,6 +102,7 @@ def match_offers(
         needs: Function that returns the resources an item requires.
         reserved: Let reserved resources satisfy unreserved requirements. To get the exact resources
             of each task, create one `Room(offer)` and call `take_any` for each item in order.
+        avoid: Function that returns the IDs of the agents an item must not use; see `Avoidance`.
 
     Returns:
         placed: Every offer, paired with its items. Launching an empty list declines the offer.
@@ -110,11 +112,11 @@ def match_offers(
     chosen: list[list[T]] = [[] for _ in rooms]
     left: list[T] = []
     # Capacity only shrinks, so a size that failed once need not be tried again.
-    unplaceable: set[Resources] = set()
+    unplaceable: set[tuple[Resources, frozenset[str]]] = set()
     start = 0
     for item in waiting:
-        need = needs(item)
-        index = None if need in unplaceable else _next_fit(rooms, need, start, reserved)
+        need = needs(item), frozenset(avoid(item) if avoid else ())
+        index = None if need in unplaceable else _next_fit(rooms, *need, start, reserved)
         if index is None:
             unplaceable.add(need)
             left.append(item)
@@ -124,11 +126,13 @@ def match_offers(
     return [(room.offer, items) for room, items in zip(rooms, chosen, strict=True)], left
 
 
-def _next_fit(rooms: list[Room], need: Resources, start: int, reserved: bool) -> int | None:
+def _next_fit(
+    rooms: list[Room], need: Resources, avoided: frozenset[str], start: int, reserved: bool
+) -> int | None:
     for step in range(len(rooms)):
         index = (start + step) % len(rooms)
         room = rooms[index]
-        if room.offer.HasField("max_task_duration"):
+        if room.offer.HasField("max_task_duration") or room.offer.agent_id.value in avoided:
             continue
         if room.take_any(need) is not None if reserved else room.take(need):
             return index

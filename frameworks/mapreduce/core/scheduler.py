@@ -7,7 +7,7 @@ tracker takes and executes the resulting effects, including the journal writes t
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
 from frameworks.mapreduce.core import view_builders
@@ -109,6 +109,14 @@ class SchedulerCore:
         """Share the cluster's idle resources among the opportunistic jobs."""
         slots.replan(self._state, capacity)
 
+    def set_agent_sizes(self, sizes: Mapping[str, Resources] | None) -> None:
+        """Tell retries which agents they can wait for, including busy ones.
+
+        None means that the sizes will follow. If there are none, recent offers stand in for them.
+        """
+        self._state.revive |= sizes != self._state.agent_sizes and self.wants_agent_sizes()
+        self._state.agent_sizes = sizes
+
     def started(self, attempt: str, now_s: float) -> None:
         """Handle TASK_RUNNING, killing the attempt if it is unknown."""
         self._state.advance_clock(now_s)
@@ -205,6 +213,11 @@ class SchedulerCore:
     def wants_capacity(self) -> bool:
         """Return whether any job depends on regular `set_capacity` calls."""
         return bool(slots.opportunistic_jobs(self._state))
+
+    def wants_agent_sizes(self) -> bool:
+        """Return whether any job has had failures, and so depends on `set_agent_sizes`."""
+        jobs = (job for job in self._state.current.values() if job.active)
+        return any(phase.ended["failed"] for job in jobs for phase in job.phases())
 
     def waiting(self) -> list[Demand]:
         """Return the demand of tasks that are waiting for resources, for `state_waiting`."""

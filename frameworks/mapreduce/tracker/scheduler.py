@@ -9,10 +9,7 @@ from typing import Protocol
 
 from frameworks.mapreduce.tracker.term import LeaderTerm
 from mesos_py import InverseOffer, MasterInfo, Offer, Scheduler, SchedulerDriver, TaskStatus
-from mesos_py.telemetry import logs
 from mesos_py.v1.scheduler_pb2 import Call, Event
-
-log = logs.get("mapreduce.tracker")
 
 
 class Leadership(Protocol):
@@ -70,8 +67,7 @@ class TrackerScheduler(Scheduler):
 
     def call_refused(self, driver: SchedulerDriver, refusal: Event.Refused) -> None:
         if refusal.call == Call.WATCH_CELL:
-            # `mapreduce run` shows only errors, and this disables a setting of the job.
-            log.error("opportunistic jobs cannot see idle resources", why=refusal.message)
+            self._leadership.while_active(lambda term: term.cell_refused(refusal.message))
         else:
             super().call_refused(driver, refusal)
 

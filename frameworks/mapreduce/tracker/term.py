@@ -307,6 +307,9 @@ class LeaderTerm:
         self._shutdowns.unreachable(workers, self._now())
         self._cleanup.agent_lost(agent_id)
 
+    def cell_refused(self, why: str) -> None:
+        self._capacity.refused(why)
+
     def worker_lost(self, agent_id: str, worker_id: str, why: str) -> None:
         self._shutdowns.ended((agent_id, worker_id))
         if (agent_id, worker_id) in self._index.workers:

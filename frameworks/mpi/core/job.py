@@ -33,6 +33,7 @@ from mesos_py import (
     is_terminal,
     short_name,
 )
+from mesos_py.scheduler.outcomes import is_fault, is_handed_back
 
 # Rank reports travel through the launcher and may arrive after the task's terminal update.
 REPORT_GRACE_S: Final = 5.0
@@ -93,11 +94,14 @@ class JobResult:
 
     `why` is the error message, empty on success. `retryable` means that nothing ran, because an
     offer was lost, or a proxy failed to start or was revoked before any was running.
+    `failed_agent` is where it failed to start, and `handed_back` means that its agent refused it.
     """
 
     code: int
     why: str = ""
     retryable: bool = False
+    failed_agent: str = ""
+    handed_back: bool = False
 
 
 @dataclass
@@ -221,7 +225,8 @@ class Job:
         task = self._tasks.get(status.task_id.value)
         if task is None or task.ended_s is not None:
             return
-        if status.state == TASK_UNREACHABLE or status.reason in _AGENT_GONE:
+        gone = status.reason in _AGENT_GONE and not is_handed_back(status)
+        if status.state == TASK_UNREACHABLE or gone:
             self.agent_lost(task.host.agent_id, f"is lost: {status.message}", now_s)
         elif is_terminal(status.state):
             self._task_ended(task, status, now_s)
@@ -309,7 +314,9 @@ class Job:
             retryable = not any(each.running for each in self._tasks.values())
             message += "; to protect the job, give its role a guarantee or a reservation"
         cause = _Cause.KILLED if _was_killed(status) else _Cause.PROXY
-        self._record_failure(JobResult(LOST, message, retryable=retryable), now_s, cause, task)
+        failed_agent = task.host.agent_id if retryable and is_fault(status) else ""
+        result = JobResult(LOST, message, retryable, failed_agent, is_handed_back(status))
+        self._record_failure(result, now_s, cause, task)
 
     def _record_failure(
         self, result: JobResult, now_s: float, cause: _Cause, task: _Task | None = None

@@ -92,6 +92,9 @@ class LocalBackend:
     def send(self, executor_id: str, message: FromDriver) -> None:
         self._link.send(executor_id, message)
 
+    def request_elsewhere(self, agent_ids: frozenset[str]) -> None:
+        """Ignore the request: this backend has no agents."""
+
     def request_slots(self, slots: int) -> None:
         """Ignore demand: this backend always has one executor."""
 

@@ -179,6 +179,9 @@ class MesosBackend(PoolScheduler[ExecutorPool]):
     def send(self, executor_id: str, message: FromDriver) -> None:
         self._link.send(executor_id, message)
 
+    def request_elsewhere(self, agent_ids: frozenset[str]) -> None:
+        self._core.post(lambda: self._pool.request_elsewhere(agent_ids))
+
     def request_slots(self, slots: int) -> None:
         self._core.post(lambda: self._pool.request_slots(slots))
 
@@ -245,6 +248,10 @@ class MesosBackend(PoolScheduler[ExecutorPool]):
 
     def _on_leaving(self, name: str) -> None:
         self.listener.executor_leaving(name, "revocation or maintenance is due")
+
+    def _on_suitable(self, agent_ids: frozenset[str] | None) -> None:
+        super()._on_suitable(agent_ids)
+        self.listener.suitable(agent_ids)
 
     def _give_up(self, message: str) -> None:
         self.listener.refused("; ".join(filter(None, (self._link.version_error, message))))

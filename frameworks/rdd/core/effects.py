@@ -14,6 +14,13 @@ class Send:
 
 
 @dataclass(frozen=True, slots=True)
+class RequestElsewhere:
+    """Asks the backend for an executor on none of these agents. An empty set withdraws that."""
+
+    agent_ids: frozenset[str]
+
+
+@dataclass(frozen=True, slots=True)
 class RequestSlots:
     """Tells the backend how many tasks could run now."""
 
@@ -77,5 +84,12 @@ class JobEnded:
 
 
 Effect = (
-    Send | RequestSlots | DropExecutor | FetchResult | DeliverResult | UpdateAccumulators | JobEnded
+    Send
+    | RequestSlots
+    | RequestElsewhere
+    | DropExecutor
+    | FetchResult
+    | DeliverResult
+    | UpdateAccumulators
+    | JobEnded
 )

@@ -6,12 +6,17 @@ import functools
 from typing import Final
 
 from frameworks.common.delay import Level
-from frameworks.rdd.core.effects import Failure
+from frameworks.rdd.core.effects import Failure, RequestElsewhere
 from frameworks.rdd.core.jobs import DagScheduler
 from frameworks.rdd.core.pending import Locality
+from frameworks.rdd.core.retries import review_retries
 from frameworks.rdd.core.stages import Inputs
 from frameworks.rdd.core.state import Attempt, Executor, Stage, State
 from frameworks.rdd.protocol.messages import DefineStage, RunTask
+from mesos_py.scheduler.avoidance import (
+    NO_AGENTS,
+    REVIEW_S,
+)
 
 # The shared delay scheduler uses MapReduce's names for the three levels.
 _LOCALITY: Final[dict[Level, Locality]] = {"host": "executor", "rack": "host", "any": "any"}
@@ -25,12 +30,16 @@ class TaskPlacer:
     def __init__(self, state: State, jobs: DagScheduler) -> None:
         self._state = state
         self._jobs = jobs
+        self._elsewhere = NO_AGENTS
 
     def place(self, now_s: float) -> float | None:
         """Launch as many tasks as possible; return when the next wait expires, or None."""
         state = self._state
         self._expire_exclusions(now_s)
         wake_s = self._exclusion_ends_s() if state.queued_stages else None
+        if (elsewhere := review_retries(state, now_s)) != self._elsewhere:
+            self._elsewhere = elsewhere
+            state.effects.append(RequestElsewhere(elsewhere))
         passed: set[int] = set()
         while state.free:
             turn = next((each for each in state.stage_order if each not in passed), None)
@@ -44,6 +53,8 @@ class TaskPlacer:
                 for until_s in (self._locality_deadline(stage, now_s), *stage.avoids.values()):
                     if until_s is not None and until_s > now_s:
                         wake_s = until_s if wake_s is None else min(wake_s, until_s)
+        if any(any(each.avoided_agents.values()) for each in state.queued_stages.values()):
+            wake_s = now_s + REVIEW_S if wake_s is None else min(wake_s, now_s + REVIEW_S)
         return wake_s
 
     def _launch_one(self, stage: Stage, now_s: float) -> bool:
@@ -172,7 +183,10 @@ class TaskPlacer:
         return min((until_s for until_s in ends if until_s > 0), default=None)
 
     def _avoids(self, stage: Stage, executor: Executor, now_s: float, index: int) -> bool:
-        """Return whether the task recently failed on `executor` and has another one to try."""
+        """Return whether the task has failed on `executor` or its agent, and can do better."""
+        avoided = stage.avoided_agents.get(index, NO_AGENTS)
+        if executor.agent_id in avoided:
+            return True
         if stage.avoids.get(index, now_s) <= now_s:
             return False
         part = stage.parts[index]
@@ -181,6 +195,7 @@ class TaskPlacer:
         state = self._state
         return any(
             each.id not in part.failed_on
+            and each.agent_id not in avoided
             and not each.leaving
             and not each.dropped
             and self._usable(each, now_s)

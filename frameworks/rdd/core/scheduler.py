@@ -51,6 +51,8 @@ class Core:
         self._elastic = elastic
         self._jobs = DagScheduler(self.state)
         self._results = TaskResultHandler(self.state, self._jobs)
+        if not elastic:
+            self.state.suitable = frozenset()
         self._placer = TaskPlacer(self.state, self._jobs)
         self._speculator = Speculator(self.state)
         self._files: list[AddFiles] = []
@@ -225,6 +227,10 @@ class Core:
         executor = self.state.executors.get(executor_id)
         if executor is not None:
             self.state.set_leaving(executor, True)
+
+    def set_suitable(self, agent_ids: frozenset[str] | None) -> None:
+        """Set the agents that would fit an executor if they were idle, or None if unknown."""
+        self.state.suitable = agent_ids
 
     def refuse(self, failure: Failure, now_s: float) -> None:
         """Fail all current and future jobs with `failure`."""

@@ -19,6 +19,9 @@ from frameworks.rdd.core.pending import PendingTasks
 from frameworks.rdd.core.stages import Plan
 from frameworks.rdd.core.views import JobView, StageView
 from frameworks.rdd.protocol.messages import BlockId, FromDriver, Raised
+from mesos_py.scheduler.avoidance import (
+    Avoidance,
+)
 
 # Number of finished jobs and stages retained for display.
 MAX_HISTORY: Final = 200
@@ -108,6 +111,7 @@ class Stage:
         unfinished: Task indexes without a result.
         speculatable: Task indexes that need a speculative attempt.
         avoids: Task index -> until when it avoids the executors on which it failed.
+        avoided_agents: Task index -> the agents that it avoids, for tasks that have failed.
         awaited_shuffles: Shuffles that must complete first.
         attempts: How often the stage was started; part of `key`.
         blamed: Executor id -> the stage attempts that could not fetch its outputs.
@@ -130,6 +134,8 @@ class Stage:
     parts: dict[int, TaskHistory] = field(default_factory=dict)
     speculatable: dict[int, None] = field(default_factory=dict)
     avoids: dict[int, float] = field(default_factory=dict)
+    avoidance: Avoidance = field(default_factory=Avoidance)
+    avoided_agents: dict[int, frozenset[str]] = field(default_factory=dict)
     fetching: set[int] = field(default_factory=set)
     awaited_shuffles: set[int] = field(default_factory=set)
     delay: Delay | None = None
@@ -220,6 +226,8 @@ class State:
         self.held: dict[str, int] = {}
         self._pools = {pool_key(name): pool for name, pool in rules.pools.items()}
         self.blame = ExclusionList(rules.exclude_failures, rules.exclude_s)
+        # The agents that would fit an executor, if known.
+        self.suitable: frozenset[str] | None = None
         self.effects: list[Effect] = []
         self.ended_jobs: deque[JobView] = deque(maxlen=MAX_HISTORY)
         self.ended_stages: deque[StageView] = deque(maxlen=MAX_HISTORY)

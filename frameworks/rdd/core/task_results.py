@@ -27,10 +27,13 @@ from frameworks.rdd.protocol.messages import (
     Succeeded,
 )
 from mesos_py.errors import shortened
+from mesos_py.scheduler.avoidance import (
+    NO_AGENTS,
+)
 
 # Maximum number of additional failures listed in an error.
 MAX_LISTED_FAILURES = 8
-# How long a failed task waits for a different executor.
+# How long a failed task waits for a different executor, if no agent is better than another.
 AVOID_S = 3.0
 # More concurrent fetches use driver memory without improving throughput.
 MAX_FETCHES = 8
@@ -134,6 +137,7 @@ class TaskResultHandler:
         state = self._state
         stage, index = attempt.stage, attempt.index
         self._record_executor_failures(stage.parts[index], attempt.executor.id, now_s)
+        stage.avoidance.succeeded(index, attempt.executor.agent_id)
         stage.durations.append((attempt.executor.id, now_s - attempt.began_s))
         stage.records.append(outcome.metrics.records)
         stage.read_bytes += outcome.metrics.read_bytes
@@ -217,7 +221,7 @@ class TaskResultHandler:
         if executor is not None:
             part.unfetched += 1
             part.failed_on.add(executor_id)
-            stage.avoids[index] = now_s + AVOID_S
+            _avoid(stage, index, executor, now_s)
             if part.unfetched >= state.rules.stage_attempts:
                 failure = _unfetched_failure(state, stage, index, executor)
                 self._jobs.fail_stage(stage, failure, now_s)
@@ -245,7 +249,7 @@ class TaskResultHandler:
             failure = task_failure(state, stage, index, part)
             self._jobs.fail_stage(stage, failure, now_s)
         else:
-            stage.avoids[index] = now_s + AVOID_S
+            _avoid(stage, index, executor, now_s)
             self._jobs.requeue(stage, index, now_s)
 
     def _fetch_lost(self, attempt: Attempt, lost: FetchLost, now_s: float) -> None:
@@ -351,3 +355,11 @@ def _unfetched_failure(state: State, stage: Stage, index: int, executor: Executo
 
 def _killed(killed: Killed) -> Raised:
     return Raised("TaskKilled", f"killed by its executor: {killed.reason}", "")
+
+
+def _avoid(stage: Stage, index: int, executor: Executor, now_s: float) -> None:
+    stage.avoids[index] = now_s + AVOID_S
+    # Local executors have no agent.
+    if executor.agent_id:
+        stage.avoidance.failed(index, executor.agent_id, now_s)
+        stage.avoided_agents[index] = NO_AGENTS

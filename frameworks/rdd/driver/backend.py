@@ -78,6 +78,10 @@ class Listener(Protocol):
         """Fail all current and future jobs with `text`, because no executor can ever start."""
         ...
 
+    def suitable(self, agent_ids: frozenset[str] | None) -> None:
+        """Record the agents that would fit an executor, after `request_elsewhere`."""
+        ...
+
     def waiting(self, text: str) -> None:
         """Record why executors are unavailable, or "" once they are. Called on each change."""
         ...
@@ -135,6 +139,10 @@ class Backend(Protocol):
 
     def send(self, executor_id: str, message: FromDriver) -> None:
         """Send a message to an executor, in order. Does nothing if it is not connected."""
+        ...
+
+    def request_elsewhere(self, agent_ids: frozenset[str]) -> None:
+        """Ask for an executor on none of these agents. An empty set withdraws that."""
         ...
 
     def request_slots(self, slots: int) -> None:

@@ -21,6 +21,7 @@ from frameworks.rdd.core.effects import (
     Failure,
     FetchResult,
     JobEnded,
+    RequestElsewhere,
     RequestSlots,
     Send,
     UpdateAccumulators,
@@ -310,6 +311,8 @@ class Engine:
             fetched.add_done_callback(functools.partial(self._fetched, effect.task_id))
         elif isinstance(effect, RequestSlots):
             self._backend.request_slots(effect.slots)
+        elif isinstance(effect, RequestElsewhere):
+            self._backend.request_elsewhere(effect.agent_ids)
         elif isinstance(effect, DropExecutor):
             self._backend.drop(effect.executor_id, effect.reason)
 
@@ -410,6 +413,9 @@ class EngineListener:
 
     def refused(self, text: str) -> None:
         self._engine.on_message(lambda now_s: self._engine.core.refuse(Failure(text), now_s))
+
+    def suitable(self, agent_ids: frozenset[str] | None) -> None:
+        self._engine.on_message(lambda _: self._engine.core.set_suitable(agent_ids))
 
     def waiting(self, text: str) -> None:
         self._engine.on_message(lambda now_s: self._engine.set_wait_reason(text, now_s))

@@ -22,6 +22,8 @@ _PORT_STRIDE: Final = 7
 _KILL_RETRY_S: Final = 10.0
 # An instance is replaced after failing its health checks for this long.
 UNHEALTHY_S: Final = 5.0
+# A deployment fails after this many failed starts, even if their agents may be the cause.
+MAX_FAILED_STARTS: Final = 3
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,6 +99,8 @@ class Farm:
         # The time of each instance's last kill request, and whether it was idle at the first.
         self._killed: dict[str, tuple[float, bool]] = {}
         # Drain deadlines of evicted instances.
+        # Versions by task, for failures on agents that are not known to work.
+        self._failed_starts: dict[str, int] = {}
         self._evictions: dict[str, float] = {}
         # Since when and why each instance fails the agent's health check.
         self._unhealthy: dict[str, tuple[float, str]] = {}
@@ -227,7 +231,8 @@ class Farm:
         self._unhealthy.pop(task_id, None)
         unexpected = member is not None and member.phase < Phase.ENDING
         if instance is not None and unexpected and fault and site:
-            self._fail_rollout(instance, why)
+            served = member is not None and member.served_s is not None
+            self._fail_rollout(instance, why, served=served)
         return instance
 
     def evict(self, task_ids: Iterable[str], now_s: float, within_s: float = 0.0) -> bool:
@@ -419,9 +424,23 @@ class Farm:
         if self.rollout.active and finished:
             self.rollout.done()
 
-    def _fail_rollout(self, instance: Instance, why: str) -> None:
-        if self.rollout.active and instance.version == self.rollout.version:
+    def _fail_rollout(self, instance: Instance, why: str, *, served: bool = False) -> None:
+        deploying = self.rollout.active and instance.version == self.rollout.version
+        if deploying and (served or not self._blames_agent(instance)):
             self.rollout.failed(f"{instance.task_id} on {instance.hostname}: {why}")
+
+    def _blames_agent(self, instance: Instance) -> bool:
+        """Return whether a new instance may have failed because of its agent, not its site."""
+        served = [member for member in self.pool if member.served_s is not None]
+        if not served or any(member.agent_id == instance.agent_id for member in served):
+            return False
+        self._failed_starts = {
+            task_id: version
+            for task_id, version in self._failed_starts.items()
+            if version == instance.version
+        } | {instance.task_id: instance.version}
+        proven = any(self._is_new(member) for member in served)
+        return proven or len(self._failed_starts) < MAX_FAILED_STARTS
 
     def _is_new(self, member: Member) -> bool:
         return self._instances[member.task_id].version == self.rollout.version

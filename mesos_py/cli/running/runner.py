@@ -23,6 +23,7 @@ from mesos_py.cli.running.shared import SharedOptions, SharedPlacement
 from mesos_py.cli.running.signals import on_ending_signals
 from mesos_py.cli.running.sink import Sink
 from mesos_py.cli.running.watchdog import Watchdog
+from mesos_py.config.types import duration_text
 from mesos_py.election import ELECTION_TIMEOUT_S
 from mesos_py.errors import FrameworkRemoved, InvalidValue, TooLarge
 from mesos_py.model.task_states import TASK_FAILED, TASK_FINISHED, TASK_KILLED
@@ -139,6 +140,12 @@ class Runner:
                         self._bar.start()
                     await self._until_finished()
                     await self._copies.finish()
+        except FrameworkRemoved:
+            limit = duration_text(self._settings.framework.failover_timeout)
+            self._info(
+                f"the job was torn down, or out of contact for its --failover-timeout ({limit})"
+            )
+            raise
         finally:
             if self._review_timer is not None:
                 self._review_timer.cancel()

@@ -246,3 +246,18 @@ def test_oversized_or_unstartable_rdd_executors_are_reported(cluster):
         pytest.raises(Exception, match="executors failed to start"),
     ):
         sc.parallelize([1], 1).count()
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("conf", [{}, {"spark.cores.max": "1"}])
+def test_task_leaves_the_broken_agent_that_has_the_only_executor(cluster, tmp_path, conf):
+    def fail_on_first_agent(number):
+        agent, first = str(Path.cwd()).partition("/frameworks/")[0], tmp_path / "first"
+        if not first.exists():
+            first.write_text(agent)
+        if first.read_text() == agent:
+            raise OSError("broken")
+        return number
+
+    with context(cluster, **conf) as sc:
+        assert sc.parallelize([7], 1).map(fail_on_first_agent).collect() == [7]

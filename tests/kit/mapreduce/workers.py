@@ -148,6 +148,9 @@ class FakeWorkers(FakeCluster):
         self._offer()
 
     def _on_call(self, call: Call) -> None:
+        if call.type == Call.WATCH_CELL and not call.watch_cell.stop:
+            refused = Event.Refused(call=call.type, message="the fake has no cell state")
+            self.reply(Event(type=Event.REFUSED, refused=refused))
         super()._on_call(call)
         if call.type == Call.MESSAGE:
             self._message(call.message)

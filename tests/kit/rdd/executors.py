@@ -202,6 +202,9 @@ class ThreadBackend:
                 executor.cancelled[message.task_id] = message.reason
             executor.inbox.put(message)
 
+    def request_elsewhere(self, agent_ids: frozenset[str]) -> None:
+        self.listener.suitable(agent_ids)
+
     def request_slots(self, slots: int) -> None:
         self.wanted.append(slots)
 

@@ -13,7 +13,9 @@ from typing import Final
 
 from frameworks.common.demand import WAITING
 from frameworks.common.fairness import JobQueue
-from frameworks.mapreduce.core.allocation.placement import RETRY_AVOID_S
+from frameworks.mapreduce.core.allocation.retries import (
+    avoided_by_retries,
+)
 from frameworks.mapreduce.core.state.jobs import Job, Phase
 from frameworks.mapreduce.core.state.scheduler_state import State
 from mesos_py.scheduler.needs import Need
@@ -94,11 +96,7 @@ def _input_hosts(state: State, job: Job, phase: Phase) -> frozenset[str]:
 
 def _avoided(state: State, job: Job, phase: Phase) -> frozenset[str]:
     found = {*job.blame.current(state.now_s), *state.blame.current(state.now_s)}
-    for number in phase.waiting.retries() if phase.waiting.only_retries() else ():
-        task = phase.tasks[number]
-        if state.now_s - task.failed_s < RETRY_AVOID_S:
-            found.update(task.attempts.failed_on)
-    return frozenset(found)
+    return avoided_by_retries(state, job, phase).union(found)
 
 
 def _on_workers(state: State, need: Need) -> Iterator[Need]:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from typing import Final
 
 from frameworks.common.delay import Level
 from frameworks.common.fairness import JobQueue
@@ -15,6 +14,9 @@ from frameworks.mapreduce.core.allocation.offer_pool import (
     may_have_worker,
     pool_offers,
 )
+from frameworks.mapreduce.core.allocation.retries import (
+    Retries,
+)
 from frameworks.mapreduce.core.state.effects import AgentOffer, Start
 from frameworks.mapreduce.core.state.jobs import Job, Phase
 from frameworks.mapreduce.core.state.journal import Launched
@@ -24,9 +26,6 @@ from frameworks.mapreduce.model.ids import AttemptName, Kind
 from frameworks.mapreduce.model.job import JobSpec
 from frameworks.mapreduce.model.work import Work
 from mesos_py.resources import Resources
-
-# How long a retry waits for an agent on which the task has not failed.
-RETRY_AVOID_S: Final = 10.0
 
 
 def place(state: State, offers: Sequence[AgentOffer]) -> None:
@@ -75,6 +74,7 @@ class Round:
         self.early = JobQueue(state.options.order)
         self.stragglers = JobQueue(state.options.order)
         self.local_agents: dict[int, set[str]] = {}
+        self._retries: dict[Phase, Retries] = {}
         self.min_needs = _min_needs(job for job in state.current.values() if has_work(job))
         agent_of = {name: one.agent.agent_id for one in pools for name in one.agent.names}
         for job in state.current.values():
@@ -156,7 +156,7 @@ class Round:
         if not pool.fits(phase):
             return False
         agent, waiting, cluster = pool.agent, phase.waiting, self.state.cluster
-        task = waiting.find_retry(lambda number: self._may_try(pool, phase, number))
+        task = waiting.find_retry(lambda number: self._may_try(pool, job, phase, number))
         if task is not None:
             self._start(pool, job, phase, task, self._level(pool, phase, task))
             return True
@@ -180,7 +180,7 @@ class Round:
         phase = job.reduces
         if not pool.fits(phase):
             return False
-        task = phase.waiting.find_retry(lambda number: self._may_try(pool, phase, number))
+        task = phase.waiting.find_retry(lambda number: self._may_try(pool, job, phase, number))
         if task is None:
             found = phase.waiting.find((), set(), "any")
             if found is None:
@@ -246,15 +246,11 @@ class Round:
         job.wait_reason = f"too many failures on {pool.agent.hostname}"
         return True
 
-    def _may_try(self, pool: OfferPool, phase: Phase, number: int) -> bool:
-        """Return whether to retry a task on this agent, preferring those where it has not
-        failed.
-        """
-        task = phase.tasks[number]
-        failed_on, now_s = task.attempts.failed_on, self.state.now_s
-        if pool.agent.agent_id not in failed_on or now_s - task.failed_s >= RETRY_AVOID_S:
-            return True
-        return failed_on.issuperset(self.state.cluster.usable(now_s))
+    def _may_try(self, pool: OfferPool, job: Job, phase: Phase, number: int) -> bool:
+        """Return whether to retry a task on this agent."""
+        if phase not in self._retries:
+            self._retries[phase] = Retries(self.state, job, phase)
+        return pool.agent.agent_id not in self._retries[phase].avoided(number)
 
     def _defer_retry(self, pool: OfferPool, job: Job) -> None:
         pool.reoffer_within(1.0)

@@ -7,6 +7,9 @@ from typing import Final
 from frameworks.common import speculation
 from frameworks.mapreduce.core.allocation import needs
 from frameworks.mapreduce.core.allocation.placement import is_excluded
+from frameworks.mapreduce.core.allocation.retries import (
+    avoided_by_retries,
+)
 from frameworks.mapreduce.core.execution import job_completion, worker_loss
 from frameworks.mapreduce.core.state.cluster import RECENT_S, Worker
 from frameworks.mapreduce.core.state.effects import ReleaseWorker, Send
@@ -113,7 +116,9 @@ def _preempt_reduces(state: State, job: Job) -> None:
 
 def _choose_victims(state: State, job: Job, reduces: list[Attempt]) -> list[Attempt]:
     """Choose the newest reduces on one agent that free enough resources for a map."""
+    avoided = avoided_by_retries(state, job, job.maps)
     useful = [one for one in reduces if not is_excluded(state, job, one.agent_id)] or reduces
+    useful = [one for one in useful if one.agent_id not in avoided] or useful
     wanted, freed = job.rules.maps.needs.scalars, job.rules.reduces.needs.scalars
     count = max(-(-wanted[name] // freed[name]) for name in wanted)
     by_agent: dict[str, list[Attempt]] = {}

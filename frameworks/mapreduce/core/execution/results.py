@@ -6,6 +6,9 @@ import msgspec
 
 from frameworks.common.attempts import EndReason
 from frameworks.mapreduce.core.allocation.placement import part_url
+from frameworks.mapreduce.core.allocation.retries import (
+    suitable_agents,
+)
 from frameworks.mapreduce.core.execution import fetching, job_completion
 from frameworks.mapreduce.core.state.effects import (
     AttemptOutcome,
@@ -210,7 +213,8 @@ def _is_missing_everywhere(
         return True
     # After a restart, other agents are unknown until offers arrive.
     knows = attempt.launched_s > state.restored_s
-    return knows and lacking.keys() >= set(state.cluster.usable(state.now_s))
+    suitable = suitable_agents(state, phase)
+    return knows and suitable is not None and lacking.keys() >= suitable
 
 
 def _end_without_result(

@@ -130,6 +130,7 @@ def _(record: MapOutputKept, state: JournaledState) -> None:
     if not phase.commits.choose(name.task, name.attempt):
         raise InvalidValue("journal.output", record.attempt, "another attempt finished first")
     phase.commits.confirm(name.task, name.attempt)
+    phase.avoidance.succeeded(task.number, attempt.agent_id)
     phase.durations.append((attempt.agent_id, attempt.ended_s - attempt.launched_s))
     task.state = "done"
     phase.waiting.take(name.task)
@@ -169,6 +170,7 @@ def _(record: CommitChosen, state: JournaledState) -> None:
     task.attempts.ended(name.attempt, None)
     if not phase.commits.choose(name.task, name.attempt):
         raise InvalidValue("journal.commit", record.attempt, "another attempt finished first")
+    phase.avoidance.succeeded(task.number, attempt.agent_id)
     phase.durations.append((attempt.agent_id, attempt.ended_s - attempt.launched_s))
     task.state = "committing"
     phase.waiting.take(name.task)
@@ -197,7 +199,6 @@ def _(record: CommitFailed, state: JournaledState) -> None:
     attempt.why, attempt.failure = record.failure.message, record.failure
     phase.ended["failed"] += 1
     task.attempts.seen(name.attempt, attempt.agent_id)
-    task.failed_s = record.at_s
     _count_failure(state, job, phase, task, attempt, record.failure)
     _requeue_or_fail(job, phase, task)
 
@@ -291,7 +292,7 @@ def _count_failure(
     task.fetch_failures += fetch
     tolerated = fetch and task.fetch_failures < FETCH_FAILURE_FACTOR * phase.rules.limit
     task.attempts.ended(attempt.number, "failed", counts=not tolerated)
-    task.failed_s = attempt.ended_s
+    phase.avoidance.failed(task.number, attempt.agent_id, attempt.ended_s)
     if failure.missing:
         job.missing_programs.setdefault(failure.missing, {})[attempt.agent_id] = attempt.hostname
     if failure.blame in ("place", "program", "fetch"):

@@ -17,6 +17,9 @@ from frameworks.mapreduce.core.views import JobState, Trouble
 from frameworks.mapreduce.model.ids import Kind
 from frameworks.mapreduce.model.job import JobSpec, Split
 from frameworks.mapreduce.model.work import Counters, Failure
+from mesos_py.scheduler.avoidance import (
+    Avoidance,
+)
 
 # Number of recent task durations kept for estimates.
 _MAX_DURATIONS: Final = 1000
@@ -41,6 +44,7 @@ class Phase:
         self.splits = splits
         self.tasks: dict[int, Task] = {}
         self.waiting = PendingTasks(total, self.hosts)
+        self.avoidance = Avoidance()
         self.commits = Commits()
         self.failed = 0
         self.live: dict[str, Attempt] = {}

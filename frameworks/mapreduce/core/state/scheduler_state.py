@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import dataclass
 
 from frameworks.common.exclusion import ExclusionList
@@ -14,6 +15,7 @@ from frameworks.mapreduce.core.state.options import Options
 from frameworks.mapreduce.core.state.tasks import Attempt
 from frameworks.mapreduce.model.ids import parse_attempt
 from mesos_py.errors import NotFound
+from mesos_py.resources import Resources
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,6 +37,7 @@ class State(apply_records.JournaledState):
         offers_wanted: Offers are not suppressed.
         connected: The tracker is subscribed to the master.
         task_history: Mean task durations of opportunistic jobs, by job name and task kind.
+        agent_sizes: See `SchedulerCore.set_agent_sizes`.
     """
 
     def __init__(self, options: Options) -> None:
@@ -51,6 +54,7 @@ class State(apply_records.JournaledState):
         self.offers_wanted = False
         self.connected = True
         self.speculated_s = 0.0
+        self.agent_sizes: Mapping[str, Resources] | None = {}
         self.hold: Hold | None = None
         self.task_history: dict[tuple[str, str], float] = {}
 

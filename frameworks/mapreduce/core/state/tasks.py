@@ -88,7 +88,6 @@ class Task:
     Attributes:
         history: All attempts, including running ones, by number.
         counted: Whether its counters are already included in the job's.
-        failed_s: When its latest attempt failed.
         last_fetch_agent: For a map, the agent whose report alone caused a rerun.
         fetch_failures: Failed shuffles for a reduce; unfetchable outputs for a map.
     """
@@ -96,7 +95,6 @@ class Task:
     __slots__ = (
         "attempts",
         "counted",
-        "failed_s",
         "fetch_failures",
         "history",
         "last_fetch_agent",
@@ -110,7 +108,6 @@ class Task:
         self.attempts = Attempts()
         self.history: list[Attempt] = []
         self.counted = False
-        self.failed_s = 0.0
         self.fetch_failures = 0
         self.last_fetch_agent = ""
 

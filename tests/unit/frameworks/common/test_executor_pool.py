@@ -286,3 +286,50 @@ def test_executors_use_reserved_resources_first(scene):
         Resources.parse_reserved("cpus(edge):2;mem(edge):1000"),
         Resources.parse_reserved("cpus(edge):1;cpus:1;mem(edge):1000"),
     ]
+
+
+def after_a_failed_start() -> Scene:
+    scene = Scene(min_size=1)
+    scene.status(scene.started("a")[0], TASK_FAILED)
+    scene.now_s += 2
+    return scene
+
+
+def test_first_executor_waits_for_a_busy_agent_after_a_failed_start():
+    scene = after_a_failed_start()
+    assert scene.pool.wants_suitable
+    scene.pool.set_suitable({"a", "b"})
+    scene.now_s += 100
+    assert not scene.started("a")
+    assert scene.pool.waiting(scene.now_s).startswith("retries avoid host-a")
+    assert scene.pool.needs(scene.now_s)[-1].avoid == {"a"}
+    assert scene.join(*scene.started("b"))
+    assert not scene.pool.wants_suitable
+
+
+def test_failed_start_is_repeated_after_its_backoff_on_the_only_suitable_agent():
+    scene = after_a_failed_start()
+    scene.pool.set_suitable({"a"})
+    assert scene.started("a")
+
+
+def test_failed_start_prefers_another_offered_agent_without_the_cell_state():
+    scene = after_a_failed_start()
+    scene.offer("a")
+    scene.offer("b")
+    assert [start.offer.hostname for start in scene.schedule().starts] == ["host-b"]
+
+
+@pytest.mark.parametrize("max_size", [1, 2])
+def test_retry_gets_an_executor_elsewhere_and_a_full_pool_gives_one_up(max_size):
+    scene = Scene(min_size=1, max_size=max_size)
+    scene.join(*scene.started("a"))
+    scene.pool.request_elsewhere(frozenset("a"))
+    scene.pool.set_suitable({"a", "b"})
+    leaving = scene.schedule().leaving
+    assert len(leaving) == 2 - max_size
+    for name in leaving:
+        scene.pool.drop(name, scene.now_s)
+        scene.status(name, TASK_KILLED)
+    assert not scene.started("a")
+    assert len(scene.started("b", cpus=8, mem=8000)) == 1

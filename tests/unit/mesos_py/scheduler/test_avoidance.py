@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from mesos_py import Avoidance, CellView, Resources, agent_sizes
+from mesos_py import Avoidance, CellView, Offer, Resources, agent_sizes, match_offers
 from mesos_py.cell.view import CellAgent
 from mesos_py.scheduler.avoidance import FIRST_WAIT_S, UNKNOWN_WAIT_S, describe_avoided
 from mesos_py.v1.types_pb2 import AgentInfo
@@ -78,3 +78,12 @@ def test_agent_sizes_include_busy_agents_but_not_closed_ones_or_foreign_reservat
 
 def test_wait_reason_lists_at_most_three_hosts():
     assert "a, b, c and 2 more," in describe_avoided("edcbaa")
+
+
+def test_match_offers_passes_over_an_item_that_avoids_the_agent():
+    size, avoidance = Resources.of(cpus=1), failed_on("a")
+    offer = Offer(agent_id={"value": "a"}, resources=size.to_proto())
+    found = match_offers(
+        [offer], ["task", "new"], lambda _: size, avoid=lambda key: avoidance.avoided(key, 0, None)
+    )
+    assert found == ([(offer, ["new"])], ["task"])

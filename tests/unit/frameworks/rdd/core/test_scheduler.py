@@ -485,3 +485,17 @@ def test_rdd_scheduler_view_reports_job_and_stage_status(world):
 def test_invalid_scheduler_option_is_rejected(name, value):
     with pytest.raises(InvalidValue, match=name):
         SchedulerOptions(**{name: value})
+
+
+def test_retry_waits_for_a_busy_agent_instead_of_another_executor_on_the_failed_one():
+    world = World()
+    world.join("bad", "h1")
+    world.join("good", "h2")
+    world.submit(world.source(2))
+    tasks = dict(world.running())
+    world.join("also-bad", "h1")
+    world.finish("bad", tasks["bad"], raised())
+    world.pass_time(10_000)
+    assert [name for name, _ in world.running()] == ["good"]
+    world.finish("good", tasks["good"])
+    assert [name for name, _ in world.running()] == ["good"]

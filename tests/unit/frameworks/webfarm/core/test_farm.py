@@ -290,8 +290,11 @@ def test_new_instance_that_never_serves_fails_and_rolls_back_the_deployment():
     assert len(world.farm.instances) == 4
     world.step(60)
     rollout = world.farm.rollout
+    assert rollout.outcome == "rolling"
+    for _ in range(2):
+        world.steps(10).step(60)
     assert rollout.outcome == "failed"
-    assert rollout.why == "t4 on agent-3: it does not serve within 60 s"
+    assert rollout.why.endswith(": it does not serve within 60 s")
     assert (rollout.site, rollout.version) == ("one", 1)
     world.steps(10)
     assert world.ids() == {"t1", "t2", "t3"} == {each.task_id for each in world.farm.instances}
@@ -423,6 +426,15 @@ def test_an_unhealthy_new_instance_stops_the_deployment():
     world = World().steps(3)
     world.ill = {2}
     world.farm.rollout.begin("two")
-    check_health(world, lambda task_id: task_id == "t1", 20)
+    check_health(world, lambda task_id: task_id == "t1", 60)
     assert world.farm.rollout.outcome == "failed"
     assert set(world.running) == {"t1"}
+
+
+def test_deployment_survives_a_failed_start_on_an_agent_that_serves_nothing():
+    world = World().steps(3)
+    world.farm.rollout.begin("two")
+    world.step()
+    world.end("t2", fault=True)
+    world.steps(20)
+    assert world.farm.rollout.outcome == "done"

@@ -1,9 +1,9 @@
 """The demand that a tracker declares."""
 
 from frameworks.mapreduce.core.allocation.needs import STALLED_S
-from frameworks.mapreduce.core.allocation.placement import RETRY_AVOID_S
 from frameworks.mapreduce.core.state.effects import AgentOffer
 from mesos_py.resources import Resources
+from mesos_py.scheduler.avoidance import FIRST_WAIT_S
 from tests.kit.mapreduce.core import WORKER_NEEDS, Shell, job_id, options, spec, splits
 
 TASK = Resources.of(cpus=1, mem=256)
@@ -82,8 +82,12 @@ def test_a_retry_avoids_the_agent_on_which_it_failed_for_a_while():
     shell.agent("a0")
     shell.offer()
     shell.fail(*shell.running())
+    large, small = Resources.of(cpus=8, mem=8192), Resources.of(cpus=0.1)
+    shell.core.set_agent_sizes({"a0": large, "busy": small})
+    assert not shell.core.needs()[-1].avoid
+    shell.core.set_agent_sizes({"a0": large, "busy": large})
     assert shell.core.needs()[-1].avoid == {"a0"}
-    shell.tick(RETRY_AVOID_S)
+    shell.tick(FIRST_WAIT_S)
     assert not shell.core.needs()[-1].avoid
 
 

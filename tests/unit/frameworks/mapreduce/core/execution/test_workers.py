@@ -2,6 +2,7 @@
 
 import pytest
 
+from frameworks.mapreduce.core.state.cluster import RECENT_S
 from frameworks.mapreduce.core.state.effects import AgentOffer, Failed, Launch
 from frameworks.mapreduce.core.state.options import Options
 from frameworks.mapreduce.model.messages import JobPurged, Progress, PurgeJob
@@ -266,14 +267,14 @@ def test_failed_task_is_retried_on_another_agent():
     assert shell.agent_of[attempt("m", 0, 1)] == "a1"
 
 
-def test_failed_task_is_retried_on_the_same_agent_after_a_delay():
+def test_failed_task_is_retried_on_the_same_agent_once_no_other_is_known():
     shell = Shell(options())
     shell.agent("a0", cpus=1.1)
     shell.agent("a1", cpus=1.1)
     shell.submit(spec(reduces=0), splits(1))
     shell.offer()
     shell.fail(attempt("m", 0))
-    shell.sleep(10)
+    shell.sleep(RECENT_S + 1)
     shell.offer(*shell.rooms(["a0"]))
     assert shell.agent_of[attempt("m", 0, 1)] == "a0"
 

@@ -1,0 +1,43 @@
+"""The agents that the retries of a phase avoid."""
+
+from __future__ import annotations
+
+from frameworks.mapreduce.core.state.jobs import Job, Phase
+from frameworks.mapreduce.core.state.scheduler_state import State
+
+
+def suitable_agents(state: State, phase: Phase) -> set[str] | None:
+    """Return the agents that would fit a task if they were idle, or None until that is known."""
+    if state.agent_sizes is None:
+        return None
+    if not state.agent_sizes:
+        return set(state.cluster.usable(state.now_s))
+    needs = phase.rules.needs + state.options.worker_needs
+    return {agent_id for agent_id, size in state.agent_sizes.items() if size.contains(needs)}
+
+
+class Retries:
+    """The avoided agents of one phase's tasks, at one moment."""
+
+    def __init__(self, state: State, job: Job, phase: Phase) -> None:
+        self._phase, self._now_s = phase, state.now_s
+        self._suitable = suitable_agents(state, phase)
+        if self._suitable:
+            self._suitable -= {*job.blame.current(state.now_s), *state.blame.current(state.now_s)}
+        self._occupied = {attempt.agent_id for attempt in phase.live.values()}
+        self._avoided: dict[int, frozenset[str]] = {}
+
+    def avoided(self, task: int) -> frozenset[str]:
+        """Return the agents on which a task must not be retried."""
+        if task not in self._avoided:
+            self._avoided[task] = self._phase.avoidance.avoided(
+                task, self._now_s, self._suitable, self._occupied
+            )
+        return self._avoided[task]
+
+
+def avoided_by_retries(state: State, job: Job, phase: Phase) -> frozenset[str]:
+    """Return the agents that the next retry avoids, if nothing but retries is waiting."""
+    if not phase.waiting.only_retries():
+        return frozenset()
+    return Retries(state, job, phase).avoided(phase.waiting.retries()[0])

@@ -1,0 +1,55 @@
+"""The agents that the retries of a stage avoid."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from frameworks.rdd.core.state import Stage, State
+from mesos_py.scheduler.avoidance import NO_AGENTS
+
+# Failures on this many agents point at the program, and justify no new executor.
+_CONCLUSIVE_AGENTS: Final = 3
+
+
+def review_retries(state: State, now_s: float) -> frozenset[str]:
+    """Update each stage's `avoided_agents`.
+
+    Returns the agents to avoid when starting an executor for a retry, if one needs it.
+    """
+    elsewhere = NO_AGENTS
+    for stage in state.queued_stages.values():
+        if stage.avoided_agents:
+            elsewhere = _review(state, stage, now_s) or elsewhere
+    return elsewhere
+
+
+def _review(state: State, stage: Stage, now_s: float) -> frozenset[str]:
+    executors = [
+        each
+        for each in state.executors.values()
+        if not (each.leaving or each.dropped or state.blame.excluded(each.id, now_s))
+    ]
+    agents = {each.agent_id for each in executors}
+    occupied = {each.agent_id for each in executors if each.running}
+    suspects, elsewhere = stage.avoidance.suspects, NO_AGENTS
+    # An executor with cached data has worked, and replacing it would lose the data.
+    stranded = (
+        agents <= suspects
+        and len(suspects) < _CONCLUSIVE_AGENTS
+        and not any(state.cached.any_on(each.id) for each in executors)
+    )
+    for index in list(stage.avoided_agents):
+        if index not in stage.pending:
+            if index not in stage.unfinished:
+                del stage.avoided_agents[index]
+            continue
+        avoided = NO_AGENTS
+        if stranded and stage.parts[index].failures == state.rules.max_failures - 1:
+            avoided = stage.avoidance.avoided(index, now_s, state.suitable, occupied)
+        if avoided and agents <= avoided:
+            # Serve one at a time: together, they might rule out every agent.
+            elsewhere = elsewhere or avoided
+        else:
+            avoided = stage.avoidance.avoided(index, now_s, agents, occupied)
+        stage.avoided_agents[index] = avoided
+    return elsewhere
