@@ -69,13 +69,17 @@ def change(cell, rng, shapes):
 
 
 def assert_stable(cell):
-    """Assert that no waiting task fits anywhere, even by preempting, except in held resources."""
+    """Assert that no waiting task fits, even by preempting, except on held or avoided agents."""
     queue, planner = cell.queue, cell.queue.planner
     hold = planner.holds.current
     for job in queue.jobs.values():
         if not cell.state(job)["waiting"]:
             continue
+        table = planner.tasks
+        waiting = [t for t in job.tasks if t.code is None and t.task_id not in queue.launched]
         for host, agent in cell.agents.items():
+            if all(task.attempt and host in table.avoided.get(task.row, ()) for task in waiting):
+                continue
             room = agent.free
             for task_id, (where, resources) in cell.running.items():
                 other = queue.launched[task_id].job.spec

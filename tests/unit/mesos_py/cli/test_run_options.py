@@ -265,3 +265,10 @@ def test_invalid_rlimit_error_names_the_option(text):
     with pytest.raises(InvalidValue) as caught:
         spec("--rlimit", text, "true")
     assert caught.value.field == "--rlimit"
+
+
+def test_failover_timeout_defaults_to_ten_minutes_and_is_at_most_a_year():
+    assert settings("true").framework.failover_timeout == 600
+    assert settings("--failover-timeout", "2h", "true").framework.failover_timeout == 7200
+    with pytest.raises(InvalidValue, match=r"^--failover-timeout"):
+        settings("--failover-timeout", "9000h", "true")

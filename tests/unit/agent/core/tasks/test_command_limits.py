@@ -137,6 +137,7 @@ def test_agent_stop_kills_all_tasks_and_completes_after_they_exit():
     world.ended("a", 15)
     assert [stop.requested for stop in world.stops()] == [True]
     assert world.states("a")[-1] == world.states("b")[-1] == "KILLED"
+    assert world.last("a").reason == pb.TaskStatus.REASON_AGENT_DRAINING
 
 
 def test_agent_stop_without_tasks_completes_immediately():
