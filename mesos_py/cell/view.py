@@ -12,6 +12,9 @@ from mesos_py.resources import Resources
 from mesos_py.v1 import cell_pb2 as cell
 from mesos_py.v1.types_pb2 import AgentInfo, Unavailability
 
+# How the master's reasons begin for faults from which an agent recovers by itself.
+_TEMPORARY = ("the agent is unhealthy", "the agent is disconnected", "the agent is unresponsive")
+
 
 class CellTask(NamedTuple):
     """A task of any framework that is not being killed. `resources` excludes reserved ones."""
@@ -69,6 +72,11 @@ class CellAgent(NamedTuple):
     def hostname(self) -> str:
         """The agent's host name."""
         return self.info.hostname
+
+    @property
+    def in_service(self) -> bool:
+        """Whether the agent accepts tasks, or will do so again without an operator's action."""
+        return not self.inactive or self.inactive.startswith(_TEMPORARY)
 
 
 @dataclass(frozen=True, slots=True)

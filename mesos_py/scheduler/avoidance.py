@@ -111,11 +111,11 @@ class Avoidance:
 
 
 def agent_sizes(view: CellView) -> dict[str, Resources]:
-    """Return what a single-role framework could use on each active agent if it were idle."""
+    """Return what a single-role framework could use on each agent in service if it were idle."""
     sizes: dict[tuple[Resources, str], Resources] = {}
     found = {}
     for agent in view:
-        if agent.roles and not agent.inactive:
+        if agent.roles and agent.in_service:
             if (key := (agent.total, agent.roles[0])) not in sizes:
                 sizes[key] = usable(for_role(*key, refines=True))
             found[agent.id] = sizes[key]

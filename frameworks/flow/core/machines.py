@@ -34,6 +34,7 @@ class Machines:
         names: The resource in each column of `total` and `free`, with the role's reservations.
         parent: As in `Network`.
         usable: Whether the node is a machine that accepts tasks.
+        in_service: Whether it is usable, or may recover by itself.
         due: Whether the machine has a maintenance window.
         agents: The latest state of each machine, even if its agent has been removed.
         labels: The name of each node for messages. A machine's is its host name.
@@ -52,6 +53,7 @@ class Machines:
     def _clear(self) -> None:
         self.parent = ints([SINK, SINK])
         self.usable: Bools = np.zeros(2, bool)
+        self.in_service: Bools = np.zeros(2, bool)
         self.due: Bools = np.zeros(2, bool)
         self.total: Ints = np.zeros((2, len(self.names)), np.int64)
         self.free: Ints = self.total.copy()
@@ -83,7 +85,7 @@ class Machines:
         else:
             if new := [agent for agent in agents if agent.id not in self.node_of]:
                 self._add(new)
-            self.usable[:] = False
+            self.usable[:] = self.in_service[:] = False
             self._read(agents)
         self._view, self._ids, self._present = view, ids, agents
 
@@ -121,6 +123,7 @@ class Machines:
             parents.append(self._rack_nodes[rack])
         self.parent, self._same_host = ints(parents), ints(same_host)
         self.usable, self.due = grown(self.usable, len(parents)), grown(self.due, len(parents))
+        self.in_service = grown(self.in_service, len(parents))
         self.total, self.free = grown(self.total, len(parents)), grown(self.free, len(parents))
         self.layout += 1
 
@@ -141,6 +144,7 @@ class Machines:
         self.agents.update(zip(nodes, agents, strict=True))
         rows = ints(nodes)
         self.usable[rows] = [not agent.inactive and self._role in agent.roles for agent in agents]
+        self.in_service[rows] = [each.in_service and self._role in each.roles for each in agents]
         self.due[rows] = [agent.unavailability is not None for agent in agents]
         self.total[rows, 1:] = self._amounts([agent.total for agent in agents])
         self.free[rows, 1:] = self._amounts([agent.free for agent in agents])

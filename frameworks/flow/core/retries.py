@@ -58,7 +58,7 @@ class Retries:
         if not waiting:
             return
         needs = table.needs()[table.shape[waiting[0].row]]
-        nodes = np.flatnonzero(fitting(machines.total, needs) * machines.usable)
+        nodes = np.flatnonzero(fitting(machines.total, needs) * machines.in_service)
         if job.spec.hosts:
             nodes = np.intersect1d(nodes, machines.find(job.spec.hosts)[1])
         suitable = {machines.agents[node].id for node in nodes.tolist()}

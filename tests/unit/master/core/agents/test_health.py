@@ -1,6 +1,9 @@
 """How the master treats the health that agents report."""
 
+import pytest
+
 from master.core.agents import health
+from mesos_py import CellAgent, CellView, agent_sizes
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import types_pb2 as pb
 from tests.kit.master.core import World
@@ -42,3 +45,20 @@ def test_reported_problems_are_bounded_and_printable():
     assert len(parsed) == health.MAX_PROBLEMS
     assert parsed["other"].startswith("one two x")
     assert len(parsed["other"]) <= health.MAX_MESSAGE_CHARS
+
+
+@pytest.mark.parametrize("deactivated", [False, True])
+@pytest.mark.parametrize(
+    ("field", "value"), [("problems", {"script": "x"}), ("link", None), ("leaving", True)]
+)
+def test_retries_wait_for_an_inactive_agent_unless_an_operator_removed_it(
+    field, value, deactivated
+):
+    world = World()
+    record = world.cluster.agents[world.agent().id]
+    setattr(record, field, value)
+    record.deactivated = deactivated
+    seen = CellAgent(
+        "a", record.info, record.total, ("*",), record.why_inactive, None, record.total, 0
+    )
+    assert ("a" in agent_sizes(CellView({"a": seen}))) != deactivated
