@@ -22,6 +22,7 @@ from agent.api.access.logins import Logins
 from agent.api.executor_service import ExecutorServer, ExecutorService
 from agent.api.executor_streams import ExecutorStreams
 from agent.api.files import FileService
+from agent.api.history import HistoryService
 from agent.api.http.flags import executor_ip
 from agent.api.http.sandboxes import SandboxFiles
 from agent.api.http.server import AgentHttp
@@ -31,6 +32,7 @@ from agent.api.metrics import PREFIX, StartupInfo, serve_operator_api, usage_rea
 from agent.api.shell import WRITE_RETRY_S, Shell
 from agent.api.v0.metrics import RecoveryStats
 from agent.checkpoint import cleanup, clones
+from agent.checkpoint.history import AgentHistory
 from agent.checkpoint.store import Checkpoint, CheckpointUnwritable, DiskFull, boot_id
 from agent.containers import containerizers
 from agent.containers.credentials import ExecutorCredentials
@@ -157,6 +159,8 @@ class AgentDaemon:
                 return
             self._checkpoint = checkpoint
             stack.callback(self._close_checkpoint)
+            self._history = AgentHistory(self.work_dir, flags.history_max_size_bytes)
+            stack.push_async_callback(self._history.close)
             warn_of_ephemeral_ports(self._resources)
             if flags.isolate_users:
                 await asyncio.to_thread(hide_ids, str(self.work_dir))
@@ -170,6 +174,8 @@ class AgentDaemon:
             stack.push_async_callback(server.stop, 0.2)
             health = Health(agent_pb2.DESCRIPTOR.services_by_name["AgentFiles"])
             health.add_to(server, self._guard)
+            history = HistoryService(self._history, self._logins)
+            agent_pb2_grpc.add_AgentHistoryServicer_to_server(history, server)
             stack.push_async_callback(health.stop)
             self.port = rpc.bind(server, flags.ip, flags.port, tls)
             info = pb.AgentInfo(
@@ -449,7 +455,9 @@ class AgentDaemon:
         """Restore the core. Return it with the containers to recover and the volume manager."""
         store = VolumeStore(settings.work_dir)
         core = AgentCore(settings, info, self._signer or RandomIds(), store)
+        core.state.archive = self._history
         saved = self._restore(core, info, store)
+        self._history.start(recovered=bool(self._agent_id))
         self._logins.executors.open(core.state)
         eraser = Eraser(store, metrics)
         if store.used:

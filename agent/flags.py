@@ -314,6 +314,13 @@ class AgentFlags(DockerFlags, HealthFlags, SandboxFlags, HttpFlags, AgentSecurit
         group="Tasks and executors",
         help="Maximum number of completed tasks to keep in memory; does not affect their sandboxes",
     )
+    history_max_size_bytes: int = flag(
+        128 * 1024 * 1024,
+        kind=flags.size_bytes,
+        check=at_least(1024 * 1024),
+        group="Tasks and executors",
+        help="Maximum size of the task history from which a new leader completes its own",
+    )
     log_level: str = flag(
         "info",
         kind=flags.choice(*logs.LEVELS),

@@ -25,6 +25,7 @@ BENCHES: Final = {
     "offer_latency": "bench.offer_latency",
     "offer_timeouts": "bench.offer_timeouts",
     "master_cpu": "bench.master_cpu",
+    "history": "bench.history",
     "isolation": "bench.isolation",
     "failover": "bench.failover",
     "scale": "bench.scale",

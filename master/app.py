@@ -20,6 +20,8 @@ from master.api.runtime import memory
 from master.api.runtime.fair_queue import FairQueue
 from master.api.server import GrpcServer, LeaderState, OperatorRouter
 from master.flags import MasterFlags, parse_weights
+from master.history import store as history_store
+from master.history.service import TaskHistory
 from master.leadership import Leadership
 from master.rate_limits import RateLimits, parse_rate_limits
 from master.registry.base import Storage
@@ -87,6 +89,7 @@ class MasterDaemon:
         # Set if peers must connect by host name, because the certificate does not list the IP.
         self._grpc_host: str | None = None
         self._channels = AgentChannels()
+        self._history: TaskHistory | None = None
         self._leader_state = LeaderState()
         self._fair_queue: FairQueue | None = None
         self._leadership: Leadership | None = None
@@ -103,6 +106,7 @@ class MasterDaemon:
             if flags.work_dir is not None:
                 stack.callback(DirectoryLock(flags.work_dir).release)
             self._start_security(stack)
+            self._start_history(stack)
             server = GrpcServer(flags.front, self._guard)
             self._fair_queue = server.fair_queue
             self.port = server.bind(flags.ip, flags.port)
@@ -192,6 +196,23 @@ class MasterDaemon:
                 self._hostname = ip
         guard.on_acls_changed(self._acls_changed)
         guard.start()
+
+    def _start_history(self, stack: contextlib.AsyncExitStack) -> None:
+        """Set up the task history unless it is disabled. Raises InvalidValue."""
+        flags, defaults = self.flags, MasterFlags()
+        size, age_s = flags.history_max_size_bytes, flags.history_max_age_s
+        if not size:
+            return
+        if size < history_store.MIN_BYTES:
+            raise InvalidValue("--history-max-size", size, "must be 0 or at least 1MB")
+        if flags.work_dir is not None:
+            limits = history_store.Limits(size, age_s)
+            self._history = TaskHistory(flags.work_dir, limits, self._channels.read_history)
+            stack.push_async_callback(self._history.close)
+        elif size != defaults.history_max_size_bytes:
+            raise InvalidValue("--history-max-size", size, "requires --work-dir")
+        elif age_s != defaults.history_max_age_s:
+            raise InvalidValue("--history-max-age", age_s, "requires --work-dir")
 
     def _acls_changed(self) -> None:
         if self._leadership is not None and self._leadership.term is not None:
@@ -284,6 +305,7 @@ class MasterDaemon:
             fair_queue=self._fair_queue,
             guard=self._guard,
             rate_limits=self._rate_limits,
+            history=self._history,
         )
         elected = self._zk is not None
         term.operator.security_policy.start(self._policy, reset=self._reset_policy, elected=elected)

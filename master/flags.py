@@ -148,8 +148,8 @@ class MasterFlags(TransactionFlags, AllocationFlags, MasterSecurityFlags):
         kind=config.path,
         group="High availability",
         help=(
-            "Directory for the master's lock file and, without zk, its registry. Masters "
-            "cannot share one"
+            "Directory for the master's lock file, task history and, without zk, its registry. "
+            "Masters cannot share one"
         ),
     )
     port_file: Path | None = flag(
@@ -290,6 +290,20 @@ class MasterFlags(TransactionFlags, AllocationFlags, MasterSecurityFlags):
         check=at_least(0),
         group="Frameworks",
         help="Maximum number of completed tasks kept in memory per framework",
+    )
+    history_max_size_bytes: int = flag(
+        1024**3,
+        kind=config.size_bytes,
+        check=at_least(0),
+        group="Frameworks",
+        help="Maximum size of the task history in the work directory; 0 disables the history",
+    )
+    history_max_age_s: float = flag(
+        90 * 86_400.0,
+        kind=config.duration_s,
+        check=at_least(1),
+        group="Frameworks",
+        help="Maximum time for which the task history keeps a task after it has ended",
     )
     max_unreachable_tasks_per_framework: int = flag(
         1000,

@@ -26,6 +26,8 @@ from master.api.stream_handler import Streams
 from master.core.master import Master
 from master.core.roles import plans
 from master.flags import MasterFlags, options_of, parse_weights
+from master.history.reader import HistoryReader
+from master.history.service import TaskHistory
 from master.plans import parser
 from master.rate_limits import RateLimits
 from master.registry.base import Claimed
@@ -83,6 +85,7 @@ class Term:
         fair_queue: FairQueue | None = None,
         guard: Guard | None = None,
         rate_limits: Reloadable[RateLimits] | None = None,
+        history: TaskHistory | None = None,
     ) -> None:
         clock = SystemClock()
         now = clock.now()
@@ -109,12 +112,14 @@ class Term:
         if rate_limits is not None:
             throttle = Throttle(self.shell, self.links, lambda: rate_limits.value)
         self.streams = Streams(self.shell, self.links, self.epoch, guard or Guard(), throttle)
+        self._recorder = history.record(core.cluster, clock) if history is not None else None
         self.operator = OperatorService(
             self.shell,
             LogRelay(channels),
             UsageRelay(channels),
             mesos_compat.as_texts(flags),
             TermInfo(started_wall_s, now.wall_s, self.epoch),
+            HistoryReader(self._recorder),
         )
         self.shell.rearm()
 
@@ -151,4 +156,6 @@ class Term:
         if self.streams.throttle is not None:
             self.streams.throttle.stop()
         self.operator.end()
+        if self._recorder is not None:
+            self._recorder.stop()
         self.links.end(error, drain=False)

@@ -38,7 +38,7 @@ from mesos_py.resources.vector import EMPTY
 from mesos_py.security.defaults import default_master
 from mesos_py.security.identity import Identity
 from mesos_py.transport import rpc
-from mesos_py.v1 import agent_pb2, maintenance_pb2, plan_pb2, security_pb2, types_pb2
+from mesos_py.v1 import agent_pb2, history_pb2, maintenance_pb2, plan_pb2, security_pb2, types_pb2
 from mesos_py.v1 import operator_pb2 as pb
 from mesos_py.v1.operator_pb2_grpc import OperatorServiceStub
 
@@ -137,6 +137,22 @@ class OperatorClient:
             call.get_tasks.task_id.value = task_id
         response = self.execute(call).get_tasks
         return [*response.tasks, *response.unreachable_tasks, *response.completed_tasks]
+
+    def task_history(self, query: history_pb2.TaskQuery) -> history_pb2.Tasks:
+        """Return one page of ended tasks, newest first. `coverage` says what may be missing."""
+        call = pb.Call(type=pb.Call.GET_TASK_HISTORY, get_task_history=query)
+        return self.execute(call).get_task_history
+
+    def usage_report(
+        self, by: str = "role", *, since: float = 0.0, until: float | None = None
+    ) -> history_pb2.Usage:
+        """Return the resource hours allocated to each "role" or "user" between two Unix times.
+
+        `coverage` says what may be missing. Raises Conflict if the master has no usable history.
+        """
+        query = history_pb2.UsageQuery(by=by, since=since, until=until)
+        call = pb.Call(type=pb.Call.GET_USAGE_REPORT, get_usage_report=query)
+        return self.execute(call).get_usage_report
 
     def roles(self) -> list[types_pb2.Role]:
         """Return the roles known to the master."""

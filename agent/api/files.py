@@ -25,13 +25,14 @@ from agent.api.inotify import FileWatcher
 from agent.api.output import OutputReader
 from agent.api.threaded_open import open_in_thread
 from agent.core.state.effects import TaskKey
-from agent.core.state.records import SandboxLocation
+from agent.core.state.records import TASKS, SandboxLocation
 from agent.os_level import sandbox
 from agent.sandboxes.listing import list_directory
 from agent.sandboxes.logfile import LogFile, RotationState
 from agent.sandboxes.removals import Removals
 from mesos_py.base.ids import check_id
 from mesos_py.errors import InvalidValue, MesosPyError, NotFound, Refused, Unavailable
+from mesos_py.model.history_records import NAMES_SANDBOX
 from mesos_py.security.authorization.actions import Action
 from mesos_py.security.caller import Caller, concealed
 from mesos_py.telemetry import logs
@@ -59,8 +60,8 @@ Context = grpc.aio.ServicerContext[Any, Any]
 class FileService(AgentFilesServicer):
     """Serves sandbox files to the master, which relays them to clients.
 
-    `find` locates tasks that the agent still tracks. For other tasks, the service tries the sandbox
-    path of a command task with the same id.
+    `find` locates tasks that the agent still tracks. For other tasks, the service uses the sandbox
+    that the master names, or tries that of a command task with the same id.
     """
 
     def __init__(
@@ -127,7 +128,8 @@ class FileService(AgentFilesServicer):
                 check_id("framework_id", key[0])
                 check_id("task_id", key[1])
                 parts = checked_path(request.path) if request.path else []
-                return await asyncio.to_thread(self._list, key, self._find(key), parts, allowed)
+                location = self._forgotten(key, request) or self._find(key)
+                return await asyncio.to_thread(self._list, key, location, parts, allowed)
         except MesosPyError as error:
             await rpc.abort(context, error)
         except OSError as error:
@@ -156,6 +158,10 @@ class FileService(AgentFilesServicer):
         with self._logins.grpc(context) as caller, audited(caller):
             if isinstance(caller, ExecutorCaller):
                 raise caller.denied(Action.ACCESS_SANDBOXES, None, "own nested containers only")
+            if isinstance(request, agent_pb2.ReadLogRequest) and request.HasField("sandbox"):
+                is_vouched = NAMES_SANDBOX in tuple(context.invocation_metadata() or ())
+                if not (is_vouched and caller.may_all(Action.ACCESS_SANDBOXES)):
+                    raise caller.denied(Action.ACCESS_SANDBOXES, None, "only masters set sandbox")
             if not caller.may_all(Action.ACCESS_SANDBOXES):
                 if isinstance(request, agent_pb2.OutputRequest):
                     task_ids = dict.fromkeys(each.task_id for each in request.cursors)
@@ -177,6 +183,20 @@ class FileService(AgentFilesServicer):
         with concealed(caller.may(Action.VIEW_TASKS, user), unknown):
             caller.require(Action.ACCESS_SANDBOXES, user)
 
+    def _forgotten(self, key: TaskKey, request: agent_pb2.ReadLogRequest) -> SandboxLocation | None:
+        """Return the sandbox that the master names, unless the agent still tracks that launch."""
+        named, known = request.sandbox, self._find(key)
+        if not request.HasField("sandbox") or (known and known.sandbox[-1] == named.container_id):
+            return None
+        path = (
+            *("agents", check_id("sandbox.agent_id", named.agent_id)),
+            *("frameworks", key[0]),
+            *("executors", check_id("sandbox.executor_id", named.executor_id)),
+            *("runs", check_id("sandbox.container_id", named.container_id)),
+        )
+        inner = (TASKS, key[1]) if named.default_executor else ()
+        return SandboxLocation(path, started=True, ended=True, inner=inner, user=named.user)
+
     def _owner(self, key: TaskKey, location: SandboxLocation | None) -> str:
         with self._sandbox(key, location) as (directory, _):
             return owner_of(directory)
@@ -188,8 +208,10 @@ class FileService(AgentFilesServicer):
         check_id("framework_id", key[0])
         check_id("task_id", key[1])
         parts = checked_path(request.path)
-        if not request.follow:
-            file = await open_in_thread(partial(self._open, key, self._find(key), parts, allowed))
+        forgotten = self._forgotten(key, request)
+        if forgotten or not request.follow:
+            location = forgotten or self._find(key)
+            file = await open_in_thread(partial(self._open, key, location, parts, allowed))
             try:
                 first, _, end = await asyncio.to_thread(file.bounds)
                 at = _resolve_offset(first, end, request.offset)

@@ -233,6 +233,9 @@ class _Restorer:
         )
         if executor.info is not None:
             executor.resources = Resources.from_proto("executor", executor.info.resources)
+        if saved.HasField("launched"):
+            executor.launched = Now(saved.launched_monotonic, saved.launched)
+            executor.role = saved.role
         if saved.HasField("cause"):
             cause = saved.cause
             executor.cause = Cause(
@@ -463,6 +466,7 @@ def _saved(executor: Executor) -> SavedContainer:
 def rebooted(s: AgentState, now: Now) -> list[tuple[str, Exit]]:
     """Mark all containers as lost in a reboot, and return the exits to process."""
     for executor in s.containers.values():
+        executor.predates_boot = True
         lost = executor.framework.lost_or(pb.TASK_GONE)
         executor.cause = Cause(lost, pb.TaskStatus.REASON_AGENT_RESTARTED, REBOOTED)
     return [(container_id, Exit(None, REBOOTED)) for container_id in s.containers]

@@ -45,6 +45,14 @@ def register_call(s: AgentState, version: str, protocol_version: int) -> agent_p
         operations=s.operations,
         not_done=s.operations.dropped(),
     )
+    if s.archive is not None:
+        register.has_history = s.archive.existed or bool(s.agent_id)
+    for each in s.executors.values():
+        if each.launched is not None:
+            item = register.executor_launches.add(
+                launched_time=each.launched.wall_s, role=each.role
+            )
+            item.framework_id.value, item.executor_id.value = each.key
     return agent_pb2.Call(type=agent_pb2.Call.REGISTER, register=register)
 
 

@@ -31,9 +31,9 @@ def run(quick: bool) -> Result:
     return result(load, windows, echoes)
 
 
-def measure_master(running: Processes, load: Load, recording: Path) -> Any:
+def measure_master(running: Processes, load: Load, recording: Path, *flags: str) -> Any:
     """Record one window and return the master's CPU time, task count and traffic."""
-    process, address = running.daemon("master")
+    process, address = running.daemon("master", *flags)
     argv = [sys.executable, "-m", f"{PACKAGE}.load", "--master", address]
     argv += ["--master-pid", str(process.pid), "--recording", str(recording)]
     argv += ["--load", json.dumps(asdict(load))]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import gc
+import itertools
 import json
 import random
 import time
@@ -49,7 +50,11 @@ async def generate_load(
 ) -> dict[str, Any]:
     rng = random.Random(SEED)
     delays = [rng.uniform(0, load.warm_up_s / 2) for _ in range(load.agents)]
-    world, measuring = World(), asyncio.Event()
+    # Runs that share a task history must not repeat each other's task IDs.
+    world, measuring = (
+        World(task_ids=itertools.count(time.time_ns() // 1000 % 10**10)),
+        asyncio.Event(),
+    )
     agents = [
         RecordedStream(InstantAgent(world, n, load.slots), master, measuring, delay)
         for n, delay in enumerate(delays)
@@ -80,13 +85,20 @@ async def window(world: World, master_pid: int, seconds: float) -> dict[str, Any
     own = psutil.Process().pid
     start_s, acknowledged = time.monotonic(), world.acknowledged
     cpu, own_cpu = cpu_seconds([master_pid]), cpu_seconds([own])
+    threads_cpu = _other_threads_cpu_s(master_pid)
     await asyncio.sleep(seconds)
     return {
         "cpu_s": cpu_seconds([master_pid]) - cpu,
+        "threads_cpu_s": _other_threads_cpu_s(master_pid) - threads_cpu,
         "generator_cpu_s": cpu_seconds([own]) - own_cpu,
         "tasks": (world.acknowledged - acknowledged) / UPDATES_PER_TASK,
         "seconds": time.monotonic() - start_s,
     }
+
+
+def _other_threads_cpu_s(pid: int) -> float:
+    threads = psutil.Process(pid).threads()
+    return sum(each.user_time + each.system_time for each in threads if each.id != pid)
 
 
 if __name__ == "__main__":

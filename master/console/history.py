@@ -60,7 +60,7 @@ async def measure(c: Cluster, wall_s: float, pacer: Pacer) -> Json:
     reporting = inactive = 0
     for start in range(0, len(agents), _CHUNK):
         for agent in agents[start : start + _CHUNK]:
-            inactive += agent.link is None or agent.deactivated
+            inactive += agent.link is None or agent.deactivated or bool(agent.problems)
             if agent.usage is not None and agent.link is not None:
                 reporting += 1
                 used_cpus += agent.usage[0]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final, Generic, TypeAlias, TypeVar
@@ -59,6 +60,12 @@ class Query:
         if not (digits.isdecimal() and len(digits) < 20 and low <= int(value) <= high):
             raise InvalidValue(name, value, f"must be an integer from {low} to {high}")
         return int(value)
+
+    def time(self, name: str) -> float:
+        """Return a Unix time, or 0 if it is not given."""
+        if not re.fullmatch(r"[0-9]{1,12}(\.[0-9]+)?", value := self.text(name) or "0"):
+            raise InvalidValue(name, value, "must be a Unix time")
+        return float(value)
 
     def choice(self, name: str, choices: Iterable[str], default: str = "") -> str:
         value, known = self.text(name) or default, list(choices)

@@ -50,6 +50,7 @@ PAGES: Final[dict[str, Callable[[Query], Awaitable[Json]]]] = {
     "explain": explanations.explain,
     "tasks": tasks.tasks,
     "task": tasks.task,
+    "task-history": tasks.history,
     "files": sandbox.files,
     "file": sandbox.file,
     "roles": roles.roles,

@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+import contextlib
 from typing import TYPE_CHECKING
 
 from mesos_py.base.local_hosts import agent_name
+from mesos_py.cli import history
 from mesos_py.cli.names import Named, resolve
-from mesos_py.errors import NotFound
+from mesos_py.errors import Conflict, NotFound
+from mesos_py.model.history_records import MAX_PAGE, launch_key
 from mesos_py.model.task_states import is_terminal, short_name
+from mesos_py.v1.history_pb2 import TaskQuery
 
 if TYPE_CHECKING:
     from mesos_py.operator import OperatorClient
@@ -66,6 +70,47 @@ def task(
         except NotFound:
             pass
     return resolve("task", text, candidates, _task_name)
+
+
+def framework_tasks(client: OperatorClient, text: str | None, query: TaskQuery) -> list[Task]:
+    """Return a framework's tasks from the master's memory, and restrict `query` to it.
+
+    A name stands for every framework that has had it. Raises NotFound if nothing knows `text`.
+    """
+    if not text:
+        return client.tasks()
+    named = {each.id.value for each in frameworks_of(client.frameworks()) if each.name == text}
+    query.framework = text
+    if named:
+        return [each for framework_id in sorted(named) for each in client.tasks(framework_id)]
+    try:
+        query.framework = framework(client, text).id.value
+    except NotFound:
+        if not history.read(client, TaskQuery(framework=text), 1).records:
+            raise
+        return []
+    return client.tasks(query.framework)
+
+
+def task_or_ended(client: OperatorClient, text: str, framework_text: str | None) -> Task:
+    """Find a task like `task`, and in the history unless a recent one has that id or name."""
+    with contextlib.suppress(NotFound, Conflict):
+        recent = task(client, text, framework_text)
+        if not is_terminal(recent.state) or text in (recent.task_id.value, recent.name):
+            return recent
+    query = TaskQuery(search=text)
+    candidates = framework_tasks(client, framework_text, query)
+    stored = history.read(client, query, MAX_PAGE)
+    candidates += (each.task for each in stored.records)
+    by_launch = sorted(candidates, key=lambda each: launch_key(each)[-1])
+    latest = {(each.framework_id.value, each.task_id.value): each for each in by_launch}
+    try:
+        return resolve("task", text, list(reversed(latest.values())), _task_name)
+    except NotFound:
+        if stored.coverage.gaps:
+            why = f"no known task has this id, name or id prefix; {stored.coverage.gaps[0]}"
+            raise NotFound("task", text, why) from None
+        raise
 
 
 def _task_name(each: Task) -> Named:

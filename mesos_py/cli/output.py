@@ -5,8 +5,10 @@ Piped output is never truncated or wrapped, so that `grep` and `awk` see complet
 
 from __future__ import annotations
 
+import csv
 import json
 import os
+import re
 import sys
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
@@ -19,6 +21,10 @@ if TYPE_CHECKING:
 
 Row = Mapping[str, Any]
 NOTHING: Final = "-"
+# Text that starts with a letter, and that a spreadsheet still reads as a Boolean or a date.
+_CONVERTED: Final = re.compile(
+    r"true|false|(jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)[a-z]*\W*\d.*", re.IGNORECASE
+)
 
 _STATE_STYLES: Final = {
     "RUNNING": "green",
@@ -92,6 +98,20 @@ def on_terminal() -> bool:
 
 def show_json(rows: Sequence[Row]) -> None:
     click.echo(json.dumps(list(rows), indent=2, ensure_ascii=False))
+
+
+def show_csv(rows: Sequence[Row], keys: Sequence[str]) -> None:
+    """Print rows as CSV, with an apostrophe before text that a spreadsheet would interpret."""
+    writer = csv.writer(sys.stdout, quoting=csv.QUOTE_NONNUMERIC, lineterminator="\n")
+    writer.writerow(keys)
+    writer.writerows([_csv_cell(row[key]) for key in keys] for row in rows)
+
+
+def _csv_cell(value: object) -> object:
+    if not isinstance(value, str) or value == "*":
+        return value
+    is_plain = value[:1].isalpha() and not _CONVERTED.fullmatch(value)
+    return printable(value if is_plain else f"'{value}")
 
 
 def aligned(rows: Sequence[Row], columns: Sequence[Column]) -> list[str]:

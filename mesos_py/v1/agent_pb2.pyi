@@ -130,6 +130,8 @@ class Call(_message.Message):
         PROBLEMS_FIELD_NUMBER: _builtins.int
         ORIGIN_FIELD_NUMBER: _builtins.int
         MOVED_FIELD_NUMBER: _builtins.int
+        HAS_HISTORY_FIELD_NUMBER: _builtins.int
+        EXECUTOR_LAUNCHES_FIELD_NUMBER: _builtins.int
         version: _builtins.str
         protocol_version: _builtins.int
         instance: _builtins.str
@@ -148,6 +150,8 @@ class Call(_message.Message):
         """Identifies the work directory during one boot of its host. Empty if unknown."""
         moved: _builtins.bool
         """Whether the agent ID was last registered from another origin."""
+        has_history: _builtins.bool
+        """Whether ReadHistory may have anything to report. Unset if the agent does not serve it."""
         @_builtins.property
         def agent_info(self) -> _types_pb2.AgentInfo: ...
         @_builtins.property
@@ -186,6 +190,8 @@ class Call(_message.Message):
 
         @_builtins.property
         def problems(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.AgentProblem]: ...
+        @_builtins.property
+        def executor_launches(self) -> _containers.RepeatedCompositeFieldContainer[Global___Call.ExecutorLaunch]: ...
         def __init__(
             self,
             *,
@@ -209,10 +215,43 @@ class Call(_message.Message):
             problems: _abc.Iterable[_types_pb2.AgentProblem] | None = ...,
             origin: _builtins.str = ...,
             moved: _builtins.bool = ...,
+            has_history: _builtins.bool | None = ...,
+            executor_launches: _abc.Iterable[Global___Call.ExecutorLaunch] | None = ...,
         ) -> None: ...
-        _HasFieldArgType: _TypeAlias = _typing.Literal["agent_info", b"agent_info", "security_policy", b"security_policy"]  # noqa: Y015
+        _HasFieldArgType: _TypeAlias = _typing.Literal["_has_history", b"_has_history", "agent_info", b"agent_info", "has_history", b"has_history", "security_policy", b"security_policy"]  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["access_token", b"access_token", "agent_info", b"agent_info", "attempt", b"attempt", "capabilities", b"capabilities", "draining", b"draining", "epoch", b"epoch", "executors", b"executors", "frameworks", b"frameworks", "instance", b"instance", "moved", b"moved", "not_done", b"not_done", "operations", b"operations", "origin", b"origin", "owners", b"owners", "problems", b"problems", "protocol_version", b"protocol_version", "reserved", b"reserved", "security_policy", b"security_policy", "tasks", b"tasks", "version", b"version"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["_has_history", b"_has_history", "access_token", b"access_token", "agent_info", b"agent_info", "attempt", b"attempt", "capabilities", b"capabilities", "draining", b"draining", "epoch", b"epoch", "executor_launches", b"executor_launches", "executors", b"executors", "frameworks", b"frameworks", "has_history", b"has_history", "instance", b"instance", "moved", b"moved", "not_done", b"not_done", "operations", b"operations", "origin", b"origin", "owners", b"owners", "problems", b"problems", "protocol_version", b"protocol_version", "reserved", b"reserved", "security_policy", b"security_policy", "tasks", b"tasks", "version", b"version"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        _WhichOneofReturnType__has_history: _TypeAlias = _typing.Literal["has_history"]  # noqa: Y015
+        _WhichOneofArgType__has_history: _TypeAlias = _typing.Literal["_has_history", b"_has_history"]  # noqa: Y015
+        def WhichOneof(self, oneof_group: _WhichOneofArgType__has_history) -> _WhichOneofReturnType__has_history | None: ...
+
+    @_typing.final
+    class ExecutorLaunch(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        FRAMEWORK_ID_FIELD_NUMBER: _builtins.int
+        EXECUTOR_ID_FIELD_NUMBER: _builtins.int
+        LAUNCHED_TIME_FIELD_NUMBER: _builtins.int
+        ROLE_FIELD_NUMBER: _builtins.int
+        launched_time: _builtins.float
+        """As in RunTasks."""
+        role: _builtins.str
+        @_builtins.property
+        def framework_id(self) -> _types_pb2.FrameworkID: ...
+        @_builtins.property
+        def executor_id(self) -> _types_pb2.ExecutorID: ...
+        def __init__(
+            self,
+            *,
+            framework_id: _types_pb2.FrameworkID | None = ...,
+            executor_id: _types_pb2.ExecutorID | None = ...,
+            launched_time: _builtins.float = ...,
+            role: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _typing.Literal["executor_id", b"executor_id", "framework_id", b"framework_id"]  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["executor_id", b"executor_id", "framework_id", b"framework_id", "launched_time", b"launched_time", "role", b"role"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -636,8 +675,13 @@ class Event(_message.Message):
         TASKS_FIELD_NUMBER: _builtins.int
         NEW_EXECUTORS_FIELD_NUMBER: _builtins.int
         GROUP_FIELD_NUMBER: _builtins.int
+        LAUNCHED_TIME_FIELD_NUMBER: _builtins.int
         group: _builtins.bool
         """The tasks form a group, delivered atomically to one executor in a LAUNCH_GROUP event."""
+        launched_time: _builtins.float
+        """Unix time on the master's clock. The agent reports it back, so that it identifies the
+        launch in every master's history.
+        """
         @_builtins.property
         def framework_info(self) -> _types_pb2.FrameworkInfo: ...
         @_builtins.property
@@ -658,10 +702,11 @@ class Event(_message.Message):
             tasks: _abc.Iterable[_types_pb2.TaskInfo] | None = ...,
             new_executors: _abc.Iterable[_types_pb2.ExecutorID] | None = ...,
             group: _builtins.bool = ...,
+            launched_time: _builtins.float = ...,
         ) -> None: ...
         _HasFieldArgType: _TypeAlias = _typing.Literal["framework_info", b"framework_info"]  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["framework_info", b"framework_info", "group", b"group", "new_executors", b"new_executors", "tasks", b"tasks"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["framework_info", b"framework_info", "group", b"group", "launched_time", b"launched_time", "new_executors", b"new_executors", "tasks", b"tasks"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1088,6 +1133,8 @@ class ReadLogRequest(_message.Message):
     LENGTH_FIELD_NUMBER: _builtins.int
     FOLLOW_FIELD_NUMBER: _builtins.int
     ONLY_USERS_FIELD_NUMBER: _builtins.int
+    LAUNCHED_TIME_FIELD_NUMBER: _builtins.int
+    SANDBOX_FIELD_NUMBER: _builtins.int
     path: _builtins.str
     offset: _builtins.int
     """Byte offset. Negative values count from the end."""
@@ -1095,6 +1142,8 @@ class ReadLogRequest(_message.Message):
     """Maximum number of bytes; 0 means no limit."""
     follow: _builtins.bool
     """Keep streaming until the task has terminated and the whole file has been sent."""
+    launched_time: _builtins.float
+    """For the master: selects one launch of a reused task ID. The default is the latest."""
     @_builtins.property
     def framework_id(self) -> _types_pb2.FrameworkID: ...
     @_builtins.property
@@ -1102,6 +1151,10 @@ class ReadLogRequest(_message.Message):
     @_builtins.property
     def only_users(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Set by the master: if not empty, refuse unless the task runs as one of these users."""
+
+    @_builtins.property
+    def sandbox(self) -> Global___EndedSandbox:
+        """Set by the master for a task that has ended, which the agent may have forgotten."""
 
     def __init__(
         self,
@@ -1113,14 +1166,51 @@ class ReadLogRequest(_message.Message):
         length: _builtins.int = ...,
         follow: _builtins.bool = ...,
         only_users: _abc.Iterable[_builtins.str] | None = ...,
+        launched_time: _builtins.float | None = ...,
+        sandbox: Global___EndedSandbox | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["framework_id", b"framework_id", "task_id", b"task_id"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_launched_time", b"_launched_time", "framework_id", b"framework_id", "launched_time", b"launched_time", "sandbox", b"sandbox", "task_id", b"task_id"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["follow", b"follow", "framework_id", b"framework_id", "length", b"length", "offset", b"offset", "only_users", b"only_users", "path", b"path", "task_id", b"task_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_launched_time", b"_launched_time", "follow", b"follow", "framework_id", b"framework_id", "launched_time", b"launched_time", "length", b"length", "offset", b"offset", "only_users", b"only_users", "path", b"path", "sandbox", b"sandbox", "task_id", b"task_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__launched_time: _TypeAlias = _typing.Literal["launched_time"]  # noqa: Y015
+    _WhichOneofArgType__launched_time: _TypeAlias = _typing.Literal["_launched_time", b"_launched_time"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__launched_time) -> _WhichOneofReturnType__launched_time | None: ...
+
+Global___ReadLogRequest: _TypeAlias = ReadLogRequest  # noqa: Y015
+
+@_typing.final
+class EndedSandbox(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    AGENT_ID_FIELD_NUMBER: _builtins.int
+    EXECUTOR_ID_FIELD_NUMBER: _builtins.int
+    CONTAINER_ID_FIELD_NUMBER: _builtins.int
+    DEFAULT_EXECUTOR_FIELD_NUMBER: _builtins.int
+    USER_FIELD_NUMBER: _builtins.int
+    agent_id: _builtins.str
+    executor_id: _builtins.str
+    """For a command task, its task ID."""
+    container_id: _builtins.str
+    default_executor: _builtins.bool
+    """As in Task."""
+    user: _builtins.str
+    def __init__(
+        self,
+        *,
+        agent_id: _builtins.str = ...,
+        executor_id: _builtins.str = ...,
+        container_id: _builtins.str = ...,
+        default_executor: _builtins.bool = ...,
+        user: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "container_id", b"container_id", "default_executor", b"default_executor", "executor_id", b"executor_id", "user", b"user"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
-Global___ReadLogRequest: _TypeAlias = ReadLogRequest  # noqa: Y015
+Global___EndedSandbox: _TypeAlias = EndedSandbox  # noqa: Y015
 
 @_typing.final
 class FileList(_message.Message):

@@ -8,6 +8,7 @@ reading sandboxes. Specific to mesos-py; the Mesos equivalent is internal.
 from collections import abc as _abc
 from grpc import aio as _aio
 from mesos_py.v1 import agent_pb2 as _agent_pb2
+from mesos_py.v1 import history_pb2 as _history_pb2
 import abc as _abc_1
 import grpc as _grpc
 import sys
@@ -101,3 +102,31 @@ class AgentFilesServicer(metaclass=_abc_1.ABCMeta):
         """Lists the directory `path` of a task's sandbox, which is empty for the sandbox itself."""
 
 def add_AgentFilesServicer_to_server(servicer: AgentFilesServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...
+
+class AgentHistoryStub:
+    """Served by each agent, so that a master can complete its task history."""
+
+    @_typing.overload
+    def __new__(cls, channel: _grpc.Channel) -> _Self: ...
+    @_typing.overload
+    def __new__(cls, channel: _aio.Channel) -> AgentHistoryAsyncStub: ...
+    ReadHistory: _grpc.UnaryUnaryMultiCallable[_history_pb2.AgentQuery, _history_pb2.AgentPage]
+
+@_typing.type_check_only
+class AgentHistoryAsyncStub(AgentHistoryStub):
+    """Served by each agent, so that a master can complete its task history."""
+
+    def __init__(self, channel: _aio.Channel) -> None: ...
+    ReadHistory: _aio.UnaryUnaryMultiCallable[_history_pb2.AgentQuery, _history_pb2.AgentPage]  # type: ignore[assignment]
+
+class AgentHistoryServicer(metaclass=_abc_1.ABCMeta):
+    """Served by each agent, so that a master can complete its task history."""
+
+    @_abc_1.abstractmethod
+    def ReadHistory(
+        self,
+        request: _history_pb2.AgentQuery,
+        context: _ServicerContext,
+    ) -> _typing.Union[_history_pb2.AgentPage, _abc.Awaitable[_history_pb2.AgentPage]]: ...
+
+def add_AgentHistoryServicer_to_server(servicer: AgentHistoryServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -113,6 +113,9 @@ class Container(_message.Message):
     UNHEALTHY_FIELD_NUMBER: _builtins.int
     KNOWS_VOLUMES_FIELD_NUMBER: _builtins.int
     OWNER_FIELD_NUMBER: _builtins.int
+    LAUNCHED_FIELD_NUMBER: _builtins.int
+    LAUNCHED_MONOTONIC_FIELD_NUMBER: _builtins.int
+    ROLE_FIELD_NUMBER: _builtins.int
     container_id: _builtins.str
     pid: _builtins.int
     """Unset until the first process starts. The start time (field 22 of /proc/PID/stat) detects
@@ -137,6 +140,10 @@ class Container(_message.Message):
     """No longer written; replaced by Task.unhealthy."""
     knows_volumes: _builtins.bool
     """The container runs a version of the default executor that exposes volumes to tasks."""
+    launched: _builtins.float
+    """Executors only: as in their first Task. Unset in records of 0.2.0 and earlier."""
+    launched_monotonic: _builtins.float
+    role: _builtins.str
     @_builtins.property
     def framework_id(self) -> _types_pb2.FrameworkID: ...
     @_builtins.property
@@ -176,19 +183,26 @@ class Container(_message.Message):
         unhealthy: _builtins.str = ...,
         knows_volumes: _builtins.bool = ...,
         owner: Global___Owner | None = ...,
+        launched: _builtins.float | None = ...,
+        launched_monotonic: _builtins.float = ...,
+        role: _builtins.str = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_deadline_monotonic", b"_deadline_monotonic", "_pid", b"_pid", "_start_ticks", b"_start_ticks", "cause", b"cause", "deadline_monotonic", b"deadline_monotonic", "executor", b"executor", "executor_id", b"executor_id", "framework_id", b"framework_id", "owner", b"owner", "pid", b"pid", "start_ticks", b"start_ticks"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_deadline_monotonic", b"_deadline_monotonic", "_launched", b"_launched", "_pid", b"_pid", "_start_ticks", b"_start_ticks", "cause", b"cause", "deadline_monotonic", b"deadline_monotonic", "executor", b"executor", "executor_id", b"executor_id", "framework_id", b"framework_id", "launched", b"launched", "owner", b"owner", "pid", b"pid", "start_ticks", b"start_ticks"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_deadline_monotonic", b"_deadline_monotonic", "_pid", b"_pid", "_start_ticks", b"_start_ticks", "abandoned", b"abandoned", "cause", b"cause", "container_id", b"container_id", "deadline", b"deadline", "deadline_monotonic", b"deadline_monotonic", "ending", b"ending", "executor", b"executor", "executor_id", b"executor_id", "forced", b"forced", "framework_id", b"framework_id", "killed", b"killed", "knows_volumes", b"knows_volumes", "owner", b"owner", "pid", b"pid", "sandbox", b"sandbox", "start_ticks", b"start_ticks", "subscribed", b"subscribed", "unhealthy", b"unhealthy"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_deadline_monotonic", b"_deadline_monotonic", "_launched", b"_launched", "_pid", b"_pid", "_start_ticks", b"_start_ticks", "abandoned", b"abandoned", "cause", b"cause", "container_id", b"container_id", "deadline", b"deadline", "deadline_monotonic", b"deadline_monotonic", "ending", b"ending", "executor", b"executor", "executor_id", b"executor_id", "forced", b"forced", "framework_id", b"framework_id", "killed", b"killed", "knows_volumes", b"knows_volumes", "launched", b"launched", "launched_monotonic", b"launched_monotonic", "owner", b"owner", "pid", b"pid", "role", b"role", "sandbox", b"sandbox", "start_ticks", b"start_ticks", "subscribed", b"subscribed", "unhealthy", b"unhealthy"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__deadline_monotonic: _TypeAlias = _typing.Literal["deadline_monotonic"]  # noqa: Y015
     _WhichOneofArgType__deadline_monotonic: _TypeAlias = _typing.Literal["_deadline_monotonic", b"_deadline_monotonic"]  # noqa: Y015
+    _WhichOneofReturnType__launched: _TypeAlias = _typing.Literal["launched"]  # noqa: Y015
+    _WhichOneofArgType__launched: _TypeAlias = _typing.Literal["_launched", b"_launched"]  # noqa: Y015
     _WhichOneofReturnType__pid: _TypeAlias = _typing.Literal["pid"]  # noqa: Y015
     _WhichOneofArgType__pid: _TypeAlias = _typing.Literal["_pid", b"_pid"]  # noqa: Y015
     _WhichOneofReturnType__start_ticks: _TypeAlias = _typing.Literal["start_ticks"]  # noqa: Y015
     _WhichOneofArgType__start_ticks: _TypeAlias = _typing.Literal["_start_ticks", b"_start_ticks"]  # noqa: Y015
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__deadline_monotonic) -> _WhichOneofReturnType__deadline_monotonic | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__launched) -> _WhichOneofReturnType__launched | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__pid) -> _WhichOneofReturnType__pid | None: ...
     @_typing.overload
@@ -252,7 +266,7 @@ class Task(_message.Message):
     ROLE_FIELD_NUMBER: _builtins.int
     container_id: _builtins.str
     launched: _builtins.float
-    """Launch time as Unix time, for display."""
+    """Launch time as Unix time, on the master's clock if it sent one."""
     launched_monotonic: _builtins.float
     """Launch time on the monotonic clock, for timeouts. Unset in records of early versions."""
     state: _types_pb2.TaskState.ValueType

@@ -12,6 +12,7 @@ from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from mesos_py.v1 import agent_operator_pb2 as _agent_operator_pb2
+from mesos_py.v1 import history_pb2 as _history_pb2
 from mesos_py.v1 import maintenance_pb2 as _maintenance_pb2
 from mesos_py.v1 import plan_pb2 as _plan_pb2
 from mesos_py.v1 import quota_pb2 as _quota_pb2
@@ -89,6 +90,8 @@ class Call(_message.Message):
         APPLY_PLAN: Call._Type.ValueType  # 1007
         GET_SECURITY_POLICY: Call._Type.ValueType  # 1008
         APPLY_SECURITY_POLICY: Call._Type.ValueType  # 1009
+        GET_TASK_HISTORY: Call._Type.ValueType  # 1010
+        GET_USAGE_REPORT: Call._Type.ValueType  # 1011
 
     class Type(_Type, metaclass=_TypeEnumTypeWrapper): ...
     UNKNOWN: Call.Type.ValueType  # 0
@@ -141,6 +144,8 @@ class Call(_message.Message):
     APPLY_PLAN: Call.Type.ValueType  # 1007
     GET_SECURITY_POLICY: Call.Type.ValueType  # 1008
     APPLY_SECURITY_POLICY: Call.Type.ValueType  # 1009
+    GET_TASK_HISTORY: Call.Type.ValueType  # 1010
+    GET_USAGE_REPORT: Call.Type.ValueType  # 1011
 
     @_typing.final
     class UpdateRoles(_message.Message):
@@ -741,6 +746,8 @@ class Call(_message.Message):
     CHECK_PLAN_FIELD_NUMBER: _builtins.int
     APPLY_PLAN_FIELD_NUMBER: _builtins.int
     APPLY_SECURITY_POLICY_FIELD_NUMBER: _builtins.int
+    GET_TASK_HISTORY_FIELD_NUMBER: _builtins.int
+    GET_USAGE_REPORT_FIELD_NUMBER: _builtins.int
     type: Global___Call.Type.ValueType
     @_builtins.property
     def set_logging_level(self) -> Global___Call.SetLoggingLevel: ...
@@ -798,6 +805,10 @@ class Call(_message.Message):
     def apply_plan(self) -> _plan_pb2.Proposal: ...
     @_builtins.property
     def apply_security_policy(self) -> _security_pb2.Policy: ...
+    @_builtins.property
+    def get_task_history(self) -> _history_pb2.TaskQuery: ...
+    @_builtins.property
+    def get_usage_report(self) -> _history_pb2.UsageQuery: ...
     def __init__(
         self,
         *,
@@ -830,10 +841,12 @@ class Call(_message.Message):
         check_plan: _plan_pb2.Proposal | None = ...,
         apply_plan: _plan_pb2.Proposal | None = ...,
         apply_security_policy: _security_pb2.Policy | None = ...,
+        get_task_history: _history_pb2.TaskQuery | None = ...,
+        get_usage_report: _history_pb2.UsageQuery | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_type", b"_type", "apply_plan", b"apply_plan", "apply_security_policy", b"apply_security_policy", "check_plan", b"check_plan", "create_volumes", b"create_volumes", "deactivate_agent", b"deactivate_agent", "destroy_volumes", b"destroy_volumes", "drain_agent", b"drain_agent", "explain", b"explain", "get_plan", b"get_plan", "get_tasks", b"get_tasks", "get_usage", b"get_usage", "grow_volume", b"grow_volume", "kill_task", b"kill_task", "mark_agent_gone", b"mark_agent_gone", "reactivate_agent", b"reactivate_agent", "remove_quota", b"remove_quota", "reserve_resources", b"reserve_resources", "set_logging_level", b"set_logging_level", "set_quota", b"set_quota", "shrink_volume", b"shrink_volume", "start_maintenance", b"start_maintenance", "stop_maintenance", b"stop_maintenance", "teardown", b"teardown", "type", b"type", "unreserve_resources", b"unreserve_resources", "update_maintenance_schedule", b"update_maintenance_schedule", "update_quota", b"update_quota", "update_roles", b"update_roles", "update_weights", b"update_weights"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_type", b"_type", "apply_plan", b"apply_plan", "apply_security_policy", b"apply_security_policy", "check_plan", b"check_plan", "create_volumes", b"create_volumes", "deactivate_agent", b"deactivate_agent", "destroy_volumes", b"destroy_volumes", "drain_agent", b"drain_agent", "explain", b"explain", "get_plan", b"get_plan", "get_task_history", b"get_task_history", "get_tasks", b"get_tasks", "get_usage", b"get_usage", "get_usage_report", b"get_usage_report", "grow_volume", b"grow_volume", "kill_task", b"kill_task", "mark_agent_gone", b"mark_agent_gone", "reactivate_agent", b"reactivate_agent", "remove_quota", b"remove_quota", "reserve_resources", b"reserve_resources", "set_logging_level", b"set_logging_level", "set_quota", b"set_quota", "shrink_volume", b"shrink_volume", "start_maintenance", b"start_maintenance", "stop_maintenance", b"stop_maintenance", "teardown", b"teardown", "type", b"type", "unreserve_resources", b"unreserve_resources", "update_maintenance_schedule", b"update_maintenance_schedule", "update_quota", b"update_quota", "update_roles", b"update_roles", "update_weights", b"update_weights"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_type", b"_type", "apply_plan", b"apply_plan", "apply_security_policy", b"apply_security_policy", "check_plan", b"check_plan", "create_volumes", b"create_volumes", "deactivate_agent", b"deactivate_agent", "destroy_volumes", b"destroy_volumes", "drain_agent", b"drain_agent", "explain", b"explain", "get_plan", b"get_plan", "get_tasks", b"get_tasks", "get_usage", b"get_usage", "grow_volume", b"grow_volume", "kill_task", b"kill_task", "mark_agent_gone", b"mark_agent_gone", "reactivate_agent", b"reactivate_agent", "remove_quota", b"remove_quota", "reserve_resources", b"reserve_resources", "set_logging_level", b"set_logging_level", "set_quota", b"set_quota", "shrink_volume", b"shrink_volume", "start_maintenance", b"start_maintenance", "stop_maintenance", b"stop_maintenance", "teardown", b"teardown", "type", b"type", "unreserve_resources", b"unreserve_resources", "update_maintenance_schedule", b"update_maintenance_schedule", "update_quota", b"update_quota", "update_roles", b"update_roles", "update_weights", b"update_weights"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_type", b"_type", "apply_plan", b"apply_plan", "apply_security_policy", b"apply_security_policy", "check_plan", b"check_plan", "create_volumes", b"create_volumes", "deactivate_agent", b"deactivate_agent", "destroy_volumes", b"destroy_volumes", "drain_agent", b"drain_agent", "explain", b"explain", "get_plan", b"get_plan", "get_task_history", b"get_task_history", "get_tasks", b"get_tasks", "get_usage", b"get_usage", "get_usage_report", b"get_usage_report", "grow_volume", b"grow_volume", "kill_task", b"kill_task", "mark_agent_gone", b"mark_agent_gone", "reactivate_agent", b"reactivate_agent", "remove_quota", b"remove_quota", "reserve_resources", b"reserve_resources", "set_logging_level", b"set_logging_level", "set_quota", b"set_quota", "shrink_volume", b"shrink_volume", "start_maintenance", b"start_maintenance", "stop_maintenance", b"stop_maintenance", "teardown", b"teardown", "type", b"type", "unreserve_resources", b"unreserve_resources", "update_maintenance_schedule", b"update_maintenance_schedule", "update_quota", b"update_quota", "update_roles", b"update_roles", "update_weights", b"update_weights"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__type: _TypeAlias = _typing.Literal["type"]  # noqa: Y015
     _WhichOneofArgType__type: _TypeAlias = _typing.Literal["_type", b"_type"]  # noqa: Y015
@@ -878,6 +891,8 @@ class Response(_message.Message):
         APPLY_PLAN: Response._Type.ValueType  # 1007
         GET_SECURITY_POLICY: Response._Type.ValueType  # 1008
         APPLY_SECURITY_POLICY: Response._Type.ValueType  # 1009
+        GET_TASK_HISTORY: Response._Type.ValueType  # 1010
+        GET_USAGE_REPORT: Response._Type.ValueType  # 1011
 
     class Type(_Type, metaclass=_TypeEnumTypeWrapper): ...
     UNKNOWN: Response.Type.ValueType  # 0
@@ -907,6 +922,8 @@ class Response(_message.Message):
     APPLY_PLAN: Response.Type.ValueType  # 1007
     GET_SECURITY_POLICY: Response.Type.ValueType  # 1008
     APPLY_SECURITY_POLICY: Response.Type.ValueType  # 1009
+    GET_TASK_HISTORY: Response.Type.ValueType  # 1010
+    GET_USAGE_REPORT: Response.Type.ValueType  # 1011
 
     @_typing.final
     class GetHealth(_message.Message):
@@ -1765,6 +1782,8 @@ class Response(_message.Message):
     APPLY_PLAN_FIELD_NUMBER: _builtins.int
     GET_SECURITY_POLICY_FIELD_NUMBER: _builtins.int
     APPLY_SECURITY_POLICY_FIELD_NUMBER: _builtins.int
+    GET_TASK_HISTORY_FIELD_NUMBER: _builtins.int
+    GET_USAGE_REPORT_FIELD_NUMBER: _builtins.int
     type: Global___Response.Type.ValueType
     @_builtins.property
     def get_health(self) -> Global___Response.GetHealth: ...
@@ -1816,6 +1835,10 @@ class Response(_message.Message):
     def get_security_policy(self) -> _security_pb2.Summary: ...
     @_builtins.property
     def apply_security_policy(self) -> _security_pb2.Summary: ...
+    @_builtins.property
+    def get_task_history(self) -> _history_pb2.Tasks: ...
+    @_builtins.property
+    def get_usage_report(self) -> _history_pb2.Usage: ...
     def __init__(
         self,
         *,
@@ -1845,10 +1868,12 @@ class Response(_message.Message):
         apply_plan: _plan_pb2.Review | None = ...,
         get_security_policy: _security_pb2.Summary | None = ...,
         apply_security_policy: _security_pb2.Summary | None = ...,
+        get_task_history: _history_pb2.Tasks | None = ...,
+        get_usage_report: _history_pb2.Usage | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["apply_plan", b"apply_plan", "apply_security_policy", b"apply_security_policy", "check_plan", b"check_plan", "explain", b"explain", "get_agents", b"get_agents", "get_executors", b"get_executors", "get_flags", b"get_flags", "get_frameworks", b"get_frameworks", "get_health", b"get_health", "get_logging_level", b"get_logging_level", "get_maintenance_schedule", b"get_maintenance_schedule", "get_maintenance_status", b"get_maintenance_status", "get_master", b"get_master", "get_metrics", b"get_metrics", "get_operations", b"get_operations", "get_plan", b"get_plan", "get_plan_status", b"get_plan_status", "get_quota", b"get_quota", "get_roles", b"get_roles", "get_security_policy", b"get_security_policy", "get_state", b"get_state", "get_tasks", b"get_tasks", "get_usage", b"get_usage", "get_version", b"get_version", "get_weights", b"get_weights"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["apply_plan", b"apply_plan", "apply_security_policy", b"apply_security_policy", "check_plan", b"check_plan", "explain", b"explain", "get_agents", b"get_agents", "get_executors", b"get_executors", "get_flags", b"get_flags", "get_frameworks", b"get_frameworks", "get_health", b"get_health", "get_logging_level", b"get_logging_level", "get_maintenance_schedule", b"get_maintenance_schedule", "get_maintenance_status", b"get_maintenance_status", "get_master", b"get_master", "get_metrics", b"get_metrics", "get_operations", b"get_operations", "get_plan", b"get_plan", "get_plan_status", b"get_plan_status", "get_quota", b"get_quota", "get_roles", b"get_roles", "get_security_policy", b"get_security_policy", "get_state", b"get_state", "get_task_history", b"get_task_history", "get_tasks", b"get_tasks", "get_usage", b"get_usage", "get_usage_report", b"get_usage_report", "get_version", b"get_version", "get_weights", b"get_weights"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["apply_plan", b"apply_plan", "apply_security_policy", b"apply_security_policy", "check_plan", b"check_plan", "explain", b"explain", "get_agents", b"get_agents", "get_executors", b"get_executors", "get_flags", b"get_flags", "get_frameworks", b"get_frameworks", "get_health", b"get_health", "get_logging_level", b"get_logging_level", "get_maintenance_schedule", b"get_maintenance_schedule", "get_maintenance_status", b"get_maintenance_status", "get_master", b"get_master", "get_metrics", b"get_metrics", "get_operations", b"get_operations", "get_plan", b"get_plan", "get_plan_status", b"get_plan_status", "get_quota", b"get_quota", "get_roles", b"get_roles", "get_security_policy", b"get_security_policy", "get_state", b"get_state", "get_tasks", b"get_tasks", "get_usage", b"get_usage", "get_version", b"get_version", "get_weights", b"get_weights", "type", b"type"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["apply_plan", b"apply_plan", "apply_security_policy", b"apply_security_policy", "check_plan", b"check_plan", "explain", b"explain", "get_agents", b"get_agents", "get_executors", b"get_executors", "get_flags", b"get_flags", "get_frameworks", b"get_frameworks", "get_health", b"get_health", "get_logging_level", b"get_logging_level", "get_maintenance_schedule", b"get_maintenance_schedule", "get_maintenance_status", b"get_maintenance_status", "get_master", b"get_master", "get_metrics", b"get_metrics", "get_operations", b"get_operations", "get_plan", b"get_plan", "get_plan_status", b"get_plan_status", "get_quota", b"get_quota", "get_roles", b"get_roles", "get_security_policy", b"get_security_policy", "get_state", b"get_state", "get_task_history", b"get_task_history", "get_tasks", b"get_tasks", "get_usage", b"get_usage", "get_usage_report", b"get_usage_report", "get_version", b"get_version", "get_weights", b"get_weights", "type", b"type"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

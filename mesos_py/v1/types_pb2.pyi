@@ -2465,6 +2465,7 @@ class Task(_message.Message):
     SHORT_FIELD_NUMBER: _builtins.int
     REVOCATION_COST_FIELD_NUMBER: _builtins.int
     MAX_COMPLETION_TIME_FIELD_NUMBER: _builtins.int
+    DEFAULT_EXECUTOR_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     state: Global___TaskState.ValueType
     status_update_state: Global___TaskState.ValueType
@@ -2478,6 +2479,8 @@ class Task(_message.Message):
     short: _builtins.bool
     """As in TaskInfo."""
     revocation_cost: _builtins.float
+    default_executor: _builtins.bool
+    """Whether it runs in the default executor, and so has its own directory in that sandbox."""
     @_builtins.property
     def task_id(self) -> Global___TaskID: ...
     @_builtins.property
@@ -2530,13 +2533,16 @@ class Task(_message.Message):
         short: _builtins.bool | None = ...,
         revocation_cost: _builtins.float | None = ...,
         max_completion_time: Global___DurationInfo | None = ...,
+        default_executor: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_allocation_role", b"_allocation_role", "_ended_time", b"_ended_time", "_launched_time", b"_launched_time", "_revocation_cost", b"_revocation_cost", "_short", b"_short", "_status_update_state", b"_status_update_state", "_status_update_uuid", b"_status_update_uuid", "_user", b"_user", "agent_id", b"agent_id", "allocation_role", b"allocation_role", "container", b"container", "discovery", b"discovery", "ended_time", b"ended_time", "executor_id", b"executor_id", "framework_id", b"framework_id", "health_check", b"health_check", "kill_policy", b"kill_policy", "labels", b"labels", "launched_time", b"launched_time", "max_completion_time", b"max_completion_time", "revocation_cost", b"revocation_cost", "short", b"short", "status_update_state", b"status_update_state", "status_update_uuid", b"status_update_uuid", "task_id", b"task_id", "user", b"user"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_allocation_role", b"_allocation_role", "_default_executor", b"_default_executor", "_ended_time", b"_ended_time", "_launched_time", b"_launched_time", "_revocation_cost", b"_revocation_cost", "_short", b"_short", "_status_update_state", b"_status_update_state", "_status_update_uuid", b"_status_update_uuid", "_user", b"_user", "agent_id", b"agent_id", "allocation_role", b"allocation_role", "container", b"container", "default_executor", b"default_executor", "discovery", b"discovery", "ended_time", b"ended_time", "executor_id", b"executor_id", "framework_id", b"framework_id", "health_check", b"health_check", "kill_policy", b"kill_policy", "labels", b"labels", "launched_time", b"launched_time", "max_completion_time", b"max_completion_time", "revocation_cost", b"revocation_cost", "short", b"short", "status_update_state", b"status_update_state", "status_update_uuid", b"status_update_uuid", "task_id", b"task_id", "user", b"user"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_allocation_role", b"_allocation_role", "_ended_time", b"_ended_time", "_launched_time", b"_launched_time", "_revocation_cost", b"_revocation_cost", "_short", b"_short", "_status_update_state", b"_status_update_state", "_status_update_uuid", b"_status_update_uuid", "_user", b"_user", "agent_id", b"agent_id", "allocation_role", b"allocation_role", "container", b"container", "discovery", b"discovery", "ended_time", b"ended_time", "executor_id", b"executor_id", "framework_id", b"framework_id", "health_check", b"health_check", "kill_policy", b"kill_policy", "labels", b"labels", "launched_time", b"launched_time", "limits", b"limits", "max_completion_time", b"max_completion_time", "name", b"name", "resources", b"resources", "revocation_cost", b"revocation_cost", "short", b"short", "state", b"state", "status_update_state", b"status_update_state", "status_update_uuid", b"status_update_uuid", "statuses", b"statuses", "task_id", b"task_id", "user", b"user"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_allocation_role", b"_allocation_role", "_default_executor", b"_default_executor", "_ended_time", b"_ended_time", "_launched_time", b"_launched_time", "_revocation_cost", b"_revocation_cost", "_short", b"_short", "_status_update_state", b"_status_update_state", "_status_update_uuid", b"_status_update_uuid", "_user", b"_user", "agent_id", b"agent_id", "allocation_role", b"allocation_role", "container", b"container", "default_executor", b"default_executor", "discovery", b"discovery", "ended_time", b"ended_time", "executor_id", b"executor_id", "framework_id", b"framework_id", "health_check", b"health_check", "kill_policy", b"kill_policy", "labels", b"labels", "launched_time", b"launched_time", "limits", b"limits", "max_completion_time", b"max_completion_time", "name", b"name", "resources", b"resources", "revocation_cost", b"revocation_cost", "short", b"short", "state", b"state", "status_update_state", b"status_update_state", "status_update_uuid", b"status_update_uuid", "statuses", b"statuses", "task_id", b"task_id", "user", b"user"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__allocation_role: _TypeAlias = _typing.Literal["allocation_role"]  # noqa: Y015
     _WhichOneofArgType__allocation_role: _TypeAlias = _typing.Literal["_allocation_role", b"_allocation_role"]  # noqa: Y015
+    _WhichOneofReturnType__default_executor: _TypeAlias = _typing.Literal["default_executor"]  # noqa: Y015
+    _WhichOneofArgType__default_executor: _TypeAlias = _typing.Literal["_default_executor", b"_default_executor"]  # noqa: Y015
     _WhichOneofReturnType__ended_time: _TypeAlias = _typing.Literal["ended_time"]  # noqa: Y015
     _WhichOneofArgType__ended_time: _TypeAlias = _typing.Literal["_ended_time", b"_ended_time"]  # noqa: Y015
     _WhichOneofReturnType__launched_time: _TypeAlias = _typing.Literal["launched_time"]  # noqa: Y015
@@ -2553,6 +2559,8 @@ class Task(_message.Message):
     _WhichOneofArgType__user: _TypeAlias = _typing.Literal["_user", b"_user"]  # noqa: Y015
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__allocation_role) -> _WhichOneofReturnType__allocation_role | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__default_executor) -> _WhichOneofReturnType__default_executor | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__ended_time) -> _WhichOneofReturnType__ended_time | None: ...
     @_typing.overload

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Protocol
 
+from agent.core.state.archive import Archive, executor_record, task_record
 from agent.core.state.effects import (
     ContainerSpec,
     Drop,
@@ -132,6 +133,7 @@ class AgentState:
         # Tasks that are active or whose terminal update is unacknowledged.
         self.tasks: dict[TaskKey, Task] = {}
         self.history = History(settings.max_completed_tasks)
+        self.archive: Archive | None = None
         # Used only by the operator API and metrics.
         self.completed_executors = CompletedExecutors(settings.max_completed_tasks)
         self.counters = Counters()
@@ -210,7 +212,7 @@ class AgentState:
             self.journal.container(executor)
             self.effects.append(KillContainer(executor.container_id, Signal.KILL))
 
-    def forget(self, executor: Executor) -> None:
+    def forget(self, executor: Executor, now: Now) -> None:
         """Remove an exited container once its tasks have terminal updates."""
         del self.containers[executor.container_id]
         del self.executors[executor.key]
@@ -220,6 +222,8 @@ class AgentState:
             self.timers.cancel((kind, executor.container_id))
         self.counters.executors_ended += 1
         self.completed_executors.add(executor)
+        if self.archive is not None and (record := executor_record(executor, self.agent_id, now)):
+            self.archive.add(record)
 
     # ---- Tasks --------------------------------------------------------------------
 
@@ -319,7 +323,7 @@ class AgentState:
                     self.timers.cancel((kind, task.executor.container_id, task.key[1]))
             if task.executor.custom:
                 self.unlink_volumes(task)
-            self.record_completion(task)
+            self.record_completion(task, now)
         if task.executor.abandoned:
             self.report_abandoned(task.key, status)
             return
@@ -397,7 +401,9 @@ class AgentState:
         )
         self.updates.add(key, status, state, now)
 
-    def record_completion(self, task: Task) -> None:
+    def record_completion(self, task: Task, now: Now) -> None:
+        if self.archive is not None:
+            self.archive.add(task_record(task, self.agent_id, now))
         self.history.add(task.key, task.location)
         self.effects.append(TaskEnded(task.key))
         self.counters.ended[task.state] += 1

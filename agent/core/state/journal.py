@@ -157,6 +157,9 @@ def _container(executor: Executor) -> bytes:
     record.framework_id.value, record.executor_id.value = executor.key
     if executor.info is not None:
         record.executor.CopyFrom(executor.info)
+    if executor.launched is not None:
+        record.launched_monotonic, record.launched = executor.launched
+        record.role = executor.role
     if executor.cause is not None:
         record.cause.CopyFrom(_cause(executor.cause))
     return record.SerializeToString()

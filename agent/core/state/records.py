@@ -149,6 +149,7 @@ class Task:
     key: TaskKey
     info: pb.TaskInfo
     executor: Executor
+    # The wall time is the master's, and identifies the launch in its history.
     launched: Now
     state: State = pb.TASK_STAGING
     # Fixed at launch, because the framework can change its roles.
@@ -245,6 +246,11 @@ class Executor:
     last_limitation: str = ""
     # Completed tasks, for the operator API.
     completed: list[Task] = field(default_factory=list)
+    # Custom executors: the launch time and role of the first task, if known.
+    launched: Now | None = None
+    role: str = ""
+    # Whether the host has rebooted since, which invalidates monotonic times.
+    predates_boot: bool = False
 
     def fill(
         self, status: pb.ContainerStatus, task: pb.TaskInfo, agent_ip: str, *, networks: bool
@@ -364,6 +370,8 @@ def task_message(task: Task, agent_id: str, head: pb.TaskStatus | None) -> pb.Ta
     )
     if task.executor.custom:
         message.executor_id.value = task.executor.key[1]
+    if task.executor.default:
+        message.default_executor = True
     for name in ("labels", "discovery", "container", "kill_policy", "health_check"):
         if info.HasField(name):
             getattr(message, name).CopyFrom(getattr(info, name))

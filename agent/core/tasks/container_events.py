@@ -46,7 +46,7 @@ def failed(s: AgentState, container_id: str, message: str, now: Now) -> None:
     else:
         command_tasks.failed(s, executor, message, now)
     s.counters.launches_failed += 1
-    s.forget(executor)
+    s.forget(executor, now)
     emit_stop_if_idle(s)
 
 
@@ -60,7 +60,7 @@ def ended(s: AgentState, container_id: str, exit: Exit, now: Now) -> None:
         executors.ended(s, executor, exit, now)
     else:
         command_tasks.ended(s, executor, exit, now)
-    s.forget(executor)
+    s.forget(executor, now)
     emit_stop_if_idle(s)
 
 

@@ -39,6 +39,8 @@ class _Returned(_Refused):
 def run_tasks(s: AgentState, event: agent_pb2.Event.RunTasks, now: Now) -> None:
     """Launch the tasks in order. An invalid task affects the others only if they form a group."""
     framework = s.framework(event.framework_info)
+    keys = ((framework.framework_id, info.task_id.value) for info in event.tasks)
+    new = [key for key in keys if key not in s.tasks]
     if event.group:
         _run_group(s, framework, event, now)
     for info in () if event.group else event.tasks:
@@ -51,12 +53,21 @@ def run_tasks(s: AgentState, event: agent_pb2.Event.RunTasks, now: Now) -> None:
             _run(s, framework, key, info, now)
         except _Refused as refused:
             _refuse(s, framework, [key], refused, now)
+    for task in filter(None, map(s.tasks.get, new)):
+        _set_launch_time(task, Now(now.monotonic_s, event.launched_time or now.wall_s))
     for executor_id in event.new_executors:
         executor_key = (framework.framework_id, executor_id.value)
         # A command task can have the id of an executor that it prevented from starting.
         if executor_key not in s.executors or not s.executors[executor_key].custom:
             # Otherwise the master would never release the executor's resources.
             executors.exited(s, executor_key, Exit(None))
+
+
+def _set_launch_time(task: Task, launched: Now) -> None:
+    """Adopt the master's launch time for a new task, and for the executor that it starts."""
+    task.launched, executor = launched, task.executor
+    if executor.custom and executor.launched is None and executor.pid is None:
+        executor.launched, executor.role = launched, task.role
 
 
 def _run(s: AgentState, framework: Framework, key: TaskKey, info: pb.TaskInfo, now: Now) -> None:

@@ -18,9 +18,10 @@ from mesos_py.security.authorization.actions import Action
 from mesos_py.security.caller import UNRESTRICTED, Caller
 from mesos_py.security.identity import Identity
 from mesos_py.transport import rpc
-from mesos_py.v1 import agent_operator_pb2, agent_operator_pb2_grpc
+from mesos_py.v1 import agent_operator_pb2, agent_operator_pb2_grpc, agent_pb2_grpc, history_pb2
 from mesos_py.v1 import operator_pb2 as op
 
+HISTORY_TIMEOUT_S: Final = 10.0
 USAGE_TIMEOUT_S: Final = 2.0
 MAX_USAGE_TIMEOUT_S: Final = 30.0
 # Maximum concurrent agent requests, and maximum containers per response.
@@ -50,6 +51,21 @@ class AgentChannels:
         if channel is None:
             channel = self._channels[address] = rpc.open_channel(address, self._identity)
         return channel
+
+    async def read_history(
+        self, agent: Agent, query: history_pb2.AgentQuery
+    ) -> history_pb2.AgentPage:
+        """Read a page of an agent's task history. Raises MesosPyError."""
+        address = address_of(agent)
+        # Not cached, or a failover would leave a connection open to every agent.
+        async with rpc.open_channel(address, self._identity) as channel:
+            stub: agent_pb2_grpc.AgentHistoryAsyncStub = agent_pb2_grpc.AgentHistoryStub(channel)
+            try:
+                return await stub.ReadHistory(
+                    query, metadata=metadata_for(agent), timeout=HISTORY_TIMEOUT_S
+                )
+            except grpc.aio.AioRpcError as error:
+                raise rpc.from_rpc_error(error, f"agent at {address}") from error
 
     async def prune(self, agents: Iterable[Agent]) -> None:
         """Close the channels that do not belong to any of `agents`."""

@@ -5,23 +5,32 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Iterable, Iterator
+from typing import NamedTuple
 
 import grpc.aio
 
 from master.api.operator.agent_client import AgentChannels, address_of, metadata_for
 from master.api.operator.visibility import Visibility
 from master.core.state.cluster import Cluster
-from master.core.state.records import Agent, Task
+from master.core.state.records import Agent
 from mesos_py.base.ids import check_id
 from mesos_py.errors import MesosPyError, NotFound, Refused, Unavailable, shown
+from mesos_py.model.history_records import NAMES_SANDBOX
 from mesos_py.model.task_output import reuse_response_buffers
-from mesos_py.model.task_states import short_name
+from mesos_py.model.task_states import is_terminal, short_name
 from mesos_py.security.authorization.actions import Action
 from mesos_py.security.authorization.launches import effective_user
 from mesos_py.security.caller import Caller, concealed
 from mesos_py.transport import rpc
 from mesos_py.v1 import agent_pb2, agent_pb2_grpc
 from mesos_py.v1 import types_pb2 as pb
+
+
+class Sandbox(NamedTuple):
+    """A launch of a task, with its user, and the present ID of the agent that ran it."""
+
+    task: pb.Task
+    agent_id: str
 
 
 class LogRelay:
@@ -31,26 +40,28 @@ class LogRelay:
         self._channels = channels
 
     async def read(
-        self, c: Cluster, task: Task, request: agent_pb2.ReadLogRequest
+        self, c: Cluster, sandbox: Sandbox, request: agent_pb2.ReadLogRequest
     ) -> AsyncIterator[agent_pb2.LogChunk]:
         """Stream a file from the task's sandbox.
 
         Raises NotFound if the task never started, and Unavailable if its agent is disconnected.
         """
-        agent = _agent_of(c, task)
-        relayed, stub = _relayed(task, request), self._stub(agent)
+        agent = _agent_of(c, sandbox)
+        relayed, stub = _relayed(sandbox.task, request), self._stub(agent)
         with _agent_errors(agent):
-            async for chunk in stub.ReadLog(relayed, metadata=metadata_for(agent)):
+            async for chunk in stub.ReadLog(
+                relayed, metadata=(*metadata_for(agent), NAMES_SANDBOX)
+            ):
                 yield chunk
 
     async def list_files(
-        self, c: Cluster, task: Task, request: agent_pb2.ReadLogRequest
+        self, c: Cluster, sandbox: Sandbox, request: agent_pb2.ReadLogRequest
     ) -> agent_pb2.FileList:
         """List a directory of the task's sandbox. Raises like `read`."""
-        agent = _agent_of(c, task)
-        relayed, stub = _relayed(task, request), self._stub(agent)
+        agent = _agent_of(c, sandbox)
+        relayed, stub = _relayed(sandbox.task, request), self._stub(agent)
         with _agent_errors(agent):
-            return await stub.ListFiles(relayed, metadata=metadata_for(agent))
+            return await stub.ListFiles(relayed, metadata=(*metadata_for(agent), NAMES_SANDBOX))
 
     def _stub(self, agent: Agent) -> agent_pb2_grpc.AgentFilesAsyncStub:
         return agent_pb2_grpc.AgentFilesStub(self._channels.channel_for(agent))
@@ -86,22 +97,37 @@ class LogRelay:
             raise error from raw
 
 
-def _agent_of(c: Cluster, task: Task) -> Agent:
-    agent = c.agents.get(task.agent_id)
+def _agent_of(c: Cluster, sandbox: Sandbox) -> Agent:
+    task, agent_id = sandbox
+    agent = c.agents.get(agent_id)
     if agent is None:
-        raise Unavailable(f"agent {task.agent_id} of task {task.task_id!r} is gone")
-    if task.launched_wall_s is None:
+        state = "has not re-registered yet" if agent_id in c.expected else "is gone"
+        raise Unavailable(f"agent {agent_id} of task {task.task_id.value!r} {state}")
+    if not task.HasField("launched_time"):
         why = task.statuses[-1].message if task.statuses else short_name(task.state)
-        raise NotFound("log", task.task_id, f"the task never started: {why}")
+        raise NotFound("log", task.task_id.value, f"the task never started: {why}")
     if not agent.connected:
         raise Unavailable(f"agent {agent.info.hostname} ({agent.agent_id}) is not connected")
     return agent
 
 
-def _relayed(task: Task, request: agent_pb2.ReadLogRequest) -> agent_pb2.ReadLogRequest:
+def _relayed(task: pb.Task, request: agent_pb2.ReadLogRequest) -> agent_pb2.ReadLogRequest:
     relayed = agent_pb2.ReadLogRequest()
     relayed.CopyFrom(request)
-    relayed.framework_id.CopyFrom(pb.FrameworkID(value=task.framework_id))
+    relayed.framework_id.CopyFrom(task.framework_id)
+    # The agent trusts this field, so it must never come from the client.
+    relayed.ClearField("sandbox")
+    containers = (each.container_status.container_id.value for each in task.statuses)
+    if is_terminal(task.state) and (container_id := next(filter(None, containers), "")):
+        relayed.sandbox.CopyFrom(
+            agent_pb2.EndedSandbox(
+                agent_id=task.agent_id.value,
+                executor_id=task.executor_id.value or task.task_id.value,
+                container_id=container_id,
+                default_executor=task.default_executor,
+                user=task.user,
+            )
+        )
     return relayed
 
 

@@ -15,10 +15,11 @@ import grpc.aio
 from master.api.metrics.exporter import gauges
 from master.api.operator import permissions
 from master.api.operator.agent_client import UsageRelay
+from master.api.operator.convert import task_message
 from master.api.operator.durable_changes import DurableChanges
 from master.api.operator.events import EventPublisher
 from master.api.operator.explain import explain_framework, explain_role, hide_others
-from master.api.operator.log_proxy import LogRelay, readable_users
+from master.api.operator.log_proxy import LogRelay, Sandbox, readable_users
 from master.api.operator.maintenance import MaintenanceCalls
 from master.api.operator.plans import PlanCalls
 from master.api.operator.roles import RoleCalls
@@ -30,9 +31,10 @@ from master.core import explain
 from master.core.offers.operation_status import resources_of
 from master.core.state.cluster import Cluster
 from master.core.state.records import Framework, Task
+from master.history.reader import HistoryReader
 from mesos_py.base.clock import Now
 from mesos_py.base.time_slicing import SLICE_S, sliced
-from mesos_py.errors import Conflict, Forbidden, InvalidValue, MesosPyError, NotFound
+from mesos_py.errors import Conflict, Forbidden, InvalidValue, MesosPyError, NotFound, Unavailable
 from mesos_py.model.operation_listing import with_statuses
 from mesos_py.model.task_states import is_terminal, short_name
 from mesos_py.security.authorization.actions import METRICS, Action
@@ -40,7 +42,7 @@ from mesos_py.security.caller import UNRESTRICTED, Caller, concealed
 from mesos_py.telemetry import logs
 from mesos_py.telemetry.log_level import Verbosity
 from mesos_py.transport import rpc
-from mesos_py.v1 import agent_pb2, operator_pb2_grpc
+from mesos_py.v1 import agent_pb2, history_pb2, operator_pb2_grpc
 from mesos_py.v1 import operator_pb2 as op
 from mesos_py.v1 import types_pb2 as pb
 from mesos_py.version import VERSION
@@ -76,10 +78,12 @@ class OperatorService(operator_pb2_grpc.OperatorServiceServicer):
         usage: UsageRelay,
         flags: Mapping[str, str],
         term_info: TermInfo,
+        history: HistoryReader | None = None,
     ) -> None:
         self._shell = shell
         self._relay = relay
         self._usage = usage
+        self.history = history or HistoryReader()
         self.flags = flags
         self.term_info = term_info
         self._changes = DurableChanges(shell)
@@ -155,28 +159,69 @@ class OperatorService(operator_pb2_grpc.OperatorServiceServicer):
         except MesosPyError as error:
             await rpc.abort(context, error)
 
-    def read_log(
+    async def read_log(
         self, request: agent_pb2.ReadLogRequest, caller: Caller
     ) -> AsyncIterator[agent_pb2.LogChunk]:
         """Stream a file of a task's sandbox. Raises MesosPyError."""
-        return self._relay.read(self.cluster, self._authorize_sandbox(request, caller), request)
+        sandbox = await self._authorize_sandbox(request, caller)
+        async for chunk in self._relay.read(self.cluster, sandbox, request):
+            yield chunk
 
     async def list_files(
         self, request: agent_pb2.ReadLogRequest, caller: Caller
     ) -> agent_pb2.FileList:
         """List a directory of a task's sandbox. Raises MesosPyError."""
-        task = self._authorize_sandbox(request, caller)
-        return await self._relay.list_files(self.cluster, task, request)
+        sandbox = await self._authorize_sandbox(request, caller)
+        return await self._relay.list_files(self.cluster, sandbox, request)
 
-    def _authorize_sandbox(self, request: agent_pb2.ReadLogRequest, caller: Caller) -> Task:
+    async def _authorize_sandbox(
+        self, request: agent_pb2.ReadLogRequest, caller: Caller
+    ) -> Sandbox:
         """Find the request's task, and restrict the request to what the caller may read."""
-        with self._named_task(request.framework_id.value, request.task_id.value, caller) as task:
-            user = self._framework(task.framework_id).user_of(task)
-            caller.require(Action.ACCESS_SANDBOXES, user)
-        reads_all = caller.may_all(Action.ACCESS_SANDBOXES)
+        try:
+            sandbox = self._recent_sandbox(request, caller)
+        except NotFound:
+            if (stored := await self._stored_sandbox(request, caller)) is None:
+                raise
+            if request.follow and not request.launched_time and self.cluster.expected:
+                # The client may be following a later launch, on an agent that is not back yet.
+                raise Unavailable(
+                    "agents are still re-registering; retry, or do not follow"
+                ) from None
+            sandbox = stored
+        else:
+            agent = self.cluster.agents.get(sandbox.agent_id)
+            if agent is None or agent.unreachable is not None:
+                # Its work directory may have returned under a new agent ID.
+                request.launched_time = sandbox.task.launched_time
+                sandbox = await self._stored_sandbox(request, caller) or sandbox
+        user, reads_all = sandbox.task.user, caller.may_all(Action.ACCESS_SANDBOXES)
         request.only_users[:] = [] if reads_all else [user]
         caller.hold(Action.ACCESS_SANDBOXES, ... if reads_all else user)
-        return task
+        return sandbox
+
+    def _recent_sandbox(self, request: agent_pb2.ReadLogRequest, caller: Caller) -> Sandbox:
+        with self._named_task(request.framework_id.value, request.task_id.value, caller) as task:
+            if request.launched_time not in (0, task.launched_wall_s):
+                raise NotFound("task", task.task_id)
+            message = task_message(task)
+            message.user = self._framework(task.framework_id).user_of(task)
+            caller.require(Action.ACCESS_SANDBOXES, message.user)
+        return Sandbox(message, task.agent_id)
+
+    async def _stored_sandbox(
+        self, request: agent_pb2.ReadLogRequest, caller: Caller
+    ) -> Sandbox | None:
+        query = history_pb2.TaskQuery(
+            task_id=request.task_id.value,
+            framework_id=request.framework_id.value,
+            launched_time=request.launched_time,
+        )
+        if (found := await self.history.find(query, caller)) is None:
+            return None
+        sandbox = Sandbox(*found)
+        caller.require(Action.ACCESS_SANDBOXES, sandbox.task.user)
+        return sandbox
 
     # --- Queries ---------------------------------------------------------------------------------
 
@@ -221,6 +266,14 @@ class OperatorService(operator_pb2_grpc.OperatorServiceServicer):
         return self.snapshots.tasks(
             wanted.framework_id.value, wanted.task_id.value, Visibility(caller)
         )
+
+    async def get_task_history(self, call: op.Call, caller: Caller) -> op.Response:
+        found = await self.history.tasks(call.get_task_history, caller)
+        return op.Response(type=op.Response.GET_TASK_HISTORY, get_task_history=found)
+
+    async def get_usage_report(self, call: op.Call, caller: Caller) -> op.Response:
+        report = await self.history.usage(call.get_usage_report, caller)
+        return op.Response(type=op.Response.GET_USAGE_REPORT, get_usage_report=report)
 
     def get_operations(self, _: op.Call, caller: Caller) -> op.Response:
         c, view = self.cluster, Visibility(caller)
@@ -572,6 +625,18 @@ CALLS: Final[Mapping[int, CallSpec]] = {
         mutates=False,
         payload_optional=True,
         large=True,
+    ),
+    op.Call.GET_TASK_HISTORY: CallSpec(
+        OperatorService.get_task_history,
+        requires=permissions.filtered,
+        mutates=False,
+        payload_optional=True,
+    ),
+    op.Call.GET_USAGE_REPORT: CallSpec(
+        OperatorService.get_usage_report,
+        requires=permissions.filtered,
+        mutates=False,
+        payload_optional=True,
     ),
     op.Call.GET_ROLES: CallSpec(
         lambda service, _, caller: service.roles.get_roles(Visibility(caller)),

@@ -17,7 +17,15 @@ from mesos_py.errors import NotFound
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import MILLI
 
-STATES: Final = ("active", "deactivated", "draining", "drained", "disconnected", "unreachable")
+STATES: Final = (
+    "active",
+    "unhealthy",
+    "deactivated",
+    "draining",
+    "drained",
+    "disconnected",
+    "unreachable",
+)
 METRICS: Final = ("cpus", "mem", "cpus_used", "mem_used")
 # Larger clusters show several agents per cell.
 MAX_CELLS: Final = 400
@@ -31,7 +39,14 @@ def state_of(agent: Agent) -> str:
         return "draining" if agent.draining else "drained"
     if agent.link is None or agent.leaving:
         return "disconnected"
-    return "deactivated" if agent.deactivated else "active"
+    if agent.deactivated:
+        return "deactivated"
+    return "unhealthy" if agent.problems else "active"
+
+
+def problems_of(agent: Agent) -> dict[str, str]:
+    """Return the failing health checks. Those of a disconnected agent are out of date."""
+    return agent.problems if agent.connected else {}
 
 
 def _allocated(c: Cluster, agent: Agent, name: str) -> int:
@@ -63,6 +78,8 @@ def _filter(query: Query) -> Callable[[Sequence[Agent]], Sequence[Agent]]:
     def matching(some: Sequence[Agent]) -> Sequence[Agent]:
         if state == "inactive":
             some = [each for each in some if state_of(each) != "active"]
+        elif state == "unhealthy":
+            some = list(filter(problems_of, some))
         elif state:
             some = [each for each in some if state_of(each) == state]
         return [each for each in some if search in text(each)] if search else some
@@ -81,6 +98,7 @@ def _row(c: Cluster, agent: Agent) -> Json:
         "name": agent_name(agent.host.hostname),
         "state": state_of(agent),
         "why_inactive": agent.why_inactive,
+        "problems": list(problems_of(agent).items()),
         "tasks": len(agent.tasks),
         "total": amounts(total),
         "allocated": amounts({name: _allocated(c, agent, name) for name in total}),

@@ -21,7 +21,7 @@ TIMEOUT_S: Final = 10.0
 
 def read_request(query: Query, path: str) -> agent_pb2.ReadLogRequest:
     """Build the request for a `path` in the sandbox of the query's `framework` and `task`."""
-    request = agent_pb2.ReadLogRequest(path=path)
+    request = agent_pb2.ReadLogRequest(path=path, launched_time=query.time("launched"))
     request.framework_id.value = query.required("framework")
     request.task_id.value = query.required("task")
     return request

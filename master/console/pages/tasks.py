@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Final
 
+from master.api.operator.convert import task_message
+from master.console.pages import task_history
 from master.console.pages.names import agent_ref, amounts, find_framework, framework_ref
 from master.console.paging import Json, Listing, Query
 from master.core import explain
@@ -22,6 +24,7 @@ from mesos_py.model.task_states import (
     short_name,
 )
 from mesos_py.policy import is_under
+from mesos_py.resources import Resources
 from mesos_py.v1 import types_pb2 as pb
 
 STATES: Final = {
@@ -96,30 +99,49 @@ def _count(framework: Framework) -> int:
     return len(framework.tasks) + len(framework.unreachable_tasks) + len(framework.completed_tasks)
 
 
+async def history(query: Query) -> Json:
+    """List the durable history, with the filters of `tasks`."""
+    return await task_history.page(query, STATES.get(query.choice("state", STATES), ()))
+
+
 async def task(query: Query) -> Json:
-    """Describe one task and its status history."""
+    """Describe one task and its status history. `launched` selects one launch of a reused ID."""
+    try:
+        return _recent_task(query)
+    except NotFound as unknown:
+        record = await task_history.find(query, unknown)
+    return task_history.row(query.cluster, record) | _details(record.task)
+
+
+def _recent_task(query: Query) -> Json:
     c, framework_id, task_id = query.cluster, query.required("framework"), query.required("id")
     framework = find_framework(c, framework_id)
     if framework is None or not query.view.framework(framework.info):
         raise NotFound("framework", framework_id)
     found = query.operator.find_task(framework_id, task_id, query.view.caller)
-    if not query.view.task(framework, found):
+    is_selected = query.time("launched") in (0, found.launched_wall_s, found.ended_wall_s)
+    if not (is_selected and query.view.task(framework, found)):
         raise NotFound("task", task_id)
-    extras = found.extras or pb.Task()
     notices = [
         {"deadline": each.deadline_wall_s}
         for key in c.revocations.agents.get(found.agent_id, ())
         for each in c.revocations.accounts[key].revocations
         if key.framework_id == framework_id and task_id in each.plan.task_ids
     ]
-    return _row(c, found) | {
-        "user": framework.user_of(found),
-        "executor": found.executor_id,
-        "image": extras.container.docker.image,
-        "all_resources": str(found.resources),
-        "labels": [[each.key, each.value] for each in extras.labels.labels],
-        "reclaim": notices[0] if notices else None,
-        "history": [_status(each) for each in found.statuses],
+    message = task_message(found)
+    message.user = framework.user_of(found)
+    return _row(c, found) | _details(message) | {"reclaim": notices[0] if notices else None}
+
+
+def _details(task: pb.Task) -> Json:
+    return {
+        "user": task.user,
+        "executor": task.executor_id.value or None,
+        "image": task.container.docker.image,
+        "all_resources": str(Resources.from_proto("resources", task.resources)),
+        "labels": [[each.key, each.value] for each in task.labels.labels],
+        "reclaim": None,
+        "history": [_status(each) for each in task.statuses],
     }
 
 

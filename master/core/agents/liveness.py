@@ -243,6 +243,10 @@ def mark_unreachable(c: Cluster, agent: Agent, why: str, since: Now, now: Now) -
         del framework.tasks[task.task_id]
         task.state = TASK_UNREACHABLE
         c.add_unreachable_task(framework, task)
+        task.released_wall_s = now.wall_s
+        if c.archive is not None:
+            # No later leader learns of the task unless its agent returns.
+            c.archive.add_task(framework, task, now.wall_s)
         if len(framework.unreachable_tasks) > c.options.max_unreachable_tasks:
             oldest = next(iter(framework.unreachable_tasks.values()))
             c.complete(framework, oldest, now)
@@ -343,7 +347,8 @@ def _detach(c: Cluster, agent: Agent, why: str, now: Now) -> list[tuple[Framewor
             lost.append((framework, task))
     agent.tasks.clear()
     for framework_id, executor_id in agent.executors:
-        del c.frameworks[framework_id].executors[agent_id, executor_id]
+        framework = c.frameworks[framework_id]
+        c.archive_executor(framework, framework.executors.pop((agent_id, executor_id)), now)
     agent.executors.clear()
     _broadcast_failure(c, agent)
     return lost
@@ -402,6 +407,7 @@ def executor_exited(
             c.drop("unknown-executor-exited", executor=executor_id, agent=agent.agent_id)
         return
     c.release(agent.agent_id, executor.holder, now)
+    c.archive_executor(framework, executor, now)
     failure = sched.Event.Failure(
         agent_id=pb.AgentID(value=agent.agent_id),
         executor_id=call.executor_id,

@@ -35,6 +35,9 @@ class Report:
     not_done: dict[bytes, str] = field(default_factory=dict)
     # By executor: the owners that differ from those in `frameworks`.
     owners: dict[Key, Owner] = field(default_factory=dict)
+    # By executor: its launch time and role. Older agents do not report them.
+    launches: dict[Key, tuple[float, str]] = field(default_factory=dict)
+    has_history: bool | None = None
 
     def owner_of(self, container: Key) -> Owner | None:
         """Return the framework's user and principal at the container's launch, if reported."""
@@ -81,6 +84,10 @@ def parse_report(call: agent_pb2.Call.Register, amount: Resources) -> Report:
     for owner in call.owners[:]:
         key = (owner.framework_id.value, owner.executor_id.value)
         report.owners[key] = Owner(owner.user, owner.principal)
+    for launch in call.executor_launches[:]:
+        key = (launch.framework_id.value, launch.executor_id.value)
+        report.launches[key] = (launch.launched_time, launch.role)
+    report.has_history = call.has_history if call.HasField("has_history") else None
     report.operations = call.operations[:]
     for operation in call.not_done[:]:
         report.not_done[operation.uuid.value] = shortened(operation.latest_status.message)

@@ -9,7 +9,7 @@ from __future__ import annotations
 import math
 
 from master.core.agents import ownership
-from master.core.agents.report import Key, Report, container_of
+from master.core.agents.report import Report, container_of
 from master.core.frameworks.framework_lifecycle import failover_s, send_shutdown
 from master.core.offers import operation_status
 from master.core.state.cluster import Cluster
@@ -42,7 +42,7 @@ def charges(
 ) -> dict[Holder, Resources]:
     """Compute the agent's allocations after registration, without changing state."""
     charged: dict[Holder, Resources] = {}
-    role_of: dict[Key, str] = {}
+    role_of = {key: role for key, (_, role) in report.launches.items()}
     for (framework_id, task_id), (item, resources) in report.tasks.items():
         known = _known_task(c, agent_id, framework_id, task_id)
         short = item.short
@@ -55,7 +55,7 @@ def charges(
             role = lingers.role if lingers is not None else item.allocation_role or "*"
             short = lingers.short if lingers is not None else short
         if item.executor_id.value:
-            role_of[framework_id, item.executor_id.value] = role
+            role_of.setdefault((framework_id, item.executor_id.value), role)
         if not is_terminal(item.state):
             charged[Holder(framework_id, role, "task", task_id, short)] = resources
     for (framework_id, executor_id), (_, resources) in report.executors.items():
@@ -123,7 +123,7 @@ def merge_report(c: Cluster, agent: Agent, report: Report, announce: bool, now: 
             c.linger(agent.agent_id, Holder(framework_id, "*", "executor", executor_id))
     for framework_id in sorted(ended):
         send_shutdown(c, agent, framework_id)
-    _merge_executors(c, agent, report, held)
+    _merge_executors(c, agent, report, held, now)
     for (framework_id, task_id), (item, _) in report.tasks.items():
         framework = c.frameworks.get(framework_id)
         if framework is None:
@@ -139,6 +139,9 @@ def merge_report(c: Cluster, agent: Agent, report: Report, announce: bool, now: 
     if announce:
         _mark_unreported_gone(c, agent, now)
     _reconcile_missing(c, agent, report, now)
+    agent.has_history = report.has_history
+    if c.archive is not None:
+        c.archive.agent_registered(agent)
 
 
 def _merge_frameworks(c: Cluster, agent: Agent, report: Report, now: Now) -> None:
@@ -184,7 +187,7 @@ def _merge_frameworks(c: Cluster, agent: Agent, report: Report, now: Now) -> Non
 
 
 def _merge_executors(
-    c: Cluster, agent: Agent, report: Report, held: dict[tuple[str, str, str], Holder]
+    c: Cluster, agent: Agent, report: Report, held: dict[tuple[str, str, str], Holder], now: Now
 ) -> None:
     for (framework_id, executor_id), (info, resources) in report.executors.items():
         framework = c.frameworks.get(framework_id)
@@ -201,6 +204,7 @@ def _merge_executors(
                 redacted(info),
                 resources,
                 report.earlier_user((framework_id, executor_id), framework.info.user),
+                report.launches.get((framework_id, executor_id), (now.wall_s,))[0],
             )
         executor = framework.executors[agent.agent_id, executor_id]
         charged = c.ledger.allocation(agent.agent_id, executor.holder)
@@ -209,7 +213,7 @@ def _merge_executors(
     for framework_id, executor_id in sorted(agent.executors - report.executors.keys()):
         agent.executors.discard((framework_id, executor_id))
         framework = c.frameworks[framework_id]
-        del framework.executors[agent.agent_id, executor_id]
+        c.archive_executor(framework, framework.executors.pop((agent.agent_id, executor_id)), now)
         failure = sched.Event.Failure(
             agent_id=pb.AgentID(value=agent.agent_id),
             executor_id=pb.ExecutorID(value=executor_id),
@@ -267,7 +271,9 @@ def _merge_task(
         task.update_state = item.status_update_state
         task.update_uuid = item.status_update_uuid
     if is_terminal(task.state):
+        task.released_wall_s = task.released_wall_s or now.wall_s
         return
+    task.released_wall_s = None
     if announce or returned:
         status = master_updates.master_status(
             task_id,

@@ -490,6 +490,7 @@ def remove(c: Cluster, framework: Framework, why: str, now: Now) -> None:
         # An executor without resources still keeps the agent from being drained.
         c.linger(executor.agent_id, executor.holder)
         c.agents[executor.agent_id].executors.discard((framework_id, executor.executor_id))
+        c.archive_executor(framework, executor, now)
     framework.executors.clear()
     operation_status.forget_framework(c, framework, now)
     framework.requests = []

@@ -108,6 +108,7 @@ def apply(
             )
     if newest in TERMINAL:
         task.kill_pending = False
+        task.released_wall_s = task.released_wall_s or now.wall_s
         # The processes have exited, even if the state transition was rejected.
         c.release(task.agent_id, task.holder, now)
     if task.update_state is None or (task.update_state, state) in _TRANSITIONS:

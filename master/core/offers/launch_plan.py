@@ -45,6 +45,8 @@ class AgentCommand:
     operation: pb.Offer.Operation | None = None
     infos: list[pb.TaskInfo] = field(default_factory=list)
     new_executors: list[str] = field(default_factory=list)
+    # The wall time that its tasks and executors share as their launch time.
+    launched_s: float = 0.0
 
 
 @dataclass(slots=True)
@@ -216,7 +218,11 @@ class LaunchPlan:
     def _include(self, valid: ValidTask, command: AgentCommand) -> None:
         info, task, executor = valid.info, valid.task, valid.executor
         self.remaining = self._remaining_after(valid.needed)
+        task.launched_wall_s = command.launched_s = (
+            command.launched_s or task.launched_wall_s or 0.0
+        )
         if executor is not None:
+            executor.launched_wall_s = command.launched_s
             self.executors[executor.executor_id] = executor
             command.new_executors.append(executor.executor_id)
             if executor.resources:
@@ -301,7 +307,11 @@ def launch(c: Cluster, plan: LaunchPlan) -> None:
             described = described or command.operation.HasField("id")
         elif command.infos and plan.agent.link is not None:
             event = encoded_events.run_tasks(
-                plan.framework.encoded_info, command.infos, command.new_executors, command.group
+                plan.framework.encoded_info,
+                command.infos,
+                command.new_executors,
+                command.group,
+                command.launched_s,
             )
             c.encoded.encoded_to_agent(plan.agent.link, event)
 

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from master.core.state.address_index import AddressIndex
+from master.core.state.archive import Archive
 from master.core.state.cluster_view import TenantLedger
 from master.core.state.ledger import Holder
 from master.core.state.machines import Machines
@@ -17,6 +18,7 @@ from master.core.state.plans import Plans
 from master.core.state.records import (
     Admission,
     Agent,
+    Executor,
     ExpectedAgent,
     Framework,
     GuaranteeThrottle,
@@ -201,6 +203,8 @@ class Cluster:
         self.allocation = AllocationClock()
         # None while the event stream has no subscribers.
         self.observer: Observer | None = None
+        # None if the master keeps no durable history.
+        self.archive: Archive | None = None
 
     def caller(self, link: int) -> Caller:
         """Return the peer of a link. Links that the shell did not introduce are unrestricted."""
@@ -462,6 +466,13 @@ class Cluster:
         if task.ended_wall_s is None:
             task.ended_wall_s = now.wall_s
         framework.completed_tasks.append(task)
+        if self.archive is not None:
+            self.archive.add_task(framework, task, now.wall_s)
+
+    def archive_executor(self, framework: Framework, executor: Executor, now: Now) -> None:
+        """Record the end of an executor's own allocation."""
+        if self.archive is not None and executor.resources:
+            self.archive.add_executor(framework, executor, now.wall_s)
 
     def retire(self, framework: Framework) -> None:
         """Move a removed framework to the bounded history."""

@@ -7,6 +7,7 @@ except for the order of fields.
 
 from __future__ import annotations
 
+import struct
 from collections.abc import Iterable
 from typing import Final
 
@@ -96,16 +97,24 @@ _RUN_TASKS_TYPE: Final = _AgentEvent(type=_AgentEvent.RUN_TASKS).SerializeToStri
 _RUN_TASKS: Final = Field(_AgentEvent.RUN_TASKS_FIELD_NUMBER)
 _RUN_FRAMEWORK: Final = Field(_AgentEvent.RunTasks.FRAMEWORK_INFO_FIELD_NUMBER)
 _RUN_TASK: Final = Field(_AgentEvent.RunTasks.TASKS_FIELD_NUMBER)
+_DOUBLE: Final = struct.Struct("<d")
+_RUN_TIME: Final = _AgentEvent.RunTasks(launched_time=1).SerializeToString()[: -_DOUBLE.size]
 
 
 def run_tasks(
-    framework_info: bytes, tasks: Iterable[pb.TaskInfo], new_executors: list[str], group: bool
+    framework_info: bytes,
+    tasks: Iterable[pb.TaskInfo],
+    new_executors: list[str],
+    group: bool,
+    launched_s: float,
 ) -> bytes:
     """Encode an agent's RUN_TASKS event, given the serialized FrameworkInfo."""
     parts = [_RUN_FRAMEWORK[len(framework_info)], framework_info]
     for task in tasks:
         data = task.SerializeToString()
         parts += _RUN_TASK[len(data)], data
+    if launched_s:
+        parts += _RUN_TIME, _DOUBLE.pack(launched_s)
     if new_executors or group:
         executors = [pb.ExecutorID(value=executor_id) for executor_id in new_executors]
         parts.append(_AgentEvent.RunTasks(new_executors=executors, group=group).SerializeToString())

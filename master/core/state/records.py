@@ -77,6 +77,8 @@ class Task:
     kill_pending: bool = False
     pending_kill: pb.KillPolicy | None = None
     kill_cause: KillCause | None = None
+    # When it ended or became unreachable. Unlike `ended_wall_s`, it is on the master's clock.
+    released_wall_s: float | None = None
 
     @property
     def holder(self) -> Holder:
@@ -121,7 +123,12 @@ def cost_of(info: pb.TaskInfo | pb.Task) -> float | None:
 def extras_of(info: pb.TaskInfo | pb.Task, user: str) -> pb.Task | None:
     """Extract rarely set task fields, such as labels, without secrets. Return None if empty."""
     given = [name for name in _EXTRA_FIELDS if info.HasField(name)]
-    if not given and not user and not info.limits:
+    is_member = (
+        info.default_executor
+        if isinstance(info, pb.Task)
+        else info.executor.type == pb.ExecutorInfo.DEFAULT
+    )
+    if not given and not user and not info.limits and not is_member:
         return None
     extras = pb.Task()
     for name in given:
@@ -129,6 +136,8 @@ def extras_of(info: pb.TaskInfo | pb.Task, user: str) -> pb.Task | None:
     redact(extras)
     if user:
         extras.user = user
+    if is_member:
+        extras.default_executor = True
     for name, limit in info.limits.items():
         extras.limits[name].CopyFrom(limit)
     return extras if extras.ByteSize() else None
@@ -146,6 +155,7 @@ class Executor:
     resources: Resources
     # Set if the framework had another user when it launched the executor.
     user: str = ""
+    launched_wall_s: float = 0.0
 
     @property
     def holder(self) -> Holder:
@@ -476,6 +486,8 @@ class Agent:
     origin: str = ""
     # Other processes that claimed its ID: instance -> value of `round_trips` at that time.
     rivals: dict[str, int] = field(default_factory=dict)
+    # As in its last REGISTER call; None if it keeps no task history.
+    has_history: bool | None = None
     # Its failing health checks: name -> message.
     problems: dict[str, str] = field(default_factory=dict)
     # The cores and MB that its containers used at its last ping reply.

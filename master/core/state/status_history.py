@@ -23,10 +23,10 @@ class StatusHistory:
     keeps its whole batch alive. Each access returns a new copy.
     """
 
-    __slots__ = ("_last", "_raw")
+    __slots__ = ("_last", "raw")
 
     def __init__(self) -> None:
-        self._raw: tuple[bytes, ...] = ()
+        self.raw: tuple[bytes, ...] = ()
         self._last = -1
 
     def keep(self, status: pb.TaskStatus, raw: bytes | None = None) -> bool:
@@ -44,21 +44,21 @@ class StatusHistory:
         kind: int = status.state
         if status.reason in _CHECK_REASONS:
             kind = ~kind
-        kept = self._raw
+        kept = self.raw
         if kept and self._last == kind:
-            self._raw = (*kept[:-1], raw)
+            self.raw = (*kept[:-1], raw)
             return False
         # Bounded, because a task can become unreachable and return repeatedly.
         if len(kept) >= MAX_STATUSES:
             kept = kept[:1] + kept[2:]
-        self._last, self._raw = kind, (*kept, raw)
+        self._last, self.raw = kind, (*kept, raw)
         return True
 
     def __len__(self) -> int:
-        return len(self._raw)
+        return len(self.raw)
 
     def __getitem__(self, index: int) -> pb.TaskStatus:
-        return pb.TaskStatus.FromString(self._raw[index])
+        return pb.TaskStatus.FromString(self.raw[index])
 
     def __iter__(self) -> Iterator[pb.TaskStatus]:
-        return map(pb.TaskStatus.FromString, self._raw)
+        return map(pb.TaskStatus.FromString, self.raw)

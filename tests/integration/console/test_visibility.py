@@ -21,6 +21,7 @@ def test_acls_hide_framework_and_role_data_from_a_guest_on_every_console_page(tm
         cluster.operator.apply_plan(plan_text(consumers))
         admin = {"identity": cluster.identity("admin")}
         with Framework(cluster.address, "hidden", roles=["hidden"], driver=admin) as framework:
+            framework.run("true", task_id="ended", name="hidden")
             for task_id in ("t1", "t2"):
                 framework.run(
                     "echo hidden | tee hidden; sleep 600", task_id=task_id, name="hidden", cpus=1

@@ -128,6 +128,8 @@ def operator_calls(agent, spare, framework, task):
         "MARK_AGENT_GONE": (DENIED, spare),
         "KILL_TASK": (UNKNOWN, {**framework, **task}),
         "TEARDOWN": (UNKNOWN, framework),
+        "GET_TASK_HISTORY": (FILTERED, None),
+        "GET_USAGE_REPORT": (OPEN, None),
     }
 
 

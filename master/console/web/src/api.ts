@@ -103,7 +103,12 @@ export interface Live<T> {
 }
 
 /** Poll a page of the console API. */
-export function useLive<T>(name: string, params: Params = {}, timeoutMs?: number): Live<T> {
+export function useLive<T>(
+  name: string,
+  params: Params = {},
+  timeoutMs?: number,
+  pollMs = POLL_MS,
+): Live<T> {
   const [state, setState] = useState<Live<T>>({});
   // A layout effect sends the first request without waiting for the page to be painted.
   useLayoutEffect(
@@ -117,7 +122,7 @@ export function useLive<T>(name: string, params: Params = {}, timeoutMs?: number
           if (isCurrent())
             setState((old) => ({ data: error.isOutage ? old.data : undefined, error }));
         }
-      }, POLL_MS),
+      }, pollMs),
     [name, query(params), reloads.use()],
   );
   return state;

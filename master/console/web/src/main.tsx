@@ -135,7 +135,7 @@ function App() {
   const { page, params } = route.use();
   const [help, setHelp] = useState(false);
   const main = useRef<HTMLElement>(null);
-  const key = [page, params.id, params.framework, params.name].join(" ");
+  const key = [page, params.id, params.framework, params.name, params.launched].join(" ");
   useShortcuts(() => setHelp(true));
   useLeader(error, session?.leader ?? "", session?.masters ?? []);
   useEffect(() => session && setMasterTime(session.time), [session]);

@@ -39,6 +39,7 @@ export interface Session {
 export interface Agent extends Ref {
   state: string;
   why_inactive: string;
+  problems: [check: string, message: string][];
   tasks: number;
   total: Amounts;
   allocated: Amounts;

@@ -51,8 +51,9 @@ def command(
 ) -> int:
     """Print the output of TASK (a name, id or id prefix).
 
-    Output of a terminated task is available until its agent removes the sandbox. The bytes are
-    written unchanged to stdout, even with --stderr.
+    Output of a terminated task is available until its agent removes the sandbox. If a framework
+    has reused the id, the latest launch is shown. The bytes are written unchanged to stdout,
+    even with --stderr.
     """
     from mesos_py.cli import find
 
@@ -60,7 +61,7 @@ def command(
         raise InvalidValue("--tail", lines, "cannot be given together with --bytes")
     if from_stderr and path is not None:
         raise InvalidValue("--file", path, "cannot be given together with --stderr")
-    found = find.task(client, task, framework)
+    found = find.task_or_ended(client, task, framework)
     name = path or ("stderr" if from_stderr else "stdout")
     offset = 0
     if lines is not None:

@@ -8,17 +8,22 @@ from typing import TYPE_CHECKING
 
 import click
 
+from mesos_py.base.exit_codes import Exit
 from mesos_py.cli import completers, output
 from mesos_py.cli.names import short_ids
-from mesos_py.cli.options import json_option, with_master
+from mesos_py.cli.options import DURATION, json_option, with_master
 from mesos_py.cli.output import Column, Row
 from mesos_py.cli.summaries import SUMMARIES
-from mesos_py.errors import InvalidValue
+from mesos_py.errors import InvalidValue, NotFound
 
 if TYPE_CHECKING:
     from mesos_py.operator import OperatorClient
+    from mesos_py.v1.types_pb2 import TaskState
 
 _PREFIX = "TASK_"
+# The number of tasks read from the history without --limit.
+RECENT_LIMIT = 1000
+SINCE_LIMIT = 100_000
 
 
 @click.command(short_help=SUMMARIES["tasks"])
@@ -46,6 +51,19 @@ _PREFIX = "TASK_"
     default=None,
     help="Include or exclude terminated tasks.  [default: active]",
 )
+@click.option(
+    "--since",
+    "since_s",
+    type=DURATION,
+    help="Only tasks that were active within this time, such as 2d. Implies --all.",
+)
+@click.option(
+    "--limit",
+    type=click.IntRange(min=1),
+    metavar="N",
+    help="Maximum number of terminated tasks. Implies --all.  "
+    f"[default: {RECENT_LIMIT} from the history, or {SINCE_LIMIT} with --since]",
+)
 @json_option
 @with_master
 def command(
@@ -55,45 +73,84 @@ def command(
     agent: str | None,
     states: str | None,
     everything: bool | None,
+    since_s: float | None,
+    limit: int | None,
     as_json: bool,
-) -> None:
-    """List active tasks, or all tasks with --all.
+) -> int:
+    """List active tasks, or also recently terminated ones with --all.
 
-    The master keeps a limited history of terminated tasks.
+    With --since, list every task that was active in that period. If the history lacks part of it,
+    or --limit omits tasks, the command says why and exits with status 5.
     """
-    from mesos_py.cli import find, rows
-    from mesos_py.model.task_states import TERMINAL
+    from mesos_py.cli import find, history, rows
+    from mesos_py.model.history_records import launch_key
+    from mesos_py.model.task_states import TASK_UNREACHABLE, TERMINAL
+    from mesos_py.v1 import history_pb2
 
     wanted = _states(states)
-    framework_id = find.framework(client, framework).id.value if framework else None
-    agent_id = find.agent(client, agent) if agent else None
-    found = client.tasks(framework_id)
-    with_ended = everything if everything is not None else wanted is not None
+    is_exact = since_s is not None or limit is not None
+    if is_exact and everything is False:
+        raise InvalidValue("--active", "true", "cannot be given together with --since or --limit")
+    with_ended = everything if everything is not None else is_exact or wanted is not None
+    agent_id = _agent_id(client, agent, with_ended) if agent else None
+    since = history.ago("--since", since_s) if since_s is not None else 0.0
+    query = history_pb2.TaskQuery(since=since, agent_id=agent_id or "", states=wanted)
+    stored = history_pb2.Tasks()
+    if with_ended and (wanted is None or wanted & {*TERMINAL, TASK_UNREACHABLE}):
+        # Read in this order, so that a task that ends in between is not missed.
+        found = find.framework_tasks(client, framework, query)
+        stored = history.read(client, query, limit or (SINCE_LIMIT if since_s else RECENT_LIMIT))
+        known = set(map(launch_key, found))
+        found += (each.task for each in stored.records[::-1] if launch_key(each.task) not in known)
+        found.sort(key=lambda each: each.ended_time)
+    else:
+        found = client.tasks(find.framework(client, framework).id.value if framework else None)
     listed = [
         rows.task_row(each)
         for each in found
-        if (with_ended or each.state not in TERMINAL)
+        if (each.state not in TERMINAL or (with_ended and (each.ended_time or since) >= since))
         and (wanted is None or each.state in wanted)
         and (agent_id is None or each.agent_id.value == agent_id)
     ]
+    ended = [row for row in listed if row["ended"]]
+    omitted = max(0, len(ended) - limit) if limit else 0
+    if omitted:
+        listed = [row for row in listed if not row["ended"]] + ended[omitted:]
     hint = "no tasks"
     if found:
-        narrowed = wanted is not None or agent_id is not None
+        narrowed = with_ended or wanted is not None or agent_id is not None
         hint = (
             "no matching tasks"
             if narrowed
             else "no active tasks (use --all to include terminated ones)"
         )
     output.show(listed, columns(listed, time.time()), as_json=as_json, empty=hint)
+    if omitted or stored.next_page:
+        stored.coverage.gaps.append("older tasks match too; raise --limit to list them")
+    history.report("tasks", stored.coverage)
+    return Exit.INCOMPLETE if is_exact and stored.coverage.gaps else Exit.OK
 
 
-def _states(text: str | None) -> set[int] | None:
+def _agent_id(client: OperatorClient, text: str, with_ended: bool) -> str:
+    """Resolve --agent. Only the history knows the ID of an agent that has left."""
+    from mesos_py.cli import find, history
+    from mesos_py.v1.history_pb2 import TaskQuery
+
+    try:
+        return find.agent(client, text)
+    except NotFound:
+        if with_ended and history.read(client, TaskQuery(agent_id=text), 1).records:
+            return text
+        raise
+
+
+def _states(text: str | None) -> set[TaskState.ValueType] | None:
     from mesos_py.v1.types_pb2 import TaskState
 
     if text is None:
         return None
     known = TaskState.keys()
-    wanted: set[int] = set()
+    wanted: set[TaskState.ValueType] = set()
     for word in text.split(","):
         name = _PREFIX + word.strip().upper().removeprefix(_PREFIX)
         if name not in known:

@@ -15,7 +15,7 @@ import {
   Time,
 } from "../components/basics";
 import { Action, Field } from "../components/dialog";
-import { PagedTable, useListParams, type Column } from "../components/table";
+import { PagedTable, Table, useListParams, type Column } from "../components/table";
 import { amounts, number, percent, plural } from "../format";
 import { href, route } from "../router";
 import type { Agent, Amounts, Page } from "../types";
@@ -58,10 +58,29 @@ export const AGENT_COLUMNS: Column<Agent>[] = [
   { title: "Registered", class: "nowrap", cell: (row) => <Time at={row.registered} /> },
 ];
 
-export const agentNote = (agent: Agent) =>
+const drainNote = (agent: Agent) =>
   agent.state === "draining"
     ? `Waiting for ${plural(agent.tasks, "task")} to end and be acknowledged.`
     : "";
+
+export const agentNote = (agent: Agent) =>
+  [...agent.problems.map(([check, message]) => `${check}: ${message}`), drainNote(agent)]
+    .filter(Boolean)
+    .join("; ");
+
+/** The agents whose health checks fail, or nothing if there are none. */
+export function UnhealthyAgents() {
+  const page = useLive<Page<Agent>>("agents", { state: "unhealthy", limit: 5 }).data;
+  if (!page?.total) return null;
+  return (
+    <Card
+      title="Unhealthy agents"
+      tools={<a href={href("agents", { state: "unhealthy" })}>All {number(page.total)}</a>}
+    >
+      <Table rows={page.rows} columns={AGENT_COLUMNS} rowKey={(row) => row.id} note={agentNote} />
+    </Card>
+  );
+}
 
 function HeatMap() {
   const { params } = route.use();
@@ -146,6 +165,7 @@ export function Agents() {
             ["", "All"],
             ["active", "Active"],
             ["inactive", "Inactive"],
+            ["unhealthy", "Unhealthy"],
             ["draining", "Draining"],
           ]}
         />
@@ -203,7 +223,7 @@ function Actions({ agent }: { agent: Agent }) {
           <p>Its resources are offered again.</p>
         </Action>
       )}
-      {agent.state === "active" && (
+      {["active", "unhealthy"].includes(agent.state) && (
         <Action
           label="Deactivate"
           verb="Deactivate agent"
@@ -238,8 +258,13 @@ export function AgentPage() {
           </Header>
           {agent.why_inactive && (
             <Notice>
-              Nothing is offered here: {agent.why_inactive}. {agentNote(agent)}
+              Nothing is offered here: {agent.why_inactive}. {drainNote(agent)}
             </Notice>
+          )}
+          {agent.problems.length > 0 && (
+            <Card title="Failing health checks">
+              <Facts items={agent.problems} />
+            </Card>
           )}
           <Card>
             <Facts

@@ -5,6 +5,7 @@ import { Waiting } from "../components/explanation";
 import { amount, number, percent } from "../format";
 import { href, route } from "../router";
 import type { Session } from "../types";
+import { UnhealthyAgents } from "./agents";
 
 type Name = "cpus" | "mem";
 type Key = `${Name}_${"total" | "allocated" | "used"}` | "time" | "tasks";
@@ -138,6 +139,7 @@ export function Overview({ session }: { session: Session }) {
                   </Empty>
                 </Card>
               )}
+              {data.now.inactive > 0 && <UnhealthyAgents />}
               <Waiting />
               <div class="columns">
                 <Resource data={data} name="cpus" title="CPUs" />

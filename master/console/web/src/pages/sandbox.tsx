@@ -8,7 +8,7 @@ import { bytes } from "../format";
 import { href, route } from "../router";
 import type { Page } from "../types";
 
-type Where = { framework: string; task: string };
+type Where = { framework: string; task: string; launched?: string };
 
 interface Entry {
   name: string;
@@ -208,7 +208,14 @@ function Directory({
 export function Sandbox({ where }: { where: Where }) {
   const { path = "", file } = route.use().params;
   const link = (path: string, file?: string) =>
-    href("task", { framework: where.framework, id: where.task, tab: "sandbox", path, file });
+    href("task", {
+      framework: where.framework,
+      id: where.task,
+      launched: where.launched,
+      tab: "sandbox",
+      path,
+      file,
+    });
   const parts = path ? path.split("/") : [];
   const full = [...parts, file].join("/");
   return (

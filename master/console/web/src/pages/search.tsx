@@ -7,7 +7,7 @@ import type { Page } from "../types";
 import { AGENT_COLUMNS } from "./agents";
 import { FRAMEWORK_COLUMNS } from "./frameworks";
 import { ROLE_COLUMNS } from "./roles";
-import { TASK_COLUMNS } from "./tasks";
+import { HistoryTable, TASK_COLUMNS } from "./tasks";
 
 function Results<Row>(props: { title: string; columns: Column<Row>[]; params: Params }) {
   const name = props.title.toLowerCase();
@@ -44,6 +44,9 @@ export function SearchPage() {
           <Results title="Frameworks" columns={FRAMEWORK_COLUMNS} params={{ q, state: "all" }} />
           <Results title="Agents" columns={AGENT_COLUMNS} params={{ q }} />
           <Results title="Roles" columns={ROLE_COLUMNS} params={{ q }} />
+          <Card title="Task history">
+            <HistoryTable key={q} filter={{ q, limit: 5 }} />
+          </Card>
         </>
       ) : (
         <Card>

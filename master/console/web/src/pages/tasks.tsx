@@ -1,3 +1,4 @@
+import { useState } from "preact/hooks";
 import { call, useLive } from "../api";
 import {
   AgentLink,
@@ -42,12 +43,20 @@ interface Details extends Task {
 const runTime = (task: Task) =>
   task.started ? duration((task.ended ?? now()) - task.started) : "–";
 
+// A framework can reuse the ID of a task that has ended.
+const taskHref = (task: Task) =>
+  href("task", {
+    framework: task.framework.id,
+    id: task.id,
+    launched: task.active ? "" : (task.started ?? task.ended ?? ""),
+  });
+
 export const TASK_COLUMNS: Column<Task>[] = [
   {
     title: "Task",
     sort: "name",
     cell: (row) => (
-      <a href={href("task", { framework: row.framework.id, id: row.id })} title={row.id}>
+      <a href={taskHref(row)} title={row.id}>
         {row.name}
       </a>
     ),
@@ -76,6 +85,14 @@ const Filters = () => (
   <div class="actions">
     <Search label="Search tasks" />
     <Choice
+      name="from"
+      label="Period"
+      options={[
+        ["", "Recent"],
+        ["history", "History"],
+      ]}
+    />
+    <Choice
       name="state"
       label="State"
       options={[
@@ -90,7 +107,63 @@ const Filters = () => (
   </div>
 );
 
+// A filter can make the master scan the whole history.
+const HISTORY_POLL_MS = 30_000;
+
+export function HistoryTable({ filter }: { filter: Params }) {
+  const [pages, setPages] = useState<string[]>([]);
+  const live = useLive<{ rows: Task[]; next: string; notices: string[] }>(
+    "task-history",
+    { ...filter, page: pages[0] },
+    HISTORY_POLL_MS,
+    HISTORY_POLL_MS,
+  );
+  return (
+    <Loaded live={live}>
+      {({ rows, next, notices }) => (
+        <>
+          {notices.map((text) => (
+            <Notice>Tasks may be missing: {text}.</Notice>
+          ))}
+          {rows.length ? (
+            <Table rows={rows} columns={TASK_COLUMNS} note={(row) => row.note} />
+          ) : (
+            <Empty title="No ended tasks match">
+              Search the history by ID, whole name or ID prefix.
+            </Empty>
+          )}
+          {(next || pages.length > 0) && (
+            <div class="pager">
+              <span>Page {pages.length + 1}</span>
+              <button
+                type="button"
+                disabled={!pages.length}
+                onClick={() => setPages(pages.slice(1))}
+              >
+                Newer
+              </button>
+              <button
+                type="button"
+                disabled={!next || next === pages[0]}
+                onClick={() => setPages([next, ...pages])}
+              >
+                Older
+              </button>
+            </div>
+          )}
+        </>
+      )}
+    </Loaded>
+  );
+}
+
 function TaskTable({ filter }: { filter: Params }) {
+  const { from, q, state } = route.use().params;
+  if (from !== "history") return <RecentTable filter={filter} />;
+  return <HistoryTable key={`${state} ${q}`} filter={{ ...filter, q, state }} />;
+}
+
+function RecentTable({ filter }: { filter: Params }) {
   const live = useLive<Page<Task>>("tasks", {
     ...useListParams(),
     state: route.use().params.state,
@@ -107,7 +180,7 @@ function TaskTable({ filter }: { filter: Params }) {
           note={(row) => row.note}
           empty={
             <Empty title="No tasks">
-              Try <code>mesos-py run -- echo hello</code>.
+              Try <code>mesos-py run -- echo hello</code>. Earlier tasks are under History.
             </Empty>
           }
         />
@@ -185,14 +258,14 @@ const Summary = ({ task }: { task: Details }) => (
 );
 
 export function TaskPage() {
-  const { framework = "", id = "", tab } = route.use().params;
-  const where = { framework, task: id };
+  const { framework = "", id = "", launched, tab } = route.use().params;
+  const where = { framework, task: id, launched };
   async function kill() {
     await call("KILL_TASK", { framework_id: { value: framework }, task_id: { value: id } });
     return "The task is being killed.";
   }
   return (
-    <Loaded live={useLive<Details>("task", { framework, id })}>
+    <Loaded live={useLive<Details>("task", { framework, id, launched })}>
       {(task) => (
         <>
           <Header title={task.name} parent={["tasks", "Tasks"]} state={task.state}>

@@ -102,7 +102,7 @@ def valid(ids: list[str]) -> list[op.Call]:
             *(("framework_id", framework_id), ("agent_id", agent_id), ("schedule", SCHEDULE)),
             *(("task_id", pb.TaskID(value="t1")), ("volume", VOLUME), ("addition", DISK)),
         ):
-            if key in fields:
+            if key in fields and fields[key].message_type is not None:
                 getattr(member, key).CopyFrom(value)
         for key, values in (
             *(("machines", MACHINES), ("resources", [RESERVED]), ("weight_infos", WEIGHTS)),

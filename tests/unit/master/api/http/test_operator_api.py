@@ -116,6 +116,9 @@ async def test_every_get_call_returns_a_response_of_its_own_type(master):
     assert len(kinds) > 15
     for kind in kinds:
         status, answer = await master.call(kind)
+        if kind == "GET_USAGE_REPORT":
+            assert (status, "--work-dir" in answer) == (409, True)
+            continue
         if kind == "GET_PLAN_STATUS":
             assert (status, "--allocator plan" in answer) == (409, True)
             continue

@@ -126,6 +126,9 @@ async def test_each_operator_call_returns_its_response_type_or_the_expected_erro
         code, details = await scene.refused(kind)
         assert (code, "--allocator plan" in details) == (grpc.StatusCode.ABORTED, True)
         return
+    if kind == Call.GET_USAGE_REPORT:
+        assert "--work-dir" in (await scene.refused(kind))[1]
+        return
     if kind == Call.APPLY_SECURITY_POLICY:
         code, details = await scene.refused(kind)
         assert (code, "--security-dir" in details) == (grpc.StatusCode.ABORTED, True)

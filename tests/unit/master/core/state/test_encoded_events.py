@@ -33,8 +33,9 @@ def test_encoded_run_tasks_parses_to_the_expected_event(text, executors, group):
         tasks=tasks,
         new_executors=[pb.ExecutorID(value=each) for each in executors],
         group=group,
+        launched_time=1.25,
     )
-    encoded = encoded_events.run_tasks(info.SerializeToString(), tasks, executors, group)
+    encoded = encoded_events.run_tasks(info.SerializeToString(), tasks, executors, group, 1.25)
     assert AgentEvent.FromString(encoded) == AgentEvent(type=AgentEvent.RUN_TASKS, run_tasks=run)
 
 

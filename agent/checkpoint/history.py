@@ -1,0 +1,145 @@
+"""The agent's durable task history: a bounded log that masters read from a cursor."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import time
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+from mesos_py.base.history_file import (
+    Db,
+    HistoryFile,
+    Schema,
+    get_meta,
+    insert,
+    scalar,
+    set_meta,
+    used_bytes,
+)
+from mesos_py.errors import Unavailable
+from mesos_py.v1 import history_pb2
+
+FORMAT: Final = 1
+SCHEMA: Final = Schema(
+    0x6D706861,  # "mpha"
+    FORMAT,
+    "CREATE TABLE records (sequence INTEGER PRIMARY KEY AUTOINCREMENT, ended REAL, record BLOB)",
+)
+FLUSH_S: Final = 0.5
+MAX_PENDING: Final = 10_000
+PAGE_RECORDS: Final = 256
+_PRUNE_RECORDS: Final = 100
+
+
+class AgentHistory:
+    """The records of ended tasks and executors. Create it on the event loop."""
+
+    def __init__(self, work_dir: Path, max_bytes: int) -> None:
+        self._file = HistoryFile(work_dir, SCHEMA)
+        self.existed = self._file.path.exists()
+        self._max_bytes = max_bytes
+        self._pending: list[tuple[float, bytes]] = []
+        # The end time of the last record that did not fit in the queue.
+        self._dropped_s = 0.0
+        # Whether tasks may have ended before a file that is created now.
+        self._has_past = self.existed
+        self._flushing = asyncio.Lock()
+        self._due = asyncio.Event()
+        self._writer: asyncio.Task[None] | None = None
+
+    def start(self, *, recovered: bool) -> None:
+        """Start writing. `recovered` is whether the agent has run before."""
+        self._has_past |= recovered
+        self._due.set()
+        self._writer = asyncio.create_task(self._run())
+
+    async def close(self) -> None:
+        if self._writer is not None:
+            self._writer.cancel()
+            await asyncio.wait([self._writer])
+            await self._flush()
+        await self._file.close()
+
+    def add(self, record: history_pb2.Record) -> None:
+        if len(self._pending) < MAX_PENDING:
+            self._pending.append((record.task.ended_time, record.SerializeToString()))
+        else:
+            self._dropped_s = record.task.ended_time
+        self._due.set()
+
+    async def read(self, query: history_pb2.AgentQuery) -> history_pb2.AgentPage:
+        """Return the records after a cursor. Raises Unavailable."""
+        is_written = await asyncio.shield(self._flush())
+        page = await self._file.read(partial(_page, query))
+        if not is_written and self._pending:
+            # The master must not take the end of the file for the end of the history.
+            if not page.records:
+                raise Unavailable("the agent's history cannot be written")
+            page.more = True
+        return page
+
+    async def _run(self) -> None:
+        while await self._due.wait():
+            self._due.clear()
+            if not await asyncio.shield(self._flush()):
+                self._due.set()
+            await asyncio.sleep(FLUSH_S)
+
+    async def _flush(self) -> bool:
+        async with self._flushing:
+            rows, dropped_s = self._pending[:], self._dropped_s
+            with contextlib.suppress(Unavailable):
+                await self._file.write(partial(self._append, rows, dropped_s))
+                del self._pending[: len(rows)]
+                self._has_past = True
+                if self._dropped_s == dropped_s:
+                    self._dropped_s = 0.0
+                return True
+        return False
+
+    def _append(self, rows: list[tuple[float, bytes]], dropped_s: float, db: Db) -> None:
+        if not get_meta(db, "created"):
+            set_meta(db, "created", time.time())
+            if self._has_past:
+                _mark_lost(db, 0, time.time())
+        insert(db, "INSERT INTO records (ended, record) VALUES {}", rows)
+        if dropped_s:
+            _mark_lost(db, _last_sequence(db) + 1, dropped_s)
+        while used_bytes(db) > self._max_bytes:
+            last, ended_s = db.execute(
+                "SELECT max(sequence), max(ended) FROM (SELECT * FROM records ORDER BY 1 LIMIT ?)",
+                (_PRUNE_RECORDS,),
+            ).fetchone()
+            if last is None:
+                break
+            db.execute("DELETE FROM records WHERE sequence <= ?", (last,))
+            _mark_lost(db, last, ended_s)
+
+
+def _last_sequence(db: Db) -> int:
+    return scalar(db, "SELECT seq FROM sqlite_sequence") or 0
+
+
+def _mark_lost(db: Db, sequence: int, until_s: float) -> None:
+    for key, value in (("lost_sequence", sequence), ("lost_until", until_s)):
+        set_meta(db, key, max(value, get_meta(db, key)))
+
+
+def _page(query: history_pb2.AgentQuery, db: Db) -> history_pb2.AgentPage:
+    file_id, last, after = get_meta(db, "file_id"), _last_sequence(db), query.after.sequence
+    if query.after.file_id != file_id or after > last:
+        after = -1
+    rows = db.execute(
+        "SELECT sequence, record FROM records WHERE sequence > ? AND ended >= ? ORDER BY 1 LIMIT ?",
+        (after, query.since, PAGE_RECORDS),
+    ).fetchall()
+    more = len(rows) == PAGE_RECORDS
+    return history_pb2.AgentPage(
+        records=[history_pb2.Record.FromString(data) for _, data in rows],
+        next=history_pb2.Cursor(file_id=file_id, sequence=rows[-1][0] if more else last),
+        more=more,
+        lost_until=get_meta(db, "lost_until") if after < get_meta(db, "lost_sequence") else 0,
+    )

@@ -1,0 +1,65 @@
+"""Tasks from the durable history."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from master.console.pages.names import agent_ref, amounts
+from master.console.paging import Json, Query
+from master.core.state.cluster import Cluster
+from mesos_py.errors import NotFound
+from mesos_py.model.task_states import TASK_FINISHED, short_name
+from mesos_py.resources import Resources
+from mesos_py.v1 import history_pb2
+from mesos_py.v1 import types_pb2 as pb
+
+
+def row(c: Cluster, record: history_pb2.Record) -> Json:
+    task, framework_id = record.task, record.task.framework_id.value
+    return {
+        "id": task.task_id.value,
+        "name": task.name or task.task_id.value,
+        # The ID may belong to another framework by now.
+        "framework": {"id": framework_id, "name": record.framework_name or framework_id},
+        "agent": agent_ref(c, task.agent_id.value),
+        "role": task.allocation_role,
+        "state": short_name(task.state),
+        "ended": task.ended_time,
+        "started": task.launched_time or None,
+        "active": False,
+        "resources": amounts(Resources.from_proto("resources", task.resources).plain.scalars),
+        "note": task.statuses[-1].message if task.statuses and task.state != TASK_FINISHED else "",
+    }
+
+
+async def page(query: Query, states: Iterable[pb.TaskState.ValueType]) -> Json:
+    """Return one page, most recently ended first."""
+    wanted = history_pb2.TaskQuery(
+        search=query.text("q").strip(),
+        framework_id=query.text("framework"),
+        agent_id=query.text("agent"),
+        role=query.text("role"),
+        states=states,
+        limit=query.window()[1],
+        page=query.text("page"),
+    )
+    found = await query.operator.history.tasks(wanted, query.view.caller)
+    return {
+        "rows": [row(query.cluster, each) for each in found.records],
+        "next": found.next_page,
+        "notices": [*found.coverage.gaps, *found.coverage.notes],
+    }
+
+
+async def find(query: Query, unknown: NotFound) -> history_pb2.Record:
+    """Return the query's task, or raise `unknown`."""
+    wanted = history_pb2.TaskQuery(
+        task_id=query.required("id"),
+        framework_id=query.required("framework"),
+        launched_time=query.time("launched"),
+        limit=1,
+    )
+    found = await query.operator.history.tasks(wanted, query.view.caller)
+    if not found.records:
+        raise unknown
+    return found.records[0]

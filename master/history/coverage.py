@@ -1,0 +1,50 @@
+"""Work out what the history may lack within a time window."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping
+from datetime import UTC, datetime
+from typing import Final
+
+from master.history.store import Outage
+from mesos_py.base.history_file import Db, get_meta
+from mesos_py.v1 import history_pb2
+
+_MAX_NAMED: Final = 3
+
+
+def coverage(db: Db, since_s: float, uncopied: Mapping[str, float]) -> history_pb2.Coverage:
+    """Describe the limits of a result that starts at `since_s`.
+
+    `uncopied` maps each agent whose history this term has not copied to the time when it was lost,
+    or to infinity if it was not.
+    """
+    found = history_pb2.Coverage()
+    if (until_s := get_meta(db, "pruned_until")) > since_s:
+        found.gaps.append(
+            f"tasks that ended before {_format(until_s)} were pruned "
+            "(see --history-max-age and --history-max-size)"
+        )
+    if (until_s := get_meta(db, "lost_until")) > since_s:
+        found.gaps.append(f"some agents have no record of tasks before {_format(until_s)}")
+    outages = [
+        Outage(*each) for each in db.execute("SELECT * FROM outages WHERE ended > ?", (since_s,))
+    ]
+    active = [each for each in outages if each.active]
+    first_s = max(since_s, min((each.began_s for each in active), default=math.inf))
+    missing = sorted(agent_id for agent_id, lost_s in uncopied.items() if lost_s >= first_s)
+    if outages and missing:
+        more = f" and {len(missing) - _MAX_NAMED} more" if len(missing) > _MAX_NAMED else ""
+        names = ", ".join(missing[:_MAX_NAMED])
+        found.gaps.append(f"these agents have not supplied their history: {names}{more}")
+    if active:
+        found.notes.append(
+            f"history before {_format(max(each.ended_s for each in active))} was completed from "
+            "the agents, so it may lack rejected tasks and those of agents that had left"
+        )
+    return found
+
+
+def _format(wall_s: float) -> str:
+    return datetime.fromtimestamp(math.ceil(wall_s), UTC).strftime("%Y-%m-%dT%H:%M:%SZ")

@@ -1,0 +1,140 @@
+"""Task lookups and usage sums in SQL, under a caller's ACLs. They run in reader threads."""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Sequence
+from typing import Any, Final
+
+from master.history.rows import (
+    EXECUTOR,
+    FROM_AGENT,
+    MAX_TIME_S,
+    REJECTED,
+    TASK,
+    Profile,
+    Row,
+    Stored,
+    to_record,
+)
+from master.history.store import KEY, first_id
+from mesos_py.base.history_file import Db, insert
+from mesos_py.errors import InvalidValue
+from mesos_py.model.history_records import MAX_PAGE
+from mesos_py.resources.vector import MILLI
+from mesos_py.security.authorization.actions import Action
+from mesos_py.security.caller import Caller
+from mesos_py.v1 import history_pb2
+
+GROUPS: Final = ("role", "user")
+VIEW: Final = (Action.VIEW_FRAMEWORKS, Action.VIEW_TASKS, Action.VIEW_EXECUTORS)
+
+# The ID of a page's last row, and the index of the search that matched.
+_PAGE: Final = struct.Struct("!qB")
+_FILTERS: Final = {
+    "task_id": "task_id = :task_id",
+    "framework_id": "framework_id = :framework_id",
+    "framework": ":framework IN (framework_id, framework_name)",
+    "agent_id": "agent_id = :agent_id",
+    "role": "(role = :role OR substr(role, 1, length(:role) + 1) = :role || '/')",
+    "launched_time": "launched = :launched_time",
+}
+_COLUMNS: Final = ", ".join([*Stored._fields[:-1], *Profile._fields])
+_JOIN: Final = "CROSS JOIN profiles USING (profile)"
+# Index and condition. Left to itself, SQLite prefers the index that avoids a sort.
+_SEARCHES: Final = (
+    ("by_launch", "task_id = :search"),
+    ("by_name", "name = :search AND name != task_id"),
+    ("by_launch", "task_id > :search AND task_id < :search || char(1114111)"),
+)
+
+
+def find(db: Db, query: history_pb2.TaskQuery, caller: Caller) -> tuple[list[Stored], str]:
+    """Return one page of visible tasks, and the token of the next page if there is one."""
+    limit = query.limit or MAX_PAGE
+    values: dict[str, Any] = {name: getattr(query, name) for name in (*_FILTERS, "search", "since")}
+    values["before"], first = _parse_page(query.page)
+    where = [
+        f"kind != {EXECUTOR} AND ended >= :since",
+        f"id >= {first_id(query.since)} AND id < :before",
+        *(condition for name, condition in _FILTERS.items() if values[name]),
+        _visible(db, caller, "SELECT name FROM users"),
+    ]
+    if query.states:
+        where.append(f"state IN ({','.join(map(str, set(query.states)))})")
+    searches = _SEARCHES if query.search else [("by_launch" if query.task_id else "", "1")]
+    for number, (index, condition) in list(enumerate(searches))[first:]:
+        source = f"launches INDEXED BY {index}" if index else "launches"
+        found = db.execute(
+            f"""SELECT {_COLUMNS} FROM launches {_JOIN} WHERE id IN (
+                SELECT id FROM {source} {_JOIN} WHERE {" AND ".join([condition, *where])}
+                ORDER BY id DESC LIMIT {limit + 1}
+            ) ORDER BY id DESC""",
+            values,
+        ).fetchall()
+        own = len(Stored._fields) - 1
+        rows = [Stored._make((*each[:own], Profile(*each[own:]))) for each in found[:limit]]
+        if len(found) > limit:
+            return rows, _PAGE.pack(rows[-1].id, number).hex()
+        if rows or query.page:
+            return rows, ""
+    return [], ""
+
+
+def tasks(db: Db, query: history_pb2.TaskQuery, caller: Caller) -> history_pb2.Tasks:
+    rows, next_page = find(db, query, caller)
+    return history_pb2.Tasks(records=map(to_record, rows), next_page=next_page)
+
+
+def _parse_page(token: str) -> tuple[Any, ...]:
+    try:
+        return _PAGE.unpack(bytes.fromhex(token)) if token else (first_id(MAX_TIME_S), 0)
+    except (ValueError, struct.error):
+        raise InvalidValue("page", token, "is not the next_page of a response") from None
+
+
+def usage(
+    db: Db, query: history_pb2.UsageQuery, live: Sequence[Row], caller: Caller
+) -> history_pb2.Usage:
+    """Sum the stored and the `live` allocations within a validated query's window."""
+    names = f"ended, {KEY}, {', '.join(Profile._fields)}"
+    db.execute(f"CREATE TEMP TABLE live AS SELECT {names} FROM launches {_JOIN} LIMIT 0")
+    insert(db, "INSERT INTO live VALUES {}", [(*row[2:6], *row[0]) for row in live])
+    # A launch can be in both tables, for example after its agent was unreachable.
+    both = f"FROM live CROSS JOIN launches USING ({KEY})"
+    exact = f"SELECT live.rowid {both} {_JOIN} WHERE profiles.rank = {FROM_AGENT}"
+    db.execute(f"DELETE FROM live WHERE rowid IN ({exact})")
+    users = (
+        "SELECT name FROM users UNION SELECT user FROM live UNION SELECT framework_user FROM live"
+    )
+    columns = f"""{query.by} AS owner, kind, cpus, mem, gpus,
+        max(0, min(ended, :until) - max(launched, :since)) / 3600.0 / {MILLI} AS hours"""
+    where = f"""ended > :since AND launched <= :until AND kind != {REJECTED}
+        AND {_visible(db, caller, users)}"""
+    sums = db.execute(
+        f"""SELECT owner, sum(kind = {TASK}), total(cpus * hours), total(mem * hours) / 1024,
+            total(gpus * hours)
+        FROM (
+            SELECT {columns} FROM launches {_JOIN}
+            WHERE {where} AND id >= {first_id(query.since)} AND id NOT IN (SELECT id {both})
+            UNION ALL SELECT {columns} FROM live WHERE {where}
+        ) GROUP BY owner ORDER BY owner""",
+        {"since": query.since, "until": query.until},
+    )
+    report = history_pb2.Usage(since=query.since, until=query.until)
+    for name, count, cpus, mem, gpus in sums:
+        report.rows.add(name=name, tasks=count, cpu_hours=cpus, mem_gb_hours=mem, gpu_hours=gpus)
+    return report
+
+
+def _visible(db: Db, caller: Caller, select_users: str) -> str:
+    """Return the condition for rows that the caller may view, as `Visibility` decides it."""
+    if caller.may_all(*VIEW):
+        return "1"
+    users = [name for (name,) in db.execute(select_users)]
+    db.execute("CREATE TEMP TABLE rights (name TEXT, frameworks, tasks, executors)")
+    rights = [(user, *(caller.may(action, user) for action in VIEW)) for user in users]
+    insert(db, "INSERT INTO rights VALUES {}", rights)
+    return f"""framework_user IN (SELECT name FROM rights WHERE frameworks) AND CASE kind
+        WHEN {EXECUTOR} THEN user IN (SELECT name FROM rights WHERE executors)
+        ELSE user IN (SELECT name FROM rights WHERE tasks) END"""

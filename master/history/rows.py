@@ -1,0 +1,210 @@
+"""Convert tasks, executors and agents' records to rows of the history, and back."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import zlib
+from typing import Final, NamedTuple, TypeAlias
+
+from master.core.state.encoded_events import Field
+from master.core.state.records import Executor, Framework, Task
+from mesos_py.errors import InvalidValue
+from mesos_py.model.history_records import MAX_RECORD_BYTES, MAX_TEXT_CHARS, kept_statuses, trim
+from mesos_py.model.task_states import STORED, TASK_FINISHED
+from mesos_py.resources import Resources
+from mesos_py.security.authorization.launches import effective_user
+from mesos_py.v1 import history_pb2
+from mesos_py.v1 import types_pb2 as pb
+
+# Values of `kind`. A rejected task was never launched, so its `launched` is its `ended`.
+TASK: Final = 0
+REJECTED: Final = 1
+EXECUTOR: Final = 2
+# Values of `rank`. Of two records of one launch, the higher rank wins, and then the later one.
+ESTIMATED: Final = 0
+FROM_MASTER: Final = 1
+FROM_AGENT: Final = 2
+# Later times do not fit in a row ID.
+MAX_TIME_S: Final = 8e9
+
+_STATUS: Final = Field(pb.Task.STATUSES_FIELD_NUMBER)
+_MAX_CACHED: Final = 4096
+
+
+class Profile(NamedTuple):
+    """The columns that many launches share. Storing them once halves the cost of a write."""
+
+    kind: int
+    rank: int
+    state: pb.TaskState.ValueType
+    framework_id: str
+    framework_name: str
+    framework_user: str
+    user: str
+    role: str
+    # In thousandths.
+    cpus: int
+    mem: int
+    gpus: int
+    # The agent that supplied the record, if the work directory has a new agent ID.
+    successor: str = ""
+
+    def key(self) -> int:
+        """Derive the row ID from the contents, so that building a row needs no lookup."""
+        digest = hashlib.blake2b(json.dumps(self).encode(), digest_size=8).digest()
+        return int.from_bytes(digest, signed=True)
+
+    def seed(self) -> int:
+        """Return the checksum that the agent ID continues to give a launch's `origin`."""
+        return zlib.crc32(self.framework_id.encode(), self.kind)
+
+
+# The profile, then the columns of `launches` after `id`. sqlite3 binds a bytearray faster than
+# bytes, and a plain tuple is faster to build than a named one.
+Row: TypeAlias = tuple[Profile, int, float, str, float, int, str, str, bytearray]
+_Shared: TypeAlias = tuple[Profile, int, int, bytes, object]
+
+
+class Stored(NamedTuple):
+    """The columns that describe a task, from `launches` and `profiles`."""
+
+    id: int
+    task_id: str
+    launched: float
+    ended: float
+    agent_id: str
+    name: str
+    details: bytes
+    profile: Profile
+
+
+class Encoder:
+    """A builder of rows from the core's tasks, with a cache of what they share."""
+
+    def __init__(self) -> None:
+        self._shared: dict[tuple[object, ...], _Shared] = {}
+
+    def task(self, framework: Framework, task: Task, now_s: float) -> Row:
+        """Describe a task, which ends at `now_s` unless it has released its resources."""
+        extras, launched_s, statuses = task.extras, task.launched_wall_s, task.statuses.raw
+        user = None if extras is None else extras.user
+        key = id(framework.info), id(task.resources), task.role, task.state, user, not launched_s
+        profile, number, seed, resources, _ = self._shared.get(key) or self._add(
+            key, framework, task
+        )
+        details = bytearray(resources)
+        # A plain successful task needs no parsing.
+        if len(statuses) > (3 if task.state == TASK_FINISHED else 2):
+            statuses = tuple(map(pb.TaskStatus.SerializeToString, kept_statuses([*task.statuses])))
+        for raw in statuses[-2:]:
+            details += _STATUS[len(raw)]
+            details += raw
+        if extras is not None:
+            details += extras.SerializeToString()
+        if task.executor_id is not None:
+            details += pb.Task(
+                executor_id=pb.ExecutorID(value=task.executor_id)
+            ).SerializeToString()
+        if len(details) > MAX_RECORD_BYTES:
+            trim(message := pb.Task.FromString(bytes(details)))
+            details = bytearray(message.SerializeToString())
+        ended_s = task.released_wall_s or now_s
+        return (
+            profile,
+            number,
+            ended_s,
+            task.task_id if launched_s else task.task_id[:MAX_TEXT_CHARS],
+            launched_s or ended_s,
+            zlib.crc32(task.agent_id.encode(), seed),
+            task.agent_id,
+            task.name[:MAX_TEXT_CHARS],
+            details,
+        )
+
+    def _add(self, key: tuple[object, ...], framework: Framework, task: Task) -> _Shared:
+        if len(self._shared) >= _MAX_CACHED:
+            self._shared.clear()
+        profile = _profile(TASK if task.launched_wall_s else REJECTED, task.state, framework, task)
+        resources = pb.Task(resources=task.resources.to_proto()).SerializeToString()
+        # Referring to the objects keeps their IDs from being reused.
+        pinned = framework.info, task.resources
+        shared = self._shared[key] = profile, profile.key(), profile.seed(), resources, pinned
+        return shared
+
+
+def _profile(
+    kind: int, state: pb.TaskState.ValueType, framework: Framework, holder: Task | Executor
+) -> Profile:
+    return Profile(
+        kind,
+        FROM_MASTER,
+        state,
+        framework.framework_id,
+        framework.info.name[:MAX_TEXT_CHARS],
+        effective_user(framework.info.user),
+        framework.user_of(holder),
+        holder.role,
+        *_amounts(holder.resources),
+    )
+
+
+def _amounts(resources: Resources) -> tuple[int, int, int]:
+    scalars = resources.plain.scalars
+    return scalars.get("cpus", 0), scalars.get("mem", 0), scalars.get("gpus", 0)
+
+
+def of_executor(framework: Framework, executor: Executor, now_s: float) -> Row:
+    """Describe an executor's own allocation up to `now_s`."""
+    task = pb.Task(launched_time=executor.launched_wall_s, ended_time=now_s)
+    task.task_id.value, task.agent_id.value = executor.executor_id, executor.agent_id
+    return _row(_profile(EXECUTOR, TASK_FINISHED, framework, executor), task)
+
+
+def of_record(record: history_pb2.Record, supplier_id: str) -> Row:
+    """Convert a record from the agent `supplier_id`. Raises InvalidValue."""
+    task = pb.Task()
+    task.CopyFrom(record.task)
+    if not 0 <= task.launched_time <= task.ended_time < MAX_TIME_S:
+        raise InvalidValue("ended_time", task.ended_time, "must be a time after the launch")
+    if task.state not in STORED:
+        raise InvalidValue("state", task.state, "is not a valid task state")
+    trim(task)
+    profile = Profile(
+        EXECUTOR if record.executor else TASK,
+        ESTIMATED if record.estimated else FROM_AGENT,
+        task.state,
+        task.framework_id.value,
+        record.framework_name,
+        record.framework_user,
+        task.user,
+        task.allocation_role,
+        *_amounts(Resources.from_proto("resources", task.resources[:])),
+        successor="" if supplier_id == task.agent_id.value else supplier_id,
+    )
+    return _row(profile, task)
+
+
+def _row(profile: Profile, task: pb.Task) -> Row:
+    """Build a row, moving the IDs out of `task`."""
+    agent_id, name = task.agent_id.value, task.name[:MAX_TEXT_CHARS]
+    launch = task.task_id.value, task.launched_time, zlib.crc32(agent_id.encode(), profile.seed())
+    for field in ("task_id", "agent_id", "framework_id", "name"):
+        task.ClearField(field)
+    details = bytearray(task.SerializeToString())
+    return profile, profile.key(), task.ended_time, *launch, agent_id, name, details
+
+
+def to_record(row: Stored) -> history_pb2.Record:
+    profile = row.profile
+    record = history_pb2.Record(
+        framework_name=profile.framework_name, framework_user=profile.framework_user
+    )
+    task = record.task
+    task.MergeFromString(row.details)
+    task.task_id.value, task.name, task.state = row.task_id, row.name, profile.state
+    task.framework_id.value, task.agent_id.value = profile.framework_id, row.agent_id
+    task.user, task.allocation_role, task.ended_time = profile.user, profile.role, row.ended
+    if profile.kind != REJECTED:
+        task.launched_time = row.launched
+    return record

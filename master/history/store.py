@@ -1,0 +1,173 @@
+"""The history's schema and the statements that change it. They run in the writer thread."""
+
+from __future__ import annotations
+
+import contextlib
+import itertools
+import sqlite3
+from collections.abc import Sequence
+from operator import itemgetter
+from typing import Final, NamedTuple
+
+from master.history.rows import MAX_TIME_S, Row
+from mesos_py.base.history_file import (
+    Db,
+    Schema,
+    get_meta,
+    insert,
+    insert_flat,
+    scalar,
+    set_meta,
+    used_bytes,
+)
+from mesos_py.v1 import history_pb2
+
+FORMAT: Final = 1
+MIN_BYTES: Final = 1 << 20
+# The columns that identify a launch.
+KEY: Final = "task_id, launched, origin"
+SCHEMA: Final = Schema(
+    0x6D70686D,  # "mphm"
+    FORMAT,
+    f"""
+    CREATE TABLE launches (
+        -- The end time in milliseconds followed by a counter, which saves an index.
+        id INTEGER PRIMARY KEY,
+        profile INT, ended REAL, task_id TEXT, launched REAL,
+        -- A checksum of the kind, framework ID and agent ID.
+        origin INT,
+        agent_id TEXT, name TEXT,
+        -- A serialized Task with the other fields.
+        details BLOB
+    );
+    CREATE UNIQUE INDEX by_launch ON launches ({KEY});
+    CREATE INDEX by_name ON launches (name) WHERE name != task_id;
+    -- No launch of a profile or user ended after its `last`.
+    CREATE TABLE profiles (
+        profile INTEGER PRIMARY KEY, last REAL, kind INT, rank INT, state INT,
+        framework_id TEXT, framework_name TEXT, framework_user TEXT, user TEXT, role TEXT,
+        cpus INT, mem INT, gpus INT, successor TEXT
+    );
+    CREATE INDEX by_last ON profiles (last);
+    -- The users in `profiles`, so that a query evaluates the ACLs once for each.
+    CREATE TABLE users (name TEXT PRIMARY KEY, last REAL) WITHOUT ROWID;
+    -- How far each agent's history has been copied, and when its end was last reached.
+    CREATE TABLE agents (id TEXT PRIMARY KEY, file_id TEXT, sequence INT, copied REAL);
+    -- The periods that this file did not record. See Outage.
+    CREATE TABLE outages (began REAL, ended REAL, active INT)
+    """,
+    "PRAGMA page_size = 16384; PRAGMA cache_size = -16384; PRAGMA wal_autocheckpoint = 256",
+)
+# OR FAIL spares SQLite a statement journal.
+_UPSERT: Final = f"""
+    INSERT OR FAIL INTO launches VALUES {{}} ON CONFLICT ({KEY}) DO UPDATE
+    SET (id, profile, ended, details) =
+        (excluded.id, excluded.profile, excluded.ended, excluded.details)
+    WHERE (SELECT rank FROM profiles WHERE profile = excluded.profile)
+        >= (SELECT rank FROM profiles WHERE profile = launches.profile)"""
+_KEEP: Final = "DO UPDATE SET last = max(last, excluded.last)"
+_COUNTER_BITS: Final = 20
+_PRUNE_ROWS: Final = 500
+# Bounds the size of a transaction after a limit was lowered.
+_MAX_PRUNE_STEPS: Final = 100
+
+
+class Limits(NamedTuple):
+    max_bytes: int
+    max_age_s: float
+
+
+class Outage(NamedTuple):
+    """A period that the file did not record, during which a master led if it is `active`."""
+
+    began_s: float
+    ended_s: float
+    active: bool
+
+
+def first_id(ended_s: float) -> int:
+    """Return the lowest row ID that a launch with this end time can have."""
+    return int(min(ended_s, MAX_TIME_S) * 1000) << _COUNTER_BITS
+
+
+def add(db: Db, rows: Sequence[Row]) -> None:
+    """Store rows, keeping one for each launch."""
+    if not rows:
+        return
+    profiles, last_s = {row[1]: row[0] for row in rows}, max(map(itemgetter(2), rows))
+    shared = [(key, last_s, *each) for key, each in profiles.items()]
+    insert(db, f"INSERT INTO profiles VALUES {{}} ON CONFLICT (profile) {_KEEP}", shared)
+    users = {
+        (name, last_s) for each in profiles.values() for name in (each.user, each.framework_user)
+    }
+    insert(db, f"INSERT INTO users VALUES {{}} ON CONFLICT (name) {_KEEP}", list(users))
+    values: list[object] = list(itertools.chain.from_iterable(rows))
+    width, mask = len(rows[0]), (1 << _COUNTER_BITS) - 1
+    while True:
+        first = get_meta(db, "counter")
+        set_meta(db, "counter", first + len(rows))
+        values[::width] = [
+            int(row[2] * 1000) << _COUNTER_BITS | n & mask for n, row in enumerate(rows, first)
+        ]
+        # An ID can be taken after the counter has wrapped. Repeating the upsert is harmless.
+        with contextlib.suppress(sqlite3.IntegrityError):
+            insert_flat(db, _UPSERT, values, width)
+            return
+
+
+def prune(db: Db, limits: Limits, now_s: float) -> None:
+    """Delete the oldest launches beyond the limits, and remember up to when."""
+    until_s = 0.0
+    for _ in range(_MAX_PRUNE_STEPS):
+        is_full = used_bytes(db) > limits.max_bytes
+        before = first_id(MAX_TIME_S if is_full else max(0.0, now_s - limits.max_age_s))
+        oldest = "SELECT id FROM launches WHERE id < ? ORDER BY id LIMIT ?"
+        if (last := scalar(db, f"SELECT max(id) FROM ({oldest})", before, _PRUNE_ROWS)) is None:
+            break
+        until_s = ((last >> _COUNTER_BITS) + 1) / 1000
+        db.execute("DELETE FROM launches WHERE id <= ?", (last,))
+        # Other launches of the same millisecond may remain.
+        db.execute("DELETE FROM profiles WHERE last < ?", (until_s - 1,))
+    if until_s:
+        db.execute("DELETE FROM users WHERE last < ?", (until_s - 1,))
+        db.execute("DELETE FROM outages WHERE ended < ?", (until_s,))
+        set_meta(db, "pruned_until", max(until_s, get_meta(db, "pruned_until")))
+
+
+def begin_term(db: Db, epoch: int, now_s: float, *, damaged: bool) -> None:
+    """Record the outage before a term, or before this file replaced a `damaged` one."""
+    previous = get_meta(db, "epoch")
+    # Nothing precedes the first term of a cluster.
+    if previous or epoch > 1 or damaged:
+        add_outage(db, now_s, active=damaged or epoch != previous + 1)
+    set_meta(db, "epoch", epoch)
+    db.execute("DELETE FROM agents WHERE copied < ?", (get_meta(db, "pruned_until"),))
+
+
+def add_outage(db: Db, now_s: float, *, active: bool) -> None:
+    """Record that tasks may have been missed since the newest record."""
+    began_s = scalar(db, "SELECT ended FROM launches ORDER BY id DESC LIMIT 1") or 0.0
+    db.execute("INSERT INTO outages VALUES (?, ?, ?)", (began_s, now_s, active))
+
+
+def next_query(db: Db, agent_id: str) -> history_pb2.AgentQuery:
+    """Build the query for those of an agent's records that have not been copied."""
+    query = history_pb2.AgentQuery(since=get_meta(db, "pruned_until"))
+    for cursor in db.execute("SELECT file_id, sequence FROM agents WHERE id = ?", (agent_id,)):
+        query.after.file_id, query.after.sequence = cursor
+    return query
+
+
+def advance(db: Db, agent_id: str, page: history_pb2.AgentPage, now_s: float) -> None:
+    """Move an agent's cursor past a page."""
+    copied_s = scalar(db, "SELECT copied FROM agents WHERE id = ?", agent_id) or 0.0
+    mark_lost(db, copied_s, page.lost_until)
+    values = (agent_id, page.next.file_id, page.next.sequence, copied_s if page.more else now_s)
+    db.execute("REPLACE INTO agents VALUES (?, ?, ?, ?)", values)
+
+
+def mark_lost(db: Db, began_s: float, ended_s: float) -> None:
+    """Record that an agent cannot supply a period, if this file missed part of it too."""
+    overlap = "SELECT max(ended) FROM outages WHERE ended > ? AND began < ?"
+    if (until_s := scalar(db, overlap, began_s, ended_s)) is not None:
+        set_meta(db, "lost_until", max(min(until_s, ended_s), get_meta(db, "lost_until")))

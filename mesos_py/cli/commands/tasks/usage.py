@@ -1,0 +1,82 @@
+"""The `mesos-py usage` command."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import click
+
+from mesos_py.base.exit_codes import Exit
+from mesos_py.cli import output
+from mesos_py.cli.options import DURATION, json_option, with_master
+from mesos_py.cli.output import Column, Row
+from mesos_py.cli.summaries import SUMMARIES
+from mesos_py.errors import InvalidValue, Refused
+
+if TYPE_CHECKING:
+    from mesos_py.operator import OperatorClient
+
+_HOURS = ("cpu_hours", "mem_gb_hours", "gpu_hours")
+
+
+@click.command(short_help=SUMMARIES["usage"])
+@click.option(
+    "--by",
+    type=click.Choice(["role", "user"]),
+    default="role",
+    show_default=True,
+    help="Group by the tasks' role, or by the user that they ran as.",
+)
+@click.option(
+    "--since",
+    "since_s",
+    type=DURATION,
+    default="30d",
+    show_default=True,
+    help="Start the window this long ago.",
+)
+@click.option("--csv", "as_csv", is_flag=True, help="Print CSV instead of a table.")
+@json_option
+@with_master
+def command(client: OperatorClient, *, by: str, since_s: float, as_csv: bool, as_json: bool) -> int:
+    """Report the CPU, memory and GPU hours allocated to each role or user.
+
+    Running tasks and executors' own resources count, and only time within the window does. If
+    the history lacks part of the window, the command says why and exits with status 5.
+    """
+    from mesos_py.cli import history
+
+    if as_csv and as_json:
+        raise InvalidValue("--csv", "true", "cannot be given together with --json")
+    try:
+        report = client.usage_report(by, since=history.ago("--since", since_s))
+    except InvalidValue as error:
+        if error.field == "type":
+            raise Refused(history.TOO_OLD) from None
+        raise
+    complete = not report.coverage.gaps
+    rows: list[Row] = [
+        {
+            by: each.name,
+            "tasks": each.tasks,
+            **{name: round(getattr(each, name), 9) for name in _HOURS},
+            # In each row, so that a saved report still shows it.
+            "complete": complete,
+        }
+        for each in report.rows
+    ]
+    if as_csv:
+        output.show_csv(rows, [by, "tasks", *_HOURS, "complete"])
+    else:
+        columns = [
+            Column(by.upper(), lambda row: row[by]),
+            Column("TASKS", lambda row: str(row["tasks"]), right=True),
+            *map(_hours_column, _HOURS),
+        ]
+        output.show(rows, columns, as_json=as_json, empty="no allocations in this window")
+    history.report("usage", report.coverage)
+    return Exit.OK if complete else Exit.INCOMPLETE
+
+
+def _hours_column(name: str) -> Column:
+    return Column(name.upper().replace("_", "-"), lambda row: f"{row[name]:.3f}", right=True)

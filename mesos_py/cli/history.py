@@ -1,0 +1,49 @@
+"""Reading of the master's task history for commands."""
+
+from __future__ import annotations
+
+import time
+from typing import TYPE_CHECKING, Final
+
+import click
+
+from mesos_py.cli.output import printable
+from mesos_py.errors import InvalidValue
+from mesos_py.model.history_records import MAX_PAGE
+from mesos_py.v1 import history_pb2
+
+if TYPE_CHECKING:
+    from mesos_py.operator import OperatorClient
+
+TOO_OLD: Final = "this master's release keeps no history; upgrade it"
+
+
+def ago(option: str, seconds: float) -> float:
+    """Convert a duration option to the Unix time that long ago."""
+    if seconds <= 0:
+        raise InvalidValue(option, seconds, "must be more than 0")
+    return max(0.0, time.time() - seconds)
+
+
+def read(client: OperatorClient, query: history_pb2.TaskQuery, limit: int) -> history_pb2.Tasks:
+    """Page through `query` for up to `limit` tasks. `next_page` is set if more match."""
+    found = history_pb2.Tasks()
+    while True:
+        query.limit, query.page = min(MAX_PAGE, limit - len(found.records)), found.next_page
+        try:
+            page = client.task_history(query)
+        except InvalidValue as error:
+            if error.field != "type":
+                raise
+            page = history_pb2.Tasks(coverage=history_pb2.Coverage(gaps=[TOO_OLD]))
+        found.MergeFrom(page)
+        found.next_page = page.next_page
+        if not page.next_page or len(found.records) >= limit:
+            return found
+
+
+def report(command: str, coverage: history_pb2.Coverage) -> None:
+    """Print a result's gaps and notes on stderr."""
+    for label, texts in (("incomplete", coverage.gaps), ("note", coverage.notes)):
+        for text in dict.fromkeys(texts):
+            click.echo(f"mesos-py {command}: {label}: {printable(text)}", err=True)

@@ -1,0 +1,111 @@
+"""`tasks`, `logs` and `usage` with the history of real daemons."""
+
+import json
+
+import pytest
+
+from mesos_py.resources import Resources
+from mesos_py.v1 import types_pb2 as pb
+from mesos_py.v1.history_pb2 import TaskQuery
+from tests.kit.cluster import Cluster
+from tests.kit.framework import Framework
+from tests.kit.masters import Masters
+from tests.kit.waiting import until
+from tests.kit.zookeeper import NEEDS
+
+
+def finish(cluster, *texts):
+    """Print each text from a task with the ID "nightly", all in one framework."""
+    with Framework(cluster.address, "cron") as framework:
+        for count, text in enumerate(texts, 1):
+            framework.launch(f"echo {text}", task_id="nightly")
+            cluster.wait_for_history(framework.id, count)
+        return framework.id
+
+
+def complete(cluster):
+    """Wait until the history has no gaps, and return its records."""
+    until(lambda: not cluster.operator.task_history(TaskQuery()).coverage.gaps)
+    return cluster.operator.task_history(TaskQuery()).records
+
+
+def restart_without_history(cluster):
+    cluster.master.kill()
+    for each in cluster.master.work_dir.glob("history.sqlite*"):
+        each.unlink()
+    cluster.master.start()
+
+
+def test_commands_find_tasks_that_a_new_leader_copied_from_the_agent(tmp_path):
+    with Cluster(tmp_path) as cluster:
+        cluster.start_agent()
+        finish(cluster, "first", "second")
+        assert len(json.loads(cluster.cli("tasks", "--all", "--json").out)) == 2
+        restart_without_history(cluster)
+        assert len(complete(cluster)) == 2
+        listed = cluster.cli("tasks", "--since", "2d", "--framework", "cron", "--json")
+        assert (listed.code, [row["exit_code"] for row in json.loads(listed.out)]) == (0, [0, 0])
+        cut = cluster.cli("tasks", "--limit", "1", "--json")
+        assert (cut.code, len(json.loads(cut.out)), "--limit" in cut.err) == (5, 1, True)
+        assert cluster.cli("logs", "night").out == b"second\n"
+        usage = cluster.cli("usage", "--csv")
+        assert (usage.code, usage.out.splitlines()[1][:6]) == (0, b'"*",2,')
+
+
+@pytest.mark.extended
+def test_usage_exits_5_while_an_agent_is_missing(tmp_path):
+    with Cluster(tmp_path) as cluster:
+        agent = cluster.start_agent()
+        finish(cluster, "x")
+        complete(cluster)
+        agent.pause()
+        cluster.restart_master()
+        usage = cluster.cli("usage", "--json")
+        agent.resume()
+        assert (usage.code, json.loads(usage.out)[0]["complete"]) == (5, False)
+        assert "have not supplied" in usage.err
+
+
+@pytest.mark.extended
+def test_logs_finds_a_group_member_after_its_agent_got_a_new_id(tmp_path):
+    with Cluster(tmp_path) as cluster:
+        agent = cluster.start_agent("a", "cpus:1;mem:256;disk:64", tasks_on_exit="end")
+        before = cluster.agent_id("a")
+        with Framework(cluster.address, "group") as framework:
+            offer = framework.offer()
+            operation = pb.Offer.Operation(type=pb.Offer.Operation.LAUNCH_GROUP)
+            group = operation.launch_group
+            group.task_group.tasks.append(framework.task("echo member", offer, task_id="m"))
+            group.executor.type, group.executor.executor_id.value = pb.ExecutorInfo.DEFAULT, "e"
+            group.executor.framework_id.value = framework.id
+            group.executor.resources.extend(Resources.of(cpus=0.1, mem=32, disk=1).to_proto())
+            framework.driver.accept_offers([offer], [operation])
+            cluster.wait_for_history(framework.id)
+        agent.stop()
+        agent.start()
+        assert cluster.agent_id("a") != before
+        until(lambda: cluster.cli("logs", "m").out == b"member\n")
+        [usage] = cluster.operator.usage_report().rows
+        restart_without_history(cluster)
+        complete(cluster)
+        assert cluster.cli("logs", "-f", "m").out == b"member\n"
+        assert cluster.operator.usage_report().rows[0].cpu_hours == pytest.approx(usage.cpu_hours)
+
+
+@pytest.mark.extended
+@pytest.mark.needs(*NEEDS)
+def test_leaders_with_empty_and_stale_files_count_each_task_once(tmp_path):
+    with Masters(tmp_path) as cluster:
+        cluster.start_agent()
+        # The third failover returns to the first master.
+        for count in (1, 2, 3):
+            framework_id = finish(cluster, count)
+            old = cluster.leader()
+            old.stop()
+            cluster.wait_for_leader(other_than=old)
+            old.start()
+            assert len(complete(cluster)) == count
+            assert cluster.operator.usage_report().rows[0].tasks == count
+            assert (
+                cluster.cli("logs", "nightly", "--framework", framework_id).out == b"%d\n" % count
+            )

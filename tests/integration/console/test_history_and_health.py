@@ -1,0 +1,43 @@
+"""The task history and unhealthy agents in a browser."""
+
+import pytest
+
+from tests.kit.cluster import Cluster
+from tests.kit.framework import Framework
+
+pytestmark = [pytest.mark.needs("chromium"), pytest.mark.extended]
+
+
+def test_console_shows_the_output_of_each_launch_of_a_forgotten_task(tmp_path, connect):
+    port = tmp_path / "http"
+    with Cluster(tmp_path, http_port_file=str(port), max_completed_frameworks="0") as cluster:
+        cluster.start_agent()
+        with Framework(cluster.address, "cron") as framework:
+            for count in (1, 2):
+                framework.launch(f"echo output {count}", task_id="t", name=f"night {count}")
+                cluster.wait_for_history(framework.id, count)
+        tab = connect(int(port.read_text()))
+        for count in (1, 2):
+            tab.page.goto(f"{tab.origin}/ui/#/tasks?from=history")
+            tab.shows("night 1", "night 2", "cron")
+            tab.main.get_by_text(f"night {count}").click()
+            tab.main.get_by_text("stdout").click()
+            tab.shows(f"output {count}")
+        tab.page.close()
+
+
+def test_console_shows_why_an_agent_is_unhealthy(tmp_path, connect):
+    port, script = tmp_path / "http", tmp_path / "check"
+    script.write_text("#!/bin/sh\necho '<b>fan failed'; exit 1\n")
+    script.chmod(0o755)
+    with Cluster(tmp_path, http_port_file=str(port)) as cluster:
+        cluster.start_agent(health_script=str(script))
+        tab = connect(int(port.read_text()))
+        for route, title in (
+            (f"agent?id={cluster.agent_id('a')}", "Failing health checks"),
+            ("agents?state=unhealthy", "Heat map"),
+            ("", "Unhealthy agents"),
+        ):
+            tab.page.goto(f"{tab.origin}/ui/#/{route}")
+            tab.shows(title, "<b>fan failed")
+        tab.page.close()

@@ -1,0 +1,75 @@
+"""The agent's durable task history."""
+
+import shutil
+from contextlib import asynccontextmanager
+from pathlib import Path
+
+import pytest
+
+from agent.checkpoint import history
+from mesos_py.base import history_file
+from mesos_py.errors import Unavailable
+from mesos_py.v1.history_pb2 import AgentQuery, Record
+from mesos_py.v1.types_pb2 import Task
+
+pytestmark = pytest.mark.long
+
+
+@asynccontextmanager
+async def opened(directory, count=0, max_bytes=1 << 20, recovered=False):
+    made = history.AgentHistory(directory, max_bytes)
+    made.start(recovered=recovered)
+    for number in range(1, count + 1):
+        made.add(Record(task=Task(name="x" * 200, ended_time=number)))
+    try:
+        yield made
+    finally:
+        await made.close()
+
+
+def ends(page):
+    return [each.task.ended_time for each in page.records]
+
+
+async def test_cursor_continues_after_a_restart(tmp_path, monkeypatch):
+    monkeypatch.setattr(history, "PAGE_RECORDS", 2)
+    async with opened(tmp_path, 3) as log:
+        first = await log.read(AgentQuery())
+    async with opened(tmp_path, recovered=True) as log:
+        second = await log.read(AgentQuery(after=first.next))
+    assert (ends(first), first.more, ends(second), second.more) == ([1, 2], True, [3], False)
+    assert first.lost_until == second.lost_until == 0
+
+
+async def test_pruning_is_reported_only_to_cursors_before_it(tmp_path):
+    async with opened(tmp_path, 500, max_bytes=64 * 1024) as log:
+        page = await log.read(AgentQuery())
+        assert page.lost_until == ends(page)[0] - 1 > 0
+        assert not (await log.read(AgentQuery(after=page.next))).lost_until
+
+
+async def test_corrupt_file_restarts_cursors_and_reports_the_loss(tmp_path):
+    async with opened(tmp_path, 1) as log:
+        cursor = (await log.read(AgentQuery())).next
+    (tmp_path / "history.sqlite").write_bytes(b"garbage" * 1000)
+    async with opened(tmp_path, 2) as log:
+        page = await log.read(AgentQuery(after=cursor))
+    assert (ends(page), page.lost_until > 0) == ([1, 2], True)
+
+
+async def test_full_disk_fails_reads_and_later_reports_dropped_records(tmp_path, monkeypatch):
+    monkeypatch.setattr(history, "MAX_PENDING", 1)
+    monkeypatch.setattr(history_file, "RESERVED_BYTES", 1 << 70)
+    async with opened(tmp_path, 2) as log:
+        with pytest.raises(Unavailable):
+            await log.read(AgentQuery())
+        monkeypatch.undo()
+        page = await log.read(AgentQuery())
+    assert (ends(page), page.lost_until) == ([1], 2)
+
+
+async def test_format_1_fixture_opens(tmp_path):
+    fixture = Path(__file__).parents[3] / "fixtures" / "agent-history-format-1.sqlite"
+    shutil.copy(fixture, tmp_path / "history.sqlite")
+    async with opened(tmp_path) as log:
+        assert ends(await log.read(AgentQuery())) == [1, 2, 3]

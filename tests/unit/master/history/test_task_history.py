@@ -1,0 +1,383 @@
+"""The history of a master core under a manual clock, with real files."""
+
+import math
+import shutil
+import sqlite3
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from master.history import catch_up, recorder
+from master.history.reader import HistoryReader
+from master.history.service import TaskHistory
+from master.history.store import Limits
+from mesos_py.base import history_file
+from mesos_py.errors import Conflict, InvalidValue, Unavailable
+from mesos_py.security.authorization.actions import Action
+from mesos_py.v1 import history_pb2 as hist
+from mesos_py.v1 import types_pb2 as pb
+from tests.kit.master.operators import Operator
+from tests.kit.master.secured import SecuredWorld
+
+pytestmark = pytest.mark.long
+
+HOUR = 3600
+LIMITS = Limits(1 << 70, 1000 * HOUR)
+FIXTURES = Path(__file__).parents[3] / "fixtures"
+
+
+class Leader:
+    """A leader term with one agent, whose history is `page`."""
+
+    def __init__(self, directory, limits, epoch, page, has_history):
+        self.world, self.page, self.queries = SecuredWorld(epoch=epoch), page, []
+        self.wait((epoch - 1) * 10)
+        self.counters = self.world.cluster.counters
+        self.history = TaskHistory(directory, limits, self.fetch)
+        self.recorder = self.history.record(self.world.cluster, self.world.clock)
+        self.reader = HistoryReader(self.recorder)
+        self.agent = self.world.agent("a", "cpus:8;mem:8192;gpus:2")
+        self.world.stored()
+        self.agent.take_registration()
+        self.agent.register(has_history=has_history)
+        self.closed = False
+
+    async def fetch(self, agent, query):
+        self.queries.append(query)
+        if self.page is None:
+            raise Unavailable("no route")
+        return self.page
+
+    async def close(self):
+        if not self.closed:
+            self.closed = True
+            await self.history.close()
+
+    def wait(self, hours):
+        self.world.clock.wall_s += hours * HOUR
+
+    def framework(self, principal="ann"):
+        gpus = pb.FrameworkInfo.Capability(type=pb.FrameworkInfo.Capability.GPU_RESOURCES)
+        made = self.world.login(principal).framework(capabilities=[gpus])
+        self.world.login("admin")
+        return made
+
+    def run(self, framework, task, hours=1, **status):
+        task = self.world.task(task) if isinstance(task, str) else task
+        framework.launch(framework.offers()[0], task)
+        self.wait(hours)
+        self.finish(framework, task.task_id.value, **status)
+
+    def finish(self, framework, task_id, **status):
+        uuid = self.agent.report(task_id, pb.TASK_FINISHED, framework, **status)
+        framework.acknowledge(self.agent, task_id, uuid)
+
+    async def settle(self):
+        await self.recorder.flush()
+        await self.recorder.catch_up.idle.wait()
+
+    async def tasks(self, principal="admin", **query):
+        await self.settle()
+        return await self.reader.tasks(hist.TaskQuery(**query), self.world.caller(principal))
+
+    async def ids(self, principal="admin", **query):
+        return [each.task.task_id.value for each in (await self.tasks(principal, **query)).records]
+
+    async def gaps(self, **query):
+        return "; ".join((await self.tasks(**query)).coverage.gaps)
+
+    async def usage(self, principal="admin", **query):
+        await self.settle()
+        return await self.reader.usage(hist.UsageQuery(**query), self.world.caller(principal))
+
+    async def cpu_hours(self, principal="admin", **query):
+        report = await self.usage(principal, by="user", **query)
+        return {each.name: (each.tasks, round(each.cpu_hours, 2)) for each in report.rows}
+
+
+@pytest.fixture
+async def lead(tmp_path, monkeypatch):
+    """Return a function that ends the current term and starts another on the same directory."""
+    monkeypatch.setattr(catch_up, "PAUSE_S", 0)
+    monkeypatch.setattr(recorder, "FLUSH_S", None)
+    monkeypatch.setattr("master.history.reader.FLUSH_TIMEOUT_S", None)
+    leaders = []
+
+    async def start(epoch=1, limits=LIMITS, page=None, has_history=False):
+        if leaders:
+            await leaders[-1].close()
+        leaders.append(Leader(tmp_path, limits, epoch, page, has_history or page is not None))
+        await leaders[-1].settle()
+        return leaders[-1]
+
+    yield start
+    await leaders[-1].close()
+
+
+async def test_history_keeps_each_launch_of_a_reused_id_across_a_restart(lead):
+    m = await lead()
+    framework = m.framework()
+    m.run(framework, "t", message="first")
+    m.run(framework, "t", message="second")
+    found = await (await lead(2)).tasks()
+    assert [each.task.statuses[-1].message for each in found.records] == ["second", "first"]
+    assert found.coverage == hist.Coverage()
+
+
+async def test_search_prefers_ids_to_names_and_names_to_prefixes(lead):
+    m = await lead()
+    framework = m.framework()
+    for task_id, name in (("ab", "x"), ("abc", "ab"), ("x1", "y")):
+        task = m.world.task(task_id)
+        task.name = name
+        m.run(framework, task)
+    found = [await m.ids(search=text) for text in ("ab", "x", "a", "%")]
+    assert found == [["ab"], ["ab"], ["abc", "ab"], []]
+
+
+async def test_pages_list_tasks_with_equal_end_times_once_each(lead):
+    m = await lead()
+    framework = m.framework()
+    framework.start(*"abc")
+    for task_id in "abc":
+        m.finish(framework, task_id)
+    first = await m.tasks(limit=2)
+    assert [each.task.name for each in first.records] == ["c", "b"]
+    assert await m.ids(limit=2, page=first.next_page) == ["a"]
+
+
+async def test_task_filters_select_only_matching_tasks(lead):
+    m = await lead()
+    m.run(framework := m.framework(), "t")
+    now_s = m.world.clock.wall_s
+    for name, right, wrong in (
+        ("framework", "f", "g"),
+        ("framework_id", framework.id, "f"),
+        ("agent_id", m.agent.id, "b"),
+        ("role", "*", "ads"),
+        ("states", [pb.TASK_FINISHED], [pb.TASK_FAILED]),
+        ("since", now_s, now_s + 1),
+    ):
+        assert (await m.ids(**{name: right}), await m.ids(**{name: wrong})) == (["t"], [])
+
+
+async def test_invalid_queries_name_the_field(lead):
+    m = await lead()
+    for call, name, value in (
+        (m.tasks, "since", math.nan),
+        (m.tasks, "limit", 1001),
+        (m.tasks, "page", "zz"),
+        (m.usage, "by", "role; --"),
+        (m.usage, "since", 1e12),
+        (m.usage, "until", -1),
+    ):
+        with pytest.raises(InvalidValue, match=f"^{name}: "):
+            await call(**{name: value})
+
+
+async def test_usage_counts_running_tasks_and_clips_to_the_window(lead):
+    m = await lead()
+    framework, began_s = m.framework(), m.world.clock.wall_s
+    m.run(framework, "ended", hours=2)
+    framework.start("running", text="cpus:2;mem:2048;gpus:1")
+    m.wait(3)
+    [row] = (await m.usage(since=began_s + HOUR, until=began_s + 4 * HOUR)).rows
+    found = (row.tasks, row.cpu_hours, row.mem_gb_hours, row.gpu_hours)
+    assert found == pytest.approx((2, 5, 4 + 1 / 32, 2), abs=0.01)
+
+
+async def test_usage_stops_when_a_task_ends_not_when_it_is_acknowledged(lead):
+    m = await lead()
+    (framework := m.framework()).start("t")
+    m.wait(1)
+    uuid = m.agent.report("t", pb.TASK_FINISHED, framework)
+    m.wait(5)
+    assert await m.cpu_hours() == {"nobody": (1, 1)}
+    framework.acknowledge(m.agent, "t", uuid)
+    assert await m.cpu_hours() == {"nobody": (1, 1)}
+
+
+async def test_usage_charges_an_executor_once_including_its_idle_time(lead):
+    m = await lead()
+    framework = m.framework()
+    for task_id in "ab":
+        m.run(framework, m.world.custom_task(task_id))
+    m.wait(2)
+    assert await m.cpu_hours() == {"nobody": (2, 4)}
+    m.agent.executor_exited("e1", framework)
+    m.wait(2)
+    assert (await m.cpu_hours(), await m.ids()) == ({"nobody": (2, 4)}, ["b", "a"])
+    m.world.deny_all(Action.VIEW_EXECUTORS)
+    assert await m.cpu_hours("ann") == {"nobody": (2, 2)}
+
+
+@pytest.mark.parametrize("returns", [True, False])
+async def test_unreachable_task_is_counted_once(lead, returns):
+    m = await lead()
+    (framework := m.framework()).start("t")
+    timeout_s = m.world.cluster.options.agent_timeout_s
+    m.wait(1 - timeout_s / HOUR)
+    m.agent.disconnect()
+    m.world.advance(timeout_s + 1)
+    m.world.stored()
+    m.wait(1)
+    assert await m.cpu_hours() == {"nobody": (1, 1)}
+    if returns:
+        m.agent.register([m.agent.task("t", framework, pb.TASK_RUNNING)])
+        m.world.stored()
+        assert await m.cpu_hours() == {"nobody": (1, 2)}
+        m.finish(framework, "t")
+    else:
+        Operator(m.world).mark_gone(m.agent)
+        m.world.stored()
+    assert (await m.cpu_hours(), await m.ids()) == ({"nobody": (1, 1 + returns)}, ["t"])
+
+
+async def test_acls_follow_the_owner_at_launch_when_a_framework_id_is_reused(lead):
+    m = await lead()
+    m.run(first := m.framework("ann"), "t", hours=1)
+    m = await lead()
+    m.wait(5)
+    m.run(second := m.framework("bob"), "t", hours=2)
+    assert first.id == second.id
+    for principal, user, hours in (("ann", "nobody", 1), ("bob", "daemon", 2)):
+        assert await m.cpu_hours(principal) == {user: (1, hours)}
+        task, _ = await m.reader.find(hist.TaskQuery(task_id="t"), m.world.caller(principal))
+        assert task.user == user
+    assert await m.ids(None) == []
+    m.world.deny_all(Action.VIEW_FRAMEWORKS)
+    assert await m.ids("ann") == []
+
+
+@pytest.mark.parametrize(("estimated", "hours"), [(False, 2), (True, 1)])
+async def test_agent_record_replaces_the_masters_unless_it_is_estimated(lead, estimated, hours):
+    m = await lead()
+    m.run(m.framework(), "t")
+    [record] = (await m.tasks()).records
+    record.estimated = estimated
+    record.task.ended_time += HOUR
+    cursor = hist.Cursor(file_id="f", sequence=7)
+    m = await lead(3, page=hist.AgentPage(records=[record], next=cursor))
+    m.agent.register(has_history=True)
+    assert await m.cpu_hours() == {"nobody": (1, hours)}
+    assert [each.after for each in m.queries] == [hist.Cursor(), cursor]
+    found = (await m.tasks()).coverage
+    assert not found.gaps
+    assert "completed from the agents" in found.notes[0]
+
+
+async def test_agent_that_does_not_answer_is_a_gap_until_a_retry_succeeds(lead):
+    m = await lead(2, has_history=True)
+    assert m.agent.id in await m.gaps()
+    m.page = hist.AgentPage()
+    assert not await m.gaps()
+
+
+@pytest.mark.parametrize(("epoch", "is_gap"), [(1, False), (2, True)])
+async def test_agents_lost_records_are_a_gap_only_if_the_master_missed_them(lead, epoch, is_gap):
+    m = await lead(epoch, page=hist.AgentPage(lost_until=100))
+    assert ("no record" in await m.gaps()) == is_gap
+    assert not await m.gaps(since=101)
+
+
+async def test_invalid_agent_record_is_dropped_and_counted(lead):
+    page = hist.AgentPage(records=[hist.Record(task=pb.Task(ended_time=math.nan))])
+    m = await lead(2, page=page)
+    assert (await m.ids(), m.counters["history_records_dropped"]) == ([], 1)
+
+
+async def test_pruning_by_age_is_a_gap_only_for_windows_that_reach_it(lead):
+    m = await lead(limits=Limits(1 << 30, 2 * HOUR))
+    m.run(framework := m.framework(), "old")
+    m.run(framework, "new", hours=3)
+    assert await m.ids() == ["new"]
+    assert "pruned" in (await m.usage()).coverage.gaps[0]
+    assert not await m.gaps(since=m.world.clock.wall_s - HOUR)
+
+
+async def test_pruning_by_size_keeps_the_newest_tasks(lead, monkeypatch):
+    monkeypatch.setattr("master.history.store._PRUNE_ROWS", 2)
+    m = await lead(limits=Limits(176 * 1024, LIMITS.max_age_s))
+    framework = m.framework()
+    for number in range(80):
+        m.run(framework, str(number), message="x" * 100_000)
+    kept = await m.ids()
+    assert 5 < len(kept) < 30
+    assert kept == [str(79 - each) for each in range(len(kept))]
+    assert "pruned" in await m.gaps()
+
+
+async def test_full_disk_queues_then_drops_records_and_recovers(lead, monkeypatch):
+    m = await lead()
+    framework = m.framework()
+    monkeypatch.setattr(recorder, "MAX_PENDING", 1)
+    with monkeypatch.context() as full:
+        full.setattr(history_file, "RESERVED_BYTES", 1 << 70)
+        m.run(framework, "queued")
+        m.run(framework, "dropped")
+        assert "cannot be written" in await m.gaps()
+    assert m.counters["history_write_failures"] >= m.counters["history_records_dropped"] == 1
+    m.page = hist.AgentPage()
+    assert (await m.ids(), await m.gaps(), len(m.queries)) == (["queued"], "", 1)
+
+
+@pytest.mark.parametrize("offset", [0, 16384])
+async def test_corrupt_file_is_set_aside_and_refilled_from_agents(lead, tmp_path, offset):
+    m = await lead()
+    m.run(m.framework(), "t")
+    page = hist.AgentPage(records=(await m.tasks()).records)
+    await m.close()
+    with (tmp_path / "history.sqlite").open("r+b") as file:
+        file.seek(offset)
+        file.write(b"\xff" * 4096)
+    m = await lead(2, page=page)
+    await m.settle()
+    assert await m.ids() == ["t"]
+    assert m.counters["history_write_failures"] == 1
+    assert (tmp_path / "history.sqlite.corrupt").exists()
+
+
+async def test_deleted_file_is_recreated_and_refilled_from_agents(lead, tmp_path):
+    m = await lead()
+    m.run(m.framework(), "t")
+    m.page = hist.AgentPage(records=(await m.tasks()).records)
+    (tmp_path / "history.sqlite").unlink()
+    assert await m.ids() == ["t"]
+
+
+async def test_unopenable_file_refuses_usage_until_it_is_fixed(lead, tmp_path):
+    (tmp_path / "history.sqlite").mkdir()
+    m = await lead()
+    m.run(m.framework(), "t")
+    with pytest.raises(Conflict, match="cannot be written"):
+        await m.usage()
+    (tmp_path / "history.sqlite").rmdir()
+    assert await m.ids() == ["t"]
+
+
+async def test_newer_format_is_left_unchanged_while_history_continues(lead, tmp_path):
+    await (await lead()).close()
+    path = tmp_path / "history.sqlite"
+    with closing(sqlite3.connect(path)) as db:
+        db.execute("PRAGMA user_version = 99")
+    before = path.read_bytes()
+    m = await lead(2)
+    m.run(m.framework(), "t")
+    assert (await m.ids(), path.read_bytes()) == (["t"], before)
+
+
+async def test_format_1_fixture_opens(lead, tmp_path):
+    shutil.copy(FIXTURES / "master-history-format-1.sqlite", tmp_path / "history.sqlite")
+    m = await lead(3)
+    assert (await m.ids(), await m.cpu_hours("ann")) == (["t", "t"], {"nobody": (2, 2)})
+
+
+async def test_launches_with_one_end_time_survive_a_wrapped_counter(lead):
+    m = await lead()
+    (framework := m.framework()).start("a", "b")
+    m.finish(framework, "a")
+    await m.settle()
+    await m.recorder.file.write(lambda db: history_file.set_meta(db, "counter", 1 << 20))
+    m.finish(framework, "b")
+    assert await m.ids() == ["b", "a"]
