@@ -55,6 +55,8 @@ class TaskHistory:
     states: list[str] = field(default_factory=list)
     finals: list[str] = field(default_factory=list)
     went_back: list[str] = field(default_factory=list)
+    # Whether it was revoked for another framework's share.
+    preempted: bool = False
 
 
 def findings(
@@ -91,6 +93,7 @@ def _histories(ledger: Iterable[Entry]) -> dict[str, TaskHistory]:
             if each.finals and state not in _TERMINAL:
                 each.went_back.append(state)
             each.states.append(state)
+            each.preempted |= entry.get("reason") == "CONTAINER_PREEMPTED"
             # Delivery is at least once, so a terminal update may repeat.
             if state in _TERMINAL and state not in each.finals:
                 each.finals.append(state)
@@ -128,7 +131,7 @@ def _check_runs(history: TaskHistory, runs: Sequence[Run], may_fail: bool) -> li
                 f"{task_id}: FINISHED and has left no mark of it: {runs}; was told {states_text}"
             ]
         return []
-    if may_fail and final == "FAILED":
+    if (may_fail and final == "FAILED") or (history.preempted and final == "KILLED"):
         return []
     return [f"{task_id}: nobody ended it, and it ended as {final}: {runs}; was told {states_text}"]
 
