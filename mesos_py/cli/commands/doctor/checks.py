@@ -62,7 +62,8 @@ class Verdict(NamedTuple):
 def check_host(host: Host) -> Iterator[Finding]:
     """Judge whether this machine can run a daemon."""
     yield Finding("cgroups", HERE, *_controllers(host.controllers))
-    yield Finding("disk", host.work_dir, *_disk(host.disk))
+    read_only = Verdict(PROBLEM, "the file system is read-only", _HEALTH_FIXES["work_dir"])
+    yield Finding("disk", host.work_dir, *(read_only if host.read_only else _disk(host.disk)))
     yield Finding("descriptors", HERE, *_fd_limit(host.max_fds))
 
 
@@ -123,6 +124,9 @@ def _master(master: Master, leader: Master, now_s: float) -> Iterator[tuple[str,
     # A master without --work-dir reports its process but no disk.
     if isinstance(metrics, Unknown) or "max_fds" not in metrics or "work_dir_inodes" in metrics:
         yield "disk", _disk(metrics)
+    if not isinstance(metrics, Unknown) and (count := metrics.get("history_write_failures_total")):
+        fix = "Run `mesos-py usage`, which gives the reason while writes still fail."
+        yield "disk", Verdict(WARNING, f"{count:g} history writes failed in this term", fix)
 
 
 def _agent(agent: Agent, leader: Master, now_s: float) -> Iterator[tuple[str, Verdict]]:

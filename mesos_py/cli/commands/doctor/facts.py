@@ -83,3 +83,4 @@ class Host:
     disk: Values
     max_fds: int
     controllers: Mapping[str, bool] | Unknown
+    read_only: bool = False

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import resource
 import socket
@@ -17,7 +18,8 @@ def inspect_host(work_dir: Path) -> Host:
     """Inspect this machine, on which `work_dir` need not exist yet."""
     # An agent keeps the soft limit that it inherits.
     soft_limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
-    return Host(str(work_dir), _disk(work_dir.absolute()), soft_limit, _controllers())
+    path = work_dir.absolute()
+    return Host(str(work_dir), _disk(path), soft_limit, _controllers(), _is_read_only(path))
 
 
 def own_names() -> set[str]:
@@ -33,6 +35,13 @@ def _disk(path: Path) -> Values:
         if isinstance(error, FileNotFoundError) and not os.path.lexists(path):
             return _disk(path.parent)
         return Unknown(f"{path}: {error.strerror}", "Check --work-dir, or run as its owner.")
+
+
+def _is_read_only(path: Path) -> bool:
+    for each in (path, *path.parents):
+        with contextlib.suppress(OSError):
+            return bool(os.statvfs(each).f_flag & os.ST_RDONLY)
+    return False
 
 
 def _controllers() -> dict[str, bool] | Unknown:

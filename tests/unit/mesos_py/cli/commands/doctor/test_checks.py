@@ -92,6 +92,7 @@ def test_agent_fault_gives_only_its_own_findings_and_exit_code(given, expected):
         ({"probe": probe(security_policy_version=2)}, "policy problem"),
         ({"probe": probe(ahead_s=60)}, "clock problem"),
         ({"probe": probe(work_dir_free_bytes=0)}, "disk problem"),
+        ({"probe": probe(history_write_failures_total=2)}, "disk warning"),
         ({"version": "0.9"}, "version warning"),
         ({"error": "refused"}, "reachability problem"),
         ({"leading": True}, "reachability problem"),
@@ -131,3 +132,8 @@ def test_report_of_500_faulty_agents_is_short_unless_verbose():
     assert "and 495 more: runs 0.9" in text
     assert "495 more; see --verbose" in text
     assert len(list(report(findings, verbose=True))) > len(findings)
+
+
+def test_read_only_work_directory_is_a_problem():
+    host = Host("/data", METRICS, 65536, {"cpu": True, "memory": True}, read_only=True)
+    assert faults(list(check_host(host))) == "disk problem"
