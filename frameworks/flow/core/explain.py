@@ -18,6 +18,7 @@ from frameworks.flow.core.records import Task
 from frameworks.flow.core.slots import fitting
 from frameworks.flow.core.tasks import STALE, STOPPING, WAITING
 from frameworks.flow.core.views import describe_needs, task_view
+from mesos_py.base.local_hosts import agent_name
 from mesos_py.scheduler.avoidance import describe_avoided
 
 MAX_OPTIONS: Final = 20
@@ -118,7 +119,19 @@ class _Case:
             return [f"it is backing off for another {left_s:.1f} s", breakdown]
         hosts = [agent.hostname for agent in avoided_agents(self._machines, table, row)]
         avoided = [describe_avoided(hosts)] if hosts else []
-        return [*avoided, *self._hold_reasons(), *self._obstacles(), breakdown]
+        return [*avoided, *self._hold_reasons(), *self._obstacles(), *self._inactive(), breakdown]
+
+    def _inactive(self) -> list[str]:
+        hosts = self._task.job.spec.hosts
+        found = [
+            f"{agent.hostname}: {agent.inactive}"
+            for agent in self._machines.present
+            if agent.inactive
+            and (not hosts or agent_name(agent.hostname) in map(agent_name, hosts))
+        ]
+        return (
+            found if len(found) <= 3 else [*found[:2], f"{len(found) - 2} more agents are inactive"]
+        )
 
     def _hold_reasons(self) -> list[str]:
         if (hold := self._hold) is None or not (hold.row == self._task.row or self._kept_out):

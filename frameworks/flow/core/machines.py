@@ -37,6 +37,7 @@ class Machines:
         in_service: Whether it is usable, or may recover by itself.
         due: Whether the machine has a maintenance window.
         agents: The latest state of each machine, even if its agent has been removed.
+        present: The agents of the latest view.
         labels: The name of each node for messages. A machine's is its host name.
         node_of: The node of each agent ID.
         layout: Increases when nodes are added.
@@ -65,7 +66,7 @@ class Machines:
         self._same_host = ints([0, 0])
         self._rack_nodes: dict[str, int] = {}
         self._ids: list[str] = []
-        self._present: list[CellAgent] = []
+        self.present: list[CellAgent] = []
         self._view: CellView | None = None
 
     def update(self, view: CellView) -> None:
@@ -76,7 +77,7 @@ class Machines:
             self._clear()
             self.layout += 1
             self.numbering += 1
-        agents, before = list(view), self._present
+        agents, before = list(view), self.present
         if (ids := list(view.agents)) == self._ids:
             changed = list(compress(range(len(agents)), map(is_not, agents, before)))
             self._read_changes(
@@ -87,14 +88,14 @@ class Machines:
                 self._add(new)
             self.usable[:] = self.in_service[:] = False
             self._read(agents)
-        self._view, self._ids, self._present = view, ids, agents
+        self._view, self._ids, self.present = view, ids, agents
 
     def column(self, name: str) -> int:
         """Return the column of a resource, adding it if necessary."""
         if name not in self.names:
             self.names.append(name)
             self.total, self.free = (np.pad(a, ((0, 0), (0, 1))) for a in (self.total, self.free))
-            self._read(self._present)
+            self._read(self.present)
         return self.names.index(name)
 
     def find(self, hosts: Sequence[str]) -> tuple[Ints, Ints]:

@@ -127,7 +127,9 @@ class _Diagnosis:
             return f"waits for {_gang(bundle, count)}, but its agents could hold only {room}"
         if sites:
             return f"needs {bundle.resources}, which can run only in other groups"
-        return f"needs {bundle.resources}, but no agent matches its size and placement"
+        return (
+            f"needs {bundle.resources}, but no agent matches its size and placement and is active"
+        )
 
     def _reclaiming(self, one: Contender) -> str:
         holds = [hold for hold in self._revoker.progress.holds if hold.is_for(one)]

@@ -59,7 +59,11 @@ def unmet(c: Cluster, framework: Framework, need: Need) -> list[str]:
     if not matching:
         rules = (f"the ID {need.agent_id}" * bool(need.agent_id), need.where, contender.constraint)
         rule = " and ".join(str(each) for each in rules if each)
-        return [f"{what} an agent with {rule}, and none of the {_agents(len(agents))} matches"]
+        away = len(c.agents) - len(agents) + len(c.expected)
+        note = f" ({away} more not connected)" if away else ""
+        return [
+            f"{what} an agent with {rule}, and none of the {_agents(len(agents))} matches{note}"
+        ]
     totals = {agent.agent_id: usable_by(contender, agent.total) for agent in matching}
     large = [agent for agent in matching if totals[agent.agent_id].contains(wanted)]
     if not large:
@@ -109,7 +113,7 @@ def _closed(agents: Sequence[AgentRow], codes: dict[str, str], reservations: Res
         elif codes[agent.agent_id] == "gpu-only":
             reasons["with GPUs, which only GPU-capable frameworks may use (gpu-only)"] += 1
         else:
-            reasons[f"inactive: {agent.why_inactive} (inactive)"] += 1
+            reasons[f"because {agent.why_inactive} (inactive)"] += 1
     return ", ".join(f"{_agents(count)} {why}" for why, count in reasons.most_common(3))
 
 

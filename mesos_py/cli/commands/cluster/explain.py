@@ -77,7 +77,8 @@ def _fetch_explanations(
     try:
         found = find.task(client, subject)
     except NotFound:
-        raise NotFound("framework or task", subject, "no match by id, name or id prefix") from None
+        reason = "no match by id, name or id prefix; for older tasks, see `tasks --all`"
+        raise NotFound("framework or task", subject, reason) from None
     return client.explain(found.framework_id.value, found.task_id.value)
 
 

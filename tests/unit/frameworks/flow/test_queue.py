@@ -265,3 +265,10 @@ def test_retry_returns_to_its_failed_agent_when_the_wait_runs_out():
     cell.now_s += FIRST_WAIT_S
     cell.settle()
     assert cell.places()["j.0"] == "bad"
+
+
+def test_retry_waits_for_an_unhealthy_agent_and_names_its_problem():
+    cell, job = retry_behind_a_busy_agent()
+    cell.agents["good"] = cell.agents["good"]._replace(inactive="the agent is unhealthy: hot")
+    cell.settle(2)
+    assert "good: the agent is unhealthy: hot" in cell.explain(job)["reasons"]
