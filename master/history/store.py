@@ -42,7 +42,7 @@ SCHEMA: Final = Schema(
     );
     CREATE UNIQUE INDEX by_launch ON launches ({KEY});
     CREATE INDEX by_name ON launches (name) WHERE name != task_id;
-    -- No launch of a profile or user ended after its `last`.
+    -- No launch of a profile or user ended more than a few seconds after its `last`.
     CREATE TABLE profiles (
         profile INTEGER PRIMARY KEY, last REAL, kind INT, rank INT, state INT,
         framework_id TEXT, framework_name TEXT, framework_user TEXT, user TEXT, role TEXT,
@@ -58,11 +58,16 @@ SCHEMA: Final = Schema(
     """,
     "PRAGMA page_size = 16384; PRAGMA cache_size = -16384; PRAGMA wal_autocheckpoint = 256",
 )
+# An agent's duration excludes the messages to and from it. Keeping the master's end time if the two
+# are close keeps reports from changing when a launch is copied.
+_CLOSE_S: Final = 5
+_CLOSE: Final = f"abs(ended - excluded.ended) < {_CLOSE_S}"
 # OR FAIL spares SQLite a statement journal.
 _UPSERT: Final = f"""
     INSERT OR FAIL INTO launches VALUES {{}} ON CONFLICT ({KEY}) DO UPDATE
-    SET (id, profile, ended, details) =
-        (excluded.id, excluded.profile, excluded.ended, excluded.details)
+    SET profile = excluded.profile, details = excluded.details,
+        id = CASE WHEN {_CLOSE} THEN id ELSE excluded.id END,
+        ended = CASE WHEN {_CLOSE} THEN ended ELSE excluded.ended END
     WHERE (SELECT rank FROM profiles WHERE profile = excluded.profile)
         >= (SELECT rank FROM profiles WHERE profile = launches.profile)"""
 _KEEP: Final = "DO UPDATE SET last = max(last, excluded.last)"
@@ -126,10 +131,9 @@ def prune(db: Db, limits: Limits, now_s: float) -> None:
             break
         until_s = ((last >> _COUNTER_BITS) + 1) / 1000
         db.execute("DELETE FROM launches WHERE id <= ?", (last,))
-        # Other launches of the same millisecond may remain.
-        db.execute("DELETE FROM profiles WHERE last < ?", (until_s - 1,))
+        db.execute("DELETE FROM profiles WHERE last < ?", (until_s - _CLOSE_S - 1,))
     if until_s:
-        db.execute("DELETE FROM users WHERE last < ?", (until_s - 1,))
+        db.execute("DELETE FROM users WHERE last < ?", (until_s - _CLOSE_S - 1,))
         db.execute("DELETE FROM outages WHERE ended < ?", (until_s,))
         set_meta(db, "pruned_until", max(until_s, get_meta(db, "pruned_until")))
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
 from mesos_py.base.local_hosts import agent_name
@@ -105,12 +106,24 @@ def task_or_ended(client: OperatorClient, text: str, framework_text: str | None)
     by_launch = sorted(candidates, key=lambda each: launch_key(each)[-1])
     latest = {(each.framework_id.value, each.task_id.value): each for each in by_launch}
     try:
-        return resolve("task", text, list(reversed(latest.values())), _task_name)
+        return resolve("task", text, _without_earlier_runs(text, latest.values()), _task_name)
     except NotFound:
         if stored.coverage.gaps:
             why = f"no known task has this id, name or id prefix; {stored.coverage.gaps[0]}"
             raise NotFound("task", text, why) from None
         raise
+
+
+def _without_earlier_runs(name: str, tasks: Iterable[Task]) -> list[Task]:
+    """Sort tasks newest first, dropping those of this name that ended before another began."""
+    ordered = sorted(tasks, key=lambda each: launch_key(each)[-1], reverse=True)
+    last_s = next((each.launched_time for each in ordered if each.name == name), 0.0)
+
+    def is_earlier(each: Task) -> bool:
+        ended = each.ended_time > 0 and max(each.launched_time, each.ended_time) < last_s
+        return ended and each.name == name != each.task_id.value
+
+    return [each for each in ordered if not is_earlier(each)]
 
 
 def _task_name(each: Task) -> Named:

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import datetime
 import time
 from typing import TYPE_CHECKING, Final
 
 import click
 
 from mesos_py.cli.output import printable
+from mesos_py.config.types import duration_s
 from mesos_py.errors import InvalidValue
 from mesos_py.model.history_records import MAX_PAGE
 from mesos_py.v1 import history_pb2
@@ -23,6 +25,17 @@ def ago(option: str, seconds: float) -> float:
     if seconds <= 0:
         raise InvalidValue(option, seconds, "must be more than 0")
     return max(0.0, time.time() - seconds)
+
+
+def moment(option: str, text: str) -> float:
+    """Convert a local date or time, or a duration before now, to a Unix time."""
+    try:
+        if text[4:5] == "-":
+            return max(0.0, datetime.datetime.fromisoformat(text).timestamp())
+        return ago(option, float(duration_s.read(text)))
+    except (ValueError, OverflowError, InvalidValue):
+        reason = "must be a duration such as 30d, or a time such as 2026-03-01 or 2026-03-01T22:00Z"
+        raise InvalidValue(option, text, reason) from None
 
 
 def read(client: OperatorClient, query: history_pb2.TaskQuery, limit: int) -> history_pb2.Tasks:

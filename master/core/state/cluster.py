@@ -464,7 +464,7 @@ class Cluster:
             if agent.drain is not None:
                 self.schedule_drain_check(task.agent_id, now)
         if task.ended_wall_s is None:
-            task.ended_wall_s = now.wall_s
+            task.ended_wall_s = task.released_wall_s or now.wall_s
         framework.completed_tasks.append(task)
         if self.archive is not None:
             self.archive.add_task(framework, task, now.wall_s)

@@ -46,7 +46,7 @@ def test_commands_find_tasks_that_a_new_leader_copied_from_the_agent(tmp_path):
         listed = cluster.cli("tasks", "--since", "2d", "--framework", "cron", "--json")
         assert (listed.code, [row["exit_code"] for row in json.loads(listed.out)]) == (0, [0, 0])
         cut = cluster.cli("tasks", "--limit", "1", "--json")
-        assert (cut.code, len(json.loads(cut.out)), "--limit" in cut.err) == (5, 1, True)
+        assert (cut.code, len(json.loads(cut.out)), "--limit" in cut.err) == (0, 1, True)
         assert cluster.cli("logs", "night").out == b"second\n"
         usage = cluster.cli("usage", "--csv")
         assert (usage.code, usage.out.splitlines()[1][:6]) == (0, b'"*",2,')
@@ -109,3 +109,18 @@ def test_leaders_with_empty_and_stale_files_count_each_task_once(tmp_path):
             assert (
                 cluster.cli("logs", "nightly", "--framework", framework_id).out == b"%d\n" % count
             )
+
+
+@pytest.mark.extended
+def test_repeated_job_has_its_latest_logs_a_user_and_usage_by_date(tmp_path):
+    with Cluster(tmp_path) as cluster:
+        cluster.start_agent()
+        for text in ("first", "second"):
+            cluster.cli("run", "--name=nightly", f"echo {text}")
+        assert cluster.cli("logs", "nightly").out == b"second\n"
+        listed = json.loads(cluster.cli("tasks", "--all", "--json").out)
+        (row,) = json.loads(cluster.cli("usage", "--by=user", "--since=2020-01-01", "--json").out)
+        assert [each["user"] for each in listed] == [row["user"]] * 2
+        past = cluster.cli("usage", "--since=2020-01-01", "--until=2020-02-01", "--json")
+        assert (past.code, json.loads(past.out)) == (0, [])
+        assert "--until: '2020-13-01'" in cluster.cli("usage", "--until=2020-13-01").err

@@ -51,9 +51,9 @@ def command(
 ) -> int:
     """Print the output of TASK (a name, id or id prefix).
 
-    Output of a terminated task is available until its agent removes the sandbox. If a framework
-    has reused the id, the latest launch is shown. The bytes are written unchanged to stdout,
-    even with --stderr.
+    Output of a terminated task is available until its agent removes the sandbox. If the id or
+    name was used again after a task ended, the latest launch is shown. The bytes are written
+    unchanged to stdout, even with --stderr.
     """
     from mesos_py.cli import find
 

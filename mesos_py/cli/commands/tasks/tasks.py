@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -80,7 +80,7 @@ def command(
     """List active tasks, or also recently terminated ones with --all.
 
     With --since, list every task that was active in that period. If the history lacks part of it,
-    or --limit omits tasks, the command says why and exits with status 5.
+    or --limit cuts it short, the command says why and exits with status 5.
     """
     from mesos_py.cli import find, history, rows
     from mesos_py.model.history_records import launch_key
@@ -112,6 +112,8 @@ def command(
         and (wanted is None or each.state in wanted)
         and (agent_id is None or each.agent_id.value == agent_id)
     ]
+    if as_json:
+        _fill_users(client, listed)
     ended = [row for row in listed if row["ended"]]
     omitted = max(0, len(ended) - limit) if limit else 0
     if omitted:
@@ -126,9 +128,21 @@ def command(
         )
     output.show(listed, columns(listed, time.time()), as_json=as_json, empty=hint)
     if omitted or stored.next_page:
-        stored.coverage.gaps.append("older tasks match too; raise --limit to list them")
+        # Without a window, the latest N tasks are all that was asked for.
+        texts = stored.coverage.gaps if since_s else stored.coverage.notes
+        texts.append("older tasks match too; raise --limit to list them")
     history.report("tasks", stored.coverage)
     return Exit.INCOMPLETE if is_exact and stored.coverage.gaps else Exit.OK
+
+
+def _fill_users(client: OperatorClient, listed: list[dict[str, Any]]) -> None:
+    """Give tasks that name no user their framework's, which the API leaves out as Mesos does."""
+    from mesos_py.cli import find
+
+    if unnamed := [row for row in listed if row["user"] is None]:
+        users = {each.id.value: each.user for each in find.frameworks_of(client.frameworks())}
+        for row in unnamed:
+            row["user"] = users.get(row["framework_id"]) or None
 
 
 def _agent_id(client: OperatorClient, text: str, with_ended: bool) -> str:

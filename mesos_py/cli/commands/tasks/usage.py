@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import math
+import time
 from typing import TYPE_CHECKING
 
 import click
 
 from mesos_py.base.exit_codes import Exit
 from mesos_py.cli import output
-from mesos_py.cli.options import DURATION, json_option, with_master
+from mesos_py.cli.options import json_option, with_master
 from mesos_py.cli.output import Column, Row
 from mesos_py.cli.summaries import SUMMARIES
 from mesos_py.errors import InvalidValue, Refused
@@ -29,16 +31,18 @@ _HOURS = ("cpu_hours", "mem_gb_hours", "gpu_hours")
 )
 @click.option(
     "--since",
-    "since_s",
-    type=DURATION,
+    metavar="WHEN",
     default="30d",
     show_default=True,
-    help="Start the window this long ago.",
+    help="Start the window this long ago, or at a local time such as 2026-03-01.",
 )
+@click.option("--until", metavar="WHEN", help="End the window then.  [default: now]")
 @click.option("--csv", "as_csv", is_flag=True, help="Print CSV instead of a table.")
 @json_option
 @with_master
-def command(client: OperatorClient, *, by: str, since_s: float, as_csv: bool, as_json: bool) -> int:
+def command(
+    client: OperatorClient, *, by: str, since: str, until: str | None, as_csv: bool, as_json: bool
+) -> int:
     """Report the CPU, memory and GPU hours allocated to each role or user.
 
     Running tasks and executors' own resources count, and only time within the window does. If
@@ -47,9 +51,13 @@ def command(client: OperatorClient, *, by: str, since_s: float, as_csv: bool, as
     from mesos_py.cli import history
 
     if as_csv and as_json:
-        raise InvalidValue("--csv", "true", "cannot be given together with --json")
+        raise click.UsageError("specify --csv or --json, but not both")
+    since_s = history.moment("--since", since)
+    until_s = None if until is None else history.moment("--until", until)
+    if since_s >= min(time.time(), math.inf if until_s is None else until_s):
+        raise InvalidValue("--since", since, "must be in the past, and before --until")
     try:
-        report = client.usage_report(by, since=history.ago("--since", since_s))
+        report = client.usage_report(by, since=since_s, until=until_s)
     except InvalidValue as error:
         if error.field == "type":
             raise Refused(history.TOO_OLD) from None

@@ -250,13 +250,17 @@ async def test_acls_follow_the_owner_at_launch_when_a_framework_id_is_reused(lea
     assert await m.ids("ann") == []
 
 
-@pytest.mark.parametrize(("estimated", "hours"), [(False, 2), (True, 1)])
-async def test_agent_record_replaces_the_masters_unless_it_is_estimated(lead, estimated, hours):
+@pytest.mark.parametrize(
+    ("estimated", "longer_s", "hours"), [(False, HOUR, 2), (True, HOUR, 1), (False, -4, 1)]
+)
+async def test_agent_record_replaces_the_masters_unless_it_is_estimated_or_close(
+    lead, estimated, longer_s, hours
+):
     m = await lead()
     m.run(m.framework(), "t")
     [record] = (await m.tasks()).records
     record.estimated = estimated
-    record.task.ended_time += HOUR
+    record.task.ended_time += longer_s
     cursor = hist.Cursor(file_id="f", sequence=7)
     m = await lead(3, page=hist.AgentPage(records=[record], next=cursor))
     m.agent.register(has_history=True)
