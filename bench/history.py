@@ -29,8 +29,8 @@ from mesos_py.v1 import types_pb2 as pb
 
 TASKS: Final = 1_000_000
 LOOKUPS: Final = 50
-# The window spans a whole number of the history's write intervals.
-LOAD: Final = Load(warm_up_s=4.0, window_s=8.0, runs=6)
+# The window spans a whole number of the history's write intervals, after its caches have filled.
+LOAD: Final = Load(warm_up_s=8.0, window_s=8.0, runs=8)
 SPAN_S: Final = 29 * 86_400
 MAX_LOOKUP_MS: Final = 100
 MAX_OVERHEAD_PERCENT: Final = 5
