@@ -38,7 +38,7 @@ class HealthFlags:
         kind=flags.size_bytes,
         group="Agent health",
         help="Free space that the work directory needs for new tasks; 0 disables the check "
-        "(default: 256MB, or 5% of a smaller disk)",
+        "(default: the lesser of 256MB and 5%)",
     )
     health_min_free_inodes: int | None = flag(
         None,
@@ -46,5 +46,5 @@ class HealthFlags:
         check=at_least(0),
         group="Agent health",
         help="Free inodes that the work directory needs for new tasks; 0 disables the check "
-        "(default: 5000, or 5% of a smaller disk)",
+        "(default: the lesser of 5000 and 5%)",
     )

@@ -55,7 +55,7 @@ groups:
           or delta(mesos_py_agent_http_requests_failed[15m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} had an internal error"
+          summary: "{{ or $labels.hostname $labels.instance }} had an internal error"
           description: "Report the traceback in its log as a bug."
 
   - name: mesos-py-agents
@@ -90,7 +90,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Agent {{ $labels.hostname }} cannot be scraped"
-          description: "Check that Prometheus can reach {{ $labels.instance }}, and the error on its targets page."
+          description: "Check that Prometheus can reach {{ or $labels.hostname $labels.instance }}, and the error on its targets page."
 
       - alert: MesosPyDiscoveryFailing
         expr: max(mesos_py_master_agents_connected) > 0 unless on () up{job="mesos-py-agent"}
@@ -136,7 +136,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The work directory of {{ $labels.instance }} is running out of space or inodes"
+          summary: "The work directory of {{ or $labels.hostname $labels.instance }} is running out of space or inodes"
           description: "Free some, or enlarge the file system."
 
       - alert: MesosPyDescriptorsLow
@@ -146,7 +146,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its file descriptors"
+          summary: "{{ or $labels.hostname $labels.instance }} uses {{ $value | humanizePercentage }} of its file descriptors"
           description: "Raise LimitNOFILE in its unit."
 
       - alert: MesosPyClockSkew
@@ -156,7 +156,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The clock of {{ $labels.instance }} is {{ $value | humanizeDuration }} from Prometheus's"
+          summary: "The clock of {{ or $labels.hostname $labels.instance }} is {{ $value | humanizeDuration }} from Prometheus's"
           description: "Turn on time synchronization on both hosts."
 
       - alert: MesosPyDaemonRestarting
@@ -165,7 +165,7 @@ groups:
           or changes(mesos_py_agent_start_time_seconds[30m]) >= 3
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} restarted {{ $value }} times in 30 minutes"
+          summary: "{{ or $labels.hostname $labels.instance }} restarted {{ $value }} times in 30 minutes"
           description: "See its log, and look for OOM kills in the kernel's."
 
       - alert: MesosPyCertificateExpiring
@@ -175,7 +175,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The certificate chain of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+          summary: "The certificate chain of {{ or $labels.hostname $labels.instance }} expires in {{ $value | humanizeDuration }}"
           description: "Renew it with `mesos-py security issue`, or rotate the CA if that is expiring."
 
       - alert: MesosPySecuritySettingsStale
@@ -185,7 +185,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "A security file of {{ $labels.instance }} is out of date or not in effect"
+          summary: "A security file of {{ or $labels.hostname $labels.instance }} is out of date or not in effect"
           description: "Correct the file that its log names."
 
       - alert: MesosPyAuditRecordsLost
@@ -194,7 +194,7 @@ groups:
           or increase(mesos_py_agent_security_lost_audit_records_total[15m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} cannot write its audit log"
+          summary: "{{ or $labels.hostname $labels.instance }} cannot write its audit log"
           description: "Check the disk and permissions of --audit-log."
 
   - name: mesos-py-workload
