@@ -17,7 +17,7 @@ from master.history.rows import (
     Stored,
     to_record,
 )
-from master.history.store import KEY, first_id
+from master.history.store import KEY, OWN_PERIOD, PERIOD, first_id
 from mesos_py.base.history_file import Db, insert
 from mesos_py.errors import InvalidValue
 from mesos_py.model.history_records import MAX_PAGE
@@ -41,6 +41,13 @@ _FILTERS: Final = {
 }
 _COLUMNS: Final = ", ".join([*Stored._fields[:-1], *Profile._fields])
 _JOIN: Final = "CROSS JOIN profiles USING (profile)"
+_NEXT_PERIOD: Final = f"""SELECT {OWN_PERIOD} FROM launches INDEXED BY by_launch
+    WHERE {OWN_PERIOD} > period ORDER BY {OWN_PERIOD} LIMIT 1"""
+# Always true, but it lets SQLite seek within each period.
+_EACH_PERIOD: Final = f"""{OWN_PERIOD} IN (
+    WITH RECURSIVE periods (period) AS (
+        SELECT -1 UNION ALL SELECT ({_NEXT_PERIOD}) FROM periods WHERE period IS NOT NULL
+    ) SELECT period FROM periods)"""
 # Index and condition. Left to itself, SQLite prefers the index that avoids a sort.
 _SEARCHES: Final = (
     ("by_launch", "task_id = :search"),
@@ -62,6 +69,8 @@ def find(db: Db, query: history_pb2.TaskQuery, caller: Caller) -> tuple[list[Sto
     ]
     if query.states:
         where.append(f"state IN ({','.join(map(str, set(query.states)))})")
+    if query.search or query.task_id:
+        where.append(_EACH_PERIOD)
     searches = _SEARCHES if query.search else [("by_launch" if query.task_id else "", "1")]
     for number, (index, condition) in list(enumerate(searches))[first:]:
         source = f"launches INDEXED BY {index}" if index else "launches"
@@ -101,7 +110,9 @@ def usage(
     db.execute(f"CREATE TEMP TABLE live AS SELECT {names} FROM launches {_JOIN} LIMIT 0")
     insert(db, "INSERT INTO live VALUES {}", [(*row[2:6], *row[0]) for row in live])
     # A launch can be in both tables, for example after its agent was unreachable.
-    both = f"FROM live CROSS JOIN launches USING ({KEY})"
+    same = [f"launches.{name} = live.{name}" for name in KEY.split(", ")]
+    same.append(f"{PERIOD.format('launches.launched')} = {PERIOD.format('live.launched')}")
+    both = f"FROM live CROSS JOIN launches ON {' AND '.join(same)}"
     exact = f"SELECT live.rowid {both} {_JOIN} WHERE profiles.rank = {FROM_AGENT}"
     db.execute(f"DELETE FROM live WHERE rowid IN ({exact})")
     users = (

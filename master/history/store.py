@@ -26,6 +26,10 @@ FORMAT: Final = 1
 MIN_BYTES: Final = 1 << 20
 # The columns that identify a launch.
 KEY: Final = "task_id, launched, origin"
+# Both indexes start with the six-hour period of the launch. Inserting and pruning then change a few
+# neighbouring pages instead of one page per task, and a lookup takes one seek per period.
+PERIOD: Final = "CAST({} / 21600 AS INT)"
+OWN_PERIOD: Final = PERIOD.format("launched")
 SCHEMA: Final = Schema(
     0x6D70686D,  # "mphm"
     FORMAT,
@@ -40,8 +44,8 @@ SCHEMA: Final = Schema(
         -- A serialized Task with the other fields.
         details BLOB
     );
-    CREATE UNIQUE INDEX by_launch ON launches ({KEY});
-    CREATE INDEX by_name ON launches (name) WHERE name != task_id;
+    CREATE UNIQUE INDEX by_launch ON launches ({OWN_PERIOD}, {KEY});
+    CREATE INDEX by_name ON launches ({OWN_PERIOD}, name) WHERE name != task_id;
     -- No launch of a profile or user ended more than a few seconds after its `last`.
     CREATE TABLE profiles (
         profile INTEGER PRIMARY KEY, last REAL, kind INT, rank INT, state INT,
@@ -64,7 +68,7 @@ _CLOSE_S: Final = 5
 _CLOSE: Final = f"abs(ended - excluded.ended) < {_CLOSE_S}"
 # OR FAIL spares SQLite a statement journal.
 _UPSERT: Final = f"""
-    INSERT OR FAIL INTO launches VALUES {{}} ON CONFLICT ({KEY}) DO UPDATE
+    INSERT OR FAIL INTO launches VALUES {{}} ON CONFLICT ({OWN_PERIOD}, {KEY}) DO UPDATE
     SET profile = excluded.profile, details = excluded.details,
         id = CASE WHEN {_CLOSE} THEN id ELSE excluded.id END,
         ended = CASE WHEN {_CLOSE} THEN ended ELSE excluded.ended END

@@ -1,5 +1,6 @@
 """The history of a master core under a manual clock, with real files."""
 
+import contextlib
 import math
 import shutil
 import sqlite3
@@ -8,13 +9,14 @@ from pathlib import Path
 
 import pytest
 
-from master.history import catch_up, recorder
+from master.history import catch_up, queries, recorder, store
 from master.history.reader import HistoryReader
 from master.history.service import TaskHistory
 from master.history.store import Limits
 from mesos_py.base import history_file
 from mesos_py.errors import Conflict, InvalidValue, Unavailable
 from mesos_py.security.authorization.actions import Action
+from mesos_py.security.caller import UNRESTRICTED
 from mesos_py.v1 import history_pb2 as hist
 from mesos_py.v1 import types_pb2 as pb
 from tests.kit.master.operators import Operator
@@ -375,6 +377,8 @@ async def test_format_1_fixture_opens(lead, tmp_path):
     shutil.copy(FIXTURES / "master-history-format-1.sqlite", tmp_path / "history.sqlite")
     m = await lead(3)
     assert (await m.ids(), await m.cpu_hours("ann")) == (["t", "t"], {"nobody": (2, 2)})
+    m.run(m.framework(), "new")
+    assert "new" in await m.ids()
 
 
 async def test_launches_with_one_end_time_survive_a_wrapped_counter(lead):
@@ -385,3 +389,22 @@ async def test_launches_with_one_end_time_survive_a_wrapped_counter(lead):
     await m.recorder.file.write(lambda db: history_file.set_meta(db, "counter", 1 << 20))
     m.finish(framework, "b")
     assert await m.ids() == ["b", "a"]
+
+
+async def test_lookup_finds_launches_of_every_period_and_seeks_by_index(lead):
+    m = await lead()
+    framework = m.framework()
+    # One hour each, so they span several periods.
+    for _ in range(14):
+        m.run(framework, "t")
+    assert len((await m.tasks(search="t")).records) == 14
+
+    db, statements = sqlite3.connect(":memory:"), []
+    with contextlib.closing(db):
+        db.executescript(store.SCHEMA.sql)
+        db.set_trace_callback(statements.append)
+        queries.find(db, hist.TaskQuery(search="t"), UNRESTRICTED)
+        queries.usage(db, hist.UsageQuery(by="role"), [], UNRESTRICTED)
+        selects = [each for each in statements if each.startswith("SELECT")]
+        plans = [str(db.execute(f"EXPLAIN QUERY PLAN {each}").fetchall()) for each in selects]
+    assert ["(<expr>=? AND " in plan for plan in plans] == [True] * 4
