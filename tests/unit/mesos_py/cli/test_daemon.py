@@ -1,5 +1,6 @@
 """The behaviour that long-running commands share."""
 
+import datetime
 import errno
 import subprocess
 import sys
@@ -11,8 +12,11 @@ from agent.usage.network import check_interface
 from mesos_py.base.exit_codes import Exit, of_error
 from mesos_py.cli.daemon import unattended
 from mesos_py.errors import HostNotReady, InvalidValue, MesosPyError
+from mesos_py.security.authority import Authority
 from mesos_py.security.reloading import Reloadable
+from mesos_py.security.tls import certificates
 from mesos_py.transport import rpc
+from tests.kit.cluster import MESOS_PY
 
 FLOOD = """
 import select, sys
@@ -69,3 +73,14 @@ def test_certificate_from_the_future_is_loaded_once_it_is_valid(tmp_path):
     (tmp_path / "cert").touch()
     assert [source.refresh() for _ in range(3)] == [False, True, False]
     assert (source.value, source.error) == ("new", None)
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("kind", ["master", "agent"])
+def test_daemon_whose_clock_is_behind_its_certificate_can_be_restarted(tmp_path, monkeypatch, kind):
+    monkeypatch.setattr(certificates, "_SKEW", datetime.timedelta(hours=-5))
+    identity = Authority.create(tmp_path / "security", ["127.0.0.1"]).directory / "master"
+    argv = [*MESOS_PY, kind, f"--security-dir={identity}", f"--work-dir={tmp_path}/work"]
+    argv += ["--master=127.0.0.1:1"] if kind == "agent" else []
+    ended = subprocess.run(argv, capture_output=True, text=True, timeout=60)
+    assert (ended.returncode, "check the clock" in ended.stderr) == (1, True)
