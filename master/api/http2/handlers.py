@@ -113,10 +113,12 @@ class StreamAdapter:
     async def _catch_up(self, handler: StreamHandler) -> None:
         """Process the backlog once the leader lease is valid."""
         lease, fair_queue = handler.shell.lease, handler.shell.fair_queue
-        while self._backlog and self._binding is not None and not self._closed:
+        while self._backlog and not self._closed:
             if not lease.is_valid() and not await lease.wait():
                 self._schedule_flush()
                 return
+            if self._binding is None:
+                break  # The stream ended during the wait.
             message = self._backlog.popleft()
             await fair_queue.take(partial(self._dispatch, *self._binding, message))
             self._stream.release(message)
