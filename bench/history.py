@@ -49,6 +49,9 @@ def run(quick: bool) -> Result:
         off, on = measure_cpu(running, load, size)
     pairs = zip(map(_per_task_us, off), map(_per_task_us, on), strict=True)
     overhead = Spread.of([100 * (with_it / without - 1) for without, with_it in pairs])
+    writer = Spread.of([100 * each["threads_cpu_s"] / each["cpu_s"] for each in on])
+    # The pairs are noisy, and the overhead cannot be less than the writer thread's share.
+    percent = max(overhead.median, writer.median)
     slowest_ms = max(map(max, lookups.values()))
     return Result(
         name="history",
@@ -61,13 +64,13 @@ def run(quick: bool) -> Result:
             Row("overhead", overhead, "%"),
             Row(
                 "CPU outside the event loop's thread, full history",
-                Spread.of([100 * each["threads_cpu_s"] / each["cpu_s"] for each in on]),
+                writer,
                 "%",
             ),
         ],
         aim=f"lookups under {MAX_LOOKUP_MS} ms; under {MAX_OVERHEAD_PERCENT}% more CPU per task",
-        reached=f"slowest lookup {slowest_ms:.0f} ms; {overhead.median:.1f}% more CPU per task",
-        met=slowest_ms < MAX_LOOKUP_MS and overhead.median < MAX_OVERHEAD_PERCENT,
+        reached=f"slowest lookup {slowest_ms:.0f} ms; {percent:.1f}% more CPU per task",
+        met=slowest_ms < MAX_LOOKUP_MS and percent < MAX_OVERHEAD_PERCENT,
         parameters={"tasks": count, **dataclasses.asdict(load)},
         details={"off": off, "on": on},
     )
