@@ -181,10 +181,10 @@ class Disk:
 
     def fill(self) -> None:
         """Fill the disk to the last byte."""
-        with self._filler.open("ab", buffering=0) as filler, contextlib.suppress(OSError):
+        with contextlib.suppress(OSError), self._filler.open("ab", buffering=0) as filler:
             while True:
                 filler.write(_BLOCK)
-        with self._filler.open("ab", buffering=0) as filler, contextlib.suppress(OSError):
+        with contextlib.suppress(OSError), self._filler.open("ab", buffering=0) as filler:
             while True:
                 filler.write(b"\0")
 
