@@ -172,10 +172,11 @@ make_venv() {
 pip_install() { "$VENV/bin/python" -m pip --disable-pip-version-check install -qq --no-compile "$@"; }
 
 # uv is ten times faster than pip but ignores pip's settings, so use it only with the default index.
+# No cache: uv can build PySpark again for each environment, and it keeps every build, at 2 GB each.
 uv_install() {
     ! "$VENV/bin/python" -m pip config list | grep -qE '\.(no-)?index[-=]' &&
         pip_install --constraint constraints.txt uv &&
-        "$VENV/bin/uv" pip install --quiet --python "$VENV/bin/python" \
+        "$VENV/bin/uv" pip install --quiet --no-cache --python "$VENV/bin/python" \
             --config-settings-package "$UNCOMPRESSED_PYSPARK" "$@"
 }
 
