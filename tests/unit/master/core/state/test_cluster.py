@@ -66,6 +66,9 @@ def test_completed_task_is_restored_only_if_its_agent_and_task_ids_match():
     assert task.ended_wall_s == ended_s
     task.ended_wall_s = None
     world.cluster.complete(record, task, world.clock.advance(5))
+    assert task.ended_wall_s == task.released_wall_s == ended_s
+    task.ended_wall_s = task.released_wall_s = None
+    world.cluster.complete(record, task, world.clock.advance(5))
     assert task.ended_wall_s == world.clock.wall_s
 
 
