@@ -227,6 +227,9 @@ class Framework(Scheduler):
 
     def run(self, command: Command, **options: Any) -> TaskStatus:
         """Launch a command and wait for its RUNNING status."""
+        if "cpus" in options:
+            # Skip the smaller offers that finished tasks leave.
+            options.setdefault("has", f"cpus:{options['cpus']}")
         return self.status(self.launch(command, **options), TASK_RUNNING)
 
     # ---- Callbacks -------------------------------------------------------

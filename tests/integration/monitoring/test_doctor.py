@@ -61,6 +61,8 @@ def test_closed_port_failing_script_and_expiring_certificate_are_problems(cluste
         agent.start()
         try:
             until(lambda: cluster.agent_row("b").problems)
+            # Adding an agent edits the ACLs, which each daemon reloads on its own timer.
+            until(lambda: all(each.security_policy_current for each in cluster.operator.agents()))
             code, rows = doctor(cluster, "--host", "--work-dir", "new/work")
         finally:
             agent.stop()

@@ -187,7 +187,10 @@ async def rig(dockerd: PrivateDockerd, work_dir: Path, **settings: Any) -> Async
     """Start a launcher, and close it when the block ends."""
     created = Rig(dockerd, work_dir, **settings)
     try:
-        await created.launcher.start()
+        # Retry, because a busy dockerd can miss the short timeouts that some tests set.
+        await created.launcher.start(required=False)
+        async with asyncio.timeout(LIMIT_S):
+            await created.launcher._connected.wait()
         yield created
     finally:
         await created.launcher.close()
