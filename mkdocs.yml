@@ -70,6 +70,7 @@ nav:
   - Tasks:
       - tasks/sandboxes.md
       - tasks/fetcher.md
+      - tasks/uploads.md
       - tasks/secrets.md
       - tasks/health-checks.md
       - tasks/task-groups.md

@@ -11,6 +11,7 @@ import random
 import signal
 import socket
 from collections.abc import Coroutine
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 import grpc.aio
@@ -30,6 +31,7 @@ from agent.api.http.waiting import waiting_server
 from agent.api.master_link import MasterLink
 from agent.api.metrics import PREFIX, StartupInfo, serve_operator_api, usage_reader
 from agent.api.shell import WRITE_RETRY_S, Shell
+from agent.api.stdin import InputService
 from agent.api.v0.metrics import RecoveryStats
 from agent.checkpoint import cleanup, clones
 from agent.checkpoint.history import AgentHistory
@@ -48,6 +50,7 @@ from agent.core.tasks.nested import NestedPolicy
 from agent.default_executor.program import command_line, python_path
 from agent.executor_key import ExecutorSigner, load_key
 from agent.fetcher.fetcher import Fetcher
+from agent.fetcher.uploads import from_leader
 from agent.flags import AgentFlags
 from agent.health.disk import Disk
 from agent.health.monitor import HealthMonitor, Host
@@ -277,7 +280,12 @@ class AgentDaemon:
         )
         stack.callback(files.close)
         executors = ExecutorStreams(shell)
-        fetcher = Fetcher(work_dir, flags.fetcher_limits(), metrics)
+        fetcher = Fetcher(
+            work_dir,
+            flags.fetcher_limits(),
+            metrics,
+            partial(from_leader, detector, self._identity),
+        )
         launcher = self._launcher = Launcher(
             work_dir, shell, fetcher, on_loss, flags.recovery_timeout_s
         )
@@ -316,7 +324,7 @@ class AgentDaemon:
         serve_operator_api(
             stack, server, core, used, metrics, http, self._startup_info(), nested=nested
         )
-        agent_pb2_grpc.add_AgentFilesServicer_to_server(files, server)
+        self._serve_stdio(server, core, files, launcher)
         await server.start()
         self._started = True
         self._start_health(stack, core, launcher, link, sandboxes)
@@ -378,6 +386,14 @@ class AgentDaemon:
         )
         sampling = asyncio.create_task(sampler.run(flags.network_sample_interval_s))
         stack.push_async_callback(_cancel_and_wait, sampling)
+
+    def _serve_stdio(
+        self, server: grpc.aio.Server, core: AgentCore, files: FileService, launcher: Launcher
+    ) -> None:
+        agent_pb2_grpc.add_AgentFilesServicer_to_server(files, server)
+        writers = [each.stdin for each in (launcher, self._docker) if each is not None]
+        stdin = InputService(core.find_task, writers, files.output.expect_echo, self._logins)
+        agent_pb2_grpc.add_AgentInputServicer_to_server(stdin, server)
 
     def _router(self, launcher: Launcher) -> Router:
         credentials = ExecutorCredentials(self.work_dir, self._signer, self._guard.tls)

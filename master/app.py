@@ -29,6 +29,8 @@ from master.registry.memory import MemoryStorage
 from master.registry.sqlite import SqliteStorage
 from master.security import make_guard
 from master.term import Term, TermContext, make_allocator
+from master.uploads.service import UploadService
+from master.uploads.store import UploadStore
 from mesos_py.base import gc_tuning
 from mesos_py.base.address import Address
 from mesos_py.base.atomic_files import DirectoryLock, write_atomically
@@ -107,6 +109,8 @@ class MasterDaemon:
                 stack.callback(DirectoryLock(flags.work_dir).release)
             self._start_security(stack)
             self._start_history(stack)
+            uploads = UploadService(UploadStore(flags.work_dir, flags))
+            stack.callback(uploads.close)
             server = GrpcServer(flags.front, self._guard)
             self._fair_queue = server.fair_queue
             self.port = server.bind(flags.ip, flags.port)
@@ -127,7 +131,7 @@ class MasterDaemon:
             advertised = mesos_compat.as_texts(flags)
             server.serve(
                 self._leader_state,
-                OperatorRouter(self._leader_state, advertised, stats.local, self._guard),
+                OperatorRouter(self._leader_state, advertised, stats.local, uploads, self._guard),
             )
             http.add_operator_routes(advertised, lambda caller: self._render_metrics(stats, caller))
             await self._serve_metrics(stack, stats)

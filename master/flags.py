@@ -10,6 +10,7 @@ from master.allocation_flags import AllocationFlags, first_offer_timeout_s
 from master.core.state.cluster import Options
 from master.security import MasterSecurityFlags
 from master.transaction_flags import TransactionFlags, limits_of
+from master.uploads.flags import UploadFlags
 from mesos_py.base.ids import check_role
 from mesos_py.base.master_address import MASTER_PORT
 from mesos_py.config import flags as config
@@ -21,7 +22,7 @@ ENV_PREFIX: Final = "MESOS_PY_MASTER_"
 
 
 @dataclass(frozen=True)
-class MasterFlags(TransactionFlags, AllocationFlags, MasterSecurityFlags):
+class MasterFlags(UploadFlags, TransactionFlags, AllocationFlags, MasterSecurityFlags):
     """The configuration of a master."""
 
     ip: str = flag(

@@ -41,6 +41,7 @@ from mesos_py.transport import rpc
 from mesos_py.v1 import agent_pb2, history_pb2, maintenance_pb2, plan_pb2, security_pb2, types_pb2
 from mesos_py.v1 import operator_pb2 as pb
 from mesos_py.v1.operator_pb2_grpc import OperatorServiceStub
+from mesos_py.v1.transfer_pb2 import PutUploadRequest, PutUploadResponse
 
 T = TypeVar("T")
 
@@ -532,6 +533,14 @@ class OperatorClient:
     def execute(self, call: pb.Call) -> pb.Response:
         """Send a raw operator `Call` to the leader and return its response."""
         return self._call_leader(partial(self._execute, call))
+
+    def put_upload(self, request: PutUploadRequest) -> PutUploadResponse:
+        """Make a raw PutUpload call. Use `mesos_py.uploads.Upload` to send files."""
+        return self._call_leader(
+            lambda stub, timeout_s: stub.PutUpload(
+                request, timeout=timeout_s, metadata=self.identity.metadata()
+            )
+        )
 
     def _execute(self, call: pb.Call, stub: OperatorServiceStub, timeout_s: float) -> pb.Response:
         return stub.Execute(call, timeout=timeout_s, metadata=self.identity.metadata())

@@ -80,10 +80,10 @@ class FileService(AgentFilesServicer):
         self._agent_id = agent_id
         self._find = find
         self._followers: dict[TaskKey, set[asyncio.Event]] = {}
-        self._output = OutputReader(work_dir, find, self._open)
+        self.output = OutputReader(work_dir, find, self._open)
 
     def close(self) -> None:
-        self._output.close()
+        self.output.close()
 
     def task_ended(self, key: TaskKey) -> None:
         """Wake the task's log followers so that they stop at end of file."""
@@ -110,7 +110,7 @@ class FileService(AgentFilesServicer):
     ) -> agent_pb2.OutputResponse:
         try:
             async with self._authorized(context, request) as allowed:
-                return await self._output.read(request, allowed)
+                return await self.output.read(request, allowed)
         except MesosPyError as error:
             await rpc.abort(context, error)
         except OSError as error:

@@ -29,6 +29,8 @@ from mesos_py.v1.agent_pb2 import OutputRequest, OutputResponse
 
 _FIRST_POLL_S: Final = 0.005
 _MAX_POLL_S: Final = 0.1
+_ECHO_POLL_S: Final = 0.015
+_ECHO_S: Final = 3.0
 # Polling slows down with the number of waiting cursors, to bound its CPU cost.
 _POLL_S_PER_CURSOR: Final = 0.001
 # Larger logs are always opened, so that rotation learns how much was delivered.
@@ -62,6 +64,14 @@ class OutputReader:
         self._open_log = open_log
         self._waiting = 0
         self._closed = asyncio.Event()
+        # Tasks that were just sent input, with the timers that remove them.
+        self._echoing: dict[TaskKey, asyncio.TimerHandle] = {}
+
+    def expect_echo(self, key: TaskKey) -> None:
+        """Poll a task's output quickly for a while, because someone is typing."""
+        if key in self._echoing:
+            self._echoing[key].cancel()
+        self._echoing[key] = asyncio.get_running_loop().call_later(_ECHO_S, self._echoing.pop, key)
 
     def close(self) -> None:
         """End all long polls, so that the server can stop without cancelling them."""
@@ -99,10 +109,13 @@ class OutputReader:
                 async with asyncio.timeout(min(pause_s, deadline - loop.time())):
                     await self._closed.wait()
                 return []
-            ready = await asyncio.to_thread(self._ready, self._cursors(request, allowed))
+            cursors = self._cursors(request, allowed)
+            ready = await asyncio.to_thread(self._ready, cursors)
             if ready or loop.time() >= deadline:
                 return ready
             pause_s = min(2 * pause_s, max(_MAX_POLL_S, self._waiting * _POLL_S_PER_CURSOR))
+            if len(cursors) <= len(FILES) and cursors[0].key in self._echoing:
+                pause_s = min(pause_s, _ECHO_POLL_S)
 
     def _ready(self, cursors: list[_Cursor]) -> list[int]:
         return [

@@ -28,6 +28,7 @@ from agent.containers.nested.nested_processes import NestedProcesses
 from agent.containers.recovery import pidfd_watcher, reconcile
 from agent.containers.recovery.orphans import Orphans, find_started_pid
 from agent.containers.recovery.reconcile import EXIT_UNOBSERVED, LOST_AT_START
+from agent.containers.stdin import StdinSockets
 from agent.containers.warden import protocol
 from agent.containers.warden.client import WardenClient, attach, remove_results
 from agent.containers.warden.server import OnAgentLoss
@@ -49,6 +50,7 @@ from agent.volumes.links import VolumeLinks
 from agent.volumes.named import link_named_volumes
 from agent.volumes.secrets import SecretStore
 from mesos_py.errors import MesosPyError, Refused
+from mesos_py.model.task_input import STDIN_LABEL
 from mesos_py.model.task_output import PIPED_LABEL
 from mesos_py.resources import Resources
 from mesos_py.telemetry import logs
@@ -110,6 +112,7 @@ class Launcher:
         self.users = Users()
         # Whether named volumes are closed to other users.
         self.private_volumes = False
+        self.stdin = StdinSockets(work_dir)
         self._volumes = VolumeLinks(work_dir)
         self._containers: dict[str, TrackedContainer] = {}
         self._warden: WardenClient | None = None
@@ -138,6 +141,7 @@ class Launcher:
             # Signals requested during recovery are recorded now and sent afterwards.
             self._containers[each.container_id] = TrackedContainer(each.container_id, each.sandbox)
         self._fetcher.start()
+        self.stdin.recover(self._containers)
         attached = await asyncio.to_thread(attach, self._work_dir)
         since: list[list[Any]] = []
         if attached is None:
@@ -229,7 +233,7 @@ class Launcher:
 
     def _continue_launch(self, container: TrackedContainer, spec: ContainerSpec) -> None:
         user = self.users.known(spec.user)
-        plain = not spec.volumes and (
+        plain = not (spec.volumes or spec.has_label(STDIN_LABEL)) and (
             spec.container is None
             or not (spec.container.volumes or spec.container.HasField("tty_info"))
         )
@@ -326,6 +330,10 @@ class Launcher:
         terminal_size("container.tty_info", info.tty_info)  # validates
         if info.HasField("tty_info") and self._warden_version < protocol.RELAY_SINCE:
             raise Refused("container.tty_info: the warden is too old; drain and restart the agent")
+        if spec.has_label(STDIN_LABEL):
+            if self._warden_version < protocol.STDIN_SINCE:
+                raise Refused("the warden is too old to forward stdin; drain and restart the agent")
+            self.stdin.prepare()
         if not self.isolator_runner.active and not info.volumes and not spec.volumes:
             return user, NOTHING
         where = "/".join((self._work_dir, *spec.sandbox))
@@ -381,7 +389,9 @@ class Launcher:
             id=spec.container_id,
             exe=spec.executable,
             argv=spec.argv,
-            env={**spec.environment, **extra.environment, **spec.command_environment},
+            env=user.environment(
+                {**spec.environment, **extra.environment, **spec.command_environment}
+            ),
             sandbox=list(spec.sandbox),
             owner=(user.uid, user.gid),
             user=user.switch if not spec.as_agent else None,
@@ -392,10 +402,12 @@ class Launcher:
         if spec.container is not None and spec.container.HasField("tty_info"):
             size = spec.container.tty_info.window_size
             request["tty"] = (size.rows, size.columns)
-        elif any(label.key == PIPED_LABEL for each in spec.holders for label in each.labels.labels):
+        elif spec.has_label(PIPED_LABEL):
             request["piped"] = True
             if self._warden_version < protocol.RELAY_SINCE:
                 log.warning("warden is too old for piped output", container=spec.container_id)
+        if spec.has_label(STDIN_LABEL):
+            request["stdin"] = self.stdin.reserve(spec.container_id)
         container.request = request
         self.probes.about_to_start(request, spec.holders)
         self._send(["start", request])
@@ -466,6 +478,7 @@ class Launcher:
     def _fail(self, container_id: str, message: str, *, never_ran: bool = False) -> None:
         if self._containers.pop(container_id, None) is not None:
             self.probes.forget(container_id)
+            self.stdin.forget(container_id)
             self.isolator_runner.cleanup(container_id)
             self._events.container_failed(container_id, message, never_ran=never_ran)
 
@@ -493,6 +506,7 @@ class Launcher:
         if self._containers.pop(container_id, None) is None:
             return
         self.probes.forget(container_id)
+        self.stdin.forget(container_id)
         self.isolator_runner.cleanup(container_id)
         if limitation is not None:
             # A task that exited with status 0 survived the limitation.

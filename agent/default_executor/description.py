@@ -10,6 +10,7 @@ from agent.core.resources.sandbox_paths import Link
 from agent.core.state.records import TASKS
 from agent.core.tasks import environment
 from agent.core.tasks.launch import argv_of
+from agent.os_level.users import LOGIN_VARIABLES
 from mesos_py.executor.environment import TOKEN
 from mesos_py.v1 import types_pb2 as pb
 
@@ -55,10 +56,13 @@ def environment_of(
 ) -> dict[str, str]:
     """Build a task's environment from the executor's (`inherited`). Raises InvalidValue."""
     dropped = _EXECUTOR_ONLY | environment.port_variables(executor.resources).keys()
+    # A task can run as another user than its executor.
+    dropped |= {*LOGIN_VARIABLES} - environment.command_variables(executor.command).keys()
     base = {name: value for name, value in inherited.items() if name not in dropped}
     directory = "/".join((inherited["MESOS_SANDBOX"], *sandbox_of(task)))
     own = {
         **environment.port_variables(task.resources),
+        **environment.amount_variables(task.resources),
         "MESOS_TASK_ID": task.task_id.value,
         "MESOS_DIRECTORY": directory,
         "MESOS_SANDBOX": directory,

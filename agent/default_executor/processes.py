@@ -105,7 +105,7 @@ class TaskProcesses:
                 id=task_id,
                 exe=executable,
                 argv=argv,
-                env=environment(),
+                env=user.environment(environment()),
                 sandbox=list(description.sandbox_of(task)),
                 owner=(user.uid, user.gid),
                 user=user.switch,

@@ -81,14 +81,22 @@ def checked_name(name: str) -> list[str]:
 
 
 def unpack(
-    source: BinaryIO, form: Format, target: Sequence[str], tree: Tree, progress: Progress
+    source: BinaryIO,
+    form: Format,
+    target: Sequence[str],
+    tree: Tree,
+    progress: Progress,
+    *,
+    exact: bool = False,
 ) -> int:
     """Extract `source`, whose sandbox path is `target`, and return the number of entries.
+
+    With `exact`, the files of a tar archive keep their modification times and can be read-only.
 
     Raises `UnsafeEntry` or `LimitExceeded` for rejected content, BadArchive for corrupt data and
     OSError for write failures.
     """
-    writer = _Writer(tree, progress)
+    writer = _Writer(tree, progress, exact=exact)
     try:
         if form.kind is Kind.ZIP:
             _unpack_zip(source, writer)
@@ -124,7 +132,8 @@ def unpack(
 class _Writer:
     """Writes archive members to the sandbox while counting entries and bytes."""
 
-    def __init__(self, tree: Tree, progress: Progress) -> None:
+    def __init__(self, tree: Tree, progress: Progress, *, exact: bool) -> None:
+        self._exact = exact
         self._tree = tree
         self._progress = progress
         self.entries = 0
@@ -138,17 +147,21 @@ class _Writer:
             raise LimitExceeded(f"more than {MAX_ENTRIES} entries in one archive")
         self._progress(self.entries, self.bytes)
 
-    def file(self, parts: Sequence[str], source: IO[bytes] | BinaryIO, mode: int) -> None:
+    def file(
+        self, parts: Sequence[str], source: IO[bytes] | BinaryIO, mode: int, mtime: float = 0.0
+    ) -> None:
         self.count()
         if not parts:
             raise UnsafeEntry("a file in the archive has no name")
-        fd = self._tree.file(parts, mode)
+        fd = self._tree.file(parts, mode if self._exact else mode | 0o600)
         try:
             while data := source.read(CHUNK_BYTES):
                 self._tree.charge(len(data))
                 write_all(fd, data)
                 self.bytes += len(data)
                 self._progress(self.entries, self.bytes)
+            if self._exact:
+                os.utime(fd, (mtime, mtime))
         finally:
             os.close(fd)
 
@@ -156,7 +169,7 @@ class _Writer:
         self.count()
         os.close(self._tree.directory(parts))
         if parts:
-            self._modes[tuple(parts)] = mode & 0o777 | 0o700
+            self._modes[tuple(parts)] = mode & 0o777 | (0o500 if self._exact else 0o700)
 
     def symlink(self, parts: Sequence[str], target: str) -> None:
         self.count()
@@ -242,7 +255,7 @@ def _unpack_tar(source: BinaryIO, writer: _Writer) -> None:
                     raise UnsafeEntry(f"the member {member.name!r} is a setuid or setgid program")
                 content = archive.extractfile(member)
                 assert content is not None
-                writer.file(parts, content, member.mode & 0o777 | 0o600)
+                writer.file(parts, content, member.mode & 0o777, member.mtime)
             elif member.issym():
                 writer.symlink(parts, member.linkname)
             elif member.islnk():
@@ -280,7 +293,7 @@ def _unpack_zip(source: BinaryIO, writer: _Writer) -> None:
                         f"the member {member.filename!r} is a setuid or setgid program"
                     )
                 with archive.open(member) as content:
-                    writer.file(parts, content, mode & 0o777 | 0o600 if mode else 0o644)
+                    writer.file(parts, content, mode & 0o777 if mode else 0o644)
             else:
                 text = f"the member {member.filename!r} is a device, pipe or other special file"
                 raise UnsafeEntry(text)

@@ -19,7 +19,7 @@ from mesos_py.telemetry import logs
 
 log = logs.get("agent.fetcher")
 
-# (uid, URI, expected checksum)
+# (uid or the user name of an upload, URI, expected checksum)
 Key: TypeAlias = tuple[str, str, tuple[str, str] | None]
 _DIRECTORY_MODE: Final = 0o700
 

@@ -15,21 +15,26 @@ import sys
 import tempfile
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import IO, Final
 
 from agent.core.state.effects import ContainerSpec
 from agent.fetcher.cache import Cache, Key, Lease, NotCacheable, Reservation
 from agent.fetcher.job import FORMAT, Item, Job
+from agent.fetcher.uploads import UploadSource, download
 from agent.fetcher.uris import parse_item
 from agent.fetcher.watch import FetchFailed, JobMonitor
 from agent.os_level import sandbox
 from agent.os_level.users import User
 from mesos_py.base.human_units import format_size
 from mesos_py.config.types import duration_text
-from mesos_py.errors import InvalidValue, Refused
+from mesos_py.errors import InvalidValue, MesosPyError, Refused
+from mesos_py.model.task_input import UPLOAD_PREFIX
+from mesos_py.security.authorization.launches import effective_user
 from mesos_py.telemetry import logs
 from mesos_py.telemetry.metrics import Metrics
+from mesos_py.v1.transfer_pb2 import GetUploadRequest
 
 log = logs.get("agent.fetcher")
 
@@ -58,7 +63,10 @@ class Limits:
 class Fetcher:
     """Fetches URIs for all of an agent's tasks. Must be used from one event loop."""
 
-    def __init__(self, work_dir: str, limits: Limits, metrics: Metrics) -> None:
+    def __init__(
+        self, work_dir: str, limits: Limits, metrics: Metrics, uploads: UploadSource | None = None
+    ) -> None:
+        self._uploads = uploads
         self._work_dir = work_dir
         self._limits = limits
         self.cache = Cache(Path(work_dir, "fetcher", "cache"), limits.cache_bytes)
@@ -173,29 +181,65 @@ class Fetcher:
     async def _fetch_all(
         self, spec: ContainerSpec, user: User, destination: _Destination, current: list[str]
     ) -> None:
-        leases: list[tuple[Key, Lease]] = []
         home = self._limits.frameworks_home
         current.append("its URIs")
         items = [parse_item(uri, home) for uri in spec.command.uris]
-        try:
+        with contextlib.ExitStack() as stack:
             for item, uri in zip(items, spec.command.uris, strict=True):
                 current.append(item["shown"])
-                if uri.cache and self.cache.capacity_bytes:
+                if item.get("upload"):
+                    item["source"] = await self._open_upload(stack, item, destination)
+                elif uri.cache and self.cache.capacity_bytes:
                     lease = await self._lease(item, user, destination)
                     if lease is not None:
                         item["source"] = lease.fd
-                        leases.append((_key(user, item), lease))
+                        stack.callback(lease.release)
             job = _job(items, user, self._limits.max_bytes)
             job["sandbox"] = destination.directory
             try:
                 await self._run_job(job, user, destination, None, current)
             except FetchFailed as failure:
                 if failure.item["source"] is not None and failure.kind in ("checksum", "refused"):
-                    self.cache.discard(_key(user, failure.item))
+                    owner = destination.user if failure.item.get("upload") else user.uid
+                    self.cache.discard(_key(owner, failure.item))
                 raise
-        finally:
-            for _, lease in leases:
-                lease.release()
+
+    async def _open_upload(
+        self, stack: contextlib.ExitStack, item: Item, destination: _Destination
+    ) -> int:
+        """Return a descriptor of an upload's archive, from the cache if it fits there."""
+        fill = partial(self._download, item, destination)
+        try:
+            lease = await self.cache.get(_key(destination.user, item), fill)
+        except NotCacheable as error:
+            log.info("fetch without cache", container=destination.container_id, why=str(error))
+            file = stack.enter_context(tempfile.TemporaryFile(dir=self._work_dir))  # noqa: SIM115
+            await fill(file.fileno(), None)
+            return file.fileno()
+        stack.callback(lease.release)
+        return lease.fd
+
+    async def _download(
+        self, item: Item, destination: _Destination, fd: int, reservation: Reservation | None
+    ) -> None:
+        if self._uploads is None:
+            raise FetchFailed(item, "source", "the tasks of a task group cannot use uploads")
+
+        def announced(size: int) -> None:
+            if size > self._limits.max_bytes:
+                raise Refused(f"its {format_size(size)} exceed the agent's --fetcher-max-size")
+            if reservation is not None:
+                reservation.grow(size)
+
+        digest = item["uri"].removeprefix(UPLOAD_PREFIX)
+        request = GetUploadRequest(user=destination.user, digest=digest)
+        try:
+            await download(self._uploads, request, fd, self._limits.stall_timeout_s, announced)
+        except MesosPyError as error:
+            raise FetchFailed(item, "source", error.message) from None
+        log.info(
+            "fetched", container=destination.container_id, uri=item["shown"], bytes=request.offset
+        )
 
     async def _lease(self, item: Item, user: User, destination: _Destination) -> Lease | None:
         """Lease the item from the cache, or return None if it must be fetched directly."""
@@ -213,7 +257,7 @@ class Fetcher:
                 raise NotCacheable(failure.reason) from None
 
         try:
-            lease = await self.cache.get(_key(user, item), fill)
+            lease = await self.cache.get(_key(user.uid, item), fill)
         except NotCacheable as error:
             destination.report(f"{item['shown']} is fetched without the cache: {error}")
             log.info("fetch without cache", container=destination.container_id, why=str(error))
@@ -273,6 +317,7 @@ class _Destination:
     def __init__(self, directory: int, stderr: int, spec: ContainerSpec) -> None:
         self.directory = directory
         self.container_id = spec.container_id
+        self.user = effective_user(spec.user)
         self._stderr = stderr
 
     def report(self, text: str) -> None:
@@ -284,8 +329,8 @@ class _Destination:
         os.close(sandbox.open_output(self.directory, sandbox.STDOUT, found.st_uid, found.st_gid))
 
 
-def _key(user: User, item: Item) -> Key:
-    return (str(user.uid), item["uri"], item["checksum"])
+def _key(owner: int | str, item: Item) -> Key:
+    return (str(owner), item["uri"], item["checksum"])
 
 
 def _job(items: Sequence[Item], user: User, max_bytes: int) -> Job:

@@ -245,7 +245,8 @@ def _unpack(
 
     with source, _limit_memory():
         try:
-            entries = archives.unpack(source, form, item["target"], tree, progress)
+            exact = item.get("upload", False)
+            entries = archives.unpack(source, form, item["target"], tree, progress, exact=exact)
         except UnsafeEntry as error:
             raise _Failure("refused", f"not unpacked: {error}") from None
         except LimitExceeded as error:

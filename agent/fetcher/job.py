@@ -29,6 +29,8 @@ class Item(TypedDict):
     checksum: tuple[str, str] | None
     # Descriptor of a cache file to read instead of the URI.
     source: int | None
+    # Whether it is an upload, whose files keep their exact modes and modification times.
+    upload: NotRequired[bool]
 
 
 class Job(TypedDict):

@@ -10,6 +10,7 @@ from urllib.parse import unquote, urlsplit
 from agent.fetcher.job import Item
 from agent.fetcher.sources import SCHEMES
 from mesos_py.errors import InvalidValue
+from mesos_py.model.task_input import DIGEST, UPLOAD_PREFIX
 from mesos_py.v1 import types_pb2 as pb
 
 # Algorithm -> length of its hex digest.
@@ -26,6 +27,8 @@ def parse_item(uri: pb.CommandInfo.URI, frameworks_home: str | None = None) -> I
     As an extension, a "#sha256=..." or "#sha512=..." fragment gives the expected checksum. Raises
     InvalidValue, with credentials redacted.
     """
+    if uri.value.startswith(UPLOAD_PREFIX):
+        return _upload_item(uri)
     where, checksum = _split_checksum(uri.value)
     where = _normalize(where, frameworks_home)
     if uri.HasField("output_file"):
@@ -42,6 +45,26 @@ def parse_item(uri: pb.CommandInfo.URI, frameworks_home: str | None = None) -> I
         extract=not uri.executable and (uri.extract or not uri.HasField("extract")),
         checksum=checksum,
         source=None,
+    )
+
+
+def _upload_item(uri: pb.CommandInfo.URI) -> Item:
+    digest = uri.value.removeprefix(UPLOAD_PREFIX)
+    shown = UPLOAD_PREFIX + digest[:12]
+    if not DIGEST.fullmatch(digest):
+        raise InvalidValue("uris.value", shown, "must end in 64 lower-case hexadecimal digits")
+    if uri.executable or uri.output_file or (uri.HasField("extract") and not uri.extract):
+        reason = "is always extracted, and takes neither executable nor output_file"
+        raise InvalidValue("uris.value", shown, reason)
+    return Item(
+        uri=uri.value,
+        shown=shown,
+        target=["upload.tar"],
+        executable=False,
+        extract=True,
+        checksum=("sha256", digest),
+        source=None,
+        upload=True,
     )
 
 

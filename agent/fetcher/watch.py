@@ -80,7 +80,7 @@ class JobMonitor:
                 bytes=message["bytes"],
                 seconds=round(took_s, 3),
             )
-        elif message["what"] == "unpacked":
+        elif message["what"] == "unpacked" and not self.item.get("upload"):
             text = (
                 f"unpacked {shown} ({message['entries']} entries, {format_size(message['bytes'])})"
             )

@@ -15,6 +15,7 @@ import signal
 import termios
 from typing import Final, NoReturn
 
+from agent.os_level.stdin_socket import StdinServer
 from mesos_py.base import syscalls
 
 _READ_BYTES: Final = 65536
@@ -22,7 +23,7 @@ _READ_BYTES: Final = 65536
 _LAST_READS: Final = 256
 
 
-def fork_onto_terminal(rows: int, columns: int) -> None:
+def fork_onto_terminal(rows: int, columns: int, stdin: StdinServer | None = None) -> None:
     """Fork, and return in a child whose standard streams are a new terminal.
 
     The caller must lead a session.  It relays the output and exits as the child does.
@@ -30,23 +31,27 @@ def fork_onto_terminal(rows: int, columns: int) -> None:
     controller, terminal = os.openpty()
     termios.tcsetwinsize(terminal, (rows, columns))
     fcntl.ioctl(terminal, termios.TIOCSCTTY, 0)
-    _fork({controller: 1}, [terminal])
+    if stdin is not None:
+        stdin.fd = controller
+    _fork({controller: 1}, [terminal], stdin)
     for target in range(3):
         os.dup2(terminal, target)
 
 
-def fork_onto_pipes() -> None:
+def fork_onto_pipes(stdin: StdinServer | None = None) -> None:
     """Fork, and return in a child whose stdout and stderr are pipes.
 
     Unlike a log file, a pipe is not truncated by `> /dev/stdout`.
     """
     (out, child_out), (err, child_err) = os.pipe(), os.pipe()
-    _fork({out: 1, err: 2}, [child_out, child_err])
+    child_in = 0 if stdin is None else stdin.open_pipe()
+    _fork({out: 1, err: 2}, [child_out, child_err], stdin)
+    os.dup2(child_in, 0)
     os.dup2(child_out, 1)
     os.dup2(child_err, 2)
 
 
-def _fork(routes: dict[int, int], child_ends: list[int]) -> None:
+def _fork(routes: dict[int, int], child_ends: list[int], stdin: StdinServer | None) -> None:
     """Return in the child.  The parent copies each source of `routes` to its target."""
     # Signals go to the whole process group; the relay must outlive the task.
     signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
@@ -57,16 +62,20 @@ def _fork(routes: dict[int, int], child_ends: list[int]) -> None:
     # do not fail when the task closes its streams.
     signal.set_wakeup_fd(-1)
     inherited = {int(entry.name) for entry in os.scandir("/proc/self/fd")}
-    for fd in inherited - {0, 1, 2, *routes, *child_ends}:
+    inputs = () if stdin is None else (stdin.fileno(), stdin.fd)
+    for fd in inherited - {0, 1, 2, *routes, *child_ends, *inputs}:
         with contextlib.suppress(OSError):
             os.close(fd)
     selector, exited = selectors.PollSelector(), syscalls.pidfd_open(child)
-    for fd in (exited, *routes):
+    for fd in (exited, *routes, *inputs[:1]):
         os.set_blocking(fd, False)
         selector.register(fd, selectors.EVENT_READ)
     while exited not in (ready := [key.fd for key, _ in selector.select()]):
         for source in ready:
-            _copy(source, routes[source])
+            if source in routes:
+                _copy(source, routes[source])
+            elif stdin is not None:
+                stdin.serve()
     for source, target in routes.items():
         for _ in range(_LAST_READS):
             if not _copy(source, target):

@@ -22,6 +22,7 @@ from typing import Any, Final, NoReturn, NotRequired, TypedDict
 
 from agent.os_level import sandbox
 from agent.os_level.relay import fork_onto_pipes, fork_onto_terminal
+from agent.os_level.stdin_socket import StdinServer
 
 # Reset every signal, because the parent shell, Python and the warden each ignore some.
 _TO_DEFAULT: Final = tuple(sorted(signal.valid_signals() - {signal.SIGKILL, signal.SIGSTOP}))
@@ -60,6 +61,8 @@ class StartRequest(TypedDict):
     tty: NotRequired[tuple[int, int]]
     # Whether to relay output to the logs through pipes. Ignored with a terminal.
     piped: NotRequired[bool]
+    # The path of the socket on which the relay takes stdin. Implies `piped`.
+    stdin: NotRequired[str]
     # Whether the warden should save this request for command probes.
     probed: NotRequired[bool]
 
@@ -101,6 +104,7 @@ class Spawner:
                 request = request.copy()
                 request.pop("tty", None)
                 request.pop("piped", None)
+                request.pop("stdin", None)
             os.fchdir(directory)
             try:
                 return self._start(request, stdio, _JOIN_S if joins else None)
@@ -112,7 +116,7 @@ class Spawner:
 
     def _start(self, request: StartRequest, stdio: Stdio, exec_timeout_s: float | None) -> int:
         special = request["user"] or request["enter"] or request["namespaces"]
-        relayed = "tty" in request or request.get("piped")
+        relayed = "tty" in request or "stdin" in request or request.get("piped")
         forked = bool(special or request["rlimits"] or request.get("terminal") or relayed)
         exe, env = request["exe"], request["env"]
         candidates = _candidates(exe, env)
@@ -242,6 +246,8 @@ def _child(
             os.setsid()
         else:
             os.setpgid(0, 0)
+        stage = "cannot create the socket for stdin"
+        stdin = StdinServer(request["stdin"]) if "stdin" in request else None
         for file in request["enter"]:
             stage = f"cannot enter {file}"
             _enter(file)
@@ -261,7 +267,7 @@ def _child(
         for target, source in enumerate(stdio):
             os.dup2(source, target)
         stage = "cannot open pipes" if request.get("piped") else "cannot attach the terminal"
-        _attach_streams(request)
+        _attach_streams(request, stdin)
         stage = ""
         for each in _TO_DEFAULT:
             signal.signal(each, signal.SIG_DFL)
@@ -275,13 +281,13 @@ def _child(
         os._exit(127)
 
 
-def _attach_streams(request: StartRequest) -> None:
+def _attach_streams(request: StartRequest, stdin: StdinServer | None) -> None:
     if request.get("terminal"):
         fcntl.ioctl(0, termios.TIOCSCTTY, 0)
     elif "tty" in request:
-        fork_onto_terminal(*request["tty"])
-    elif request.get("piped"):
-        fork_onto_pipes()
+        fork_onto_terminal(*request["tty"], stdin)
+    elif request.get("piped") or stdin is not None:
+        fork_onto_pipes(stdin)
 
 
 def _enter(file: str) -> None:

@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import pwd
 import time
+from collections.abc import Mapping
 from typing import Final, NamedTuple
 
 from mesos_py.errors import Refused
 
 # Accounts rarely change, and a directory service lookup can take seconds.
 _CACHE_TTL_S: Final = 60.0
+LOGIN_VARIABLES: Final = ("HOME", "USER", "LOGNAME")
 
 
 class User(NamedTuple):
@@ -19,6 +22,14 @@ class User(NamedTuple):
     uid: int
     gid: int
     switch: tuple[int, int, list[int]] | None
+    name: str = ""
+    # Empty if the directory does not exist.
+    home: str = ""
+
+    def environment(self, variables: Mapping[str, str]) -> dict[str, str]:
+        """Return `variables` with defaults for HOME, USER and LOGNAME."""
+        name, home = self.name or str(self.uid), self.home or variables.get("MESOS_SANDBOX", "/")
+        return {"HOME": home, "USER": name, "LOGNAME": name, **variables}
 
 
 class Users:
@@ -28,6 +39,9 @@ class Users:
         """Resolve every name to the agent's own user if `switch` is false."""
         self._switch = switch
         self._agent_user = User(os.geteuid(), os.getegid(), None)
+        # In a container, the agent's uid may have no account.
+        with contextlib.suppress(KeyError):
+            self._agent_user = _named(self._agent_user, pwd.getpwuid(os.geteuid()))
         self._groups = set(os.getgroups()) | {os.getegid()}
         self._cache: dict[str, tuple[float, User]] = {}
 
@@ -61,5 +75,12 @@ class Users:
                 f"cannot run as user {name!r}: this agent is not root (uid {self._agent_user.uid})",
                 user=name,
             )
+        user = _named(user, entry)
         self._cache[name] = (time.monotonic() + _CACHE_TTL_S, user)
         return user
+
+
+def _named(user: User, entry: pwd.struct_passwd) -> User:
+    # Unlike Path.is_dir, this never raises.
+    exists = os.path.isdir(entry.pw_dir)  # noqa: PTH112
+    return user._replace(name=entry.pw_name, home=entry.pw_dir if exists else "")

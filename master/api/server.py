@@ -24,12 +24,14 @@ from master.api.operator.service import (
 )
 from master.api.runtime.fair_queue import FairQueue
 from master.api.stream_handler import Streams
+from master.uploads.service import UploadService
 from mesos_py.base.address import Address, MasterAddress
 from mesos_py.errors import MesosPyError, NotLeader
-from mesos_py.security.grpc_calls import LoginFirst, require_caller, until_revoked
+from mesos_py.security.caller import Caller
+from mesos_py.security.grpc_calls import LoginFirst, interrupted_if_revoked, require_caller
 from mesos_py.security.guard import Guard, Realm
 from mesos_py.transport import health, rpc
-from mesos_py.v1 import agent_pb2, operator_pb2_grpc, scheduler_pb2
+from mesos_py.v1 import agent_pb2, operator_pb2_grpc, scheduler_pb2, transfer_pb2
 from mesos_py.v1 import operator_pb2 as op
 from mesos_py.v1 import types_pb2 as pb
 
@@ -120,8 +122,10 @@ class OperatorRouter(operator_pb2_grpc.OperatorServiceServicer):
         leader_state: LeaderState,
         flags: Mapping[str, str],
         metrics: Callable[[], list[pb.Metric]],
+        uploads: UploadService,
         guard: Guard | None = None,
     ) -> None:
+        self._uploads = uploads
         self._guard = guard or Guard()
         self._leader_state = leader_state
         self._flags = flags
@@ -144,23 +148,52 @@ class OperatorRouter(operator_pb2_grpc.OperatorServiceServicer):
     async def ReadLog(
         self, request: agent_pb2.ReadLogRequest, context: Context
     ) -> AsyncIterator[agent_pb2.LogChunk]:
-        caller = await require_caller(self._guard, Realm.OPERATOR, context)
-        operator = self._leader_state.operator
-        if operator is None:
-            await rpc.abort(context, self._leader_state.not_leader())
-        async with until_revoked(self._guard, caller, context):
+        async with self._leading(context) as (operator, caller):
             async for chunk in operator.ReadLog(request, context, caller):
                 yield chunk
 
     async def ReadOutput(
         self, request: agent_pb2.OutputRequest, context: Context
     ) -> agent_pb2.OutputResponse:
-        caller = await require_caller(self._guard, Realm.OPERATOR, context)
-        operator = self._leader_state.operator
-        if operator is None:
-            await rpc.abort(context, self._leader_state.not_leader())
-        async with until_revoked(self._guard, caller, context):
+        async with self._leading(context) as (operator, caller):
             return await operator.ReadOutput(request, context, caller)
+
+    async def WriteInput(
+        self, request: transfer_pb2.InputRequest, context: Context
+    ) -> transfer_pb2.InputResponse:
+        async with self._leading(context, Realm.FRAMEWORKS) as (operator, caller):
+            return await operator.write_input(request, caller)
+
+    async def PutUpload(
+        self, request: transfer_pb2.PutUploadRequest, context: Context
+    ) -> transfer_pb2.PutUploadResponse:
+        async with self._leading(context, Realm.FRAMEWORKS) as (_, caller):
+            return await self._uploads.put(request, caller)
+
+    async def GetUpload(
+        self, request: transfer_pb2.GetUploadRequest, context: Context
+    ) -> AsyncIterator[transfer_pb2.UploadChunk]:
+        async with (
+            self._leading(context, Realm.AGENTS) as (_, caller),
+            contextlib.aclosing(self._uploads.get(request, caller)) as chunks,
+        ):
+            async for chunk in chunks:
+                yield chunk
+
+    @contextlib.asynccontextmanager
+    async def _leading(
+        self, context: Context, realm: Realm = Realm.OPERATOR
+    ) -> AsyncIterator[tuple[OperatorService, Caller]]:
+        """Serve a call that needs the leader, and a login if `realm` or the operator API does."""
+        protected = realm if realm in self._guard.realms else Realm.OPERATOR
+        caller = await require_caller(self._guard, protected, context)
+        try:
+            if (operator := self._leader_state.operator) is None:
+                raise self._leader_state.not_leader()
+            with interrupted_if_revoked(self._guard, caller):
+                yield operator, caller
+        except MesosPyError as error:
+            await rpc.abort(context, error)
 
     # --- Calls that a standby answers ------------------------------------------------------------
 

@@ -5,6 +5,7 @@ import warnings
 
 from mesos_py.v1 import agent_pb2 as mesos__py_dot_v1_dot_agent__pb2
 from mesos_py.v1 import history_pb2 as mesos__py_dot_v1_dot_history__pb2
+from mesos_py.v1 import transfer_pb2 as mesos__py_dot_v1_dot_transfer__pb2
 
 GRPC_GENERATED_VERSION = '1.71.0'
 GRPC_VERSION = grpc.__version__
@@ -250,6 +251,81 @@ class AgentFiles(object):
             '/mesos_py.v1.agent.AgentFiles/ListFiles',
             mesos__py_dot_v1_dot_agent__pb2.ReadLogRequest.SerializeToString,
             mesos__py_dot_v1_dot_agent__pb2.FileList.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+
+class AgentInputStub(object):
+    """Served by each agent and proxied by the master.
+    """
+
+    def __init__(self, channel):
+        """Constructor.
+
+        Args:
+            channel: A grpc.Channel.
+        """
+        self.WriteInput = channel.unary_unary(
+                '/mesos_py.v1.agent.AgentInput/WriteInput',
+                request_serializer=mesos__py_dot_v1_dot_transfer__pb2.InputRequest.SerializeToString,
+                response_deserializer=mesos__py_dot_v1_dot_transfer__pb2.InputResponse.FromString,
+                _registered_method=True)
+
+
+class AgentInputServicer(object):
+    """Served by each agent and proxied by the master.
+    """
+
+    def WriteInput(self, request, context):
+        """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+
+def add_AgentInputServicer_to_server(servicer, server):
+    rpc_method_handlers = {
+            'WriteInput': grpc.unary_unary_rpc_method_handler(
+                    servicer.WriteInput,
+                    request_deserializer=mesos__py_dot_v1_dot_transfer__pb2.InputRequest.FromString,
+                    response_serializer=mesos__py_dot_v1_dot_transfer__pb2.InputResponse.SerializeToString,
+            ),
+    }
+    generic_handler = grpc.method_handlers_generic_handler(
+            'mesos_py.v1.agent.AgentInput', rpc_method_handlers)
+    server.add_generic_rpc_handlers((generic_handler,))
+    server.add_registered_method_handlers('mesos_py.v1.agent.AgentInput', rpc_method_handlers)
+
+
+ # This class is part of an EXPERIMENTAL API.
+class AgentInput(object):
+    """Served by each agent and proxied by the master.
+    """
+
+    @staticmethod
+    def WriteInput(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/mesos_py.v1.agent.AgentInput/WriteInput',
+            mesos__py_dot_v1_dot_transfer__pb2.InputRequest.SerializeToString,
+            mesos__py_dot_v1_dot_transfer__pb2.InputResponse.FromString,
             options,
             channel_credentials,
             insecure,

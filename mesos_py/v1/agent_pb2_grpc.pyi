@@ -9,6 +9,7 @@ from collections import abc as _abc
 from grpc import aio as _aio
 from mesos_py.v1 import agent_pb2 as _agent_pb2
 from mesos_py.v1 import history_pb2 as _history_pb2
+from mesos_py.v1 import transfer_pb2 as _transfer_pb2
 import abc as _abc_1
 import grpc as _grpc
 import sys
@@ -102,6 +103,34 @@ class AgentFilesServicer(metaclass=_abc_1.ABCMeta):
         """Lists the directory `path` of a task's sandbox, which is empty for the sandbox itself."""
 
 def add_AgentFilesServicer_to_server(servicer: AgentFilesServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...
+
+class AgentInputStub:
+    """Served by each agent and proxied by the master."""
+
+    @_typing.overload
+    def __new__(cls, channel: _grpc.Channel) -> _Self: ...
+    @_typing.overload
+    def __new__(cls, channel: _aio.Channel) -> AgentInputAsyncStub: ...
+    WriteInput: _grpc.UnaryUnaryMultiCallable[_transfer_pb2.InputRequest, _transfer_pb2.InputResponse]
+
+@_typing.type_check_only
+class AgentInputAsyncStub(AgentInputStub):
+    """Served by each agent and proxied by the master."""
+
+    def __init__(self, channel: _aio.Channel) -> None: ...
+    WriteInput: _aio.UnaryUnaryMultiCallable[_transfer_pb2.InputRequest, _transfer_pb2.InputResponse]  # type: ignore[assignment]
+
+class AgentInputServicer(metaclass=_abc_1.ABCMeta):
+    """Served by each agent and proxied by the master."""
+
+    @_abc_1.abstractmethod
+    def WriteInput(
+        self,
+        request: _transfer_pb2.InputRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_transfer_pb2.InputResponse, _abc.Awaitable[_transfer_pb2.InputResponse]]: ...
+
+def add_AgentInputServicer_to_server(servicer: AgentInputServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...
 
 class AgentHistoryStub:
     """Served by each agent, so that a master can complete its task history."""

@@ -5,6 +5,7 @@ import warnings
 
 from mesos_py.v1 import agent_pb2 as mesos__py_dot_v1_dot_agent__pb2
 from mesos_py.v1 import operator_pb2 as mesos__py_dot_v1_dot_operator__pb2
+from mesos_py.v1 import transfer_pb2 as mesos__py_dot_v1_dot_transfer__pb2
 
 GRPC_GENERATED_VERSION = '1.71.0'
 GRPC_VERSION = grpc.__version__
@@ -50,6 +51,21 @@ class OperatorServiceStub(object):
                 request_serializer=mesos__py_dot_v1_dot_agent__pb2.OutputRequest.SerializeToString,
                 response_deserializer=mesos__py_dot_v1_dot_agent__pb2.OutputResponse.FromString,
                 _registered_method=True)
+        self.WriteInput = channel.unary_unary(
+                '/mesos_py.v1.operator.OperatorService/WriteInput',
+                request_serializer=mesos__py_dot_v1_dot_transfer__pb2.InputRequest.SerializeToString,
+                response_deserializer=mesos__py_dot_v1_dot_transfer__pb2.InputResponse.FromString,
+                _registered_method=True)
+        self.PutUpload = channel.unary_unary(
+                '/mesos_py.v1.operator.OperatorService/PutUpload',
+                request_serializer=mesos__py_dot_v1_dot_transfer__pb2.PutUploadRequest.SerializeToString,
+                response_deserializer=mesos__py_dot_v1_dot_transfer__pb2.PutUploadResponse.FromString,
+                _registered_method=True)
+        self.GetUpload = channel.unary_stream(
+                '/mesos_py.v1.operator.OperatorService/GetUpload',
+                request_serializer=mesos__py_dot_v1_dot_transfer__pb2.GetUploadRequest.SerializeToString,
+                response_deserializer=mesos__py_dot_v1_dot_transfer__pb2.UploadChunk.FromString,
+                _registered_method=True)
 
 
 class OperatorServiceServicer(object):
@@ -76,6 +92,25 @@ class OperatorServiceServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def WriteInput(self, request, context):
+        """Is routed, and fails, like ReadOutput.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def PutUpload(self, request, context):
+        """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def GetUpload(self, request, context):
+        """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_OperatorServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -93,6 +128,21 @@ def add_OperatorServiceServicer_to_server(servicer, server):
                     servicer.ReadOutput,
                     request_deserializer=mesos__py_dot_v1_dot_agent__pb2.OutputRequest.FromString,
                     response_serializer=mesos__py_dot_v1_dot_agent__pb2.OutputResponse.SerializeToString,
+            ),
+            'WriteInput': grpc.unary_unary_rpc_method_handler(
+                    servicer.WriteInput,
+                    request_deserializer=mesos__py_dot_v1_dot_transfer__pb2.InputRequest.FromString,
+                    response_serializer=mesos__py_dot_v1_dot_transfer__pb2.InputResponse.SerializeToString,
+            ),
+            'PutUpload': grpc.unary_unary_rpc_method_handler(
+                    servicer.PutUpload,
+                    request_deserializer=mesos__py_dot_v1_dot_transfer__pb2.PutUploadRequest.FromString,
+                    response_serializer=mesos__py_dot_v1_dot_transfer__pb2.PutUploadResponse.SerializeToString,
+            ),
+            'GetUpload': grpc.unary_stream_rpc_method_handler(
+                    servicer.GetUpload,
+                    request_deserializer=mesos__py_dot_v1_dot_transfer__pb2.GetUploadRequest.FromString,
+                    response_serializer=mesos__py_dot_v1_dot_transfer__pb2.UploadChunk.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -176,6 +226,87 @@ class OperatorService(object):
             '/mesos_py.v1.operator.OperatorService/ReadOutput',
             mesos__py_dot_v1_dot_agent__pb2.OutputRequest.SerializeToString,
             mesos__py_dot_v1_dot_agent__pb2.OutputResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def WriteInput(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/mesos_py.v1.operator.OperatorService/WriteInput',
+            mesos__py_dot_v1_dot_transfer__pb2.InputRequest.SerializeToString,
+            mesos__py_dot_v1_dot_transfer__pb2.InputResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def PutUpload(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/mesos_py.v1.operator.OperatorService/PutUpload',
+            mesos__py_dot_v1_dot_transfer__pb2.PutUploadRequest.SerializeToString,
+            mesos__py_dot_v1_dot_transfer__pb2.PutUploadResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def GetUpload(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_stream(
+            request,
+            target,
+            '/mesos_py.v1.operator.OperatorService/GetUpload',
+            mesos__py_dot_v1_dot_transfer__pb2.GetUploadRequest.SerializeToString,
+            mesos__py_dot_v1_dot_transfer__pb2.UploadChunk.FromString,
             options,
             channel_credentials,
             insecure,

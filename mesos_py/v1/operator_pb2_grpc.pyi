@@ -9,6 +9,7 @@ from collections import abc as _abc
 from grpc import aio as _aio
 from mesos_py.v1 import agent_pb2 as _agent_pb2
 from mesos_py.v1 import operator_pb2 as _operator_pb2
+from mesos_py.v1 import transfer_pb2 as _transfer_pb2
 import abc as _abc_1
 import grpc as _grpc
 import sys
@@ -41,6 +42,10 @@ class OperatorServiceStub:
     """UNAVAILABLE: the agent may reconnect.  NOT_FOUND: it is lost.  FAILED_PRECONDITION: it is
     connected, but its advertised address does not respond.
     """
+    WriteInput: _grpc.UnaryUnaryMultiCallable[_transfer_pb2.InputRequest, _transfer_pb2.InputResponse]
+    """Is routed, and fails, like ReadOutput."""
+    PutUpload: _grpc.UnaryUnaryMultiCallable[_transfer_pb2.PutUploadRequest, _transfer_pb2.PutUploadResponse]
+    GetUpload: _grpc.UnaryStreamMultiCallable[_transfer_pb2.GetUploadRequest, _transfer_pb2.UploadChunk]
 
 @_typing.type_check_only
 class OperatorServiceAsyncStub(OperatorServiceStub):
@@ -52,6 +57,10 @@ class OperatorServiceAsyncStub(OperatorServiceStub):
     """UNAVAILABLE: the agent may reconnect.  NOT_FOUND: it is lost.  FAILED_PRECONDITION: it is
     connected, but its advertised address does not respond.
     """
+    WriteInput: _aio.UnaryUnaryMultiCallable[_transfer_pb2.InputRequest, _transfer_pb2.InputResponse]  # type: ignore[assignment]
+    """Is routed, and fails, like ReadOutput."""
+    PutUpload: _aio.UnaryUnaryMultiCallable[_transfer_pb2.PutUploadRequest, _transfer_pb2.PutUploadResponse]  # type: ignore[assignment]
+    GetUpload: _aio.UnaryStreamMultiCallable[_transfer_pb2.GetUploadRequest, _transfer_pb2.UploadChunk]  # type: ignore[assignment]
 
 class OperatorServiceServicer(metaclass=_abc_1.ABCMeta):
     @_abc_1.abstractmethod
@@ -78,5 +87,27 @@ class OperatorServiceServicer(metaclass=_abc_1.ABCMeta):
         """UNAVAILABLE: the agent may reconnect.  NOT_FOUND: it is lost.  FAILED_PRECONDITION: it is
         connected, but its advertised address does not respond.
         """
+
+    @_abc_1.abstractmethod
+    def WriteInput(
+        self,
+        request: _transfer_pb2.InputRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_transfer_pb2.InputResponse, _abc.Awaitable[_transfer_pb2.InputResponse]]:
+        """Is routed, and fails, like ReadOutput."""
+
+    @_abc_1.abstractmethod
+    def PutUpload(
+        self,
+        request: _transfer_pb2.PutUploadRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_transfer_pb2.PutUploadResponse, _abc.Awaitable[_transfer_pb2.PutUploadResponse]]: ...
+
+    @_abc_1.abstractmethod
+    def GetUpload(
+        self,
+        request: _transfer_pb2.GetUploadRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_abc.Iterator[_transfer_pb2.UploadChunk], _abc.AsyncIterator[_transfer_pb2.UploadChunk]]: ...
 
 def add_OperatorServiceServicer_to_server(servicer: OperatorServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -231,6 +231,30 @@ class Engine:
             async for chunk in response.content.iter_any():
                 yield chunk
 
+    async def attach(
+        self, docker_id: str, *, output: bool
+    ) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+        """Connect to a container's stdin, and to its stdout if `output` is set."""
+        # The default keys for detaching would swallow Ctrl-P, and they cannot be turned off.
+        keys = ",".join(["ctrl-%5E", "ctrl-_"] * 4)
+        query = f"stream=1&stdin=1&stdout={output:d}&detachKeys={keys}"
+        target = f"/v{self.dockerd.api_version}/containers/{docker_id}/attach?{query}"
+        # aiohttp cannot hand over an upgraded connection.
+        headers = "Host: docker\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n"
+        with contextlib.ExitStack() as stack:
+            try:
+                async with asyncio.timeout(self._settings.timeout_s):
+                    reader, writer = await asyncio.open_unix_connection(self._settings.socket)
+                    stack.callback(writer.close)
+                    writer.write(f"POST {target} HTTP/1.1\r\n{headers}\r\n".encode())
+                    status = int((await reader.readuntil(b"\r\n\r\n")).split()[1])
+            except (OSError, EOFError) as error:
+                raise EngineUnreachable(str(error) or type(error).__name__) from None
+            if status != 101:
+                raise EngineRejected(status, f"cannot attach to stdin (status {status})")
+            stack.pop_all()
+        return reader, writer
+
     async def start_exec(self, exec_id: str) -> AsyncGenerator[bytes, None]:
         """Start an exec and yield its combined stdout and stderr until it exits."""
         body = {"Detach": False, "Tty": False}

@@ -34,6 +34,7 @@ from agent.containers.docker.retries import Attempts, ContainerRemover, retry_fo
 from agent.containers.docker.settings import DockerSettings, cgroup_parent
 from agent.containers.docker.startup import ContainerStarter, UriFetcher, unless_killed
 from agent.containers.docker.statistics import usage_of
+from agent.containers.docker.stdin import STDIN_CUT, Attachments
 from agent.containers.docker.weights import ParentWeights
 from agent.containers.events import ContainerEvents
 from agent.core.recovery import SavedContainer
@@ -81,6 +82,7 @@ class DockerLauncher:
         self._starter = ContainerStarter(self._engine, settings, work_dir, endpoint, fetcher)
         self._remover = ContainerRemover(self._engine)
         self._control = ContainerControl(self._engine, settings, self._spawn)
+        self.stdin = Attachments(self._engine, work_dir)
         self._execs = ExecRunner(self._engine)
         self._containers: dict[str, Container] = {}
         self._weights = ParentWeights(settings.cgroup_root, self._containers.values())
@@ -291,6 +293,7 @@ class DockerLauncher:
                 await container.copier.cancel()
 
     async def _disconnect(self) -> None:
+        self.stdin.close()
         await self._engine.close()
         self._files.shutdown()
 
@@ -303,6 +306,7 @@ class DockerLauncher:
             request = await self._starter.prepare(container, spec)
             create_sent = True
             self._identify(container, await self._starter.create(container, request))
+            await self.stdin.attach(container, request)
             start_sent = True
             await self._starter.start(container)
             await self._starter.size_terminal(container, request)
@@ -328,6 +332,10 @@ class DockerLauncher:
             self._failed(container, NOT_CREATED)
             return
         self._identify(container, docker_id)
+        if self.stdin.was_cut(container.container_id):
+            await self._remove(container)
+            self._report_lost(container, STDIN_CUT)
+            return
         # A custom executor needs the new socket to reconnect.
         with contextlib.suppress(OSError):
             await asyncio.to_thread(self._starter.link_socket)
@@ -344,7 +352,7 @@ class DockerLauncher:
         found = await retry_forever(lambda: self._engine.inspect(docker_id))
         tty = found is not None and found.tty
         copier = container.copier = LogCopier(self._engine, docker_id, files, self._files, tty=tty)
-        await copier.start(resume=resume)
+        await copier.start(resume=resume, terminal=self.stdin.terminal(container.container_id))
         container.phase = Phase.RUNNING
         self._weights.changed()
         if found is not None and found.addresses:
@@ -403,10 +411,13 @@ class DockerLauncher:
             if container.phase is Phase.PREPARING:
                 self._failed(container, text)
             else:
-                self._forget(container)
-                self._exited[container.container_id] = ""
-                self._events.container_ended(container.container_id, Exit(None, text))
-                self._events.flush_container_events()
+                self._report_lost(container, text)
+
+    def _report_lost(self, container: Container, text: str) -> None:
+        self._forget(container)
+        self._exited[container.container_id] = ""
+        self._events.container_ended(container.container_id, Exit(None, text))
+        self._events.flush_container_events()
 
     async def _remove(self, container: Container) -> None:
         if container.docker_id:
@@ -480,6 +491,7 @@ class DockerLauncher:
         self._by_docker_id[docker_id] = container
 
     def _forget(self, container: Container) -> None:
+        self.stdin.forget(container.container_id)
         self._containers.pop(container.container_id, None)
         self._by_docker_id.pop(container.docker_id, None)
         self._weights.changed()

@@ -23,6 +23,7 @@ SAVE_INTERVAL_S: Final = 1.0
 DRAIN_TIMEOUT_S: Final = 5.0
 FINAL_READ_TIMEOUT_S: Final = 60.0
 TAIL: Final = 500
+_TERMINAL_BYTES: Final = 256 * 1024
 _LAST_TRIES: Final = 5
 
 
@@ -49,12 +50,19 @@ class LogCopier:
         self._ended = asyncio.Event()
         # The write in progress.
         self._writing: asyncio.Future[None] | None = None
+        self._attached = False
         self.lost_bytes = 0
 
-    async def start(self, *, resume: bool) -> None:
-        """Start copying. If `resume` is set, continue from the previous agent run's position."""
+    async def start(self, *, resume: bool, terminal: asyncio.StreamReader | None = None) -> None:
+        """Start copying. If `resume` is set, continue from the previous agent run's position.
+
+        An attached `terminal` replaces Docker's log, which withholds a prompt until its line ends.
+        """
+        self._attached = terminal is not None
         await self._run(self._load_position if resume else self._init_position)
-        self._following = asyncio.create_task(self._follow())
+        self._following = asyncio.create_task(
+            self._follow() if terminal is None else self._copy_terminal(terminal)
+        )
 
     async def finish(self, *, removed: bool = False) -> None:
         """Copy an exited container's remaining output, unless dockerd has `removed` it."""
@@ -62,7 +70,7 @@ class LogCopier:
         if self._following is not None:
             await asyncio.wait([self._following], timeout=0 if removed else DRAIN_TIMEOUT_S)
             await self.cancel()
-        if not removed:
+        if not removed and not self._attached:
             await self._read_the_rest()
         await self._run(self._files.forget)
 
@@ -96,6 +104,12 @@ class LogCopier:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(RETRY_S):
                     await self._ended.wait()
+
+    async def _copy_terminal(self, terminal: asyncio.StreamReader) -> None:
+        with contextlib.suppress(ConnectionError):
+            while data := await terminal.read(_TERMINAL_BYTES):
+                self._writing = self._run(functools.partial(self._write, [data, b""]))
+                await asyncio.shield(self._writing)
 
     async def _copy(self, *, follow: bool) -> None:
         """Copy the log from the current position until the stream closes."""

@@ -25,6 +25,7 @@ from agent.volumes.store import path_of
 from mesos_py.base.enums import name_of
 from mesos_py.errors import InvalidValue
 from mesos_py.executor.environment import CA_FILE, ENDPOINT
+from mesos_py.model.task_input import STDIN_LABEL
 from mesos_py.resources import Resources
 from mesos_py.v1 import types_pb2 as pb
 
@@ -79,12 +80,8 @@ def create_request(
     request.config.update(_command(spec.command, has_init=dockerd.has_init))
     confined = settings.isolate_users and settings.switch_user and host.uid != 0
     if confined or (spec.command.user and settings.switch_user):
-        request.config["user"] = f"{host.uid}:{host.gid}"
-        request.host["group_add"] = [str(gid) for gid in host.groups]
-    if info.HasField("tty_info"):
-        request.config["tty"] = True
-        size = terminal_size("container.tty_info", info.tty_info)
-        request.window = size if any(size) else None
+        _set_user(request, spec, host)
+    _set_streams(request, spec, info)
     request.host["init"] = dockerd.has_init
     request.host["log"] = {"max-size": settings.log_size, "max-file": _LOG_FILES}
     request.host["cgroup_parent"] = known.cgroup_parent(
@@ -166,6 +163,23 @@ def labels_of(spec: ContainerSpec) -> dict[str, str]:
         known.LABEL_CONTAINER: spec.container_id,
         known.LABEL_SANDBOX: "/".join(spec.sandbox),
     }
+
+
+def _set_user(request: CreateRequest, spec: ContainerSpec, host: HostContext) -> None:
+    request.config["user"] = f"{host.uid}:{host.gid}"
+    request.host["group_add"] = [str(gid) for gid in host.groups]
+    # Docker sets HOME itself, from the image.
+    for name in ("USER", "LOGNAME"):
+        request.config["environment"].setdefault(name, spec.user)
+
+
+def _set_streams(request: CreateRequest, spec: ContainerSpec, info: pb.ContainerInfo) -> None:
+    if spec.has_label(STDIN_LABEL):
+        request.config["stdin_open"] = True
+    if info.HasField("tty_info"):
+        request.config["tty"] = True
+        size = terminal_size("container.tty_info", info.tty_info)
+        request.window = size if any(size) else None
 
 
 def _environment(spec: ContainerSpec, name: str) -> dict[str, str]:

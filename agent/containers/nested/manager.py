@@ -394,7 +394,7 @@ class NestedContainers:
             id=nested.warden_id_of(names),
             exe=spec.executable,
             argv=spec.argv,
-            env=environment,
+            env=user.environment(environment),
             sandbox=list(parts),
             owner=(user.uid, user.gid),
             user=user.switch,

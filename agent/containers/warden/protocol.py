@@ -39,11 +39,13 @@ _LENGTH: Final = struct.Struct(">I")
 # Far larger than any batch, so a longer frame means that the stream is corrupt.
 MAX_FRAME: Final = 256 * 1024 * 1024
 # Protocol version. After an upgrade, the agent may talk to an older warden.
-VERSION: Final = 3
+VERSION: Final = 4
 # The first version with nested containers.
 NESTED_SINCE: Final = 2
 # The first version that gives tasks a terminal or pipes.
 RELAY_SINCE: Final = 3
+# The first version that forwards stdin.
+STDIN_SINCE: Final = 4
 # Files in the work directory: the socket for a restarted agent, and the results that the warden
 # saves if it exits while no agent is connected.
 SOCKET_NAME: Final = "warden.sock"

@@ -44,6 +44,10 @@ class ContainerSpec:
     # Persistent volumes to attach at launch.
     volumes: Sequence[VolumeMount] = ()
 
+    def has_label(self, key: str) -> bool:
+        """Return whether the executor or an initial task has the label."""
+        return any(label.key == key for each in self.holders for label in each.labels.labels)
+
     def resources(self) -> Resources:
         """Return the container's total resources, without reservations or persistent volumes."""
         return without_volumes(sum_of(self.holders))

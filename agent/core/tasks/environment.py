@@ -56,6 +56,7 @@ def for_command(state: AgentState, executor: Executor, task: pb.TaskInfo) -> dic
     return {
         **common(state, executor),
         **port_variables(task.resources),
+        **amount_variables(task.resources),
         "MESOS_TASK_ID": task.task_id.value,
         "MESOS_ALLOCATION_ROLE": role_of(task, executor.framework),
     }
@@ -97,6 +98,15 @@ def _endpoint_variables(settings: Settings) -> dict[str, str]:
         # The executor's libprocess must pick its own port.
         found["LIBPROCESS_PORT"] = "0"
     return found
+
+
+def amount_variables(resources: Iterable[pb.Resource]) -> dict[str, str]:
+    """Return the task's CPUs, and its memory in MB."""
+    totals = {"cpus": 0.0, "mem": 0.0}
+    for each in resources:
+        if each.name in totals:
+            totals[each.name] += each.scalar.value
+    return {f"MESOS_TASK_{name.upper()}": f"{round(n, 3):.15g}" for name, n in totals.items()}
 
 
 def port_variables(resources: Iterable[pb.Resource]) -> dict[str, str]:

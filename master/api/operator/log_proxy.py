@@ -1,4 +1,4 @@
-"""Proxy task logs from agents, for clients that can reach only the master."""
+"""Proxy task logs and stdin, for clients that can reach only the master."""
 
 from __future__ import annotations
 
@@ -24,6 +24,7 @@ from mesos_py.security.caller import Caller, concealed
 from mesos_py.transport import rpc
 from mesos_py.v1 import agent_pb2, agent_pb2_grpc
 from mesos_py.v1 import types_pb2 as pb
+from mesos_py.v1.transfer_pb2 import InputRequest, InputResponse
 
 
 class Sandbox(NamedTuple):
@@ -75,26 +76,47 @@ class LogRelay:
         if it is connected but does not respond at its advertised address.
         """
         reuse_response_buffers()
-        agent_id = check_id("agent_id", request.agent_id.value)
-        agent = c.agents.get(agent_id)
-        if agent is None:
-            # Without a registry, a new master does not know which agents to expect.
-            if agent_id in c.expected or agent_id in c.admissions or not c.options.durable:
-                raise Unavailable(f"agent {agent_id} is not registered")
-            raise NotFound("agent", agent_id, "has left the cluster")
-        name = f"agent {agent.info.hostname} at {address_of(agent)}"
-        if agent.unreachable is not None:
-            raise NotFound("agent", agent_id, "is unreachable")
-        if not agent.connected:
-            raise Unavailable(f"{name} is not connected")
-        try:
-            with _unavailable_if_closed():
-                return await self._stub(agent).ReadOutput(request, metadata=metadata_for(agent))
-        except grpc.aio.AioRpcError as raw:
-            error = rpc.from_rpc_error(raw, name)
-            if isinstance(error, Unavailable) and agent.connected:
-                raise Refused(error.message) from raw
-            raise error from raw
+        with _calling(c, request.agent_id.value) as agent:
+            return await self._stub(agent).ReadOutput(request, metadata=metadata_for(agent))
+
+    async def write_input(self, c: Cluster, request: InputRequest, caller: Caller) -> InputResponse:
+        """Authorize and relay WriteInput. Raises like `read_output` and `readable_users`."""
+        check_id("framework_id", request.framework_id)
+        check_id("task_id", request.task_id)
+        action = Action.ATTACH_CONTAINERS_INPUT
+        users = readable_users(c, caller, request.framework_id, [request.task_id], action)
+        request.only_users[:] = users
+        framework = c.frameworks.get(request.framework_id)
+        # The launch is the audit record for the framework's own input.
+        if framework is None or framework.info.principal != (caller.principal or ""):
+            caller.record(action, framework=request.framework_id, task=request.task_id)
+        with _calling(c, request.agent_id) as agent:
+            stub = agent_pb2_grpc.AgentInputStub(self._channels.channel_for(agent))
+            return await stub.WriteInput(request, metadata=metadata_for(agent))
+
+
+@contextlib.contextmanager
+def _calling(c: Cluster, agent_id: str) -> Iterator[Agent]:
+    """Find an agent for a call that its client repeats while the error is Unavailable."""
+    agent = c.agents.get(check_id("agent_id", agent_id))
+    if agent is None:
+        # Without a registry, a new master does not know which agents to expect.
+        if agent_id in c.expected or agent_id in c.admissions or not c.options.durable:
+            raise Unavailable(f"agent {agent_id} is not registered")
+        raise NotFound("agent", agent_id, "has left the cluster")
+    name = f"agent {agent.info.hostname} at {address_of(agent)}"
+    if agent.unreachable is not None:
+        raise NotFound("agent", agent_id, "is unreachable")
+    if not agent.connected:
+        raise Unavailable(f"{name} is not connected")
+    try:
+        with _unavailable_if_closed():
+            yield agent
+    except grpc.aio.AioRpcError as raw:
+        error = rpc.from_rpc_error(raw, name)
+        if isinstance(error, Unavailable) and agent.connected:
+            raise Refused(error.message) from raw
+        raise error from raw
 
 
 def _agent_of(c: Cluster, sandbox: Sandbox) -> Agent:
@@ -145,15 +167,19 @@ def _agent_errors(agent: Agent) -> Iterator[None]:
 
 
 def readable_users(
-    c: Cluster, caller: Caller, framework_id: str, task_ids: Iterable[str]
+    c: Cluster,
+    caller: Caller,
+    framework_id: str,
+    task_ids: Iterable[str],
+    action: Action = Action.ACCESS_SANDBOXES,
 ) -> list[str]:
-    """Return the users whose sandboxes an agent may serve to `caller`; empty means all.
+    """Return the users on whose tasks `caller` may perform `action`; empty means all.
 
     The agent makes the final check, because the task may have left the master's history. Raises
     Forbidden, or Unavailable if the framework has not subscribed to this leader yet.
     """
-    if caller.may_all(Action.ACCESS_SANDBOXES):
-        caller.hold(Action.ACCESS_SANDBOXES, ...)
+    if caller.may_all(action):
+        caller.hold(action, ...)
         return []
     framework = c.frameworks.get(framework_id) or c.completed_frameworks.get(framework_id)
     unknown: MesosPyError = NotFound("framework", framework_id)
@@ -170,14 +196,14 @@ def readable_users(
         running = set()
         for task in filter(None, map(framework.find, task_ids)):
             running.add(user := framework.user_of(task))
-            caller.require(Action.ACCESS_SANDBOXES, user, name_target=view.task(framework, task))
+            caller.require(action, user, name_target=view.task(framework, task))
         own = effective_user(framework.info.user)
         candidates = sorted({own, *running, *framework.task_users})
-        allowed = [user for user in candidates if caller.may(Action.ACCESS_SANDBOXES, user)]
+        allowed = [user for user in candidates if caller.may(action, user)]
         if not allowed:
-            caller.require(Action.ACCESS_SANDBOXES, own)
+            caller.require(action, own)
     for user in allowed:
-        caller.hold(Action.ACCESS_SANDBOXES, user)
+        caller.hold(action, user)
     return allowed
 
 

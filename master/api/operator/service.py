@@ -42,9 +42,10 @@ from mesos_py.security.caller import UNRESTRICTED, Caller, concealed
 from mesos_py.telemetry import logs
 from mesos_py.telemetry.log_level import Verbosity
 from mesos_py.transport import rpc
-from mesos_py.v1 import agent_pb2, history_pb2, operator_pb2_grpc
+from mesos_py.v1 import agent_pb2, history_pb2
 from mesos_py.v1 import operator_pb2 as op
 from mesos_py.v1 import types_pb2 as pb
+from mesos_py.v1.transfer_pb2 import InputRequest, InputResponse
 from mesos_py.version import VERSION
 
 log = logs.get("master.operator")
@@ -64,7 +65,7 @@ class TermInfo(NamedTuple):
     epoch: int
 
 
-class OperatorService(operator_pb2_grpc.OperatorServiceServicer):
+class OperatorService:
     """The operator API of one leader term.
 
     Most calls read or update the core in a single step. Long lists are built in time slices (see
@@ -158,6 +159,10 @@ class OperatorService(operator_pb2_grpc.OperatorServiceServicer):
             return await self._relay.read_output(self.cluster, request)
         except MesosPyError as error:
             await rpc.abort(context, error)
+
+    async def write_input(self, request: InputRequest, caller: Caller) -> InputResponse:
+        """Relay data to a task's stdin. Raises MesosPyError."""
+        return await self._relay.write_input(self.cluster, request, caller)
 
     async def read_log(
         self, request: agent_pb2.ReadLogRequest, caller: Caller

@@ -37,6 +37,8 @@ def test_group_task_environment_has_its_own_sandbox_id_and_ports():
     variables = [pb.Environment.Variable(name="A", value="b")]
     given = task(environment=pb.Environment(variables=variables))
     assert description.environment_of(given, INHERITED, EXECUTOR, "10.0.0.1") == {
+        "MESOS_TASK_CPUS": "1",
+        "MESOS_TASK_MEM": "0",
         "PATH": "/bin",
         "MESOS_CONTAINER_ID": "c",
         "MESOS_TASK_ID": "t",

@@ -53,7 +53,7 @@ def leading():
 @pytest.fixture
 def front(leading):
     metrics = [pb.Metric(name="master/leading", value=0)]
-    return OperatorRouter(leading, {"port": "5050"}, lambda: metrics)
+    return OperatorRouter(leading, {"port": "5050"}, lambda: metrics, uploads=None)
 
 
 async def ask(front, kind):

@@ -56,6 +56,8 @@ def test_task_environment_has_only_path_and_the_mesos_variables():
     spec = world.specs()[0]
     directory = "/srv/agent/" + "/".join(spec.sandbox)
     assert spec.environment == {
+        "MESOS_TASK_CPUS": "1",
+        "MESOS_TASK_MEM": "0",
         "PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
         "MESOS_FRAMEWORK_ID": "F1",
         "MESOS_EXECUTOR_ID": "t",

@@ -27,7 +27,7 @@ class World:
         self.warnings = list[str]()
         removals = Removals(directory / "removed")
         files = FileService(str(directory), str, self.find, removals, lambda *_: self.cuts)
-        self.reader = files._output
+        self.reader = files.output
         self.logs = Multiplexer(self, self, self.warnings.append)
 
     def find(self, key):

@@ -1,0 +1,87 @@
+"""Download of uploads from the leader.
+
+This runs in the agent, because the fetcher subprocess must not have the agent's credentials.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+from collections.abc import AsyncGenerator, Callable
+from typing import Final, TypeAlias
+
+import grpc.aio
+
+from agent.fetcher.archives import write_all
+from mesos_py.election import Detector
+from mesos_py.errors import NotFound, NotLeader, Refused, Unavailable
+from mesos_py.model.task_output import reuse_response_buffers
+from mesos_py.security.identity import Identity
+from mesos_py.transport import rpc
+from mesos_py.v1.transfer_pb2 import GetUploadRequest, UploadChunk
+
+RETRY_S: Final = 0.5
+
+# Makes one GetUpload call. Raises MesosPyError.
+UploadSource: TypeAlias = Callable[[GetUploadRequest], AsyncGenerator[UploadChunk, None]]
+
+
+async def from_leader(
+    detector: Detector, identity: Identity, request: GetUploadRequest
+) -> AsyncGenerator[UploadChunk, None]:
+    """Make one GetUpload call, on a connection of its own so that pings do not queue behind it."""
+    from mesos_py.v1.operator_pb2_grpc import OperatorServiceStub
+
+    reuse_response_buffers()
+    address = await detector.leader()
+    async with rpc.open_channel(address, identity) as channel:
+        call = OperatorServiceStub(channel).GetUpload(request, metadata=identity.metadata())
+        try:
+            async for chunk in call:
+                yield chunk
+        except grpc.aio.AioRpcError as error:
+            raise rpc.from_rpc_error(error, address) from None
+
+
+async def download(
+    source: UploadSource,
+    request: GetUploadRequest,
+    fd: int,
+    stall_s: float,
+    announced: Callable[[int], None],
+) -> None:
+    """Write an upload to `fd`, resuming after a failover. Raises MesosPyError or OSError.
+
+    A new leader lacks the upload until its client sends it again, so this waits for as long as a
+    leader has received something within `stall_s`. `announced` gets the size before each write.
+    """
+    loop = asyncio.get_running_loop()
+    until_s, received = loop.time() + stall_s, 0
+    while True:
+        problem = "its client has stopped sending it"
+        try:
+            async with contextlib.aclosing(source(request)) as chunks:
+                async for chunk in chunks:
+                    announced(chunk.size)
+                    if (data := chunk.data) or chunk.received != received:
+                        until_s, received = loop.time() + stall_s, chunk.received
+                    # The caller closes `fd` on cancellation, while the thread may still run.
+                    await asyncio.shield(loop.run_in_executor(None, _write, os.dup(fd), data))
+                    request.offset += len(data)
+                    if request.offset >= chunk.size:
+                        return
+        except NotFound:
+            problem = f"the master does not have it for user {request.user!r}"
+        except (Unavailable, NotLeader):
+            until_s = loop.time() + stall_s
+        if loop.time() >= until_s:
+            raise Refused(problem)
+        await asyncio.sleep(RETRY_S)
+
+
+def _write(fd: int, data: bytes) -> None:
+    try:
+        write_all(fd, data)
+    finally:
+        os.close(fd)

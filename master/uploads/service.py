@@ -1,0 +1,89 @@
+"""The authorized calls of the upload store, which keep its I/O off the event loop."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+import time
+from collections.abc import AsyncGenerator, Callable
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+from typing import Final, TypeVar
+
+from master.uploads.store import LEASE_S, UploadStore
+from mesos_py.errors import InvalidValue, Refused
+from mesos_py.model.task_output import reuse_response_buffers
+from mesos_py.security.authorization.actions import Action
+from mesos_py.security.caller import Caller
+from mesos_py.security.defaults import check_user
+from mesos_py.v1 import transfer_pb2 as pb
+
+T = TypeVar("T")
+
+# Readers share a budget, so that a launch on thousands of agents does not exhaust the memory.
+_BUFFER_BYTES: Final = 8 << 20
+_MIN_READ_BYTES: Final = 16 << 10
+_MAX_READ_BYTES: Final = 512 << 10
+_MAX_USER: Final = 255
+
+
+class UploadService:
+    """The handler of PutUpload and GetUpload. Use from one event loop, then `close`."""
+
+    def __init__(self, store: UploadStore) -> None:
+        self._store = store
+        self._thread = ThreadPoolExecutor(1, thread_name_prefix="uploads")
+        self._expiry: asyncio.TimerHandle | None = None
+        self._readers = 0
+
+    async def put(self, request: pb.PutUploadRequest, caller: Caller) -> pb.PutUploadResponse:
+        """Store part of an upload. Raises MesosPyError."""
+        if len(check_user("user", request.user)) > _MAX_USER:
+            raise InvalidValue("user", request.user, f"has more than {_MAX_USER} characters")
+        caller.require(Action.RUN_TASKS, request.user)
+        response = pb.PutUploadResponse(max_bytes=self._store.limits.upload_max_size_bytes)
+        if not response.max_bytes:
+            raise Refused("uploads are disabled on this master (--upload-max-size 0)")
+        if request.digest or request.data:
+            if self._expiry is None:
+                reuse_response_buffers()
+                self._expire()
+            put = partial(self._store.put, request, time.monotonic())
+            response.received, completed = await self._in_thread(put)
+            if completed:
+                caller.record("upload", user=request.user, digest=request.digest, size=request.size)
+        return response
+
+    async def get(
+        self, request: pb.GetUploadRequest, caller: Caller
+    ) -> AsyncGenerator[pb.UploadChunk, None]:
+        """Stream an upload to an agent. Raises MesosPyError."""
+        caller.require(Action.REGISTER_AGENTS)
+        caller.hold(Action.REGISTER_AGENTS)
+        offset = request.offset
+        self._readers += 1
+        try:
+            while True:
+                length = min(max(_BUFFER_BYTES // self._readers, _MIN_READ_BYTES), _MAX_READ_BYTES)
+                read = partial(self._store.read, request.user, request.digest, offset, length)
+                yield (chunk := await self._in_thread(read))
+                offset += length
+                if offset >= chunk.size or len(chunk.data) < length:
+                    return
+        except OSError as error:
+            raise Refused(f"the master cannot read the upload: {error.strerror}") from None
+        finally:
+            self._readers -= 1
+
+    def close(self) -> None:
+        if self._expiry is not None:
+            self._expiry.cancel()
+        self._thread.shutdown(cancel_futures=True)
+        self._store.expire(math.inf)
+
+    def _expire(self) -> None:
+        self._thread.submit(self._store.expire, time.monotonic())
+        self._expiry = asyncio.get_running_loop().call_later(LEASE_S, self._expire)
+
+    def _in_thread(self, work: Callable[[], T]) -> asyncio.Future[T]:
+        return asyncio.get_running_loop().run_in_executor(self._thread, work)

@@ -1,0 +1,178 @@
+"""The client that sends an upload to the leader, and again to each later one."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import tempfile
+import threading
+import time
+from collections.abc import Callable, Iterable
+from typing import IO, Final, TypeAlias
+
+from mesos_py.election import ELECTION_TIMEOUT_S
+from mesos_py.errors import InvalidValue, MesosPyError, Refused, Unavailable, UnsupportedProtocol
+from mesos_py.model.task_input import MAX_CHUNK_BYTES, UPLOAD_PREFIX
+from mesos_py.operator import OperatorClient
+from mesos_py.scheduler.aio import default_user
+from mesos_py.security.identity import Identity
+from mesos_py.telemetry import logs
+from mesos_py.uploads import packing
+from mesos_py.v1.transfer_pb2 import PutUploadRequest
+
+log = logs.get("uploads")
+
+RENEW_S: Final = 2.0
+_RETRY_S: Final = 0.5
+_RELEASE_S: Final = 1.0
+# Chunks grow only while they are quick, so that a slow link does not run into the call's timeout.
+_MIN_CHUNK_BYTES: Final = 32 * 1024
+_QUICK_S: Final = 1.0
+
+# Takes the step ("packing" or "sending"), the bytes done and the total.
+Progress: TypeAlias = Callable[[str, int, int], None]
+
+
+class Upload:
+    """A snapshot of local files that tasks can fetch for as long as it is open.
+
+    ```python
+    with Upload(["job.sh", "lib"]) as upload:
+        command = command_info("./job.sh", uris=[upload.uri])
+    ```
+
+    Args:
+        paths: Files and directories. Each appears in the sandbox under its base name.
+        master: The master's location, with the defaults of `OperatorClient`.
+        user: The Unix user of the tasks. Defaults to the identity's user, or the current one.
+        exclude: Shell patterns for names, or paths in the sandbox, to leave out of directories.
+        identity: TLS settings and credentials. Defaults to `Identity.from_environment()`.
+        warn: Called from a thread if the master later refuses the upload. Defaults to logging.
+
+    Attributes:
+        uri: The value for `CommandInfo.uris`. Set by `open`.
+        size: The size of the archive in bytes. Set by `open`.
+    """
+
+    def __init__(
+        self,
+        paths: Iterable[str | os.PathLike[str]],
+        master: str | None = None,
+        *,
+        user: str | None = None,
+        exclude: Iterable[str] = (),
+        identity: Identity | None = None,
+        warn: Callable[[str], None] | None = None,
+    ) -> None:
+        for field, value in (("paths", paths), ("exclude", exclude)):
+            if isinstance(value, str | os.PathLike):
+                raise InvalidValue(field, str(value), "must be a list")
+        self._sources = [packing.source_of(each) for each in paths]
+        self._exclude = [each.removeprefix("./").rstrip("/") for each in exclude]
+        self._client = OperatorClient(
+            master, election_timeout_s=ELECTION_TIMEOUT_S, identity=identity
+        )
+        self._user = user or self._client.identity.defaults.user or default_user()
+        self._warn = warn or (lambda text: log.warning("upload is unavailable", why=text))
+        self._closed = threading.Event()
+        self._keeper: threading.Thread | None = None
+        self._digest = self.uri = ""
+        self.size = 0
+
+    def __enter__(self) -> Upload:
+        self.open()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def open(self, progress: Progress | None = None) -> None:
+        """Pack and send the files, unless that is done. Blocks; raises MesosPyError.
+
+        `progress` takes the step ("packing" or "sending"), the bytes done and the total.
+        """
+        if self._closed.is_set():
+            raise RuntimeError("an upload can only be used once")
+        if self._keeper is not None:
+            return
+        report = progress or _ignore
+        with contextlib.ExitStack() as stack:
+            stack.callback(self._release)
+            archive = self._pack(stack, report)
+            self._send(archive, report)
+            self.uri = UPLOAD_PREFIX + self._digest
+            arguments = archive, stack.pop_all()
+        self._keeper = threading.Thread(None, self._keep, "upload", arguments, daemon=True)
+        self._keeper.start()
+
+    def close(self) -> None:
+        """Let the master discard the upload. Sandboxes keep their files. Idempotent."""
+        self._closed.set()
+        if self._keeper is not None:
+            # The lease expires anyway, so an unresponsive master need not be waited for.
+            self._keeper.join(_RELEASE_S)
+
+    def _pack(self, stack: contextlib.ExitStack, report: Progress) -> IO[bytes]:
+        try:
+            limit = self._client.put_upload(PutUploadRequest(user=self._user)).max_bytes
+        except UnsupportedProtocol:
+            raise UnsupportedProtocol("this master is too old for uploads; upgrade it") from None
+        self._client.election_timeout_s = 0.0
+        entries, size = packing.scan(self._sources, self._exclude, limit)
+        try:
+            archive = stack.enter_context(tempfile.TemporaryFile())  # noqa: SIM115
+            stack.callback(archive.raw.close)  # a failed write must not be flushed again
+            digest = packing.pack(entries, archive, lambda done: report("packing", done, size))
+        except OSError as error:
+            where = "the temporary directory (TMPDIR)"
+            raise Refused(f"cannot pack the upload in {where}: {error.strerror}") from None
+        self._digest, self.size = digest, size
+        return archive
+
+    def _request(self) -> PutUploadRequest:
+        return PutUploadRequest(user=self._user, digest=self._digest, size=self.size)
+
+    def _send(self, archive: IO[bytes], report: Progress) -> None:
+        """Renew the lease, and send whatever the leader lacks."""
+        request, length, answered_s = self._request(), _MIN_CHUNK_BYTES, time.monotonic()
+        while not self._closed.is_set():
+            try:
+                request.offset = self._client.put_upload(request).received
+            except Unavailable:
+                if time.monotonic() - answered_s > ELECTION_TIMEOUT_S:
+                    raise
+                request.data = b""
+                self._closed.wait(_RETRY_S)
+                continue
+            report("sending", request.offset, self.size)
+            if request.offset == self.size:
+                return
+            length = 2 * length if time.monotonic() - answered_s < _QUICK_S else length // 4
+            length = min(max(length, _MIN_CHUNK_BYTES), MAX_CHUNK_BYTES)
+            answered_s = time.monotonic()
+            archive.seek(request.offset)
+            request.data = archive.read(length)
+
+    def _keep(self, archive: IO[bytes], clean_up: contextlib.ExitStack) -> None:
+        warned = False
+        with clean_up:
+            while not self._closed.wait(RENEW_S):
+                try:
+                    self._send(archive, _ignore)
+                    warned = False
+                except (MesosPyError, OSError) as error:
+                    if not warned:
+                        self._warn(f"new tasks cannot fetch the upload: {error}")
+                    warned = True
+
+    def _release(self) -> None:
+        self._closed.set()
+        with self._client, contextlib.suppress(MesosPyError):
+            if self._digest:
+                request = self._request()
+                request.release, self._client.timeout_s = True, _RELEASE_S
+                self._client.put_upload(request)
+
+
+def _ignore(*_: object) -> None:
+    pass
