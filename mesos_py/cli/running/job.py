@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import math
 from collections import Counter
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from enum import Enum
 from itertools import product
@@ -17,6 +17,7 @@ from mesos_py.base.exit_codes import Exit
 from mesos_py.cell.demand import total_needs
 from mesos_py.cli.running.ready import ReadyQueue
 from mesos_py.config.types import duration_text
+from mesos_py.model.task_input import STDIN_LABEL
 from mesos_py.model.task_output import FOLLOWED_LABEL, PIPED_LABEL
 from mesos_py.model.task_states import (
     TASK_FAILED,
@@ -69,6 +70,12 @@ class Spec:
     retry_delay_s: float = 0.0
     piped: bool = False
     time_limit_s: float | None = None
+    stdin: bool = False
+
+    @property
+    def is_session(self) -> bool:
+        """Whether the task's terminal is connected to the local one."""
+        return self.stdin and self.container is not None and self.container.HasField("tty_info")
 
     def slots_in(self, resources: Resources) -> int:
         """Return how many instances fit into resources that may be reserved."""
@@ -144,6 +151,8 @@ class Job:
     instances: list[Instance] = field(init=False)
     # The exit code passed to `give_up`, if the job was aborted.
     given_up: int | None = None
+    # Returns the time after which an agent must end a new task, in case the client is cut off.
+    cutoff_s: Callable[[], float] = field(default=lambda: math.inf, compare=False)
 
     def __post_init__(self) -> None:
         self.instances = [
@@ -320,11 +329,13 @@ class Job:
         )
         if self.spec.container is not None:
             task.container.CopyFrom(self.spec.container)
-        if self.spec.time_limit_s is not None:
-            task.max_completion_time.nanoseconds = int(self.spec.time_limit_s * 1e9)
+        if (limit_s := min(self.spec.time_limit_s or math.inf, self.cutoff_s())) < math.inf:
+            task.max_completion_time.nanoseconds = int(limit_s * 1e9)
         task.labels.labels.add(key=FOLLOWED_LABEL)
         if self.spec.piped:
             task.labels.labels.add(key=PIPED_LABEL)
+        if self.spec.stdin:
+            task.labels.labels.add(key=STDIN_LABEL)
         task.task_id.value = instance.task_id
         task.agent_id.value = instance.agent_id
         return task
@@ -407,7 +418,8 @@ class Job:
 
     def _prepare_retry(self, instance: Instance, status: TaskStatus) -> Retry | None:
         retry = self._policy.after(status, instance.attempt, ran=instance.ran)
-        if retry is None or self.given_up is not None:
+        # A new task must not get what was typed for the old one.
+        if retry is None or self.given_up is not None or (self.spec.is_session and instance.ran):
             return None
         if retry.failures > instance.attempt:
             self._record_failure(instance, retry.delay_s)

@@ -64,7 +64,6 @@ class _Agent:
     pumping: bool = False
     # The timeout that applies to the current run of failures, and when that run began.
     failing: tuple[float, float] | None = None
-    warned: bool = False
 
     def request(self, reads: list[_Read], wait_s: float = 0.0) -> OutputRequest:
         request = OutputRequest(wait_seconds=wait_s)
@@ -84,6 +83,8 @@ class Multiplexer:
         self._tasks = tasks
         self._warn = warn
         self._agents: dict[str, _Agent] = {}
+        # The agents whose reads have failed for long. One warning covers them all.
+        self._overdue: set[str] = set()
         self._slots = asyncio.Semaphore(MAX_RESPONSES)
         self._workers: set[asyncio.Task[None]] = set()
 
@@ -143,6 +144,7 @@ class Multiplexer:
                 pause_s = await self._read_batch(agent)
             await asyncio.sleep(pause_s)
         agent.pumping = False
+        self._overdue.discard(agent.agent_id)
 
     async def _read_batch(self, agent: _Agent) -> float:
         """Make one call, wait until its data is written and return the pause to follow."""
@@ -156,7 +158,8 @@ class Multiplexer:
             agent.queue.extend(reads)
             self._failed(agent, error)
             return RETRY_S
-        agent.failing, agent.warned = None, False
+        agent.failing = None
+        self._overdue.discard(agent.agent_id)
         idle = dict(enumerate(reads))
         agent.queue.extend(idle.pop(index) for index in response.ready)
         for chunk in response.chunks:
@@ -194,9 +197,10 @@ class Multiplexer:
         if agent.failing is None or agent.failing[0] != timeout_s:
             agent.failing = (timeout_s, now)
         failing_s = now - agent.failing[1]
-        if failing_s >= ERROR_TIMEOUT_S / 2 and not agent.warned:
-            agent.warned = True
-            self._warn(f"cannot read output, retrying: {error}")
+        if failing_s >= ERROR_TIMEOUT_S / 2:
+            if not self._overdue:
+                self._warn(f"cannot read output, retrying: {error}")
+            self._overdue.add(agent.agent_id)
         unsupported = isinstance(error, UnsupportedProtocol)
         if unsupported or failing_s >= timeout_s:
             for read in agent.queue:

@@ -1,16 +1,17 @@
-"""The operator API calls that `mesos-py run` makes to read logs and explain waits."""
+"""The operator API calls that `mesos-py run` makes to read logs, write stdin and explain waits."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator
-from typing import TYPE_CHECKING, Final
+from collections.abc import AsyncIterator, Callable
+from typing import TYPE_CHECKING, Final, TypeVar
 
 import grpc.aio
 
 from mesos_py.base.address import Address, parse_address
 from mesos_py.election import parse_master
 from mesos_py.errors import NotFound, NotLeader, Unauthenticated, Unavailable
+from mesos_py.model.task_input import INPUT_WAIT_S
 from mesos_py.model.task_output import describe_gap
 from mesos_py.operator import advance
 from mesos_py.security.identity import Identity
@@ -18,9 +19,13 @@ from mesos_py.transport import rpc
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import operator_pb2 as pb
 from mesos_py.v1.operator_pb2_grpc import OperatorServiceStub
+from mesos_py.v1.transfer_pb2 import InputRequest, InputResponse
 
 if TYPE_CHECKING:
     from mesos_py.v1.operator_pb2_grpc import OperatorServiceAsyncStub
+
+Q = TypeVar("Q")
+R = TypeVar("R")
 
 ANSWER_S: Final = 5.0
 # How long to retry a log while its agent or the master is unavailable.
@@ -77,14 +82,26 @@ class Relay:
 
     async def read_output(self, request: agent_pb2.OutputRequest) -> agent_pb2.OutputResponse:
         """Make one ReadOutput call to the leader.  Raises MesosPyError."""
+        return await self._call(lambda stub: stub.ReadOutput, request, request.wait_seconds)
+
+    async def write_input(self, request: InputRequest) -> InputResponse:
+        """Make one WriteInput call to the leader. Raises MesosPyError."""
+        return await self._call(lambda stub: stub.WriteInput, request, INPUT_WAIT_S)
+
+    async def _call(
+        self,
+        method: Callable[[OperatorServiceAsyncStub], grpc.aio.UnaryUnaryMultiCallable[Q, R]],
+        request: Q,
+        wait_s: float,
+    ) -> R:
         try:
             async with asyncio.timeout(ANSWER_S):
                 address = await self._detector.leader()
         except TimeoutError:
             raise NotLeader(None) from None
-        timeout_s = request.wait_seconds + PATIENCE_S
+        timeout_s = wait_s + PATIENCE_S
         try:
-            return await self._stub(address).ReadOutput(
+            return await method(self._stub(address))(
                 request, timeout=timeout_s, metadata=self._metadata
             )
         except grpc.aio.AioRpcError as raw:

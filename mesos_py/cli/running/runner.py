@@ -9,19 +9,22 @@ import random
 import signal
 import sys
 from collections.abc import AsyncGenerator, Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final, cast
 
 from mesos_py.base.exit_codes import Exit, of_signal
 from mesos_py.cli.output import discard_stdout
 from mesos_py.cli.running.copies import Copies
+from mesos_py.cli.running.deadline import Deadline
 from mesos_py.cli.running.job import Heard, Instance, Job
+from mesos_py.cli.running.local_files import LocalFiles
 from mesos_py.cli.running.multiplexer import Multiplexer
 from mesos_py.cli.running.progress import Bar
 from mesos_py.cli.running.relay import Relay
 from mesos_py.cli.running.shared import SharedOptions, SharedPlacement
 from mesos_py.cli.running.signals import on_ending_signals
 from mesos_py.cli.running.sink import Sink
+from mesos_py.cli.running.stdin import StdinForwarder
 from mesos_py.cli.running.watchdog import Watchdog
 from mesos_py.config.types import duration_text
 from mesos_py.election import ELECTION_TIMEOUT_S
@@ -42,6 +45,8 @@ EXPLAIN_AFTER_S: Final = 2.0
 EXPLAIN_AGAIN_S: Final = 5.0
 # How long to wait for killed tasks after an interrupt. The teardown kills any that remain.
 KILL_WAIT_S: Final = 60.0
+# The same after --timeout. It lies between the agents' grace period and that of the `Deadline`.
+TIMED_OUT_WAIT_S: Final = 4.0
 # How long to wait for in-flight output after a task's agent is lost.
 LOST_OUTPUT_S: Final = 3.0
 # Signals within this interval count as a single Ctrl-C.
@@ -74,12 +79,15 @@ class Settings:
     # Chooses the agents if `shared` is set.
     placement: Callable[[Job, SharedOptions], SharedPlacement] = SharedPlacement
     program: str = "mesos-py run"
+    files: LocalFiles = field(default_factory=LocalFiles)
 
 
 class Runner:
     """A scheduler that runs one job to completion."""
 
-    def __init__(self, job: Job, settings: Settings) -> None:
+    def __init__(self, job: Job, settings: Settings, deadline: Deadline | None = None) -> None:
+        self._deadline = deadline or Deadline(settings.timeout_s, settings.program)
+        job.cutoff_s = self._deadline.cutoff_s
         self._job = job
         self._settings = settings
         self._client = SchedulerClient(
@@ -99,6 +107,9 @@ class Runner:
         self._logs = Multiplexer(self._relay, job, self._info)
         self._copies = Copies(
             self._logs, self._sink, self._warn, self._on_broken_pipe, prefix=settings.prefix
+        )
+        self._stdin = StdinForwarder(
+            job, self._relay.write_input, lambda text: self._fail(text, Exit.INCOMPLETE)
         )
         self._placement = settings.placement(job, settings.shared) if settings.shared else None
         self._signalled_at: float | None = None
@@ -133,13 +144,12 @@ class Runner:
                     if self._settings.shared is not None and self._settings.shared.gang:
                         helpers.append(asyncio.create_task(self._reject_oversized_gang()))
                     if self._settings.timeout_s is not None:
-                        helpers.append(
-                            asyncio.create_task(self._enforce_timeout(self._settings.timeout_s))
-                        )
+                        helpers.append(asyncio.create_task(self._enforce_timeout()))
                     if self._bar is not None:
                         self._bar.start()
                     await self._until_finished()
                     await self._copies.finish()
+                    await self._stdin.finish()
         except FrameworkRemoved:
             limit = duration_text(self._settings.framework.failover_timeout)
             self._info(
@@ -159,6 +169,7 @@ class Runner:
             for task in helpers:
                 task.cancel()
             await asyncio.gather(*helpers, return_exceptions=True)
+            await self._stdin.close()
             await self._copies.close()
             await self._logs.close()
             await self._relay.close()
@@ -336,8 +347,9 @@ class Runner:
         if outcome.ran or (outcome.ended and not lost and not is_handed_back(status)):
             framework_id = self._client.framework_id
             self._copies.follow(framework_id, task_id, instance.index, title, ran=outcome.ran)
-        if outcome.ended or outcome.out_of_memory:
-            self._report_outcome(outcome)
+        if outcome.ran:
+            self._stdin.on_update(self._client.framework_id, task_id)
+        self._report_outcome(outcome)
         if lost:
             loop.call_later(LOST_OUTPUT_S, self._copies.give_up, task_id, title)
         if outcome.again and instance.attempt and self._review_timer is None:
@@ -352,6 +364,8 @@ class Runner:
             self._finished.set()
 
     def _report_outcome(self, outcome: Heard) -> None:
+        if not (outcome.ended or outcome.out_of_memory):
+            return
         instance = outcome.instance
         title = self._job.title(instance)
         where = f" (on {instance.hostname})" if instance.hostname else ""
@@ -375,6 +389,7 @@ class Runner:
             self._abandon()
 
     def _abort(self, code: int, why: str) -> None:
+        self._stdin.stop()
         live = self._job.give_up(code)
         tasks = f"; killing {len(live)} task{'s' if len(live) > 1 else ''}" if live else ""
         if why:
@@ -407,9 +422,11 @@ class Runner:
             if settled and self._placement.too_large == before and self._job.given_up is None:
                 self._fail(before, Exit.NOT_RUN)
 
-    async def _enforce_timeout(self, timeout_s: float) -> None:
-        await asyncio.sleep(timeout_s)
-        self._abort(Exit.TIMED_OUT, f"timed out after {timeout_s:g} s")
+    async def _enforce_timeout(self) -> None:
+        await asyncio.sleep(self._deadline.left_s())
+        self._abort(Exit.TIMED_OUT, self._deadline.message)
+        await asyncio.sleep(TIMED_OUT_WAIT_S)
+        self._abandon()
 
     # --- Progress messages -----------------------------------------------------------------------
 
@@ -445,7 +462,7 @@ class Runner:
 
     def _warn(self, text: str) -> None:
         """Print a message that --quiet does not suppress."""
-        line = f"{self._settings.program}: {' '.join(text.split())}\n"
+        line = f"{self._settings.program}: {' '.join(text.split())}{self._stdin.newline}"
         if self._bar is not None:
             self._bar.show(line.encode())
         else:

@@ -19,6 +19,7 @@ from mesos_py.cli.env_option import HELP as VARIABLES_HELP
 from mesos_py.cli.env_option import require_text, variables_of
 from mesos_py.cli.options import with_master
 from mesos_py.cli.summaries import SUMMARIES
+from mesos_py.cli.workdir_option import in_directory
 from mesos_py.errors import Conflict, InvalidValue, Refused, Unavailable
 
 if TYPE_CHECKING:
@@ -31,8 +32,6 @@ if TYPE_CHECKING:
 
 _STDIN: Final = 0
 _STDOUT: Final = 1
-# Takes a directory and a command. A bad directory gives 126, since 127 means "command not found".
-_CHDIR_SCRIPT: Final = 'cd -- "$1" || exit 126; shift; exec "$@"'
 
 
 @click.command(
@@ -147,14 +146,12 @@ def command_of(
 
     for word in words:
         require_text("COMMAND", word)
-    if directory is not None:
-        line = ["/bin/sh", "-c", words[0]] if len(words) == 1 else words
-        arguments = ["sh", "-c", _CHDIR_SCRIPT, "sh", _as_path(directory), *line]
-        result = CommandInfo(shell=False, value="/bin/sh", arguments=arguments)
-    elif len(words) == 1:
+    if len(words) == 1:
         result = CommandInfo(shell=True, value=words[0])
     else:
         result = CommandInfo(shell=False, value=words[0], arguments=words)
+    if directory is not None:
+        in_directory(result, "--workdir", directory)
     if user is not None:
         require_text("--user", user)
         result.user = user
@@ -162,14 +159,6 @@ def command_of(
         result.environment.variables.add(name="TERM", value=term)
     result.environment.variables.extend(variables_of(env))
     return result
-
-
-def _as_path(directory: str) -> str:
-    if not directory:
-        raise InvalidValue("--workdir", directory, "must not be empty")
-    require_text("--workdir", directory)
-    # "./" stops `cd` from searching CDPATH or treating "-" as the previous directory.
-    return directory if directory.startswith("/") else f"./{directory}"
 
 
 def container_of(task: Task) -> ContainerID:

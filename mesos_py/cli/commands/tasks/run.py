@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import contextlib
 import re
 import secrets
 import shlex
 import sys
 from collections.abc import Sequence
-from pathlib import PurePath
+from pathlib import PurePath, PurePosixPath
 from typing import TYPE_CHECKING, Any, Final
 
 import click
@@ -15,7 +16,10 @@ import click
 from mesos_py.cli.env_option import HELP as VARIABLES_HELP
 from mesos_py.cli.env_option import require_text, variables_of
 from mesos_py.cli.options import DURATION, master_option, naming_the_default, role_option
+from mesos_py.cli.running import local_files, stdio_options
 from mesos_py.cli.summaries import SUMMARIES
+from mesos_py.cli.upload_option import upload_options, uploaded
+from mesos_py.cli.workdir_option import as_path, in_directory
 from mesos_py.config.types import resource_size
 from mesos_py.errors import InvalidValue
 from mesos_py.model.task_output import needs_pipes
@@ -28,6 +32,7 @@ if TYPE_CHECKING:
 
 _INVALID_ID_CHARS: Final = re.compile(r"[^A-Za-z0-9_.-]+")
 _ASSIGNMENT: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*=")
+_SANDBOX_IN_IMAGE: Final = PurePosixPath("/mnt/mesos/sandbox")
 MAX_NAME: Final = 100
 MAX_INSTANCES: Final = 10_000
 RETRY_DELAY_S: Final = 0.5
@@ -100,6 +105,15 @@ MAX_FAILOVER_S: Final = 365 * 86400.0
         "executable, cache, keep (do not extract), as=NAME. Repeatable."
     ),
 )
+@upload_options
+@click.option(
+    "--chdir",
+    metavar="DIR",
+    help="Working directory on the agent, absolute or relative to the sandbox.  "
+    "[default: the sandbox]",
+)
+@click.option("-i", "--interactive", is_flag=True, help="Forward stdin to every instance.")
+@click.option("-t", "--tty", is_flag=True, help="Run the command on a pseudo-terminal.")
 @click.option(
     "--own-network",
     is_flag=True,
@@ -166,7 +180,7 @@ MAX_FAILOVER_S: Final = 365 * 86400.0
     "--timeout",
     "timeout_s",
     type=DURATION,
-    help="Kill all instances and exit with code 124 after this time.",
+    help="Kill all instances and exit with code 124 after this time, including any wait.",
 )
 @click.option(
     "--failover-timeout",
@@ -226,7 +240,9 @@ MAX_FAILOVER_S: Final = 365 * 86400.0
     "[default: if COMMAND names /dev/stdout or /dev/stderr]",
 )
 @click.option("-q", "--quiet", is_flag=True, help="Print no messages, except about missing output.")
-@click.argument("command", nargs=-1, required=True, type=click.UNPROCESSED)
+@click.argument(
+    "command", nargs=-1, type=click.UNPROCESSED, callback=stdio_options.command_or_shell
+)
 def command(master: str | None, **options: Any) -> int:
     """Run COMMAND on the cluster and stream its output.
 
@@ -234,9 +250,12 @@ def command(master: str | None, **options: Any) -> int:
     +%s). Each instance gets MESOS_PY_INSTANCE (0, 1, ...) and MESOS_PY_INSTANCES in its
     environment.
 
+    The command starts in an empty sandbox on an agent. --upload copies local files there, as does
+    a COMMAND that starts with ./ for its program. With -it, COMMAND defaults to a shell.
+
     Exits with the command's exit code, or 128+N if signal N terminated it. With several instances,
     the lowest-numbered one that failed sets the code. Code 4 means that a task never ran or was
-    lost, 5 that output is missing, and 124 that --timeout or --time-limit expired.
+    lost, 5 that input or output is missing, and 124 that --timeout or --time-limit expired.
 
     Ctrl-C kills the tasks and waits for them to exit. A second Ctrl-C skips the wait.
     """
@@ -251,6 +270,7 @@ def execute(master: str | None, job: Job, settings: Settings) -> int:
     """Run a job and return its exit code. `master` is the value of --master, if given."""
     import asyncio
 
+    from mesos_py.cli.running.deadline import Deadline
     from mesos_py.cli.running.runner import CONNECT_S, Runner
     from mesos_py.election.zookeeper.url import is_zookeeper
     from mesos_py.operator import OperatorClient
@@ -258,16 +278,33 @@ def execute(master: str | None, job: Job, settings: Settings) -> int:
     from mesos_py.v1.operator_pb2 import Call
 
     async def go() -> int:
-        return await Runner(job, settings).run()
+        return await Runner(job, settings, deadline).run()
 
     logs.setup("error")
-    with naming_the_default(master):
-        # Fail at once for addresses where nothing listens.  Any master answers GET_HEALTH,
-        # and the subscription then waits for a leader.
-        if not is_zookeeper(settings.master):
-            with OperatorClient(settings.master, timeout_s=CONNECT_S) as client:
-                client.execute(Call(type=Call.GET_HEALTH))
-        return asyncio.run(go())
+    files, program = settings.files, settings.program
+    with (
+        naming_the_default(master),
+        Deadline(settings.timeout_s, program) as deadline,
+        contextlib.ExitStack() as stack,
+    ):
+        if not job.spec.stdin:
+            stack.enter_context(stdio_options.warning_of_unread_stdin(program))
+        with deadline.interrupting():
+            # Fail at once for addresses where nothing listens.  Any master answers GET_HEALTH,
+            # and the subscription then waits for a leader.
+            if not is_zookeeper(settings.master):
+                with OperatorClient(settings.master, timeout_s=CONNECT_S) as client:
+                    client.execute(Call(type=Call.GET_HEALTH))
+            user, quiet = settings.framework.user, settings.quiet
+            sending = uploaded(
+                files.paths, files.exclude, settings.master, user=user, program=program, quiet=quiet
+            )
+            for value in stack.enter_context(sending):
+                job.spec.command.uris.add(value=value)
+        code = asyncio.run(go())
+        if code and job.given_up is None and files.hint and not quiet:
+            click.echo(f"{program}: {files.hint}", err=True)
+        return code
 
 
 def spec_of(options: dict[str, Any]) -> Spec:
@@ -279,7 +316,8 @@ def spec_of(options: dict[str, Any]) -> Spec:
 
     words: Sequence[str] = options["command"]
     shell = options["shell"] if options["shell"] is not None else len(words) == 1
-    name = options["name"] or default_name(words, shell=shell)
+    is_default = words is stdio_options.DEFAULT_SHELL
+    name = options["name"] or ("shell" if is_default else default_name(words, shell=shell))
     if not name.strip() or len(name) > MAX_NAME:
         raise InvalidValue("--name", name, f"must have 1 to {MAX_NAME} characters")
     amounts = {key: options[key] for key in ("cpus", "mem", "disk", "gpus")}
@@ -295,6 +333,8 @@ def spec_of(options: dict[str, Any]) -> Spec:
         )
     to_run = command_of(words, shell=shell, env=options["env"], uris=options["uris"])
     container = with_secrets(to_run, container_of(options), options)
+    container = stdio_options.with_terminal(to_run, container, options)
+    _set_directory(to_run, container, options)
     if container is not None:
         fit(to_run, container)
     delay_s = options.get("retry_delay_s")
@@ -317,7 +357,21 @@ def spec_of(options: dict[str, Any]) -> Spec:
         piped=needs_pipes(words) if piped is None else piped,
         health=health_of(options),
         time_limit_s=limit_s,
+        stdin=stdio_options.forwards_stdin(options),
     )
+
+
+def _set_directory(
+    to_run: CommandInfo, container: ContainerInfo | None, options: dict[str, Any]
+) -> None:
+    directory = options.get("chdir")
+    if container is None or options["image"] is None:
+        if directory is not None:
+            in_directory(to_run, "--chdir", directory)
+    elif directory is not None or options.get("uploads"):
+        # An image may have no shell.
+        inside = as_path("--chdir", "." if directory is None else directory)
+        container.docker.parameters.add(key="workdir", value=str(_SANDBOX_IN_IMAGE / inside))
 
 
 def with_secrets(
@@ -428,6 +482,7 @@ def settings_of(master: str, job: Job, options: dict[str, Any]) -> Settings:
         quiet=options["quiet"],
         bar=several and not options["quiet"] and sys.stderr.isatty(),
         shared=shared_options_of(options),
+        files=local_files.files_of(options),
     )
 
 

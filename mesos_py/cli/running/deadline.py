@@ -1,0 +1,75 @@
+"""The hard limit of a command's `--timeout`, which holds even if its peers or its output block."""
+
+from __future__ import annotations
+
+import contextlib
+import math
+import os
+import signal
+import threading
+import time
+from collections.abc import Iterator
+from typing import Final
+
+import click
+
+from mesos_py.base.exit_codes import Exit
+
+# The time for an orderly exit, after which the process is ended.
+GRACE_S: Final = 5.0
+# Timers overflow somewhere above this.
+_MAX_S: Final = 1e8
+
+
+class _Expired(BaseException):
+    """Not an Exception, so that no retry loop swallows it."""
+
+
+class Deadline:
+    """A time limit, or none. As a context manager, it ends a process that overruns by GRACE_S."""
+
+    def __init__(self, timeout_s: float | None, program: str) -> None:
+        self._at_s = math.inf if timeout_s is None else time.monotonic() + min(timeout_s, _MAX_S)
+        self._program = program
+        self._done = threading.Event()
+        self.message = f"timed out after {timeout_s or 0:g} s"
+
+    def __enter__(self) -> Deadline:
+        if self._at_s < math.inf:
+            threading.Thread(target=self._enforce, name="deadline", daemon=True).start()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._done.set()
+
+    def left_s(self) -> float:
+        return max(0.0, self._at_s - time.monotonic())
+
+    def cutoff_s(self) -> float:
+        """Return the time left, including the grace period."""
+        return self.left_s() + GRACE_S
+
+    @contextlib.contextmanager
+    def interrupting(self) -> Iterator[None]:
+        """Interrupt blocking code at the deadline, and exit the command with code 124."""
+        is_main = threading.current_thread() is threading.main_thread()
+        try:
+            with contextlib.ExitStack() as stack:
+                if self._at_s < math.inf and is_main and hasattr(signal, "setitimer"):
+                    previous = signal.signal(signal.SIGALRM, _expire)
+                    stack.callback(signal.signal, signal.SIGALRM, previous)
+                    stack.callback(signal.setitimer, signal.ITIMER_REAL, 0)
+                    signal.setitimer(signal.ITIMER_REAL, self.left_s() or 1e-6)
+                yield
+        except _Expired:
+            click.echo(f"{self._program}: {self.message}, before any task started", err=True)
+            raise click.exceptions.Exit(Exit.TIMED_OUT) from None
+
+    def _enforce(self) -> None:
+        # Two waits, so that a process that was suspended still gets its grace period.
+        if not self._done.wait(self.left_s()) and not self._done.wait(GRACE_S):
+            os._exit(Exit.TIMED_OUT)
+
+
+def _expire(*_: object) -> None:
+    raise _Expired

@@ -1,0 +1,144 @@
+"""Forwarding of stdin to the tasks of a run, through the master.
+
+Each call names its position in the stream, so a failed one is simply repeated.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import signal
+from collections.abc import Awaitable, Callable
+from typing import Final
+
+from mesos_py.cli.running.job import Job
+from mesos_py.cli.running.stdin_buffer import StdinBuffer
+from mesos_py.cli.running.stdio_options import window_size
+from mesos_py.errors import Forbidden, InvalidValue, MesosPyError, UnsupportedProtocol
+from mesos_py.model.task_input import MAX_CHUNK_BYTES
+from mesos_py.v1.transfer_pb2 import InputRequest, InputResponse
+
+RETRY_S: Final = 0.5
+# Shared by all instances.
+_IN_FLIGHT_BYTES: Final = 16 << 20
+_MIN_CHUNK_BYTES: Final = 16 << 10
+
+
+class StdinForwarder:
+    """The copies of stdin to a job's tasks, if it has `-i`. Use from one loop, then `close`.
+
+    `fail(text)` must abort the job. A task never sees the end of an incomplete input.
+    """
+
+    def __init__(
+        self,
+        job: Job,
+        write: Callable[[InputRequest], Awaitable[InputResponse]],
+        fail: Callable[[str], None],
+        fd: int = 0,
+    ) -> None:
+        self._job = job
+        self._write = write
+        self._fail = fail
+        self._fd = fd
+        self._buffer = StdinBuffer(fd) if job.spec.stdin else None
+        self._copies: dict[str, asyncio.Task[None]] = {}
+        self._stopped = False
+        # Restores the local terminal, while that is in raw mode.
+        self._raw: contextlib.ExitStack | None = None
+
+    @property
+    def newline(self) -> str:
+        """The line ending that messages need at present."""
+        return "\n" if self._raw is None else "\r\n"
+
+    def on_update(self, framework_id: str, task_id: str) -> None:
+        """Handle a status update of a task whose process has started."""
+        if self._buffer is None or self._stopped:
+            return
+        if task_id not in self._copies:
+            agent_id = self._job.agent_of(task_id)
+            request = InputRequest(framework_id=framework_id, agent_id=agent_id, task_id=task_id)
+            self._copies[task_id] = asyncio.create_task(self._forward(self._buffer, request))
+            self._set_raw(True)
+        elif not self._job.is_live(task_id):
+            self._buffer.wake()
+
+    async def finish(self) -> None:
+        """Wait for the calls in progress, which may show that a task did not get its input."""
+        await asyncio.gather(*self._copies.values(), return_exceptions=True)
+
+    def stop(self) -> None:
+        """Stop forwarding and restore the terminal."""
+        self._stopped = True
+        self._set_raw(False)
+        for copy in self._copies.values():
+            copy.cancel()
+
+    async def close(self) -> None:
+        self.stop()
+        await self.finish()
+        if self._buffer is not None:
+            self._buffer.close()
+
+    async def _forward(self, buffer: StdinBuffer, request: InputRequest) -> None:
+        try:
+            await self._copy(buffer, request)
+        except Exception as error:
+            is_old = isinstance(error, UnsupportedProtocol)
+            why = "its agent or the master is too old" if is_old else error
+            self._fail(f"cannot forward stdin to task {request.task_id}: {why}")
+        finally:
+            buffer.leave(request.task_id)
+
+    async def _copy(self, buffer: StdinBuffer, request: InputRequest) -> None:
+        # The first call has no data. It exposes an old agent, which gives tasks an empty stdin.
+        most = min(MAX_CHUNK_BYTES, _IN_FLIGHT_BYTES // len(self._job.instances))
+        while (response := await self._send(request)) is not None and not response.closed:
+            # Whatever a slow task leaves would have to be sent again.
+            limit = min(most, max(_MIN_CHUNK_BYTES, 2 * (response.received - request.offset)))
+            request.offset, data = response.received, None
+            while data is None and not self._was_resized(request):
+                if not self._job.is_live(request.task_id):
+                    return
+                data = await buffer.read(request.task_id, request.offset, limit)
+            request.data, request.end = data or b"", data == b""
+            if request.end and self._job.spec.is_session:
+                raise EOFError("the terminal was closed")
+
+    def _was_resized(self, request: InputRequest) -> bool:
+        return self._job.spec.is_session and (request.rows, request.columns) != window_size()
+
+    async def _send(self, request: InputRequest) -> InputResponse | None:
+        """Repeat a call until it succeeds. Return None if the task ends first."""
+        if self._job.spec.is_session:
+            request.rows, request.columns = window_size()
+        while True:
+            try:
+                response = await self._write(request)
+            except (Forbidden, InvalidValue, UnsupportedProtocol):
+                raise
+            except MesosPyError:
+                if not self._job.is_live(request.task_id):
+                    return None
+                # Ctrl-C must be able to end the run while keys cannot be delivered.
+                self._set_raw(False)
+                request.data = request.data[: max(_MIN_CHUNK_BYTES, len(request.data) // 2)]
+                await asyncio.sleep(RETRY_S)
+            else:
+                self._set_raw(True)
+                return response
+
+    def _set_raw(self, wanted: bool) -> None:
+        if self._raw is not None and not wanted:
+            self._raw.close()
+            self._raw = None
+        elif self._raw is None and wanted and self._job.spec.is_session:
+            # Not every platform has termios.
+            from mesos_py.cli.commands.tasks.terminal import raw
+
+            assert self._buffer is not None
+            loop, self._raw = asyncio.get_running_loop(), contextlib.ExitStack()
+            self._raw.enter_context(raw(self._fd))
+            loop.add_signal_handler(signal.SIGWINCH, self._buffer.wake)
+            self._raw.callback(loop.remove_signal_handler, signal.SIGWINCH)

@@ -1,0 +1,106 @@
+"""The `--upload` option and its progress display."""
+
+from __future__ import annotations
+
+import contextlib
+import sys
+import time
+from collections.abc import Callable, Iterator, Sequence
+from typing import TYPE_CHECKING, Any, Final, TypeVar
+
+import click
+
+from mesos_py.base.human_units import format_duration, format_size
+from mesos_py.errors import InvalidValue
+
+if TYPE_CHECKING:
+    from mesos_py.uploads.client import Progress
+
+F = TypeVar("F", bound=Callable[..., Any])
+
+# Interval between progress lines if stderr is not a terminal.
+_LINE_S: Final = 5.0
+
+
+def upload_options(command: F) -> F:
+    """Add `--upload` and `--upload-exclude`, as `uploads` and `upload_exclude`."""
+    exclude = click.option(
+        "--upload-exclude",
+        multiple=True,
+        metavar="PATTERN",
+        help="Leave matching names, such as .git or '*.log', out of uploaded folders. Repeatable.",
+    )
+    upload = click.option(
+        "--upload",
+        "uploads",
+        multiple=True,
+        type=click.Path(readable=False),
+        metavar="PATH",
+        help="Copy a local file or folder into each sandbox; '.' copies the current folder's "
+        "contents. At most 1 GB in total on a default master. Repeatable.",
+    )
+    return upload(exclude(command))
+
+
+@contextlib.contextmanager
+def uploaded(
+    paths: Sequence[str],
+    exclude: Sequence[str],
+    master: str | None,
+    *,
+    user: str | None,
+    program: str,
+    quiet: bool = False,
+) -> Iterator[list[str]]:
+    """Send the options' files, and yield the URIs, none or one, that are valid in the block.
+
+    Raises MesosPyError.
+    """
+    if not paths:
+        if exclude:
+            raise InvalidValue("--upload-exclude", exclude[0], "requires --upload")
+        yield []
+        return
+    from mesos_py.uploads import Upload, packing
+
+    def say(text: str) -> None:
+        click.echo(f"{program}: {text}", err=True)
+
+    began_s = time.monotonic()
+    try:
+        upload = Upload(paths, master, user=user, exclude=exclude, warn=say)
+        with contextlib.nullcontext() if quiet else _display(say) as progress:
+            upload.open(progress)
+    except InvalidValue as error:
+        if error.field != packing.FIELD:
+            raise
+        raise InvalidValue("--upload", error.value, error.reason) from None
+    with upload:
+        if not quiet:
+            took = format_duration(time.monotonic() - began_s)
+            say(f"uploaded {format_size(upload.size)} in {took}")
+        yield [upload.uri]
+
+
+@contextlib.contextmanager
+def _display(say: Callable[[str], None]) -> Iterator[Progress]:
+    said_s = time.monotonic()
+
+    def line(step: str, done: int, total: int) -> None:
+        nonlocal said_s
+        if step == "sending" and time.monotonic() - said_s >= _LINE_S:
+            said_s = time.monotonic()
+            say(f"uploading: {format_size(done)} of {format_size(total)}")
+
+    if not sys.stderr.isatty():
+        yield line
+        return
+    from rich import console, progress
+
+    size = progress.DownloadColumn(binary_units=True)
+    columns = "{task.description}", progress.BarColumn(), size, progress.TransferSpeedColumn()
+    with progress.Progress(*columns, console=console.Console(stderr=True), transient=True) as bar:
+        task = bar.add_task("listing files", total=None)
+        yield lambda step, done, total: bar.update(
+            task, description=step, completed=done, total=total
+        )
