@@ -71,6 +71,7 @@ nav:
       - tasks/sandboxes.md
       - tasks/fetcher.md
       - tasks/uploads.md
+      - tasks/environment.md
       - tasks/secrets.md
       - tasks/health-checks.md
       - tasks/task-groups.md

@@ -26,6 +26,7 @@ BENCHES: Final = {
     "offer_timeouts": "bench.offer_timeouts",
     "master_cpu": "bench.master_cpu",
     "history": "bench.history",
+    "uploads": "bench.uploads",
     "isolation": "bench.isolation",
     "failover": "bench.failover",
     "scale": "bench.scale",

@@ -169,7 +169,8 @@ def run(master: str | None, **options: Any) -> None:
     """
     import asyncio
 
-    from frameworks.mpi.runner import Runner
+    from frameworks.mpi.runner import KILL_TIMEOUT_S, Runner
+    from mesos_py.cli.running.deadline import Deadline
     from mesos_py.security.defaults import default_master
     from mesos_py.telemetry import logs
 
@@ -179,7 +180,10 @@ def run(master: str | None, **options: Any) -> None:
         return await Runner(settings).run()
 
     logs.setup("error")
-    with naming_the_default(master):
+    with (
+        naming_the_default(master),
+        Deadline(settings.timeout_s, "mesos-py mpi", KILL_TIMEOUT_S + 2),
+    ):
         code = asyncio.run(go())
     click.get_current_context().exit(code)
 

@@ -32,7 +32,11 @@ def test_every_public_module_exists_and_is_in_the_api_snapshot_of_its_release():
 @every_release
 @pytest.mark.parametrize("name", interfaces.DESCRIPTIONS)
 def test_commands_codes_packaging_and_protocol_of_earlier_releases_still_exist(version, name):
-    lost = snapshot.missing(snapshot.read(version, name), interfaces.DESCRIPTIONS[name]())
+    current = interfaces.DESCRIPTIONS[name]()
+    if name == "commands":
+        # A required parameter may become optional.
+        current = {key: [*own, *(f"{e} required" for e in own)] for key, own in current.items()}
+    lost = snapshot.missing(snapshot.read(version, name), current)
     assert not lost, "\n".join(lost)
 
 

@@ -26,9 +26,10 @@ class _Expired(BaseException):
 
 
 class Deadline:
-    """A time limit, or none. As a context manager, it ends a process that overruns by GRACE_S."""
+    """A time limit, or none. As a context manager, it ends a process `grace_s` after that."""
 
-    def __init__(self, timeout_s: float | None, program: str) -> None:
+    def __init__(self, timeout_s: float | None, program: str, grace_s: float = GRACE_S) -> None:
+        self._grace_s = grace_s
         self._at_s = math.inf if timeout_s is None else time.monotonic() + min(timeout_s, _MAX_S)
         self._program = program
         self._done = threading.Event()
@@ -47,7 +48,7 @@ class Deadline:
 
     def cutoff_s(self) -> float:
         """Return the time left, including the grace period."""
-        return self.left_s() + GRACE_S
+        return self.left_s() + self._grace_s
 
     @contextlib.contextmanager
     def interrupting(self) -> Iterator[None]:
@@ -67,7 +68,7 @@ class Deadline:
 
     def _enforce(self) -> None:
         # Two waits, so that a process that was suspended still gets its grace period.
-        if not self._done.wait(self.left_s()) and not self._done.wait(GRACE_S):
+        if not self._done.wait(self.left_s()) and not self._done.wait(self._grace_s):
             os._exit(Exit.TIMED_OUT)
 
 

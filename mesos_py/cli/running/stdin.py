@@ -92,6 +92,7 @@ class StdinForwarder:
             buffer.leave(request.task_id)
 
     async def _copy(self, buffer: StdinBuffer, request: InputRequest) -> None:
+        buffer.join(request.task_id)
         # The first call has no data. It exposes an old agent, which gives tasks an empty stdin.
         most = min(MAX_CHUNK_BYTES, _IN_FLIGHT_BYTES // len(self._job.instances))
         while (response := await self._send(request)) is not None and not response.closed:

@@ -33,18 +33,20 @@ class StdinBuffer:
         self._positions: dict[str, int] = {}
         self._changed = asyncio.Event()
 
-    async def read(self, reader: str, offset: int, limit: int) -> bytes | None:
-        """Return data, b"" at its end, or None after a change that brought no data.
-
-        Raises OSError, or Refused if the data is no longer kept.
-        """
-        if self._file_start is not None:
-            return await asyncio.to_thread(os.pread, self._fd, limit, self._file_start + offset)
-        if offset < self._size - self._keep:
+    def join(self, reader: str) -> None:
+        """Keep all data for a new reader. Raises Refused if some was already discarded."""
+        if self._size > self._keep:
             raise Refused(
                 f"it started after more than {format_size(self._keep)} of piped input; "
                 "redirect stdin from a file, or use --upload"
             )
+        self._positions[reader] = 0
+        self._watch()
+
+    async def read(self, reader: str, offset: int, limit: int) -> bytes | None:
+        """Return data, b"" at its end, or None if woken without data. Raises OSError."""
+        if self._file_start is not None:
+            return await asyncio.to_thread(os.pread, self._fd, limit, self._file_start + offset)
         self._positions[reader] = offset
         self._wanted = max(self._wanted, offset + 2 * MAX_CHUNK_BYTES)
         self._watch()

@@ -272,3 +272,42 @@ def test_failover_timeout_defaults_to_ten_minutes_and_is_at_most_a_year():
     assert settings("--failover-timeout", "2h", "true").framework.failover_timeout == 7200
     with pytest.raises(InvalidValue, match=r"^--failover-timeout"):
         settings("--failover-timeout", "9000h", "true")
+
+
+@pytest.mark.parametrize(
+    ("args", "paths", "hint"),
+    [
+        (["./bin/job.sh|wc"], ("././bin/job.sh",), ""),
+        (["--upload", "bin", "./bin/job.sh", "x"], ("bin",), ""),
+        (["--uri", "http://h/bin.tar", "./bin/job.sh"], (), ""),
+        (["--image", "debian", "./bin/job.sh"], (), ""),
+        (["--chdir", "/shared", "./bin/job.sh"], (), ""),
+        (["./other.sh"], (), ""),
+        (["sh", "bin/job.sh"], (), "--upload bin"),
+    ],
+)
+def test_local_program_is_uploaded_unless_something_else_may_provide_it(
+    tmp_path, monkeypatch, args, paths, hint
+):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "bin").mkdir()
+    (tmp_path / "bin" / "job.sh").touch()
+    files = settings(*args).files
+    assert (files.paths, files.hint.partition("add ")[2]) == (paths, hint)
+
+
+@pytest.mark.parametrize(
+    ("args", "field"),
+    [
+        (["-it", "-n", "2"], "--instances"),
+        (["-it", "--retry", "1"], "--retry"),
+        (["-i", "-n", "1001", "cat"], "--instances"),
+        (["-t", "--pipe", "cat"], "--pipe"),
+        (["--chdir", "", "cat"], "--chdir"),
+        (["--upload-exclude", ".git", "cat"], "--upload-exclude"),
+    ],
+)
+def test_conflicting_input_options_are_refused_by_name(args, field):
+    with pytest.raises(InvalidValue) as raised:
+        settings(*args)
+    assert raised.value.field == field

@@ -162,3 +162,18 @@ async def test_invalid_read_output_request_error_names_the_field(world, fields, 
     request.framework_id.value = "F"
     with pytest.raises(InvalidValue, match=f"^{field}: "):
         await world.reader.read(request)
+
+
+async def test_outage_of_many_agents_gives_one_warning(world, monkeypatch):
+    monkeypatch.setattr(multiplexer, "ERROR_TIMEOUT_S", 0)
+    world.agent_of, failed, read = str, set(), world.read_output
+
+    async def read_output(request):
+        failed.add(request.agent_id.value)
+        if len(failed) < 4:
+            raise NotLeader(None)
+        return await read(request)
+
+    world.read_output = read_output
+    await asyncio.gather(*(world.parts(name, known=False) for name in "abcd"))
+    assert len(world.warnings) == 1
