@@ -45,3 +45,11 @@ def test_non_root_agent_refuses_to_switch_user(monkeypatch):
     monkeypatch.setattr(os, "geteuid", lambda: 12345)
     with pytest.raises(Refused, match="this agent is not root"):
         Users().find("root")
+
+
+@pytest.mark.parametrize(("home", "expected"), [("/usr", "/usr"), ("/no/such/home", "/sandbox")])
+def test_home_is_the_users_directory_if_it_exists_and_else_the_sandbox(monkeypatch, home, expected):
+    entry = pwd.struct_passwd(("ann", "x", os.geteuid(), os.getegid(), "", home, "/bin/sh"))
+    monkeypatch.setattr(pwd, "getpwnam", lambda _: entry)
+    given = {"MESOS_SANDBOX": "/sandbox", "LOGNAME": "own"}
+    assert Users().find("ann").environment(given) == {"HOME": expected, "USER": "ann", **given}
