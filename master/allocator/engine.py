@@ -395,7 +395,12 @@ class Engine(Allocator):
             self._next_part_s,
             self.revoker.next_wake_s(),
         )
-        return min((wake for wake in wakes if wake is not None), default=None)
+        earliest = None
+        # This runs after every input, and a loop is several times faster than min().
+        for wake in wakes:
+            if wake is not None and (earliest is None or wake < earliest):
+                earliest = wake
+        return earliest
 
     def failures(self) -> Mapping[str, Failure]:
         return self._failures.all()

@@ -107,6 +107,10 @@ class VirtualCluster:
         self.core.framework_call(link, call, self.now())
         self._deliver()
 
+    def stop_guarantee_updates(self) -> None:
+        """Stop GUARANTEE events, which only inform and are costly to compute."""
+        self.core.cluster.guarantees.muted = True
+
     def settle(self) -> None:
         """Run the allocation cycles and cell updates that are due now."""
         while (due_s := self.core.next_deadline_s()) is not None and due_s <= self.loop.now_s:
@@ -120,6 +124,8 @@ class VirtualCluster:
         while self._deliveries:
             self._deliveries.popleft()()
         self._delivering = False
+        if self._tick_s <= self.loop.now_s:
+            return  # The pending tick will look for the next deadline.
         due_s = self.core.next_deadline_s()
         if due_s is not None and due_s < min(self._tick_s, NEVER_S):
             self._tick_s = max(due_s, self.loop.now_s)

@@ -201,6 +201,8 @@ class Resources:
         )
 
     def __hash__(self) -> int:
+        if not self.ranges and not self.sets:
+            return hash(frozenset(self.scalars.items()))
         return hash(
             (
                 frozenset(self.scalars.items()),

@@ -437,6 +437,8 @@ class Revoker:
     def next_wake_s(self) -> float | None:
         """Return the next time at which a hold changes or a round may be due."""
         deadlines = list(self.hold_deadlines_s())
+        if not deadlines and not self._shortfalls:
+            return None
         deadlines += [self._due_s(key, shortfall) for key, shortfall in self._shortfalls.items()]
         # Past deadlines were handled in this cycle; avoid a busy loop.
         after = [

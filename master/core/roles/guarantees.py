@@ -45,6 +45,8 @@ def push(c: Cluster, _: str, now: Now) -> None:
     c.timers.cancel(("guarantees", ""))
     c.guarantees.pushed_s = now.monotonic_s
     c.guarantees.looked_up = 0
+    if c.guarantees.muted:
+        return
     found = _query_allocator(c)
     for framework in c.frameworks.values():
         amounts = _guarantee_of(found, framework)

@@ -308,6 +308,8 @@ class GuaranteeThrottle:
 
     pushed_s: float = -math.inf
     looked_up: int = 0
+    # Set by simulations whose frameworks ignore the broadcasts.
+    muted: bool = False
 
 
 @dataclass(slots=True)
