@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import importlib.util
 import json
+import os
 from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -15,12 +17,12 @@ from master.simulator.table import number_column, show_rows
 from mesos_py.base.exit_codes import Exit
 from mesos_py.cli.options import F
 from mesos_py.cli.output import Column
-from mesos_py.errors import InvalidValue
+from mesos_py.errors import InvalidValue, MesosPyError
 
 if TYPE_CHECKING:
     from master.simulator.metrics import Json
     from master.simulator.replay.scenario import Scenario
-    from master.simulator.replay.trace import TraceJob
+    from master.simulator.replay.trace import Trace
     from mesos_py.policy import RolePolicy
 
 
@@ -33,15 +35,24 @@ def _role_option(name: str, metavar: str, text: str) -> Callable[[F], F]:
 @click.option(
     "--format",
     "kind",
-    type=click.Choice(["json", "csv", "swf"]),
+    type=click.Choice(["json", "csv", "sacct", "swf"]),
     help="Format of TRACE.  [default: detected]",
+)
+@click.option(
+    "--column",
+    "columns",
+    multiple=True,
+    metavar="FIELD=NAME",
+    help="Read a field from the column with this name or number. Append *N or /N to convert "
+    "units, or leave NAME empty to ignore the field. Repeatable.",
 )
 @click.option(
     "--agents",
     type=click.IntRange(1, 100_000),
     multiple=True,
     metavar="N",
-    help="Number of agents. Repeat to compare sizes.  [default: enough for the trace's peak]",
+    help="Number of agents. Repeat to compare sizes.  "
+    "[default: the size in an SWF header, or enough for the trace's peak]",
 )
 @click.option(
     "--agent-resources",
@@ -60,15 +71,23 @@ def _role_option(name: str, metavar: str, text: str) -> Callable[[F], F]:
 @_role_option("--limit", "AMOUNTS", "Maximum resources of a role.")
 @click.option("--seed", type=int, default=0, show_default=True, help="Seed of the allocator.")
 @click.option("--json", "as_json", is_flag=True, help="Print JSON instead of a table.")
-def command(trace: Path, kind: str | None, *, as_json: bool, **options: Any) -> int:
+@click.option(
+    "--html",
+    type=click.Path(path_type=Path, dir_okay=False, writable=True),
+    help="Also write a self-contained report with plots. Needs the plot extra.",
+)
+def command(
+    trace: Path, kind: str | None, *, as_json: bool, html: Path | None, **options: Any
+) -> int:
     """Replay TRACE on the real master core in virtual time, and compare waits and utilization.
 
-    TRACE is the output of `mesos-py tasks --all --json`, a Standard Workload Format file, or a CSV
-    file with the columns submit, duration and cpus, and optionally mem, disk, gpus, role, count,
-    gang, start and time_limit. The first scenario is the baseline: drf on the first size, without a
-    policy.
+    TRACE is the output of `mesos-py tasks --all --json` or Slurm's `sacct -P`, a Standard Workload
+    Format file, or a CSV file. CSV needs the fields submit, duration or end, and cpus or gpus, and
+    may have start, mem, disk, role, count, gang and time_limit. The first scenario is the baseline:
+    drf on the first size, without a policy.
 
     \b
+    mesos-py simulate replay log.csv --column submit=Queued --html report.html
     mesos-py simulate replay tasks.json --agents 10 --agents 6
     mesos-py simulate replay jobs.csv --agents 4 --weight research=3 --limit ci=cpus:8
 
@@ -77,22 +96,31 @@ def command(trace: Path, kind: str | None, *, as_json: bool, **options: Any) -> 
     from master.simulator.replay import player, summary
     from master.simulator.replay.formats import read_trace
 
-    found = read_trace(trace, kind)
-    for note, count in found.notes.items():
-        click.echo(f"note: {note}" + (f": {count}" if count else ""), err=True)
-    jobs = found.jobs
-    scenarios = _scenarios(jobs, options)
+    if html is not None:
+        _check_report(html, trace)
+    found = read_trace(trace, kind, options["columns"])
+    jobs, scenarios = found.jobs, _scenarios(found, options)
+    for note in found.note_lines():
+        click.echo(f"note: {note}", err=True)
     for scenario in scenarios:
         scenario.require_fit(jobs)
+    runs = {"recorded": summary.recorded_starts(jobs)}
     with progress_bar("replaying", len(scenarios) * sum(job.count for job in jobs)) as advance:
-        results = [player.replay(jobs, scenario, advance) for scenario in scenarios]
-    recorded = summary.recorded(jobs)
+        runs |= {each.name: player.play(jobs, each, advance) for each in scenarios}
+    results = [summary.replayed(jobs, each, runs[each.name]) for each in scenarios]
+    recorded = summary.recorded(runs["recorded"])
+    compared = [recorded, *results] if recorded else results
     if as_json:
         output = {"recorded": recorded, "scenarios": results, "notes": found.notes}
         click.echo(json.dumps(output, indent=2))
     else:
         click.echo(f"Each agent has {scenarios[0].each}.")
-        _show([recorded, *results] if recorded else results)
+        _show(compared)
+    if html is not None:
+        from master.simulator.replay.report import render
+
+        facts = _facts(found, scenarios[0], options)
+        html.write_text(render(trace.name, facts, found.note_lines(), compared, runs), "utf-8")
     stuck = [result for result in results if result["never_started"]]
     for result in stuck:
         roles = ", ".join(name for name, each in result["roles"].items() if each["never_started"])
@@ -101,22 +129,51 @@ def command(trace: Path, kind: str | None, *, as_json: bool, **options: Any) -> 
     return Exit.NEGATIVE if stuck else Exit.OK
 
 
-def _scenarios(jobs: Sequence[TraceJob], options: dict[str, Any]) -> list[Scenario]:
+def _check_report(path: Path, trace: Path) -> None:
+    """Fail before the replay, which can take minutes, if its report cannot be written."""
+    if importlib.util.find_spec("matplotlib") is None:
+        raise MesosPyError("--html needs matplotlib: pip install 'mesos-py[plot]'")
+    if not path.exists():
+        if not path.parent.is_dir() or not os.access(path.parent, os.W_OK):
+            raise InvalidValue("--html", str(path), "is not in a writable folder")
+    elif trace.exists() and path.samefile(trace):
+        raise InvalidValue("--html", str(path), "would overwrite TRACE")
+
+
+def _facts(trace: Trace, baseline: Scenario, options: dict[str, Any]) -> dict[str, str]:
+    fields = "weight", "priority", "guarantee", "limit"
+    return {
+        "Jobs": f"{len(trace.jobs):,}",
+        "Each agent": str(baseline.each),
+        "Policy": " ".join(f"--{name} {item}" for name in fields for item in options[name])
+        or "none",
+        "Seed": str(options["seed"]),
+    }
+
+
+def _scenarios(trace: Trace, options: dict[str, Any]) -> list[Scenario]:
     from master.simulator.cluster import allocator_factory
     from master.simulator.replay.scenario import (
         Scenario,
+        agents_with,
         default_agent,
         default_agents,
+        dividing_agent,
         smallest_offer,
     )
     from mesos_py.allocation import AllocatorOptions
     from mesos_py.resources import Resources
 
-    text = options["agent_resources"]
+    jobs, text = trace.jobs, options["agent_resources"]
     each = default_agent(jobs) if text is None else Resources.parse(text, "--agent-resources")
     if each.ranges or each.sets:
         raise InvalidValue("--agent-resources", text, "must be scalars, such as cpus:16;mem:65536")
-    sizes = options["agents"] or [default_agents(jobs, each)]
+    sizes = options["agents"]
+    if not sizes and trace.cpus:
+        each = dividing_agent(trace.cpus) if text is None else each
+        sizes = [agents_with(trace.cpus, each)]
+        trace.notes[f"took the cluster size of {trace.cpus} CPUs from the header"] = 0
+    sizes = sizes or [default_agents(jobs, each)]
     allocators = options["allocator"] or ["drf"]
     for name in allocators:
         allocator_factory(name)
@@ -185,7 +242,7 @@ def _show(results: Sequence[Json]) -> None:
     ]
     rows += [{**result, "role": "(all)" if len(roles) > 1 else roles[0]} for result in results]
     for row in rows:
-        row["cpu"] = row["utilization"].get("cpus")
+        row["cpu"], row["gpu"] = map(row["utilization"].get, ("cpus", "gpus"))
     columns = [
         Column("ROLE", lambda row: row["role"]),
         Column("SCENARIO", lambda row: row["name"]),
@@ -194,6 +251,7 @@ def _show(results: Sequence[Json]) -> None:
         number_column("P90 S", "wait_p90_s", ".1f"),
         number_column("MAX S", "wait_max_s", ".1f"),
         number_column("CPU USE", "cpu", ".1%"),
+        *([number_column("GPU USE", "gpu", ".1%")] if any(row["gpu"] for row in rows) else []),
         number_column("MAKESPAN S", "makespan_s", ".1f"),
     ]
     show_rows(rows, columns)

@@ -9,17 +9,18 @@ Nothing is revoked. Large jobs get holds instead, from their queue and from the 
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import partial
 
+from master.core.roles.guarantees import PUSH_INTERVAL_S
 from master.simulator.cluster import VirtualCluster
 from master.simulator.events import EventLoop
-from master.simulator.metrics import Json
 from master.simulator.replay.free_pool import FreePool
 from master.simulator.replay.role_queue import RoleQueue
-from master.simulator.replay.scenario import Scenario, multiple
-from master.simulator.replay.summary import Start, summarize
+from master.simulator.replay.scenario import Scenario
+from master.simulator.replay.summary import Start
 from master.simulator.replay.trace import TraceJob
 from mesos_py.errors import InvalidValue
 from mesos_py.victims import OFF
@@ -32,6 +33,7 @@ class _Player:
         self.loop = EventLoop()
         options = replace(scenario.options, victims=OFF)
         self._cluster = cluster = VirtualCluster(self.loop, scenario.allocator, options)
+        cluster.stop_guarantee_updates()
         for _ in range(scenario.agents):
             cluster.add_agent(scenario.each)
         pool, names = FreePool(cluster), sorted({job.role for job in jobs})
@@ -45,6 +47,8 @@ class _Player:
         # The roles that have offers, in the allocator's order.
         self._turns: dict[RoleQueue, None] = {}
         self._scheduled = False
+        # Whether any role may have queued jobs or declared needs.
+        self._active = False
         # Equal tasks cannot overtake each other.
         mixed = len({(job.each, job.count if job.gang else 1) for job in jobs}) > 1
         self._declares = self._transactions and mixed and len(names) > 1
@@ -57,10 +61,15 @@ class _Player:
         if self._declares:
             # The master's holds also change with time.
             cluster.on_tick = self._schedule
+        self._submissions = [math.inf, *sorted((job.submit_s for job in jobs), reverse=True)]
+        # A need restarts the master's rate limits, which a job that follows closely would notice.
+        self._quiet_s = options.revocation_interval_s + PUSH_INTERVAL_S
         for job in jobs:
             self.loop.at(job.submit_s, self._submit, job)
 
     def _submit(self, job: TraceJob) -> None:
+        self._submissions.pop()
+        self._active = True
         self._roles[job.role].submit(job)
         self._schedule()
 
@@ -74,7 +83,7 @@ class _Player:
 
     def _schedule(self) -> None:
         """Dispatch once for all changes of this instant."""
-        if not self._scheduled:
+        if not self._scheduled and (self._active or self._revived or self._turns):
             self._scheduled = True
             self.loop.after(0, self._dispatch, None)
 
@@ -88,12 +97,16 @@ class _Player:
     def _step(self) -> bool:
         """Answer offers or start a job. Return False if nothing more can happen now."""
         self._take_turns()
+        active = [role for role in self._roles.values() if role.is_active]
+        self._active = bool(active)
         if self._declares:
-            for role in self._roles.values():
+            if len(active) == 1 and self._is_quiet() and active[0].start_undeclared():
+                return True
+            for role in active:
                 role.declare()
             self._cluster.settle()
             self._take_turns()
-        ready = [role for role in self._roles.values() if role.can_start()]
+        ready = [role for role in active if role.can_start()]
         if len(ready) > 1 or (ready and not self._transactions):
             self._suppress_except(ready)
             for role in ready:
@@ -105,6 +118,10 @@ class _Player:
                 return bool(self._turns)
         self._suppress_except([])
         return bool(ready) and ready[0].start_next()
+
+    def _is_quiet(self) -> bool:
+        """Return whether a need that is met at once would leave no trace in the master."""
+        return not self._revived and self._submissions[-1] > self.loop.now_s + self._quiet_s
 
     def _take_turns(self) -> None:
         turns, self._turns = self._turns, {}
@@ -132,15 +149,3 @@ def play(
 
     _Player(jobs, scenario, started).loop.run()
     return starts
-
-
-def replay(jobs: Sequence[TraceJob], scenario: Scenario, progress: Callable[[int], None]) -> Json:
-    """Replay jobs and return the scenario with its summary."""
-    starts = play(jobs, scenario, progress)
-    return {
-        "name": scenario.name,
-        "allocator": scenario.allocator,
-        "agents": scenario.agents,
-        "agent_resources": scenario.each.to_json(),
-        **summarize(jobs, starts, multiple(scenario.each, scenario.agents)),
-    }

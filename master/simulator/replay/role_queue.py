@@ -52,6 +52,7 @@ class RoleQueue:
     ) -> None:
         self.framework = VirtualFramework(cluster, role)
         self._loop = cluster.loop
+        self._settle = cluster.settle
         self._pool = pool
         self._on_start = on_start
         self._queue: deque[_Queued] = deque()
@@ -61,6 +62,11 @@ class RoleQueue:
         self._sizes: Counter[Resources] = Counter()
         self._needs: list[Need] = []
 
+    @property
+    def is_active(self) -> bool:
+        """Whether the role has queued jobs or declared needs."""
+        return bool(self._queue or self._needs)
+
     def submit(self, job: TraceJob) -> None:
         """Queue a job."""
         self._queue.append(_Queued(job, job.count))
@@ -68,7 +74,9 @@ class RoleQueue:
     def finished(self, task_id: str) -> None:
         """Record the end of a task."""
         each, count = self._running.pop(task_id)
-        self._sizes -= Counter({each: count})
+        self._sizes[each] -= count
+        if not self._sizes[each]:
+            del self._sizes[each]
 
     def declare(self) -> None:
         """Declare the next job as a need, so that the master can hold resources for it."""
@@ -85,19 +93,36 @@ class RoleQueue:
         """Return whether the free resources and the role's policy allow any job to start."""
         return bool(self._queue) and next(self._placements(), None) is not None
 
+    def start_undeclared(self) -> bool:
+        """Start the role's only job if all of it can start and no need has been declared.
+
+        Without rivals such a job needs no hold, and declaring it costs more than running it.
+        """
+        if len(self._queue) == 1 and not self._needs:
+            for queued, counts in self._placements():
+                if sum(counts.values()) == queued.left:
+                    # Keep the number of allocation cycles, which decides the order of offers.
+                    self._settle()
+                    self._commit(queued, counts)
+                    return True
+        return False
+
     def start_next(self, *, gangs_only: bool = False) -> bool:
         """Start the first job that can start, with a transaction. Return False if there is none."""
         for queued, counts in self._placements(gangs_only):
-            job, commit = queued.job, Commit(gang=queued.job.gang)
-            for agent_id, count in counts.items():
-                task = self._new_task(job, count)
-                task.agent_id.value = agent_id
-                commit.claims.add(task=task)
-            if rejections := self.framework.commit(commit).rejections:
-                raise InternalError(f"a simulated claim was rejected: {rejections[0].message}")
-            self._started(queued, sum(counts.values()))
+            self._commit(queued, counts)
             return True
         return False
+
+    def _commit(self, queued: _Queued, counts: dict[str, int]) -> None:
+        job, commit = queued.job, Commit(gang=queued.job.gang)
+        for agent_id, count in counts.items():
+            task = self._new_task(job, count)
+            task.agent_id.value = agent_id
+            commit.claims.add(task=task)
+        if rejections := self.framework.commit(commit).rejections:
+            raise InternalError(f"a simulated claim was rejected: {rejections[0].message}")
+        self._started(queued, sum(counts.values()))
 
     def answer_offers(self) -> None:
         """Fill the outstanding offers with the jobs that are not gangs."""

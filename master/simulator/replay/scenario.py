@@ -6,7 +6,7 @@ import math
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from functools import reduce
+from functools import lru_cache, reduce
 from typing import Final
 
 from master.simulator.replay.trace import TraceJob
@@ -18,6 +18,7 @@ from mesos_py.resources.vector import MILLI
 
 MAX_AGENTS: Final = 100_000
 _DEFAULT_CPUS: Final = 8 * MILLI
+_DIVIDED_AGENTS: Final = 64
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,6 +57,8 @@ def count_fitting(available: Resources, each: Resources) -> int:
     return min(available.scalars.get(name, 0) // milli for name, milli in each.scalars.items())
 
 
+# Reusing the result also reuses its protobuf form.
+@lru_cache(maxsize=4096)
 def multiple(each: Resources, count: int) -> Resources:
     """Return the resources of `count` tasks of a size."""
     return Resources({name: count * milli for name, milli in each.scalars.items() if count})
@@ -77,6 +80,18 @@ def default_agent(jobs: Sequence[TraceJob]) -> Resources:
         for name, milli in each.scalars.items():
             amounts[name] = max(amounts.get(name, 0), copies * milli)
     return Resources(amounts)
+
+
+def dividing_agent(cpus: int) -> Resources:
+    """Return an agent of which a few have exactly `cpus` CPUs, for a trace of one-CPU tasks."""
+    # Such tasks fit anywhere, so more agents would only slow down the replay.
+    most = max(1, min(_DIVIDED_AGENTS, cpus * MILLI // _DEFAULT_CPUS))
+    return Resources.of(cpus=next(cpus // n for n in range(most, 0, -1) if not cpus % n))
+
+
+def agents_with(cpus: int, each: Resources) -> int:
+    """Return the number of agents that run `cpus` one-CPU tasks."""
+    return min(math.ceil(cpus / max(1, each.scalars.get("cpus", 0) // MILLI)), MAX_AGENTS)
 
 
 def default_agents(jobs: Sequence[TraceJob], each: Resources) -> int:

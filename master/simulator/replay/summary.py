@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from master.simulator.metrics import Json, percentile
+from master.simulator.replay.scenario import Scenario, multiple
 from master.simulator.replay.trace import TraceJob
 from mesos_py.resources import Resources
 
@@ -18,10 +19,23 @@ class Start:
     count: int
     wait_s: float
 
+    @property
+    def start_s(self) -> float:
+        return self.job.submit_s + self.wait_s
+
+    @property
+    def end_s(self) -> float:
+        return self.start_s + self.job.duration_s
+
+    @property
+    def weight(self) -> int:
+        """The number of times that the wait counts."""
+        return 1 if self.job.gang else self.count
+
 
 def summarize(jobs: Sequence[TraceJob], starts: Sequence[Start], total: Resources | None) -> Json:
     """Return the waits and usage, overall and by role. Utilization needs the cluster's `total`."""
-    makespan_s = max((s.job.submit_s + s.wait_s + s.job.duration_s for s in starts), default=0.0)
+    makespan_s = max((s.end_s for s in starts), default=0.0)
     roles: dict[str, tuple[list[TraceJob], list[Start]]] = {}
     for job in jobs:
         roles.setdefault(job.role, ([], []))[0].append(job)
@@ -37,7 +51,7 @@ def summarize(jobs: Sequence[TraceJob], starts: Sequence[Start], total: Resource
 def _summarize_part(
     jobs: Sequence[TraceJob], starts: Sequence[Start], total: Resources | None, makespan_s: float
 ) -> Json:
-    waits = sorted(s.wait_s for s in starts for _ in range(1 if s.job.gang else s.count))
+    waits = sorted(s.wait_s for s in starts for _ in range(s.weight))
     tasks = sum(job.count for job in jobs)
 
     def utilization(name: str, milli: int) -> float:
@@ -58,8 +72,23 @@ def _summarize_part(
     }
 
 
-def recorded(jobs: Sequence[TraceJob]) -> Json | None:
-    """Summarize the jobs whose waits the trace records, or return None if there are none."""
-    starts = [Start(job, job.count, job.wait_s) for job in jobs if job.wait_s is not None]
+def replayed(jobs: Sequence[TraceJob], scenario: Scenario, starts: Sequence[Start]) -> Json:
+    """Return a scenario with the summary of its replay."""
+    return {
+        "name": scenario.name,
+        "allocator": scenario.allocator,
+        "agents": scenario.agents,
+        "agent_resources": scenario.each.to_json(),
+        **summarize(jobs, starts, multiple(scenario.each, scenario.agents)),
+    }
+
+
+def recorded_starts(jobs: Sequence[TraceJob]) -> list[Start]:
+    """Return the starts of the jobs whose waits the trace records."""
+    return [Start(job, job.count, job.wait_s) for job in jobs if job.wait_s is not None]
+
+
+def recorded(starts: Sequence[Start]) -> Json | None:
+    """Summarize the recorded starts, or return None if there are none."""
     known = [start.job for start in starts]
     return {"name": "recorded", **summarize(known, starts, None)} if starts else None

@@ -39,10 +39,20 @@ class TraceJob:
 
 @dataclass(slots=True)
 class Trace:
-    """The jobs of a file. `notes` counts the skipped or interpreted records by reason."""
+    """The jobs of a file.
+
+    Attributes:
+        notes: The number of skipped or interpreted records by reason, or 0 for a general remark.
+        cpus: The size of the recorded cluster, if the file states it.
+    """
 
     jobs: list[TraceJob] = field(default_factory=list)
     notes: Counter[str] = field(default_factory=Counter)
+    cpus: int | None = None
+
+    def note_lines(self) -> list[str]:
+        """Format the notes for display."""
+        return [f"{note}: {count}" if count else note for note, count in self.notes.items()]
 
 
 def checked_seconds(where: str, value: object) -> float:

@@ -1,17 +1,22 @@
 """Trace formats and replays."""
 
+import gc
 import gzip
 import json
 import math
 import random
+import sys
 
 import pytest
 
 from master.allocator.engine import Engine
+from master.simulator.replay import timeline
 from master.simulator.replay.formats import read_trace
 from master.simulator.replay.player import play
 from master.simulator.replay.role_queue import RoleQueue
 from master.simulator.replay.scenario import Scenario
+from master.simulator.replay.summary import Start
+from master.simulator.replay.trace import TraceJob
 from mesos_py.cli.main import run as main
 from mesos_py.errors import InvalidValue
 from mesos_py.resources import Resources
@@ -72,17 +77,16 @@ def test_all_csv_trace_dialects_parse_to_the_same_jobs(write, content):
     ("content", "message"),
     [
         (CSV + "\n5,ten,1,1,a,1\n", "line 5: duration: 'ten'"),
-        (CSV + "5,-1,1,1,a,1\n", "line 4: duration: -1"),
-        (CSV + "5,1,nan,1,a,1\n", "line 4: cpus: 'nan'"),
-        (CSV + "5,1,-1,1,a,1\n", "line 4: cpus: -1"),
+        (CSV + "5,-2,1,1,a,1\n", "line 4: duration: -2"),
+        (CSV + "5,1,inf,1,a,1\n", "line 4: cpus: 'inf'"),
+        (CSV + "5,1,-2,1,a,1\n", "line 4: cpus: -2"),
         (CSV + '5,1,"1,5",1,a,1\n', "line 4: cpus: '1,5'"),
         (CSV + "5,1,1,5,1,a,1\n", "line 4: .* has 7 fields"),
-        (CSV + "5,1\n", "line 4: cpus: '': must not be empty"),
-        (CSV + "5,1,1,1,a b,1\n", "line 4: role"),
+        (CSV + "5,1\n", "line 4: .* has 2 fields"),
+        (CSV + "5,1,1,1,a//b,1\n", "line 4: role"),
         (CSV + "5,1,1,1,a,1.5\n", "line 4: count"),
         (CSV + "2025-01-01,1,1,1,a,1\n", "line 4: submit: .* mixes dates and seconds"),
         (CSV + '5,1,"1\n', "line 4: .* invalid CSV"),
-        (CSV.replace("mem", "memory"), "line 1: 'memory': .* did you mean mem"),
         ("submit,cpus\n", "lacks the column duration"),
         (HEADER, "has no jobs"),
         ("\n", "is empty"),
@@ -132,10 +136,10 @@ def test_trace_time_limit_header_is_read_in_other_spellings(write, header):
 
 
 @pytest.mark.parametrize("header", ["time_limt", "Time limit (min)", "TimelimitRaw"])
-def test_trace_header_that_resembles_time_limit_is_rejected(write, header):
-    with pytest.raises(InvalidValue, match="did you mean time_limit") as error:
-        read_trace(write(limited(120, header)))
-    assert error.value.value == header
+def test_header_that_resembles_time_limit_is_ignored_with_a_hint(write, header):
+    trace = read_trace(write(limited(120, header)))
+    assert trace.jobs[0].limit_s == math.inf
+    assert f"to read '{header}', add --column 'time_limit={header}'" in trace.notes
 
 
 @pytest.mark.parametrize(
@@ -154,7 +158,7 @@ def test_trace_time_limit_is_read_as_seconds_or_no_limit(write, value, limit_s):
         ("1,500", "without a thousands separator"),
         ("1\xa0500", "without a thousands separator"),
         ("1:30", "may be hours or minutes"),
-        ("n/a", "or empty for no limit"),
+        ("soon", "or empty for no limit"),
     ],
 )
 def test_unreadable_trace_time_limit_is_rejected_with_its_cause(write, value, reason):
@@ -324,3 +328,45 @@ def test_replayed_tasks_that_never_start_are_an_error(replay):
 )
 def test_invalid_replay_scenario_option_exits_with_a_specific_error(replay, args, message):
     assert message in replay(TWO_ROLES, *args.split(), code=2)
+
+
+@pytest.mark.parametrize(
+    ("args", "agents", "cpus"),
+    [("", 10, 10), ("--agent-resources cpus:16", 7, 16), ("--agents 2", 2, 8)],
+)
+def test_swf_header_sizes_the_cluster_unless_agents_are_given(replay, args, agents, cpus):
+    (scenario,) = replay("; MaxProcs: 100\n" + swf(1, 0, 0, 5, 4, 1), *args.split())["scenarios"]
+    assert (scenario["agents"], scenario["agent_resources"]) == (agents, {"cpus": cpus})
+
+
+@pytest.mark.parametrize("seed", range(2))
+def test_starting_lone_jobs_without_a_need_does_not_change_results(replay, monkeypatch, seed):
+    args = random_trace(seed), *SMALL, "--limit", "a=cpus:6", "--column", "submit=submit*4.3"
+    with_shortcut = replay(*args)
+    monkeypatch.setattr(RoleQueue, "start_undeclared", lambda _: False)
+    assert replay(*args) == with_shortcut
+
+
+def test_timeline_averages_allocations_and_waits_per_interval():
+    starts = [Start(TraceJob("", "*", 0, 2, Resources.of(cpus=2), count=3), 3, 1.5)]
+    assert timeline.allocated(starts, "cpus", timeline.BINS)[:5] == [0, 3, 6, 3, 0]
+    assert timeline.waiting(starts, timeline.BINS)[:3] == [3, 1.5, 0]
+    assert timeline.wait_by_size(starts, "cpus") == {2: 1.5}
+
+
+def test_html_report_embeds_its_plots_and_escapes_trace_text(replay, tmp_path):
+    path = tmp_path / "report.html"
+    replay("submit,duration,cpus,role,<b>\n0,0,1,<script>\n0,0,1,a\n", "--html", str(path))
+    # matplotlib keeps its fonts open, which would count as a leak.
+    sys.modules["matplotlib.font_manager"]._get_font.cache_clear()
+    gc.collect()
+    page = path.read_text()
+    assert page.count(" src=") == page.count(' src="data:image/svg+xml') == 4
+    for tag in ("script", "b"):
+        assert f"&lt;{tag}&gt;" in page
+        assert f"<{tag}>" not in page
+
+
+@pytest.mark.parametrize(("name", "message"), [("trace", "overwrite"), ("no/r.html", "folder")])
+def test_unusable_report_path_is_rejected(replay, tmp_path, name, message):
+    assert message in replay(CSV, "--html", str(tmp_path / name), code=2)

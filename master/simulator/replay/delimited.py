@@ -1,0 +1,125 @@
+"""Splitting of delimited text into rows, with the titles and comments that exports have."""
+
+from __future__ import annotations
+
+import csv
+import io
+import re
+from collections import Counter
+from collections.abc import Collection, Iterator
+from dataclasses import dataclass, replace
+from itertools import islice
+from typing import Final
+
+from mesos_py.errors import InvalidValue
+
+HEADER_LINES: Final = 100
+_DELIMITERS: Final = ",;\t|"
+_COMMENTS: Final = ("#", "//")
+# Excel may name the delimiter in the first line.
+_NAMED_DELIMITER: Final = re.compile(r'"?sep=([,;\t|])"?\n', re.IGNORECASE)
+
+
+def key_of(name: str) -> str:
+    """Return a column name without its case and word separators."""
+    return re.sub(r"[\s_-]", "", name.lower())
+
+
+@dataclass(frozen=True)
+class Table:
+    """A delimited file. `first` holds the cells of line `number`, the header or the first row."""
+
+    name: str
+    text: str
+    delimiter: str
+    number: int
+    first: list[str]
+    has_header: bool
+
+    @property
+    def where(self) -> str:
+        return f"{self.name} line {self.number}"
+
+    @property
+    def keys(self) -> list[str]:
+        return [key_of(cell) if self.has_header else "" for cell in self.first]
+
+    def rows(self, notes: Counter[str], *, raw: bool = False) -> Iterator[tuple[str, list[str]]]:
+        """Yield the position and cells of each row. With `raw`, quotes may be ordinary text."""
+        lines = enumerate(io.StringIO(self.text), start=1)
+        for _, line in islice(lines, self.number - 1):
+            if line.strip(f"{_DELIMITERS} \n") and not _NAMED_DELIMITER.match(line):
+                notes["skipped title and comment lines"] += 1
+        if self.has_header and '"' in next(lines)[1]:
+            raw = False
+        for number, line in lines:
+            if self._is_comment(line):
+                notes["skipped title and comment lines"] += 1
+                continue
+            where = f"{self.name} line {number}"
+            if raw or '"' not in line:
+                cells = line.split(self.delimiter)
+            else:
+                cells = self._quoted(where, line, lines)
+            cells = [cell.strip() for cell in cells]
+            if self.has_header and cells == self.first:
+                notes["skipped repeated headers"] += 1
+            elif any(cells):
+                yield where, cells
+
+    def _is_comment(self, line: str) -> bool:
+        if not line.lstrip().startswith(_COMMENTS):
+            return False
+        # A full row may start with an ID such as #12, but not with such a time.
+        is_full = line.count(self.delimiter) >= len(self.first) - 1
+        return not is_full or line.startswith(("# ", "// ")) or self.keys[0].startswith("submi")
+
+    def _quoted(self, where: str, line: str, rest: Iterator[tuple[int, str]]) -> list[str]:
+        def lines() -> Iterator[str]:
+            yield line
+            for _, following in rest:
+                yield following
+
+        reader = csv.reader(lines(), delimiter=self.delimiter, skipinitialspace=True, strict=True)
+        # Lists of allocated nodes can exceed the default limit.
+        limit = csv.field_size_limit(len(self.text))
+        try:
+            return next(reader)
+        except csv.Error as error:
+            raise InvalidValue(where, "", f"invalid CSV: {error}") from None
+        finally:
+            csv.field_size_limit(limit)
+
+
+def find_table(name: str, text: str, known: Collection[str]) -> Table:
+    """Find the header, which is the first line with the most `known` column keys."""
+    named = _NAMED_DELIMITER.match(text)
+    found = []
+    for number, line in enumerate(text.split("\n", HEADER_LINES)[:HEADER_LINES], start=1):
+        is_plain = not line.lstrip().startswith((*_COMMENTS, "; "))
+        # NumPy writes the header as a comment.
+        start = line.removeprefix("# ")[: csv.field_size_limit()]
+        for delimiter in named[1] if named else _DELIMITERS:
+            row = next(csv.reader([start], delimiter=delimiter, skipinitialspace=True), [])
+            cells = [cell.strip() for cell in row]
+            if cells and key_of(cells[0].lstrip("#")) in known:
+                cells[0] = cells[0].lstrip("#")
+            matches = len({key for key in map(key_of, cells) if key in known})
+            has_header = matches > 1
+            size = matches if has_header else len(cells) * (sum(map(bool, cells)) > 1)
+            table = Table(name, text, delimiter, number, cells, has_header)
+            found.append(((has_header, is_plain, size), table))
+    best = max(found, key=lambda each: each[0])[1]
+    if best.has_header:
+        return best
+    # Rows may leave out their last cells, so the widest need not be the first.
+    table = next(
+        (
+            t
+            for (_, plain, size), t in found
+            if plain and size > 2 and t.delimiter == best.delimiter
+        ),
+        best,
+    )
+    # Every job has numbers, so a line without any is a header with unknown names.
+    return replace(table, has_header=not any(cell[:1].isdigit() for cell in table.first))

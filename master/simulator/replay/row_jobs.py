@@ -1,0 +1,121 @@
+"""Conversion of a table's rows to jobs."""
+
+from __future__ import annotations
+
+import math
+from collections import Counter
+from collections.abc import Iterable, Mapping
+from typing import Final
+
+from master.simulator.replay.cells import Cells, Dialect
+from master.simulator.replay.columns import COUNTS, TIMES, Source
+from master.simulator.replay.dates import DateReader
+from master.simulator.replay.delimited import Table
+from master.simulator.replay.trace import MAX_COUNT, Trace, TraceJob, checked_resources
+from mesos_py.base.ids import check_role
+from mesos_py.resources.vector import MILLI
+
+NEVER_STARTED: Final = "jobs that never started"
+# The years 2000 to 2050 in the day numbers that spreadsheets store.
+_SERIAL_DAYS: Final = (36_526, 55_153)
+
+
+class Skipped(Exception):
+    """A well-formed row that cannot be replayed. The message names its kind, in the plural."""
+
+
+class JobRow(Cells):
+    """A row that describes a job."""
+
+    def job(self, notes: Counter[str]) -> TraceJob:
+        """Return the job. Raises Skipped, or InvalidValue for a malformed value."""
+        submit_s, wait_s, run_s = self._times()
+        amounts, count = self.amounts(), self.count()
+        is_split = self.is_split()
+        if is_split:
+            amounts = {name: amount / count for name, amount in amounts.items()}
+            # Round down, so that jobs that shared a node still do.
+            amounts = {name: int(round(a * MILLI, 6)) / MILLI for name, a in amounts.items()}
+        if amounts["gpus"] > 0 and amounts["gpus"] % 1 > 0:
+            notes["jobs whose GPUs per task were rounded up to a whole number"] += 1
+            amounts["gpus"] = math.ceil(amounts["gpus"])
+        each = checked_resources(self.where, amounts)
+        is_unknown = not (amounts["cpus"] or amounts["gpus"] or self.text("cpus"))
+        if is_unknown or not each or not count:
+            raise Skipped("jobs with no or unknown resources")
+        if wait_s is not None and wait_s < 0:
+            # Local times repeat when daylight saving time ends.
+            notes["jobs that started before their submission, so their wait is unknown"] += 1
+            wait_s = None
+        if (limit_s := self.limit()) < run_s:
+            # Many of these suggest limits in minutes or hours.
+            notes["jobs whose time_limit was shorter than their duration and was raised to it"] += 1
+            limit_s = run_s
+        role = check_role(f"{self.where}: role", "_".join(self.raw("role").split()) or "*")
+        gang = self.boolean("gang", default=is_split and count > 1)
+        return TraceJob(self.where, role, submit_s, run_s, each, count, gang, wait_s, limit_s)
+
+    def is_split(self) -> bool:
+        """Return whether the amounts are totals, which a gang divides equally."""
+        return self.has("nodes") or self.has("processors")
+
+    def amounts(self) -> dict[str, float]:
+        cpus = self.number("processors" if self.has("processors") else "cpus", 0)
+        sizes = {name: self.size(name) for name in ("mem", "disk")}
+        return {"cpus": cpus, "gpus": self.number("gpus", 0), **sizes}
+
+    def count(self) -> int:
+        field = next(filter(self.has, COUNTS), "count")
+        return self.checked_count(field, self.number(field, 1))
+
+    def checked_count(self, field: str, count: float) -> int:
+        if not 0 <= count <= MAX_COUNT or count % 1:
+            raise self.invalid(field, f"must be an integer from 0 to {MAX_COUNT}")
+        return max(int(count), 1) if self.is_split() else int(count)
+
+    def _times(self) -> tuple[float, float | None, float]:
+        """Return the submit time, the recorded wait and the duration."""
+        submit_s, start_s, end_s = map(self.time, TIMES)
+        run_s = self.duration("duration")
+        if self.has("start") and start_s is None and not run_s:
+            raise Skipped(NEVER_STARTED)
+        if not self.has("submit"):
+            submit_s, start_s = start_s, None
+        if submit_s is None:
+            raise Skipped("rows without a submit time")
+        if end_s is not None:
+            run_s = end_s - (submit_s if start_s is None else start_s)
+        if run_s is None:
+            raise Skipped("jobs without a duration or end time")
+        if run_s < 0:
+            raise Skipped("jobs that ended before they started")
+        return submit_s, None if start_s is None else start_s - submit_s, run_s
+
+
+def add_jobs(
+    trace: Trace,
+    table: Table,
+    sources: Mapping[str, Source],
+    rows: Iterable[tuple[str, list[str]]],
+    kind: type[JobRow] = JobRow,
+) -> None:
+    """Add the rows' jobs to a trace, and count the rows that are skipped."""
+    records = [
+        (where, {f: "".join(cells[s.position : s.position + 1]) for f, s in sources.items()})
+        for where, cells in rows
+    ]
+    dates = DateReader(cells.get(field, "") for _, cells in records for field in TIMES)
+    factors = {field: source.factor for field, source in sources.items()}
+    dialect, notes = Dialect(table.delimiter == ";", dates, factors), trace.notes
+    for where, cells in records:
+        try:
+            trace.jobs.append(kind(where, cells, dialect).job(notes))
+        except Skipped as reason:
+            notes[f"skipped {reason}"] += 1
+    if "submit" not in sources:
+        notes["there is no submit column, so jobs are submitted at their start"] = 0
+    elif "end" in sources and "start" not in sources:
+        notes["there is no start column, so durations include any wait"] = 0
+    times = [job.submit_s for job in trace.jobs]
+    if all(_SERIAL_DAYS[0] < t < _SERIAL_DAYS[1] for t in times) and any(t % 1 for t in times):
+        notes["read submit as seconds; if it holds spreadsheet dates, format them as dates"] = 0
