@@ -112,6 +112,7 @@ def command(
         and (wanted is None or each.state in wanted)
         and (agent_id is None or each.agent_id.value == agent_id)
     ]
+    _fill_hostnames(client, listed)
     if as_json:
         _fill_users(client, listed)
     ended = [row for row in listed if row["ended"]]
@@ -133,6 +134,14 @@ def command(
         texts.append("older tasks match too; raise --limit to list them")
     history.report("tasks", stored.coverage)
     return Exit.INCOMPLETE if is_exact and stored.coverage.gaps else Exit.OK
+
+
+def _fill_hostnames(client: OperatorClient, listed: list[dict[str, Any]]) -> None:
+    """Add each task's host name, or None if the master no longer knows its agent."""
+    agents = client.agents() if listed else []
+    names = {each.agent_info.id.value: each.agent_info.hostname for each in agents}
+    for row in listed:
+        row["hostname"] = names.get(row["agent_id"]) or None
 
 
 def _fill_users(client: OperatorClient, listed: list[dict[str, Any]]) -> None:
@@ -183,7 +192,11 @@ def columns(listed: Sequence[Row], now: float) -> list[Column]:
         Column("ID", lambda row: row["id"]),
         Column("STATE", lambda row: row["state"].removeprefix(_PREFIX)),
         *health,
-        Column("AGENT", lambda row: row["agent_id"], lambda row: agents[row["agent_id"]]),
+        Column(
+            "AGENT",
+            lambda row: row["hostname"] or row["agent_id"],
+            lambda row: row["hostname"] or agents[row["agent_id"]],
+        ),
         Column("CPUS", lambda row: output.amount(row["resources"].get("cpus")), right=True),
         Column("MEM", lambda row: output.amount(row["resources"].get("mem")), right=True),
         Column("AGE", lambda row: output.age(row["started"] or row["launched"], now), right=True),

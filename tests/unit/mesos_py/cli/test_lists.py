@@ -75,8 +75,18 @@ def test_task_json_row_contains_all_fields(master, cli):
             "user": "ann",
             "role": "*",
             "executor_id": None,
+            "hostname": None,
         }
     ]
+
+
+def test_tasks_show_the_host_name_or_the_id_of_an_unknown_agent(master, cli):
+    master.tasks.append(fake.task("t"))
+    assert cli("tasks").table[1][2] == A0
+    master.agents.append(fake.agent(0))
+    assert cli("tasks").table[1][2] == "host0"
+    (row,) = cli("tasks", "--json").json
+    assert (row["agent_id"], row["hostname"]) == (A0, "host0")
 
 
 def test_unknown_task_fields_are_null_in_json(master, cli):
@@ -85,7 +95,7 @@ def test_unknown_task_fields_are_null_in_json(master, cli):
     nulls = {key for key, value in row.items() if value is None}
     assert nulls == {
         "source", "reason", "message", "exit_code", "signal", "pid", "launched", "started",
-        "ended", "user", "role", "executor_id", "healthy", "check",
+        "ended", "user", "role", "executor_id", "healthy", "check", "hostname",
     }  # fmt: skip
 
 
