@@ -469,6 +469,7 @@ class OperatorClient:
         offset: int = 0,
         length: int = 0,
         follow: bool = False,
+        resume: bool = True,
     ) -> Iterator[LogPart]:
         """Yield chunks of a file in a task's sandbox, resuming after connection failures.
 
@@ -479,6 +480,7 @@ class OperatorClient:
             offset: First byte to read. A negative value counts from the end.
             length: Maximum number of bytes, or 0 for no limit.
             follow: Keep reading appended data until the task ends.
+            resume: Continue after a connection failure instead of raising.
 
         Raises:
             NotFound: The task or file does not exist.
@@ -489,14 +491,14 @@ class OperatorClient:
         request.task_id.value = task_id
         retry = _Retry(FOLLOW_PATIENCE_S if follow else self.timeout_s)
         # Without `follow`, fail immediately unless some data has been read.
-        may_retry = follow
+        may_retry = follow and resume
         # After a failover, NotFound is temporary until the task's agent re-registers.
         retry_not_found = False
         while True:
             began_s = time.monotonic()
             try:
                 for chunk in self._chunks(request):
-                    may_retry = retry_not_found = True
+                    may_retry = retry_not_found = resume
                     retry.reset()
                     yield LogPart(chunk.offset, chunk.data)
                     if not advance(request, chunk):

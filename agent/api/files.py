@@ -11,7 +11,7 @@ import contextlib
 import errno
 import os
 import stat
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Callable, Generator, Iterator
 from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
@@ -19,6 +19,7 @@ from typing import Any, Final
 
 import grpc.aio
 
+from agent.api import archive
 from agent.api.access.logins import ExecutorCaller, Logins
 from agent.api.access.sandboxes import MayRead, audited, may_read, open_checked, owner_of
 from agent.api.inotify import FileWatcher
@@ -32,6 +33,7 @@ from agent.sandboxes.logfile import LogFile, RotationState
 from agent.sandboxes.removals import Removals
 from mesos_py.base.ids import check_id
 from mesos_py.errors import InvalidValue, MesosPyError, NotFound, Refused, Unavailable
+from mesos_py.model import sandbox_archive
 from mesos_py.model.history_records import NAMES_SANDBOX
 from mesos_py.security.authorization.actions import Action
 from mesos_py.security.caller import Caller, concealed
@@ -141,14 +143,11 @@ class FileService(AgentFilesServicer):
         self, key: TaskKey, location: SandboxLocation | None, parts: list[str], allowed: MayRead
     ) -> agent_pb2.FileList:
         """List a directory in the task's sandbox. Blocks."""
-        path = [*(location.inner if location is not None else ()), *parts]
-        with self._sandbox(key, location) as (directory, _):
-            user = location.user if location is not None else ""
-            opened = open_checked(
-                directory, user, path, allowed, partial(_Directory, directory, path)
-            )
-        with contextlib.closing(opened):
-            files = list(list_directory("", opened.fd, MAX_LISTED + 1))
+        with (
+            self._sandbox(key, location) as (directory, _),
+            _open_directory(directory, location, allowed, parts) as fd,
+        ):
+            files = list(list_directory("", fd, MAX_LISTED + 1))
         return agent_pb2.FileList(files=files[:MAX_LISTED], truncated=len(files) > MAX_LISTED)
 
     @contextlib.asynccontextmanager
@@ -207,8 +206,14 @@ class FileService(AgentFilesServicer):
         key = (request.framework_id.value, request.task_id.value)
         check_id("framework_id", key[0])
         check_id("task_id", key[1])
-        parts = checked_path(request.path)
         forgotten = self._forgotten(key, request)
+        if request.path.startswith(sandbox_archive.PREFIX):
+            records = self._archive(key, forgotten or self._find(key), request, allowed)
+            async with contextlib.aclosing(archive.stream(records)) as chunks:
+                async for chunk in chunks:
+                    yield chunk
+            return
+        parts = checked_path(request.path)
         if forgotten or not request.follow:
             location = forgotten or self._find(key)
             file = await open_in_thread(partial(self._open, key, location, parts, allowed))
@@ -230,6 +235,24 @@ class FileService(AgentFilesServicer):
             followers.discard(changed)
             if not followers:
                 self._followers.pop(key, None)
+
+    def _archive(
+        self,
+        key: TaskKey,
+        location: SandboxLocation | None,
+        request: agent_pb2.ReadLogRequest,
+        allowed: MayRead,
+    ) -> Generator[sandbox_archive.Record]:
+        """Yield the archive of a file or directory. Blocks."""
+        path = request.path.removeprefix(sandbox_archive.PREFIX)
+        if request.offset or request.length or request.follow:
+            raise InvalidValue("path", path, "an archive takes no offset, length or follow")
+        parts = checked_path(path) if path else []
+        with self._sandbox(key, location) as (directory, container_id):
+            yield from archive.Archiver(
+                partial(self._open_in, directory, container_id, location, allowed),
+                partial(_open_directory, directory, location, allowed),
+            ).records(parts)
 
     async def _follow(
         self,
@@ -295,14 +318,24 @@ class FileService(AgentFilesServicer):
     ) -> LogFile:
         """Open a file in the task's sandbox. Blocks; raises MesosPyError for a bad path."""
         with self._sandbox(key, location) as (directory, container_id):
-            if location is None or not location.inner:
-                cuts = partial(self._rotation, container_id)
-                path, opener = parts, partial(_open_log, directory, parts, cuts)
-            else:
-                path = [*location.inner, *parts]
-                opener = partial(self._open_inner, directory, location, parts)
-            user = location.user if location is not None else ""
-            return open_checked(directory, user, path, allowed, opener)
+            return self._open_in(directory, container_id, location, allowed, parts)
+
+    def _open_in(
+        self,
+        directory: int,
+        container_id: str,
+        location: SandboxLocation | None,
+        allowed: MayRead,
+        parts: list[str],
+    ) -> LogFile:
+        if location is None or not location.inner:
+            cuts = partial(self._rotation, container_id)
+            path, opener = parts, partial(_open_log, directory, parts, cuts)
+        else:
+            path = [*location.inner, *parts]
+            opener = partial(self._open_inner, directory, location, parts)
+        user = location.user if location is not None else ""
+        return open_checked(directory, user, path, allowed, opener)
 
     @contextlib.contextmanager
     def _sandbox(self, key: TaskKey, location: SandboxLocation | None) -> Iterator[tuple[int, str]]:
@@ -369,6 +402,18 @@ class _Directory:
 
     def close(self) -> None:
         os.close(self.fd)
+
+
+@contextlib.contextmanager
+def _open_directory(
+    root: int, location: SandboxLocation | None, allowed: MayRead, parts: list[str]
+) -> Iterator[int]:
+    """Yield the descriptor of a task's directory, if the caller may read it. Blocks."""
+    path = [*(location.inner if location is not None else ()), *parts]
+    user = location.user if location is not None else ""
+    opened = open_checked(root, user, path, allowed, partial(_Directory, root, path))
+    with contextlib.closing(opened):
+        yield opened.fd
 
 
 def checked_path(text: str) -> list[str]:

@@ -37,7 +37,7 @@ MEANING: Final = {
     Exit.UNREACHABLE: "no master could be reached",
     Exit.NOT_RUN: "run: a task never ran, or was lost",
     Exit.INCOMPLETE: (
-        "run, logs, tasks, usage: data is missing; security apply: an agent is behind; "
+        "run, logs, cp, tasks, usage: data is missing; security apply: an agent is behind; "
         "doctor: a check could not run"
     ),
     Exit.INTERNAL: "internal error (set MESOS_PY_DEBUG=1 for a traceback)",

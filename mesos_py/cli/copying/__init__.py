@@ -1,0 +1,1 @@
+"""The local side of `mesos-py cp`."""

@@ -1,0 +1,152 @@
+"""Extraction of an untrusted sandbox archive.
+
+Every entry is created relative to its parent's descriptor, so no name or link can redirect a write.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import os
+import stat
+from collections.abc import Callable, Iterator
+from itertools import dropwhile
+from pathlib import Path
+from typing import BinaryIO, Final
+
+from mesos_py.errors import MesosPyError, shown
+from mesos_py.model.sandbox_archive import MAX_DEPTH, Kind, Record, malformed
+
+# Excludes the setuid, setgid and sticky bits.
+_PERMISSIONS: Final = 0o777
+
+
+class Extractor:
+    """A reader of one archive. `warn` receives the path and reason of everything that is missing.
+
+    Attributes:
+        root: The first record, a FILE or DIRECTORY.
+    """
+
+    def __init__(self, records: Iterator[Record], warn: Callable[[str, str], None]) -> None:
+        self._records = records
+        self._warn = warn
+        self.root = self._next(Kind.FILE, Kind.DIRECTORY)
+
+    def extract(self, directory: Path, name: str) -> None:
+        """Write the archive as `name` in an existing directory. Raises MesosPyError or OSError."""
+        fd = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
+        try:
+            self._entry(self.root._replace(name=os.fsencode(name)), fd, str(directory / name), 0)
+        finally:
+            os.close(fd)
+
+    def write_content(self, out: BinaryIO, path: str) -> bool:
+        """Write the current file's data. Return False if the agent withdrew the file."""
+        while True:
+            record = self._next(Kind.DATA, Kind.END, Kind.ABORT, Kind.MISSING)
+            if record.kind is Kind.DATA:
+                out.write(record.data)
+            elif record.kind is not Kind.END:
+                self._warn(path, record.data.decode(errors="replace"))
+            if record.kind in (Kind.END, Kind.ABORT):
+                out.flush()
+                return record.kind is Kind.END
+
+    def _next(self, *expected: Kind) -> Record:
+        record = next(self._records, None)
+        if record is None:
+            raise malformed("it ends early")
+        if record.kind not in expected:
+            raise malformed(f"unexpected {record.kind.name} record")
+        return record
+
+    def _entry(self, record: Record, parent: int, path: str, depth: int) -> None:
+        try:
+            if record.kind is Kind.FILE:
+                self._file(record, parent, path)
+            elif record.kind is Kind.DIRECTORY:
+                self._directory(record, parent, path, depth)
+            elif record.kind is Kind.MISSING:
+                self._warn(path, record.data.decode(errors="replace"))
+            elif _stays_inside(record.data, depth):
+                _check_replaceable(parent, record.name)
+                with _temporary_name(parent) as temporary:
+                    os.symlink(record.data, temporary, dir_fd=parent)
+                    os.replace(temporary, record.name, src_dir_fd=parent, dst_dir_fd=parent)
+            else:
+                target = shown(os.fsdecode(record.data))
+                self._warn(path, f"is a link to {target}, which may be outside the copy")
+        except OSError as error:
+            raise MesosPyError(f"cannot write {path!r}: {error.strerror}") from None
+
+    def _file(self, record: Record, parent: int, path: str) -> None:
+        exists = _check_replaceable(parent, record.name)
+        with _temporary_name(parent) as temporary:
+            fd = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600, dir_fd=parent)
+            with os.fdopen(fd, "wb") as out:
+                if not self.write_content(out, path):
+                    return
+                os.fchmod(fd, record.mode & _PERMISSIONS)
+                if exists:
+                    # Otherwise a power loss could destroy both versions.
+                    os.fsync(fd)
+            os.replace(temporary, record.name, src_dir_fd=parent, dst_dir_fd=parent)
+
+    def _directory(self, record: Record, parent: int, path: str, depth: int) -> None:
+        if depth > MAX_DEPTH:
+            raise malformed(f"more than {MAX_DEPTH} levels")
+        mode = _existing_mode(parent, record.name)
+        if mode is None:
+            os.mkdir(record.name, 0o700, dir_fd=parent)
+        elif not stat.S_ISDIR(mode):
+            raise OSError(errno.EEXIST, "a folder cannot replace a file or link")
+        fd = os.open(record.name, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW, dir_fd=parent)
+        try:
+            kinds = Kind.FILE, Kind.DIRECTORY, Kind.LINK, Kind.MISSING, Kind.END
+            while (child := self._next(*kinds)).kind is not Kind.END:
+                name = os.fsdecode(child.name)
+                if name in ("", ".", "..") or "/" in name or "\0" in name:
+                    raise malformed(f"{shown(name)} is not a file name")
+                self._entry(child, fd, f"{path}/{name}", depth + 1)
+        finally:
+            # Also after an interruption, because a second copy keeps the modes that it finds.
+            try:
+                if mode is None:
+                    os.fchmod(fd, record.mode & _PERMISSIONS)
+            finally:
+                os.close(fd)
+
+
+def _stays_inside(target: bytes, depth: int) -> bool:
+    """Return whether a link at this depth points into the copy, whatever its other links are."""
+    parts = [part for part in target.split(b"/") if part not in (b"", b".")]
+    # After a name, which may be a link itself, '..' could lead anywhere.
+    names = list(dropwhile(lambda part: part == b"..", parts))
+    is_relative = target[:1] not in (b"", b"/") and b"\0" not in target
+    return is_relative and b".." not in names and len(parts) - len(names) < depth
+
+
+def _existing_mode(parent: int, name: bytes) -> int | None:
+    try:
+        return os.stat(name, dir_fd=parent, follow_symlinks=False).st_mode
+    except FileNotFoundError:
+        return None
+
+
+def _check_replaceable(parent: int, name: bytes) -> bool:
+    """Return whether the name exists. Raises OSError unless it is a regular file or a link."""
+    mode = _existing_mode(parent, name)
+    if mode is not None and not (stat.S_ISREG(mode) or stat.S_ISLNK(mode)):
+        raise OSError(errno.EEXIST, "a file cannot replace a folder or special file")
+    return mode is not None
+
+
+@contextlib.contextmanager
+def _temporary_name(parent: int) -> Iterator[bytes]:
+    name = f".mesos-py-cp-{os.urandom(8).hex()}".encode()
+    try:
+        yield name
+    finally:
+        with contextlib.suppress(FileNotFoundError):
+            os.unlink(name, dir_fd=parent)
