@@ -11,7 +11,7 @@
 set -euo pipefail
 
 # Large packages of which only a small part is ever imported. Python compiles that part on first use.
-UNCOMPILED='/tests?/|/(fontTools|matplotlib|mpl_toolkits|mypyc?|networkx|pandas|pip|playwright|pygments|pyspark|setuptools|uv)/'
+UNCOMPILED='/tests?/|/(fontTools|matplotlib|mpl_toolkits|mypyc?|narwhals|networkx|pandas|pip|playwright|pygments|pyspark|setuptools|uv)/'
 # PySpark has no wheel, and building one would spend most of its time compressing JAR files.
 UNCOMPRESSED_PYSPARK=pyspark:--build-option=--compression=stored
 
