@@ -5,21 +5,25 @@ from __future__ import annotations
 import asyncio
 import json
 import math
+import os
 import sys
-from collections.abc import Awaitable, Iterable, Mapping, Sequence
-from typing import Any, Final
+from collections.abc import Awaitable, Callable, Generator, Iterable, Mapping, Sequence
+from typing import Any, Final, Self
 
 import dask.config
 from dask.utils import parse_bytes
-from distributed import Adaptive, Scheduler, Security, SpecCluster
+from distributed import Adaptive, KilledWorker, Scheduler, SchedulerPlugin, Security, SpecCluster
 from distributed.core import Status
+from distributed.deploy.cluster import Cluster
+from distributed.scheduler import WorkerState
 from distributed.utils import NoOpAwaitable
 from tornado.ioloop import IOLoop, PeriodicCallback
 from tornado.iostream import IOStream
 
 from frameworks.common.executor_pool import ExecutorSize
-from frameworks.common.worker_pool import MAX_WORKERS
+from frameworks.common.worker_pool import WorkerView
 from frameworks.dask import settings, worker
+from frameworks.dask.sizing import MB, Sizing, whole_number
 from frameworks.runtime.addresses import own_address
 from frameworks.runtime.elastic_workers import ElasticWorkers, WorkerCommand, resolve_master
 from frameworks.runtime.task_secrets import is_secure
@@ -28,6 +32,7 @@ from mesos_py.errors import InvalidValue, MesosPyError
 from mesos_py.security.defaults import default_master
 from mesos_py.security.identity import Identity
 from mesos_py.telemetry import logs
+from mesos_py.uploads import Upload
 
 log = logs.get("dask")
 
@@ -54,6 +59,34 @@ def _close_streams_on_cancel(listener: object) -> None:
     server.handle_stream = handle
 
 
+def _task_of(state: WorkerState) -> str:
+    """Return the task of a worker that shares it with others."""
+    return str(state.name).rpartition("-")[0]
+
+
+def _as_list(given: Iterable[Any] | os.PathLike[str] | None) -> list[Any]:
+    return [given] if isinstance(given, str | os.PathLike) else list(given or ())
+
+
+class _SchedulerEvents(SchedulerPlugin):
+    """A plugin that reports the scheduler's shutdown, and restarts by a nanny's memory monitor."""
+
+    name = "mesos-py"
+
+    def __init__(
+        self, closing: Callable[[], None], out_of_memory: Callable[[str, str], None]
+    ) -> None:
+        self._closing = closing
+        self._out_of_memory = out_of_memory
+
+    async def before_close(self) -> None:
+        self._closing()
+
+    def log_event(self, topic: str, msg: Any) -> None:
+        if topic == "worker-restart-memory":
+            self._out_of_memory(msg["worker"], f"its nanny restarted it at {msg['rss'] // MB} MB")
+
+
 class MesosCluster(SpecCluster):
     """A Dask cluster on mesos-py.
 
@@ -74,9 +107,12 @@ class MesosCluster(SpecCluster):
     def __init__(
         self,
         master: str | None = None,
-        cpus: float = 1,
-        mem: float | str = 1024,
+        cpus: float | None = None,
+        mem: float | str | None = None,
         *,
+        cores: int | None = None,
+        memory: float | str | None = None,
+        processes: int | None = None,
         n_workers: int = 0,
         name: str | None = None,
         role: str | None = None,
@@ -84,6 +120,8 @@ class MesosCluster(SpecCluster):
         python: str | None = None,
         env: Mapping[str, str] | None = None,
         uris: Sequence[str] = (),
+        upload: Sequence[str | os.PathLike[str]] | os.PathLike[str] = (),
+        upload_exclude: Sequence[str] = (),
         host: str | None = None,
         security: Security | bool | None = None,
         identity: Identity | None = None,
@@ -97,15 +135,21 @@ class MesosCluster(SpecCluster):
 
         Args:
             master: Master address. Defaults to MESOS_PY_MASTER, the identity's, or 127.0.0.1:5060.
-            cpus: CPUs per worker. A worker has one thread per whole CPU, and at least one.
-            mem: Memory per worker, in MB or as a size such as "4GiB".
+            cpus: CPUs per task, by default 1. A task has a thread per whole CPU, and at least one.
+            mem: Memory per task, in MB or as a size such as "4GiB". Defaults to 1 GiB per thread.
+            cores: dask-jobqueue's name for `cpus`.
+            memory: dask-jobqueue's name for `mem`. A number is in bytes.
+            processes: Workers per task, which divide its threads and memory. Defaults to 1, or
+                with `cores` to dask-jobqueue's choice: one per core up to 4, then about its root.
             n_workers: Initial number of workers.
             name: Name of the cluster and its framework.
             role: Role to request resources for. Defaults to the identity's, or else `*`.
             user: Unix user of the workers. Defaults to the current user.
             python: Interpreter on the agents. Defaults to the path of this one.
             env: Environment variables of the workers.
-            uris: Files to fetch into each worker's directory.
+            uris: Files to fetch into each worker's directory, from which it imports modules.
+            upload: Local files and folders to copy there, as they are now.
+            upload_exclude: Shell patterns for names to leave out of uploaded folders.
             host: Address at which workers reach the scheduler. Defaults to this machine's address
                 on the route to the master.
             security: Dask's TLS settings, or True for a temporary certificate, which is the default
@@ -120,41 +164,46 @@ class MesosCluster(SpecCluster):
         Raises:
             InvalidValue: An argument is invalid.
             MasterUnreachable: No master answered within 10 s.
-            Refused: The master rejected the framework.
+            Refused: The master rejected the framework or the upload.
         """
         identity = identity or Identity.from_environment()
         self._private = is_secure(identity)
-        self._size = settings.worker_size(cpus, mem)
-        self._target = settings.worker_count("n_workers", n_workers)
-        security = settings.choose_security(security, self._private)
-        self._settings = settings.worker_settings(
-            self._size, worker_options or {}, security, private=self._private
-        )
+        self._sizing = Sizing.of(cpus, mem, cores=cores, memory=memory, processes=processes)
+        # The number of tasks.
+        self._target = self._sizing.tasks_for("n_workers", n_workers)
         # -P: files in the sandbox must not shadow our modules.
         self._argv = [python or sys.executable, "-P", "-m", worker.MODULE]
-        self._env, self._uris = dict(env or {}), [uris] if isinstance(uris, str) else list(uris)
+        self._env, self._uris = dict(env or {}), _as_list(uris)
         # Report invalid variables and URIs now instead of at the first launch.
         command_info(self._argv, env=self._env, uris=self._uris)
-        self._host = host
+        security = settings.choose_security(security, self._private)
+        self._settings = settings.worker_settings(
+            self._sizing, worker_options or {}, self._env, security, private=self._private
+        )
+        options = settings.scheduler_settings(
+            scheduler_options or {}, host, security, private=self._private
+        )
+        master = resolve_master(master or default_master(identity.defaults))
+        paths, exclude = _as_list(upload), _as_list(upload_exclude)
+        if exclude and not paths:
+            raise InvalidValue("upload_exclude", upload_exclude, "requires upload")
+        self._upload = (
+            Upload(paths, master, user=user, exclude=exclude, identity=identity) if paths else None
+        )
         self._failure: MesosPyError | None = None
+        self._memory_kill = ""
         self._pool = ElasticWorkers(
-            resolve_master(master or default_master(identity.defaults)),
+            master,
             identity,
             engine="dask",
             name=name or "dask",
             role=(identity.defaults.role or "*") if role is None else role,
             user=user or "",
-            size=self._size,
+            size=self._sizing.task,
             command=self._command,
             failed=self._failed,
+            out_of_memory=self._out_of_memory,
         )
-        options = {
-            "port": 0,
-            "protocol": "tls" if security.require_encryption else "tcp",
-            "security": security,
-            "dashboard": not self._private,
-            **(scheduler_options or {}),
-        }
         try:
             super().__init__(
                 scheduler={"cls": self._create_scheduler, "options": options},
@@ -165,7 +214,7 @@ class MesosCluster(SpecCluster):
                 loop=loop,
             )
         except BaseException:
-            self._pool.stop()
+            self._release()
             if not asynchronous:
                 self._loop_runner.stop()
             raise
@@ -175,13 +224,30 @@ class MesosCluster(SpecCluster):
         """The ID of the cluster's framework, for commands such as `mesos-py explain`."""
         return self._pool.framework_id
 
-    def scale(  # type: ignore[override]
-        self, n: int = 0, memory: str | int | None = None, cores: int | None = None
-    ) -> Awaitable[None] | None:
-        """Keep `n` workers running, or enough for a total of `memory` or `cores`.
+    @property
+    def workers(self) -> dict[str, WorkerView]:
+        """The launched tasks that are not retiring, by ID, with `name`, `host` and `state`."""
+        launched = () if self.status == Status.closed else self._pool.view.workers
+        return {each.name: each for each in launched if each.state != "retiring"}
 
-        Surplus workers move their data to the others first. Lost workers are replaced.
+    @workers.setter
+    def workers(self, value: object) -> None:
+        """Ignore the initial value that `SpecCluster` assigns."""
+
+    def scale(  # type: ignore[override]
+        self,
+        n: int | None = None,
+        memory: str | int | None = None,
+        cores: int | None = None,
+        *,
+        jobs: int = 0,
+    ) -> Awaitable[None] | None:
+        """Keep `n` workers or `jobs` tasks running, or enough for a total of `memory` or `cores`.
+
+        The largest of these counts, rounded up to whole tasks. Surplus workers move their data to
+        the others first. Lost workers are replaced.
         """
+        n = n or 0
         if memory is not None:
             n = max(n, math.ceil(parse_bytes(memory) / self._memory_per_worker()))
         if cores is not None:
@@ -190,7 +256,7 @@ class MesosCluster(SpecCluster):
             self._raise_failure()
             if self.status == Status.closed:
                 raise MesosPyError("the cluster is closed")
-            self._target = settings.worker_count("n", n)
+            self._target = max(self._sizing.tasks_for("n", n), whole_number("jobs", jobs))
             if self.status == Status.running:
                 self.loop.add_callback(self._resize)
         return NoOpAwaitable() if self.asynchronous else None
@@ -198,12 +264,20 @@ class MesosCluster(SpecCluster):
     scale_up = scale
 
     async def scale_down(self, workers: Iterable[str]) -> None:
-        """Remove workers by name and lower the target accordingly."""
-        names = set(workers)
-        self._target = max(0, self._target - len(names))
-        # Among those that have not started, the pool drops the ones without a task first.
-        started = {each.name for each in self._pool.view.workers if each.state != "starting"}
-        self._pool.scale(self._target, retire=names & started)
+        """Remove tasks, by their or their workers' names, and lower the target accordingly."""
+        names, retire = set(workers), set()
+        running = names & {str(ws.name) for ws in self.scheduler.workers.values()}
+        for task in self._pool.view.workers:
+            own = set(self._sizing.worker_names(task.name))
+            if task.name in names:
+                names = names - {task.name} | own
+            # `Adaptive` also names single workers that have not arrived, whose task it still needs.
+            # Among those that have not started, the pool drops the ones without a task first.
+            if own & running or (own <= names and task.state != "starting"):
+                names -= own
+                retire.add(task.name)
+        self._target = max(0, self._target - len(retire) - len(names) // self._sizing.processes)
+        self._pool.scale(self._target, retire=retire)
 
     def adapt(
         self,
@@ -211,11 +285,23 @@ class MesosCluster(SpecCluster):
         minimum: float = 0,
         maximum: float = math.inf,
         *args: Any,
+        minimum_jobs: int | None = None,
+        maximum_jobs: int | None = None,
         **kwargs: Any,
     ) -> Adaptive:
-        """Scale with the scheduler's load. Takes the arguments of `SpecCluster.adapt`."""
-        maximum = settings.worker_count("maximum", MAX_WORKERS if maximum == math.inf else maximum)
-        minimum = settings.worker_count("minimum", minimum)
+        """Scale with the scheduler's load.
+
+        Takes the arguments of `SpecCluster.adapt`, and bounds on the number of tasks (jobs).
+        """
+        processes, limit = self._sizing.processes, self._sizing.max_workers
+        maximum = whole_number("maximum", limit if maximum == math.inf else maximum, 0, limit)
+        minimum = whole_number("minimum", minimum, 0, limit)
+        if minimum_jobs is not None:
+            minimum = max(minimum, processes * whole_number("minimum_jobs", minimum_jobs))
+        if maximum_jobs is not None:
+            maximum = min(maximum, processes * whole_number("maximum_jobs", maximum_jobs))
+        if processes > 1:
+            kwargs.setdefault("worker_key", _task_of)
         if minimum > maximum:
             raise InvalidValue("minimum", minimum, f"must be at most {maximum} (maximum)")
         return super().adapt(Adaptive, minimum, maximum, *args, **kwargs)
@@ -224,7 +310,8 @@ class MesosCluster(SpecCluster):
     def plan(self) -> set[str]:
         """The names of the intended workers, with placeholders for those that await resources."""
         active = self._pool.view.active[: self._target]
-        return {*active, *(f"pending-{number}" for number in range(len(active), self._target))}
+        tasks = [*active, *(f"pending-{number}" for number in range(len(active), self._target))]
+        return {name for task in tasks for name in self._sizing.worker_names(task)}
 
     @property
     def requested(self) -> set[str]:
@@ -241,18 +328,42 @@ class MesosCluster(SpecCluster):
 
     # --- SpecCluster hooks -----------------------------------------------------------------------
 
+    # The pool starts and stops `workers`, so the first three keep SpecCluster away from them.
+
+    def __await__(self) -> Generator[Any, Any, Self]:
+        if self.status in (Status.created, Status.starting):
+            yield from self._start().__await__()
+        return self
+
+    async def _correct_state_internal(self) -> None:
+        self._correct_state_waiting = None
+
+    def _update_worker_status(self, op: str, msg: Any) -> None:
+        Cluster._update_worker_status(self, op, msg)
+
+    def _scaling_status(self) -> str:
+        # The notebook widget counts the requested workers here.
+        self.worker_spec: dict[str, Any] = {name: {} for name in self.plan}
+        return str(super()._scaling_status())
+
     async def _start(self) -> None:
         if self.status != Status.created:
             await super()._start()
             return
         try:
             master_host = await asyncio.to_thread(self._pool.start)
-            self._host = self._host or own_address(master_host, "host")
+            options = self.scheduler_spec["options"]
+            if not options["host"] and not options.get("interface"):
+                options["host"] = own_address(master_host, "host")
+            if self._upload is not None:
+                await asyncio.to_thread(self._upload.open)
+                self._uris.append(self._upload.uri)
         except BaseException:
             await self._close()
             raise
         self.periodic_callbacks["observe"] = PeriodicCallback(self._observe, _OBSERVE_EVERY_MS)
         await super()._start()
+        self.scheduler.add_plugin(_SchedulerEvents(self._scheduler_closing, self._out_of_memory))
         for listener in self.scheduler.listeners:
             _close_streams_on_cancel(listener)
         self._resize()
@@ -264,10 +375,10 @@ class MesosCluster(SpecCluster):
             await super()._close()
         finally:
             try:
-                await asyncio.to_thread(self._pool.stop)
+                await asyncio.to_thread(self._release)
             except RuntimeError:
                 # Threads are unavailable when Dask closes the cluster at exit.
-                self._pool.stop()
+                self._release()
 
     async def _wait_for_workers(self, n_workers: int = 0, timeout: float | None = None) -> None:  # noqa: ASYNC109
         try:
@@ -279,16 +390,34 @@ class MesosCluster(SpecCluster):
         return int(self._settings["nanny"]["nthreads"])
 
     def _memory_per_worker(self) -> int:
-        return self._size.mem_mb * settings.MB
+        return self._sizing.worker_bytes
 
     # --- Internals -------------------------------------------------------------------------------
 
     def _create_scheduler(self, **options: Any) -> Scheduler:
-        options = {"host": self._host, **options}
         if self._private and not options["dashboard"]:
             with dask.config.set(settings.PRIVATE_HTTP):
                 return Scheduler(**{"dashboard_address": "127.0.0.1:0", **options})
         return Scheduler(**options)
+
+    def _scheduler_closing(self) -> None:
+        """Follow a scheduler that closes by itself, as it does after its `idle_timeout`."""
+
+        async def close() -> None:
+            await self.scheduler.finished()
+            await self._close()
+
+        if self.status == Status.running:
+            log.warning("closing the Dask cluster", reason="its scheduler has shut down")
+            self._pool.scale(0)
+            # SpecCluster would try to connect to it until the timeout.
+            self.shutdown_scheduler = False
+            self.loop.add_callback(close)
+
+    def _release(self) -> None:
+        self._pool.stop()
+        if self._upload is not None:
+            self._upload.close()
 
     def _resize(self) -> None:
         self._observe()
@@ -296,16 +425,24 @@ class MesosCluster(SpecCluster):
 
     def _observe(self) -> None:
         workers = self.scheduler.workers.values()
-        self._pool.observe({str(ws.name): bool(ws.processing or ws.has_what) for ws in workers})
+        busy = {str(ws.name): bool(ws.processing or ws.has_what) for ws in workers}
+        complete = {}
+        for task in self._pool.view.workers:
+            states = [busy.get(name) for name in self._sizing.worker_names(task.name)]
+            # The pool replaces a task that stays short of a worker.
+            if None not in states:
+                complete[task.name] = any(states)
+        self._pool.observe(complete)
         waiting = self.scheduler.queued or self.scheduler.unrunnable
         if waiting or any(ws.processing for ws in workers):
             self._pool.working()
 
     def _command(self, name: str, host: str, size: ExecutorSize) -> WorkerCommand:
         address = self.scheduler.contact_address or self.scheduler.address
-        nanny = {**self._settings["nanny"], "name": name, "scheduler_ip": address}
+        nanny = {**self._settings["nanny"], "scheduler_ip": address}
         nanny = settings.listening_options(address, nanny) | nanny
-        variable = {worker.SETTINGS_VARIABLE: json.dumps({**self._settings, "nanny": nanny})}
+        given = {**self._settings, "nanny": nanny, "names": self._sizing.worker_names(name)}
+        variable = {worker.SETTINGS_VARIABLE: json.dumps(given)}
         if self.security.require_encryption:
             return WorkerCommand(self._argv, self._env, variable, self._uris)
         return WorkerCommand(self._argv, self._env | variable, {}, self._uris)
@@ -315,6 +452,14 @@ class MesosCluster(SpecCluster):
         self._failure = error
         self.loop.add_callback(self._close)
 
+    def _out_of_memory(self, name: str, reason: str) -> None:
+        field, mem_mb = self._sizing.mem_field, self._sizing.task.mem_mb
+        advice = f"raise MesosCluster({field}=...), now {mem_mb} MB, or use smaller partitions"
+        self._memory_kill = f"Worker {name} ran out of memory ({reason}): {advice}"
+        log.warning("worker ran out of memory", worker=name, reason=reason, advice=advice)
+
     def _raise_failure(self, raised: BaseException | None = None) -> None:
+        if isinstance(raised, KilledWorker) and self._memory_kill:
+            raised.add_note(self._memory_kill)
         if self._failure is not None and raised is not self._failure:
             raise self._failure

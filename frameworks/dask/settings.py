@@ -2,24 +2,20 @@
 
 from __future__ import annotations
 
+import copy
 import inspect
 import json
-import math
 from collections.abc import Mapping
 from typing import Any, Final
 
 import dask.config
-from dask.utils import parse_bytes
-from distributed import Nanny, Security, Worker
+from distributed import Nanny, Scheduler, Security, Worker
 from distributed.comm.addressing import get_address_host, unparse_host_port
 
-from frameworks.common.executor_pool import ExecutorSize
-from frameworks.common.worker_pool import MAX_WORKERS
+from frameworks.dask.sizing import Sizing
 from frameworks.runtime.addresses import is_loopback
 from mesos_py.errors import InvalidValue
 
-MB: Final = 2**20
-MIN_MEM_MB: Final = 256
 # Linux allows 128 KiB per environment variable, of which the TLS keys take a few.
 MAX_SETTINGS_BYTES: Final = 100 << 10
 # Dask's HTTP pages have no login, and show task names and logs.
@@ -27,34 +23,27 @@ PRIVATE_HTTP: Final = {
     "distributed.scheduler.http.routes": ["distributed.http.health"],
     "distributed.worker.http.routes": ["distributed.http.health"],
 }
-_MANAGED_OPTIONS: Final = {
-    "memory_limit": "mem",
-    "name": "name",
-    "scheduler_ip": "host",
-    "security": "security",
+_REFUSED_OPTIONS: Final = {
+    "listen_address": "is ignored by Dask's nanny; use host or interface, and worker_port",
+    "memory_limit": "is set by the argument mem",
+    "name": "is the ID of the worker's task",
+    "nanny": "is set by the cluster",
+    "scheduler_file": "belongs in scheduler_options",
+    "scheduler_ip": "is set by the argument host",
+    "scheduler_port": "is set by scheduler_options['port']",
+    "security": "is set by the argument security",
 }
-_ADDRESS_OPTIONS: Final = ("host", "interface", "listen_address", "contact_address")
-_WORKER_TLS_FIELDS: Final = ("tls_ca_file", "tls_worker_cert", "tls_worker_key", "tls_ciphers")
-
-
-def worker_size(cpus: float, mem: float | str) -> ExecutorSize:
-    """Return the size of a worker with one thread per whole CPU. Raises InvalidValue."""
-    if not _is_number(cpus) or cpus < 0.01:
-        raise InvalidValue("cpus", cpus, "must be a number of at least 0.01")
-    try:
-        mem_mb = parse_bytes(mem) / MB if isinstance(mem, str) and not mem.isdigit() else float(mem)
-    except (ValueError, TypeError):
-        raise InvalidValue("mem", mem, 'must be a number of MB or a size such as "4GiB"') from None
-    if not _is_number(mem_mb) or mem_mb < MIN_MEM_MB:
-        raise InvalidValue("mem", mem, f"must be at least {MIN_MEM_MB} MB")
-    return ExecutorSize(max(1, int(cpus)), math.ceil(mem_mb), 0, cpus)
-
-
-def worker_count(field: str, count: float) -> int:
-    """Return `count` as an integer. Raises InvalidValue if it is out of range."""
-    if not _is_number(count) or count != int(count) or not 0 <= count <= MAX_WORKERS:
-        raise InvalidValue(field, count, f"must be a whole number from 0 to {MAX_WORKERS}")
-    return int(count)
+# Scheduler and Worker pass these on to their base class.
+_SERVER_OPTIONS: Final = (
+    *("blocked_handlers", "connection_limit", "deserialize", "deserializers", "local_directory"),
+    *("needs_workdir", "serializers", "timeout"),
+)
+_ADDRESS_OPTIONS: Final = ("host", "interface", "contact_address")
+_WORKER_TLS_FIELDS: Final = (
+    *("tls_ca_file", "tls_worker_cert", "tls_worker_key"),
+    *("tls_ciphers", "tls_min_version", "tls_max_version"),
+)
+_NANNY_ENVIRONMENTS: Final = ("distributed.nanny.pre-spawn-environ", "distributed.nanny.environ")
 
 
 def choose_security(security: Security | bool | None, cluster_is_secure: bool) -> Security:
@@ -70,24 +59,52 @@ def choose_security(security: Security | bool | None, cluster_is_secure: bool) -
     return chosen
 
 
+def scheduler_settings(
+    options: Mapping[str, Any], host: str | None, security: Security, *, private: bool
+) -> dict[str, Any]:
+    """Return the arguments of the scheduler, except a default host. Raises InvalidValue."""
+    known = _parameters(Scheduler)
+    for name, value in options.items():
+        field = f"scheduler_options[{name!r}]"
+        if name not in known:
+            raise InvalidValue(field, value, "is not an argument of Scheduler")
+        if name == "security" and value is not security:
+            raise InvalidValue(field, "...", _REFUSED_OPTIONS[name])
+        if name == "interface" and value and host:
+            raise InvalidValue(field, value, "cannot be combined with host")
+    return {
+        "host": host,
+        "port": 0,
+        "protocol": "tls" if security.require_encryption else "tcp",
+        "security": security,
+        "dashboard": not private,
+        **options,
+    }
+
+
 def worker_settings(
-    size: ExecutorSize, options: Mapping[str, Any], security: Security, *, private: bool
+    sizing: Sizing,
+    options: Mapping[str, Any],
+    env: Mapping[str, str],
+    security: Security,
+    *,
+    private: bool,
 ) -> dict[str, Any]:
     """Return what `frameworks.dask.worker` needs, except addresses. Raises InvalidValue."""
-    known = {*inspect.signature(Nanny).parameters, *inspect.signature(Worker).parameters}
+    known = _parameters(Nanny) | _parameters(Worker)
     for name, value in options.items():
         field = f"worker_options[{name!r}]"
-        if name in _MANAGED_OPTIONS:
-            raise InvalidValue(field, value, f"is set by the argument {_MANAGED_OPTIONS[name]}")
+        if name in _REFUSED_OPTIONS:
+            raise InvalidValue(field, value, _REFUSED_OPTIONS[name])
         if name not in known:
             raise InvalidValue(field, value, "is not an argument of Nanny or Worker")
         if not _is_json(value):
             raise InvalidValue(field, value, "must be JSON-serializable")
-    config = _changes(dask.config.config, dask.config.merge(*dask.config.defaults))
-    # These make the client use this cluster. Tasks on workers choose their own scheduler.
-    for name in ("scheduler", "scheduler-address"):
-        config.pop(name, None)
-    nanny = {"nthreads": size.slots, "memory_limit": size.mem_mb * MB, **options}
+        if name in ("config", "env") and not isinstance(value, dict | None):
+            raise InvalidValue(field, value, "must be a dict")
+    nanny = {"nthreads": sizing.worker_threads, "memory_limit": sizing.worker_bytes, **options}
+    # The nanny would replace whole sections with its `config`, and not apply it to itself.
+    config = _worker_config(nanny.pop("config", None) or {}, {**env, **(nanny.get("env") or {})})
     if private:
         dask.config.set(PRIVATE_HTTP, config=config)
         nanny = {"dashboard": False, **nanny}
@@ -114,6 +131,27 @@ def listening_options(scheduler: str, options: Mapping[str, Any]) -> dict[str, s
     return {"host": where, "dashboard_address": f"{where}:0"}
 
 
+def _parameters(server: type) -> set[str]:
+    found = inspect.signature(server).parameters.values()
+    return {*_SERVER_OPTIONS, *(each.name for each in found if each.kind != each.VAR_KEYWORD)}
+
+
+def _worker_config(extra: Mapping[str, Any], env: Mapping[str, str]) -> dict[str, Any]:
+    """Return this process's changes to dask.config, and `extra`, whose keys may have dots."""
+    config = _changes(dask.config.config, dask.config.merge(*dask.config.defaults))
+    # These make the client use this cluster. Tasks on workers choose their own scheduler.
+    for name in ("scheduler", "scheduler-address"):
+        config.pop(name, None)
+    expanded: dict[str, Any] = {}
+    dask.config.set(copy.deepcopy(extra), config=expanded)
+    dask.config.update(config, expanded)
+    # The nanny would reset variables such as OMP_NUM_THREADS.
+    for section in _NANNY_ENVIRONMENTS:
+        for name in env.keys() & dask.config.get(section).keys():
+            dask.config.set({f"{section}.{name}": env[name]}, config=config)
+    return config
+
+
 def _changes(config: Mapping[str, Any], defaults: Mapping[str, Any]) -> dict[str, Any]:
     """Return the JSON-serializable entries of `config` that differ from `defaults`."""
     changes = {}
@@ -125,10 +163,6 @@ def _changes(config: Mapping[str, Any], defaults: Mapping[str, Any]) -> dict[str
         elif _is_json(value) and value != default:
             changes[name] = value
     return changes
-
-
-def _is_number(value: object) -> bool:
-    return isinstance(value, int | float) and not isinstance(value, bool) and math.isfinite(value)
 
 
 def _is_json(value: object) -> bool:

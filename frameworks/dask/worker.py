@@ -1,15 +1,17 @@
-"""The program of a worker task: a Dask nanny that hands over its data on SIGTERM."""
+"""The program of a worker task: Dask nannies that hand over their data on SIGTERM."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+import functools
 import importlib.util
 import json
 import multiprocessing.util
 import os
 import signal
 import sys
+import traceback
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
@@ -19,16 +21,23 @@ if TYPE_CHECKING:
     from distributed import Nanny, Security
 
 MODULE: Final = "frameworks.dask.worker"
-# A JSON object with "config" for dask.config, "security" for Security and "nanny" for Nanny.
+# A JSON object with "config" for dask.config, "security" for Security, "nanny" for Nanny, and
+# the workers' "names".
 SETTINGS_VARIABLE: Final = "MESOS_PY_DASK_WORKER"
 NOT_INSTALLED: Final = "Dask's distributed package is not installed: pip install 'mesos-py[dask]'"
 _RETRY_S: Final = 2.0
 _CONNECT_S: Final = 15.0
 
 
-def dask_setup(worker: object) -> None:
-    """Leave the task's process group, so that SIGTERM reaches only the nanny. A preload hook."""
+def _create_worker(class_name: str, sandbox: str, /, **options: Any) -> object:
+    """Prepare the process that a nanny has spawned, and create its worker."""
+    from distributed.utils import import_term
+
+    # Leave the task's process group, so that SIGTERM reaches only the nannies.
     os.setpgid(0, 0)
+    # Our modules are loaded, so the user's can now take precedence over installed ones.
+    sys.path.insert(0, sandbox)
+    return import_term(class_name)(**options)
 
 
 async def _serve(settings: dict[str, Any]) -> None:
@@ -36,31 +45,46 @@ async def _serve(settings: dict[str, Any]) -> None:
     from distributed import Nanny, Security
 
     class TidyNanny(Nanny):
+        spawning = 0
+
         async def instantiate(self) -> Any:
-            status = await super().instantiate()
-            _unlink_semaphores()
+            TidyNanny.spawning += 1
+            try:
+                status = await super().instantiate()
+            finally:
+                TidyNanny.spawning -= 1
+            if not TidyNanny.spawning:
+                _unlink_semaphores()
             return status
 
     dask.config.update(dask.config.config, settings["config"])
-    options = {"death_timeout": 60, "local_directory": str(Path.cwd()), **settings["nanny"]}
-    preload = options.pop("preload", dask.config.get("distributed.worker.preload"))
-    preload = [MODULE, *([preload] if isinstance(preload, str) else preload)]
+    sandbox = str(Path.cwd())
+    # For the nannies' preloads and plugins.
+    sys.path.append(sandbox)
+    options = {"death_timeout": 60, "local_directory": sandbox, **settings["nanny"]}
+    class_name = options.get("worker_class") or "distributed.Worker"
+    options["worker_class"] = functools.partial(_create_worker, class_name, sandbox)
     security = Security(**settings["security"])
     await _check_reachable(options["scheduler_ip"], security)
-    # The worker can hold data before the nanny has finished starting.
+    # A worker can hold data before its nanny has finished starting.
     terminated = asyncio.Event()
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, terminated.set)
-    async with TidyNanny(security=security, preload=preload, **options) as nanny:
-        ends = [
-            asyncio.create_task(each) for each in (nanny.finished(), _retire(nanny, terminated))
-        ]
-        await asyncio.wait(ends, return_when=asyncio.FIRST_COMPLETED)
+
+    async def run(name: str) -> None:
+        async with TidyNanny(name=name, security=security, **options) as nanny:
+            ends = (nanny.finished(), _retire(nanny, terminated))
+            tasks = [asyncio.create_task(each) for each in ends]
+            await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+            for task in tasks:
+                task.cancel()
+
+    await asyncio.gather(*map(run, settings["names"]))
 
 
 def _unlink_semaphores() -> None:
-    """Remove the names of the nanny's semaphores, which SIGKILL would leave in /dev/shm.
+    """Remove the names of the nannies' semaphores, which SIGKILL would leave in /dev/shm.
 
-    The worker has opened them by now. multiprocessing has no public way to do this early.
+    The workers have opened them by now. multiprocessing has no public way to do this early.
     """
     for finalizer in list(getattr(multiprocessing.util, "_finalizer_registry", {}).values()):
         if getattr(finalizer._callback, "__qualname__", "") == "SemLock._cleanup":
@@ -97,6 +121,13 @@ def main() -> None:
         asyncio.run(_serve(json.loads(os.environ.pop(SETTINGS_VARIABLE))))
     except MesosPyError as error:
         sys.exit(error.message)
+    except RuntimeError as error:
+        # The client shows only the end of the log, where Dask says just "failed to start".
+        traceback.print_exc()
+        cause: BaseException = error
+        while cause.__cause__ is not None:
+            cause = cause.__cause__
+        sys.exit(f"cause: {type(cause).__name__}: {cause}")
 
 
 if __name__ == "__main__":

@@ -74,7 +74,8 @@ class ElasticWorkers(PoolScheduler[WorkerPool]):
     """Runs a `WorkerPool` on the cluster. Methods may be called from any thread.
 
     `command` is called on an internal thread with a worker's name, host and size. `failed` is
-    called at most once, on the same thread, if no further workers can be started.
+    called at most once, on the same thread, if no further workers can be started. `out_of_memory`
+    is called there with a worker's name and the agent's message after each OOM kill.
     """
 
     def __init__(
@@ -89,11 +90,13 @@ class ElasticWorkers(PoolScheduler[WorkerPool]):
         size: ExecutorSize,
         command: Callable[[str, str, ExecutorSize], WorkerCommand],
         failed: Callable[[MesosPyError], None],
+        out_of_memory: Callable[[str, str], None],
     ) -> None:
         """Create the framework without connecting. Raises InvalidValue."""
         self.view = PoolView()
         self._command = command
         self._failed = failed
+        self._out_of_memory = out_of_memory
         framework = FrameworkInfo(
             name=name,
             user=user or identity.defaults.user or default_user(),
@@ -189,6 +192,9 @@ class ElasticWorkers(PoolScheduler[WorkerPool]):
     def status_update(self, driver: SchedulerDriver, status: TaskStatus) -> None:
         if status.state == TASK_FAILED:
             self._last_failed = status.task_id.value
+        # The task keeps running if the kernel killed only one of its child processes.
+        if status.reason == TaskStatus.REASON_CONTAINER_LIMITATION_MEMORY:
+            self._core.post(lambda: self._out_of_memory(status.task_id.value, status.message))
         super().status_update(driver, status)
 
     def error(self, driver: SchedulerDriver, message: str) -> None:

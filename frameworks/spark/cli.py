@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Sequence
+from contextlib import AbstractContextManager
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
@@ -13,6 +14,7 @@ from click.core import ParameterSource
 from frameworks.common.spark_types import size_option
 from mesos_py.cli.options import DURATION, json_option, master_option
 from mesos_py.cli.summaries import SUMMARIES
+from mesos_py.cli.upload_option import upload_options, uploaded
 from mesos_py.errors import InvalidValue, MesosPyError
 from mesos_py.telemetry import logs
 
@@ -25,7 +27,11 @@ F = TypeVar("F", bound=Callable[..., Any])
 _PROPERTY_OPTIONS: Final = {
     "--executor-cores": ("spark.executor.cores", "N", "CPUs per worker.  [default: 1]"),
     "--executor-memory": ("spark.executor.memory", "SIZE", "Heap per executor.  [default: 1g]"),
-    "--num-executors": ("spark.executor.instances", "N", "Initial and maximum executor count."),
+    "--num-executors": (
+        "spark.executor.instances",
+        "N",
+        "Fixed number of executors, or the initial one if you enable dynamic allocation.",
+    ),
     "--total-executor-cores": ("spark.cores.max", "N", "Maximum CPUs of an application."),
     "--role": (
         "spark.mesos.role",
@@ -99,6 +105,7 @@ def _property_options(function: F) -> F:
             click.option(
                 "--conf", "-c", multiple=True, metavar="NAME=VALUE", help="Spark property."
             ),
+            upload_options,
             click.option("--properties-file", type=file, help="Replaces spark-defaults.conf."),
             click.option("--extra-properties-file", type=file, multiple=True, hidden=True),
             click.option("--load-spark-defaults", is_flag=True, hidden=True),
@@ -149,8 +156,9 @@ def submit(application: str, arguments: Sequence[str], **options: Any) -> int:
     """Run a Python file or JAR with spark-submit.
 
     The driver runs here. The application uses the cluster of `spark up` if one is running for the
-    same master, and otherwise gets a cluster of its own. Other spark-submit options, such as
-    --class, --jars and --py-files, work as usual. The exit code is the application's.
+    same master. Otherwise, or with --upload, it gets a cluster of its own. Other spark-submit
+    options, such as --class, --jars and --py-files, work as usual. The exit code is the
+    application's.
     """
     from frameworks.spark import submit as submission
 
@@ -160,7 +168,7 @@ def submit(application: str, arguments: Sequence[str], **options: Any) -> int:
             raise InvalidValue(option, value, f"is not supported: {advice}")
     master = _master(options["master"])
     spark = _installation()
-    state_dir = _shared_cluster(options["state_dir"], master, spark)
+    state_dir = _shared_cluster(options["state_dir"], master, spark, options["uploads"])
     # The shared cluster's properties already include spark-defaults.conf.
     conf = _properties(spark, options, use_defaults=state_dir is None)
     passed = ["--verbose"] if options["verbose"] else []
@@ -168,12 +176,16 @@ def submit(application: str, arguments: Sequence[str], **options: Any) -> int:
         if (value := options[_key(option)]) is not None:
             passed += [option, _for_spark(option, value)]
     passed += [application, *arguments]
-    if state_dir is not None:
-        if options["host"]:
-            raise InvalidValue("--host", options["host"], "must be given to `spark up` instead")
-        return submission.run_shared(spark, conf, passed, state_dir)
+    host, python = options["host"], not application.endswith(".jar")
+    if state_dir is not None and host:
+        raise InvalidValue("--host", host, "must be given to `spark up` instead")
     name = options["name"] or conf.get("spark.app.name") or Path(application).name
-    return submission.run_alone(spark, conf, passed, master=master, name=name, host=options["host"])
+    with _uploaded(options, master, conf) as uris:
+        if state_dir is not None:
+            return submission.run_shared(spark, conf, passed, state_dir, python=python)
+        return submission.run_alone(
+            spark, conf, passed, master=master, name=name, host=host, python=python, uris=uris
+        )
 
 
 @command.command()
@@ -209,16 +221,19 @@ def up(min_workers: int, max_workers: int, idle: float, **options: Any) -> None:
         raise InvalidValue("--min-workers", min_workers, reason)
     spark = _installation()
     conf = _properties(spark, options, use_defaults=True)
-    cluster = ClusterOptions(
-        master=_master(options["master"]),
-        name=options["name"],
-        directory=options["state_dir"] or shared.default_directory(),
-        limits=Limits(min_workers=min_workers, max_workers=max_workers, idle_s=idle),
-        host=options["host"],
-        port=options["port"],
-        ui_port=options["ui_port"],
-    )
-    shared.serve(spark, conf, cluster, ready=lambda path: click.echo(f"ready {path}"))
+    master = _master(options["master"])
+    with _uploaded(options, master, conf) as uris:
+        cluster = ClusterOptions(
+            master=master,
+            name=options["name"],
+            directory=options["state_dir"] or shared.default_directory(),
+            limits=Limits(min_workers=min_workers, max_workers=max_workers, idle_s=idle),
+            host=options["host"],
+            port=options["port"],
+            ui_port=options["ui_port"],
+            uris=uris,
+        )
+        shared.serve(spark, conf, cluster, ready=lambda path: click.echo(f"ready {path}"))
 
 
 @command.command()
@@ -275,6 +290,15 @@ def _master(given: str | None) -> str:
     return resolve_master(given).removeprefix("mesos://")
 
 
+def _uploaded(
+    options: dict[str, Any], master: str, conf: dict[str, str]
+) -> AbstractContextManager[list[str]]:
+    from frameworks.spark.core.settings import USER
+
+    paths, exclude = options["uploads"], options["upload_exclude"]
+    return uploaded(paths, exclude, master, user=USER.of(conf) or None, program="mesos-py")
+
+
 def _for_spark(option: str, value: str) -> str:
     return size_option(option, value) if value and option in _SIZE_OPTIONS else value
 
@@ -282,17 +306,17 @@ def _for_spark(option: str, value: str) -> str:
 def _properties(
     spark: Installation, options: dict[str, Any], *, use_defaults: bool
 ) -> dict[str, str]:
-    """Merge the files, --conf and the options, with spark-submit's precedence."""
+    """Merge the environment, the files, --conf and the options, with spark-submit's precedence."""
     from frameworks.runtime.java_properties import read_properties
     from frameworks.spark import shared
-    from frameworks.spark.core.settings import ignored_properties
+    from frameworks.spark.core.settings import environment_conf, ignored_properties
 
     files = [*filter(None, [options["properties_file"]]), *options["extra_properties_file"]]
     defaults = shared.user_conf_dir(spark) / shared.DEFAULTS_FILE
+    conf = environment_conf({**os.environ, **spark.site}) if use_defaults else {}
     use_defaults &= options["load_spark_defaults"] or not options["properties_file"]
     if use_defaults and defaults.is_file():
         files.insert(0, defaults)
-    conf: dict[str, str] = {}
     for path in files:
         conf |= read_properties(path)
     for text in options["conf"]:
@@ -311,7 +335,9 @@ def _properties(
     return conf
 
 
-def _shared_cluster(state_dir: Path | None, master: str, spark: Installation) -> Path | None:
+def _shared_cluster(
+    state_dir: Path | None, master: str, spark: Installation, uploads: Sequence[str]
+) -> Path | None:
     """Return the state directory of the running cluster that `submit` should use, if any."""
     from frameworks.spark import shared
 
@@ -322,6 +348,13 @@ def _shared_cluster(state_dir: Path | None, master: str, spark: Installation) ->
         return None
     if found is None:
         raise InvalidValue("--state-dir", str(directory), "has no running cluster; see `spark up`")
+    # A worker fetches uploads only when it starts.
+    if uploads and state_dir is not None:
+        reason = "must be given to `spark up` instead; on its cluster, use --py-files or --files"
+        raise InvalidValue("--upload", uploads[0], reason)
+    if uploads:
+        click.echo(f"mesos-py: --upload: not using the Spark cluster in {directory}", err=True)
+        return None
     source = click.get_current_context().get_parameter_source("master")
     if source is ParameterSource.COMMANDLINE and not same_master:
         raise InvalidValue("--state-dir", str(directory), "has a cluster on another --master")

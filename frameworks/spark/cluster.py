@@ -7,7 +7,7 @@ import os
 import secrets
 import sys
 import time
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, Self
@@ -31,6 +31,7 @@ from mesos_py.telemetry import logs
 log = logs.get("spark")
 
 POLL_S: Final = 0.5
+OUT_OF_MEMORY: Final = "out of memory"
 _UNRESPONSIVE_S: Final = 120.0
 
 
@@ -42,6 +43,8 @@ class ClusterOptions:
         directory: Existing private directory for the Spark master's files.
         host: Address of the Spark master, or "" for the one on the route to the Mesos master.
         grow: Whether workers get as much memory as the applications ask for.
+        python: Whether applications may start Python processes on the workers.
+        uris: Uploads for the workers, whose sandboxes are then on PYTHONPATH.
     """
 
     master: str
@@ -52,6 +55,8 @@ class ClusterOptions:
     port: int = 0
     ui_port: int = 0
     grow: bool = False
+    python: bool = True
+    uris: Sequence[str] = ()
 
 
 class SparkCluster:
@@ -64,9 +69,17 @@ class SparkCluster:
     """
 
     def __init__(
-        self, spark: Installation, conf: Mapping[str, str], options: ClusterOptions
+        self,
+        spark: Installation,
+        conf: Mapping[str, str],
+        options: ClusterOptions,
+        warn: Callable[[str], None],
     ) -> None:
-        """Validate the settings without starting anything. Raises InvalidValue."""
+        """Validate the settings without starting anything. Raises InvalidValue.
+
+        `warn` is called on an internal thread with a line for the applications' users.
+        """
+        self._warn = warn
         identity = Identity.from_environment()
         self._private = is_secure(identity)
         self._spark = spark
@@ -77,8 +90,18 @@ class SparkCluster:
         self.applications: dict[Application, str] = {}
         self.was_used = False
         self.ui_url = ""
-        self._sizing = sizing = settings.Sizing.of(self.conf)
-        self._scaler = Scaler(options.limits, sizing.cores, sizing.heap_mb, grow=options.grow)
+        # As a property, this would replace the path on which executors find the uploads.
+        self._python_path = self.conf.pop(settings.PYTHON_PATH, "") if options.uris else ""
+        self._ui_port = options.ui_port or settings.UI_PORT.of(conf)
+        self._sizing = sizing = settings.Sizing.of(self.conf, python=options.python)
+        self._heap_mb = sizing.heap_mb
+        self._scaler = Scaler(
+            options.limits,
+            sizing.cores,
+            sizing.heap_mb,
+            grow=options.grow,
+            default_cores=settings.DEFAULT_CORES.of(conf),
+        )
         self._failure: MesosPyError | None = None
         self._answered_s = 0.0
         self._host = options.host
@@ -93,15 +116,18 @@ class SparkCluster:
             size=sizing.task_size(sizing.heap_mb),
             command=self._command,
             failed=self._failed,
+            out_of_memory=self._out_of_memory,
         )
 
     def __enter__(self) -> Self:
         options, master = self._options, None
+        if names := sorted(self._spark.site.keys() & settings.OVERRIDDEN_VARIABLES):
+            log.warning("the daemons ignore variables of spark-env.sh", names=",".join(names))
         try:
             master_host = self.workers.start()
             self._host = host = self._host or own_address(master_host, "--host")
             self._master = master = SparkMaster(
-                self._spark, options.directory, host, options.ui_port, private=self._private
+                self._spark, options.directory, host, self._ui_port, private=self._private
             )
             url = master.start(self.conf, options.port)
         except BaseException:
@@ -153,6 +179,7 @@ class SparkCluster:
         self.was_used |= bool(requests or state.completed)
 
     def _command(self, name: str, host: str, size: ExecutorSize) -> WorkerCommand:
+        self._heap_mb, uris = size.mem_mb, self._options.uris
         given = {
             "name": name,
             "url": self.conf["spark.master"],
@@ -165,13 +192,24 @@ class SparkCluster:
             "private": self._private,
             "paths": self._spark.environment,
             "version": self._spark.version,
+            "uploads": bool(uris),
+            "python_path": self._python_path,
         }
         # -P: files in the sandbox must not shadow our modules.
         argv = [settings.PYTHON.of(self.conf) or sys.executable, "-P", "-m", worker.MODULE]
         env = {worker.SETTINGS_VARIABLE: json.dumps(given)}
         if settings.SECRET not in self.conf:
-            return WorkerCommand(argv, env, {})
-        return WorkerCommand(argv, {}, env | {settings.SECRET_VARIABLE: self.conf[settings.SECRET]})
+            return WorkerCommand(argv, env, {}, uris)
+        env[settings.SECRET_VARIABLE] = self.conf[settings.SECRET]
+        return WorkerCommand(argv, {}, env, uris)
+
+    def _out_of_memory(self, name: str, reason: str) -> None:
+        # The JVM enforces the heap's limit itself, so the excess is outside the heap.
+        self._warn(
+            f"{OUT_OF_MEMORY} on {name} ({reason}): raise {settings.OVERHEAD.name}, now "
+            f"{self._sizing.overhead_mb(self._heap_mb)}m, with --conf of "
+            f"`spark {'submit' if self._options.grow else 'up'}`"
+        )
 
     def _failed(self, error: MesosPyError) -> None:
         self._failure = error
@@ -180,10 +218,11 @@ class SparkCluster:
 def client_environment(spark: Installation, conf: Mapping[str, str]) -> dict[str, str]:
     """Return the variables that a driver needs in addition to the current ones."""
     variables = spark.environment
-    if "PYSPARK_PYTHON" not in os.environ:
+    given = {**os.environ, **spark.site}
+    if "PYSPARK_PYTHON" not in given:
         # Spark's default, python3, would leave the virtual environment on the agents.
         variables["PYSPARK_PYTHON"] = settings.PYTHON.of(conf) or sys.executable
-        variables["PYSPARK_DRIVER_PYTHON"] = os.environ.get("PYSPARK_DRIVER_PYTHON", sys.executable)
+        variables["PYSPARK_DRIVER_PYTHON"] = given.get("PYSPARK_DRIVER_PYTHON", sys.executable)
     if is_loopback(host := conf.get("spark.driver.host", "")):
         # Without this variable, the driver's UI listens on all addresses.
         variables["SPARK_LOCAL_IP"] = os.environ.get("SPARK_LOCAL_IP", host)

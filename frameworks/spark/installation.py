@@ -3,16 +3,24 @@
 from __future__ import annotations
 
 import importlib.util
+import os
 import re
+import shlex
 import shutil
+import subprocess
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
 from mesos_py.errors import InvalidValue, MesosPyError
 
 MIN_SPARK: Final = (3, 5)
+SITE_FILE: Final = "spark-env.sh"
+# A shell variable that tells spark-env.sh that mesos-py is sourcing it.
+OWN_LAUNCH: Final = "mesos_py_launch"
+_LOAD_SITE: Final = f'{OWN_LAUNCH}=1; . "$SPARK_HOME/bin/load-spark-env.sh"'
+_LOAD_S: Final = 60.0
 _CORE_JAR: Final = re.compile(r"spark-core_[\d.]+-((\d+)\.(\d+).*)\.jar")
 _JAVA_VERSION: Final = re.compile(r'^JAVA_VERSION="(?:1\.)?(\d+)', re.MULTILINE)
 
@@ -26,9 +34,23 @@ class Installation:
     # The major and minor version.
     release: tuple[int, int]
     java_home: Path
+    # The variables that spark-env.sh changes.
+    site: Mapping[str, str] = field(default_factory=dict, repr=False)
 
     def program(self, name: str) -> str:
         return str(self.home / "bin" / name)
+
+    def command(self, name: str, variables: Mapping[str, str]) -> list[str]:
+        """Return a command that runs a program with `variables`, whatever spark-env.sh sets.
+
+        It needs `environment`. The variables appear in the process list.
+        """
+        return [
+            "bash",
+            "-c",
+            f'{_LOAD_SITE}\n{exports(variables)}exec "$0" "$@"',
+            self.program(name),
+        ]
 
     @property
     def environment(self) -> dict[str, str]:
@@ -38,6 +60,11 @@ class Installation:
     def has_ui_login(self) -> bool:
         """Whether the web UIs can require a signed token, which Spark 4 added."""
         return any(self.home.glob("jars/jjwt-impl-*.jar"))
+
+
+def exports(variables: Mapping[str, str]) -> str:
+    """Format variables as shell commands."""
+    return "".join(f"export {name}={shlex.quote(value)}\n" for name, value in variables.items())
 
 
 def find_installation(environ: Mapping[str, str]) -> Installation:
@@ -56,8 +83,31 @@ def find_installation(environ: Mapping[str, str]) -> Installation:
             f"Spark {match[1]} in {home} is not supported: install Spark "
             f"{MIN_SPARK[0]}.{MIN_SPARK[1]} or newer"
         )
-    java_home = _java_home(environ, match[1], minimum=17 if release >= (4, 0) else 8)
-    return Installation(home, match[1], release, java_home)
+    site = _site_variables(home, environ)
+    java_home = _java_home({**environ, **site}, match[1], minimum=17 if release >= (4, 0) else 8)
+    return Installation(home, match[1], release, java_home, site)
+
+
+def _site_variables(home: Path, environ: Mapping[str, str]) -> dict[str, str]:
+    path = Path(environ.get("SPARK_CONF_DIR") or home / "conf", SITE_FILE)
+    if not path.is_file():
+        return {}
+    try:
+        done = subprocess.run(
+            ["bash", "-c", f"{_LOAD_SITE} >&2; command -p env -0"],
+            env={**environ, "SPARK_HOME": str(home)},
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            timeout=_LOAD_S,
+            check=False,
+        )
+    except (OSError, subprocess.TimeoutExpired) as error:
+        raise MesosPyError(f"cannot run {path}: {error}") from None
+    if not done.stdout:
+        output = done.stderr.decode(errors="replace").strip()[-1000:]
+        raise MesosPyError(f"{path} exited with status {done.returncode}: {output}")
+    entries = (os.fsdecode(each).partition("=") for each in done.stdout.split(b"\0") if each)
+    return {name: value for name, _, value in entries if environ.get(name) != value}
 
 
 def _spark_home(environ: Mapping[str, str]) -> Path:

@@ -21,8 +21,9 @@ import psutil
 from frameworks.runtime.java_properties import format_properties, read_properties
 from frameworks.runtime.liveness import wait_for_exit
 from frameworks.runtime.private_files import write_private
+from frameworks.runtime.tether import TETHER
 from frameworks.spark.cluster import POLL_S, ClusterOptions, SparkCluster, client_environment
-from frameworks.spark.installation import Installation
+from frameworks.spark.installation import OWN_LAUNCH, SITE_FILE, Installation, exports
 from frameworks.spark.standalone import LOG_FILE
 from mesos_py.base.atomic_files import DirectoryLock
 from mesos_py.base.state_directories import state_directory
@@ -35,6 +36,8 @@ log = logs.get("spark")
 
 STATE_VARIABLE: Final = "MESOS_PY_SPARK_STATE_DIR"
 DEFAULTS_FILE: Final = "spark-defaults.conf"
+# Lines that every running driver copies to its stderr.
+WARNINGS_FILE: Final = "spark-conf/warnings.log"
 _CONF_DIR: Final = "spark-conf"
 _ENV_FILE: Final = "env.sh"
 _STATUS_FILE: Final = "status.json"
@@ -63,7 +66,7 @@ def serve(
     Raises Conflict if the state directory is in use, and any error of the cluster.
     """
     directory = options.directory
-    cluster = SparkCluster(spark, conf, options)
+    cluster = SparkCluster(spark, conf, options, lambda text: _warn(directory, text))
     for name in (_CONF_DIR, _ENV_FILE, _STATUS_FILE):
         if (directory / name).exists() and not (directory / LOG_FILE).exists():
             reason = f"contains {name}, which would be replaced; use a directory of its own"
@@ -145,13 +148,36 @@ def _write_client_files(spark: Installation, conf: Mapping[str, str], directory:
     """Write a Spark configuration directory for this cluster, and env.sh, which selects it."""
     conf_dir = directory / _CONF_DIR
     write_private(conf_dir / DEFAULTS_FILE, format_properties(conf))
-    for path in user_conf_dir(spark).glob("*"):
-        if path.name != DEFAULTS_FILE:
-            (conf_dir / path.name).symlink_to(path)
+    write_private(directory / WARNINGS_FILE, "")
     variables = client_environment(spark, conf)
+    write_private(conf_dir / SITE_FILE, _site_script(spark, variables, directory))
+    for path in user_conf_dir(spark).glob("*"):
+        if not (conf_dir / path.name).exists():
+            (conf_dir / path.name).symlink_to(path)
     variables |= {"SPARK_CONF_DIR": str(conf_dir), STATE_VARIABLE: str(directory)}
-    lines = (f"export {name}={shlex.quote(value)}\n" for name, value in variables.items())
-    write_private(directory / _ENV_FILE, "".join(lines))
+    write_private(directory / _ENV_FILE, exports(variables))
+
+
+def _site_script(spark: Installation, variables: Mapping[str, str], directory: Path) -> str:
+    """Return a spark-env.sh that runs the user's, and shows the cluster's warnings to a driver.
+
+    Spark's master cannot send a message to a driver. The shell that sources this becomes its JVM.
+    """
+    site = shlex.quote(str(user_conf_dir(spark) / SITE_FILE))
+    follow = shlex.join(["tail", "-n", "0", "-f", str(directory / WARNINGS_FILE)])
+    address = {name: value for name, value in variables.items() if name == "SPARK_LOCAL_IP"}
+    return (
+        f"if [[ -f {site} && ! {site} -ef $BASH_SOURCE ]]; then . {site}; fi\n"
+        f'[ -z "${{{OWN_LAUNCH}:-}}" ] || return 0\n'
+        f"{exports(address)}"
+        f"{shlex.join(TETHER)} $$ {follow} </dev/null >&2 2>/dev/null &\n"
+    )
+
+
+def _warn(directory: Path, text: str) -> None:
+    log.warning("warning for applications", text=text)
+    with contextlib.suppress(OSError), (directory / WARNINGS_FILE).open("a") as file:
+        file.write(f"mesos-py: {logs.one_line(text)}\n")
 
 
 def _write_status(
@@ -177,7 +203,8 @@ def _write_status(
         known = {app["id"] for app in before.get("applications", ()) if app["problem"]}
         for app, problem in cluster.applications.items():
             if problem and app.id not in known:
-                log.warning("application cannot run", application=app.id, reason=problem)
+                advice = "ask for less, or restart `spark up` with larger workers"
+                _warn(options.directory, f"{app.id} ({app.name}) cannot run: {problem}; {advice}")
     return status
 
 

@@ -61,11 +61,12 @@ class SparkMaster:
         elif self._ui_host != self._host:
             own["spark.ui.killEnabled"] = "false"
         write_private(self._directory / _CONF_FILE, format_properties(own))
-        argv = [self._spark.program("spark-class"), "org.apache.spark.deploy.master.Master"]
+        argv = self._spark.command("spark-class", {"SPARK_LOCAL_IP": self._ui_host})
+        argv += ["org.apache.spark.deploy.master.Master"]
         argv += ["--host", self._host, "--port", str(port), "--webui-port", str(self._ui_port)]
         argv += ["--properties-file", str(self._directory / _CONF_FILE)]
         env = {"SPARK_DAEMON_JAVA_OPTS": settings.DAEMON_JAVA_OPTIONS, **os.environ}
-        env |= {**self._spark.environment, "SPARK_LOCAL_IP": self._ui_host}
+        env |= self._spark.environment
         if settings.SECRET in conf:
             env[settings.SECRET_VARIABLE] = conf[settings.SECRET]
         with create_log(self._directory / LOG_FILE) as log:

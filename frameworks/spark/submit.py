@@ -6,32 +6,54 @@ import contextlib
 import os
 import signal
 import subprocess
-import tempfile
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
+import click
 import psutil
 
 from frameworks.common.worker_pool import MAX_WORKERS
 from frameworks.runtime.java_properties import format_properties
 from frameworks.runtime.private_files import write_private
+from frameworks.runtime.temporary import temporary_directory
 from frameworks.runtime.tether import tethered
 from frameworks.spark import shared
-from frameworks.spark.cluster import POLL_S, ClusterOptions, SparkCluster, client_environment
+from frameworks.spark.cluster import (
+    OUT_OF_MEMORY,
+    POLL_S,
+    ClusterOptions,
+    SparkCluster,
+    client_environment,
+)
 from frameworks.spark.core import settings
 from frameworks.spark.core.scaling import Limits
 from frameworks.spark.installation import Installation
 from mesos_py.base.exit_codes import of_signal
-from mesos_py.errors import InvalidValue, MesosPyError
+from mesos_py.errors import MesosPyError
 from mesos_py.telemetry import logs
 
 log = logs.get("spark")
 
 _PREFIX: Final = "mesos-py-spark-"
 _STOP_S: Final = 15.0
-# These are fixed when a cluster starts.
-_CLUSTER_PROPERTIES: Final = (settings.ROLE, settings.USER)
+
+
+class _Warnings:
+    """The cluster's warnings, shown among the driver's output."""
+
+    def __init__(self) -> None:
+        self._memory_kill = ""
+
+    def show(self, text: str) -> None:
+        if text.startswith(OUT_OF_MEMORY):
+            self._memory_kill = text
+        click.echo(f"mesos-py: {text}", err=True)
+
+    def conclude(self, code: int) -> None:
+        """Repeat the last memory kill after a failure, whose stack traces have buried it."""
+        if code and self._memory_kill:
+            self.show(self._memory_kill)
 
 
 def run_alone(
@@ -42,57 +64,75 @@ def run_alone(
     master: str,
     name: str,
     host: str,
+    python: bool,
+    uris: Sequence[str],
 ) -> int:
     """Run an application on a cluster that lives only as long, and return its exit code."""
     # Unwind on SIGTERM too, so that the framework is torn down.
     signal.signal(signal.SIGTERM, _exit)
-    with tempfile.TemporaryDirectory(prefix=_PREFIX) as directory:
+    warnings = _Warnings()
+    with temporary_directory(_PREFIX) as directory:
         options = ClusterOptions(
             master=master,
             name=name,
-            directory=Path(directory),
+            directory=directory,
             limits=Limits(max_workers=MAX_WORKERS),
             host=host,
             grow=True,
+            python=python,
+            uris=uris,
         )
-        with SparkCluster(spark, conf, options) as cluster:
+        with SparkCluster(spark, conf, options, warnings.show) as cluster:
 
             def step() -> None:
                 cluster.step()
                 for problem in filter(None, cluster.applications.values()):
                     raise MesosPyError(f"the application cannot run: {problem}")
 
-            code = _run_driver(spark, cluster.conf, arguments, Path(directory), step)
+            code = _run_driver(spark, cluster.conf, arguments, directory, step)
             # A late failure of the cluster does not matter to a finished application.
             with contextlib.suppress(MesosPyError):
                 cluster.step()
             if code == 0 and not cluster.was_used:
                 log.warning("the application did not use the cluster; does it set its own master?")
-            return code
+    warnings.conclude(code)
+    return code
 
 
 def run_shared(
-    spark: Installation, conf: Mapping[str, str], arguments: Sequence[str], state_dir: Path
+    spark: Installation,
+    conf: Mapping[str, str],
+    arguments: Sequence[str],
+    state_dir: Path,
+    *,
+    python: bool,
 ) -> int:
     """Run an application on the cluster of `spark up`, and return its exit code."""
     signal.signal(signal.SIGTERM, _exit)
     base = shared.read_conf(state_dir)
-    own = settings.application_conf({settings.CORES.name: base[settings.CORES.name], **conf})
-    merged = {**base, **own, "spark.master": base["spark.master"]}
-    for each in _CLUSTER_PROPERTIES:
-        if each.of(merged) != each.of(base):
-            raise InvalidValue(each.name, conf[each.name], "must be given to `spark up` instead")
-    for size in (settings.CORES, settings.MEMORY):
-        if size.of(merged) > size.of(base):
-            reason = f"exceeds the shared cluster's workers, which allow {base[size.name]}"
-            raise InvalidValue(size.name, conf[size.name], reason)
+    merged = settings.shared_conf(base, conf, python=python)
+    for name in settings.daemon_changes(base, conf):
+        log.warning("property has no effect unless it is given to `spark up`", name=name)
+    warnings = _Warnings()
+    # Appending starts at the end, and creates the file for a cluster of release 0.2.0.
+    with (
+        (state_dir / shared.WARNINGS_FILE).open("a+") as file,
+        temporary_directory(_PREFIX) as directory,
+    ):
 
-    def step() -> None:
-        if shared.read_status(state_dir) is None:
-            raise MesosPyError(f"the Spark cluster in {state_dir} has stopped")
+        def relay() -> None:
+            for line in file.readlines():
+                warnings.show(line.removeprefix("mesos-py: ").rstrip())
 
-    with tempfile.TemporaryDirectory(prefix=_PREFIX) as directory:
-        return _run_driver(spark, merged, arguments, Path(directory), step)
+        def step() -> None:
+            relay()
+            if shared.read_status(state_dir) is None:
+                raise MesosPyError(f"the Spark cluster in {state_dir} has stopped")
+
+        code = _run_driver(spark, merged, arguments, directory, step)
+        relay()
+    warnings.conclude(code)
+    return code
 
 
 def _run_driver(
@@ -106,9 +146,11 @@ def _run_driver(
     # A file keeps the secret out of the process list.
     path = directory / "application.conf"
     write_private(path, format_properties(conf))
-    argv = [spark.program("spark-submit"), "--master", conf["spark.master"]]
+    variables = client_environment(spark, conf)
+    argv = [*spark.command("spark-submit", variables), "--master", conf["spark.master"]]
     argv += ["--properties-file", str(path), *arguments]
-    driver = subprocess.Popen(tethered(argv), env=os.environ | client_environment(spark, conf))
+    # SIGTERM lets the driver remove its scratch directories.
+    driver = subprocess.Popen(tethered(argv, term=True), env=os.environ | variables)
     try:
         while not _has_exited(driver, POLL_S):
             step()

@@ -28,6 +28,8 @@ from mesos_py.errors import MesosPyError
 MODULE: Final = "frameworks.spark.worker"
 # A JSON object; see `SparkCluster._command`.
 SETTINGS_VARIABLE: Final = "MESOS_PY_SPARK_WORKER"
+# Keeps our files in the sandbox apart from uploaded ones.
+_OWN_DIR: Final = ".spark"
 _SIGNALS: Final = {signal.SIGTERM, signal.SIGCHLD}
 _POLL_S: Final = 0.5
 _CONNECT_S: Final = 10.0
@@ -62,8 +64,9 @@ def _start(given: dict[str, Any], sandbox: Path) -> subprocess.Popen[bytes]:
     _check_reachable(given["url"])
     host = given["host"] or own_address(given["master_host"], "--host")
     resource = {"id": {"componentName": "spark.worker", "resourceName": TASK_RESOURCE}}
-    resources = sandbox / "resources.json"
-    resources.write_text(json.dumps([resource | {"addresses": [given["name"]]}]))
+    own = sandbox / _OWN_DIR
+    resources = own / "resources.json"
+    write_private(resources, json.dumps([resource | {"addresses": [given["name"]]}]))
     conf = given["conf"] | {
         f"spark.worker.resource.{TASK_RESOURCE}.amount": "1",
         "spark.worker.resourcesFile": str(resources),
@@ -71,20 +74,21 @@ def _start(given: dict[str, Any], sandbox: Path) -> subprocess.Popen[bytes]:
     if given["private"] and spark.has_ui_login:
         # The UI serves the executors' logs and cannot be turned off, so discard its key.
         conf |= settings.ui_login_conf(secrets.token_urlsafe(48))
-    write_private(sandbox / "worker.conf", format_properties(conf))
-    argv = [spark.program("spark-class"), "org.apache.spark.deploy.worker.Worker"]
-    argv += ["--host", host, "--port", "0", "--webui-port", "0"]
-    argv += ["--cores", str(given["cores"]), "--memory", f"{given['heap_mb']}m"]
-    argv += ["--work-dir", str(sandbox / "work"), "--properties-file", str(sandbox / "worker.conf")]
-    env = {
-        **os.environ,
-        **spark.environment,
+    write_private(own / "worker.conf", format_properties(conf))
+    variables = {
         # The address of the web UI.
         "SPARK_LOCAL_IP": "127.0.0.1" if given["private"] else host,
-        "SPARK_LOCAL_DIRS": str(sandbox / "scratch"),
+        "SPARK_LOCAL_DIRS": str(own / "scratch"),
         "SPARK_DAEMON_MEMORY": f"{settings.DAEMON_HEAP_MB}m",
-        "SPARK_DAEMON_JAVA_OPTS": settings.DAEMON_JAVA_OPTIONS,
     }
+    if given["uploads"]:
+        rest = given["python_path"] or {**os.environ, **spark.site}.get("PYTHONPATH")
+        variables["PYTHONPATH"] = f"{sandbox}:{rest}" if rest else str(sandbox)
+    argv = [*spark.command("spark-class", variables), "org.apache.spark.deploy.worker.Worker"]
+    argv += ["--host", host, "--port", "0", "--webui-port", "0"]
+    argv += ["--cores", str(given["cores"]), "--memory", f"{given['heap_mb']}m"]
+    argv += ["--work-dir", str(sandbox / "work"), "--properties-file", str(own / "worker.conf")]
+    env = os.environ | spark.environment | {"SPARK_DAEMON_JAVA_OPTS": settings.DAEMON_JAVA_OPTIONS}
     # Its own process group keeps the task's SIGTERM from the JVMs, which would exit at once.
     return subprocess.Popen([*argv, given["url"]], env=env, process_group=0)
 
@@ -114,7 +118,7 @@ def main() -> None:
                 return
         sys.exit(f"the Spark worker exited with status {worker.returncode}")
     finally:
-        shutil.rmtree(sandbox / "scratch", ignore_errors=True)
+        shutil.rmtree(sandbox / _OWN_DIR / "scratch", ignore_errors=True)
 
 
 if __name__ == "__main__":

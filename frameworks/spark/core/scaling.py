@@ -48,9 +48,13 @@ class Scaler:
     """Turns the Spark master's state into decisions.
 
     Workers have `cores` and `heap_mb`. With `grow`, their memory follows the applications'.
+    `default_cores`, unless 0, limits the applications that have no limit of their own.
     """
 
-    def __init__(self, limits: Limits, cores: int, heap_mb: int, *, grow: bool) -> None:
+    def __init__(
+        self, limits: Limits, cores: int, heap_mb: int, *, grow: bool, default_cores: int = 0
+    ) -> None:
+        self._default_cores = default_cores
         self._limits = limits
         self._cores = cores
         self._heap_mb = heap_mb
@@ -99,7 +103,7 @@ class Scaler:
                     "(--executor-memory)"
                 )
                 continue
-            if not (missing := self._missing(request)):
+            if not (missing := self._missing(app, request)):
                 continue
             executors, since_s = before.get(app.id, (request.executors, now_s))
             if executors != request.executors:
@@ -116,10 +120,13 @@ class Scaler:
                 )
         return total, unfit
 
-    def _missing(self, request: Request) -> int:
+    def _missing(self, app: Application, request: Request) -> int:
         bounds = [self._limits.max_workers]
         if request.executors_left is not None:
             bounds.append(request.executors_left)
         if request.cores_left is not None:
             bounds.append(math.ceil(request.cores_left / self._cores))
+        elif self._default_cores:
+            # The application's page says "Unlimited", although the master applies this limit.
+            bounds.append(math.ceil(max(0, self._default_cores - app.cores) / self._cores))
         return min(bounds)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final
@@ -10,6 +11,7 @@ from typing import Final
 from frameworks.common.executor_pool import ExecutorSize
 from frameworks.common.properties import Property
 from frameworks.common.spark_types import BYTES, DOUBLE, MEBIBYTES
+from frameworks.common.worker_pool import MAX_WORKERS
 from mesos_py.config import types
 from mesos_py.errors import InvalidValue
 
@@ -17,6 +19,8 @@ MB: Final = 2**20
 # The heap of the worker daemon, and its share of the task with its launcher and the JVM's overhead.
 DAEMON_HEAP_MB: Final = 192
 DAEMON_MB: Final = 320
+# Each core gets a Python process, which needs room for pandas, Arrow and a batch of data.
+PYTHON_PER_CORE_MB: Final = 256
 # The daemons do little work, so favour a quick start and a small footprint.
 DAEMON_JAVA_OPTIONS: Final = "-XX:+UseSerialGC -XX:TieredStopAtLevel=1"
 SECRET: Final = "spark.authenticate.secret"
@@ -29,7 +33,13 @@ def _min_memory(value: int) -> None:
         raise ValueError("must be at least 450m")
 
 
+def _port(value: int) -> None:
+    if not 0 <= value <= 65535:
+        raise ValueError("must be from 0 to 65535")
+
+
 _positive = types.at_least(1)
+_count = types.at_least(0)
 
 CORES: Final = Property("spark.executor.cores", types.integer, 1, "CPUs per worker", _positive)
 MEMORY: Final = Property("spark.executor.memory", MEBIBYTES, 1024 * MB, "Heap size", _min_memory)
@@ -43,16 +53,44 @@ MIN_OVERHEAD: Final = Property(
 PYTHON_MEMORY: Final = Property("spark.executor.pyspark.memory", MEBIBYTES, 0, "Memory for Python")
 OFF_HEAP: Final = Property("spark.memory.offHeap.enabled", types.boolean, False, "Use off-heap")
 OFF_HEAP_SIZE: Final = Property("spark.memory.offHeap.size", BYTES, 0, "Off-heap memory")
-INSTANCES: Final = Property("spark.executor.instances", types.integer, 0, "Executors", _positive)
+INSTANCES: Final = Property("spark.executor.instances", types.integer, 0, "Executors", _count)
+DYNAMIC: Final = Property("spark.dynamicAllocation.enabled", types.boolean, True, "Follow the load")
+MAX_EXECUTORS: Final = Property(
+    "spark.dynamicAllocation.maxExecutors", types.integer, 0, "Maximum executors", _count
+)
+MAX_CORES: Final = Property("spark.cores.max", types.integer, 0, "Maximum cores", _positive)
+DEFAULT_CORES: Final = Property(
+    "spark.deploy.defaultCores", types.integer, 0, "Default of spark.cores.max", _positive
+)
+UI_PORT: Final = Property("spark.master.ui.port", types.integer, 0, "Default of --ui-port", _port)
 AUTHENTICATE: Final = Property("spark.authenticate", types.boolean, False, "Require the secret")
 SHUFFLE_SERVICE: Final = Property("spark.shuffle.service.enabled", types.boolean, False, "Refused")
 ROLE: Final = Property("spark.mesos.role", types.text, "*", "Role to request resources for")
 USER: Final = Property("spark.mesos_py.user", types.text, "", "Unix user of the workers")
 PYTHON: Final = Property("spark.mesos_py.python", types.text, "", "Interpreter on the agents")
+PYTHON_PATH: Final = "spark.executorEnv.PYTHONPATH"
+# Lists the properties that `application_conf` added, so that it can choose them again.
+_ADDED: Final = "spark.mesos_py.added"
+# Several workers can share a host.
+_WORKER_UI_PORT: Final = "spark.worker.ui.port"
+_MEMORY_PROPERTIES: Final = (
+    OVERHEAD,
+    OVERHEAD_FACTOR,
+    MIN_OVERHEAD,
+    PYTHON_MEMORY,
+    OFF_HEAP_SIZE,
+    OFF_HEAP,
+)
+# Options and the workers' tasks decide these for the daemons.
+OVERRIDDEN_VARIABLES: Final = (
+    *("SPARK_LOCAL_DIRS", "SPARK_LOCAL_IP", "SPARK_MASTER_HOST", "SPARK_MASTER_PORT"),
+    *("SPARK_MASTER_WEBUI_PORT", "SPARK_WORKER_CORES", "SPARK_WORKER_DIR", "SPARK_WORKER_MEMORY"),
+    *("SPARK_WORKER_INSTANCES", "SPARK_WORKER_PORT", "SPARK_WORKER_WEBUI_PORT"),
+)
 
 # Applications may override these.
 _ELASTIC: Final = {
-    "spark.dynamicAllocation.enabled": "true",
+    DYNAMIC.name: "true",
     "spark.dynamicAllocation.shuffleTracking.enabled": "true",
     # By default, the output of finished jobs keeps executors until the driver collects garbage.
     "spark.dynamicAllocation.shuffleTracking.timeout": "5min",
@@ -77,14 +115,10 @@ _SECURE: Final = {
 # Unlike the default cipher, GCM detects tampering. It breaks jobs in releases without SPARK-56227.
 _GCM: Final = {"spark.network.crypto.cipher": "AES/GCM/NoPadding"}
 _GCM_SINCE: Final = (4, 3)
+_DAEMON_ONLY_PREFIXES: Final = ("spark.deploy.", "spark.master.", "spark.worker.")
 _DAEMON_PREFIXES: Final = (
-    "spark.authenticate",
-    "spark.deploy.",
-    "spark.master.",
-    "spark.network.",
-    "spark.rpc.",
-    "spark.ssl.rpc.",
-    "spark.worker.",
+    *_DAEMON_ONLY_PREFIXES,
+    *("spark.authenticate", "spark.network.", "spark.rpc.", "spark.ssl.rpc."),
 )
 
 
@@ -97,11 +131,16 @@ class Sizing:
     overhead_factor: float
     min_overhead_mb: int
     extra_mb: int
+    python_mb: int
 
     @classmethod
-    def of(cls, conf: Mapping[str, str]) -> Sizing:
-        """Read the properties by which Spark sizes a container on YARN. Raises InvalidValue."""
+    def of(cls, conf: Mapping[str, str], *, python: bool = True) -> Sizing:
+        """Read the properties by which Spark sizes a container on YARN. Raises InvalidValue.
+
+        With `python`, the default overhead also has room for Python processes.
+        """
         fixed = OVERHEAD.name in conf
+        python = python and not fixed and not PYTHON_MEMORY.of(conf)
         extra = PYTHON_MEMORY.of(conf) + (OFF_HEAP_SIZE.of(conf) if OFF_HEAP.of(conf) else 0)
         return cls(
             CORES.of(conf),
@@ -109,12 +148,31 @@ class Sizing:
             0.0 if fixed else OVERHEAD_FACTOR.of(conf),
             (OVERHEAD if fixed else MIN_OVERHEAD).of(conf) // MB,
             math.ceil(extra / MB),
+            CORES.of(conf) * PYTHON_PER_CORE_MB if python else 0,
         )
+
+    def overhead_mb(self, heap_mb: int) -> int:
+        """Return the effective spark.executor.memoryOverhead for this heap."""
+        return max(self.min_overhead_mb, int(heap_mb * self.overhead_factor)) + self.python_mb
+
+    @property
+    def executor_mb(self) -> int:
+        return self.heap_mb + self.overhead_mb(self.heap_mb) + self.extra_mb
 
     def task_size(self, heap_mb: int) -> ExecutorSize:
         """Return the size of a worker that can run an executor with this heap."""
-        overhead_mb = max(self.min_overhead_mb, int(heap_mb * self.overhead_factor))
-        return ExecutorSize(self.cores, heap_mb, overhead_mb + self.extra_mb + DAEMON_MB)
+        beside_mb = self.overhead_mb(heap_mb) + self.extra_mb + DAEMON_MB
+        return ExecutorSize(self.cores, heap_mb, beside_mb)
+
+
+def environment_conf(environ: Mapping[str, str]) -> dict[str, str]:
+    """Return the sizes that Spark takes from variables if no property sets them."""
+    names = {"SPARK_EXECUTOR_CORES": CORES.name, "SPARK_EXECUTOR_MEMORY": MEMORY.name}
+    conf = {name: environ[variable] for variable, name in names.items() if environ.get(variable)}
+    options = environ.get("SPARK_MASTER_OPTS", "")
+    if found := re.findall(rf"-D{re.escape(DEFAULT_CORES.name)}=(\d+)", options):
+        conf[DEFAULT_CORES.name] = found[-1]
+    return conf
 
 
 def cluster_conf(
@@ -126,7 +184,6 @@ def cluster_conf(
     """
     sizing = Sizing.of(conf)
     result = {
-        **_ELASTIC,
         **(_SECURE if secure else {}),
         **(_GCM if secure and release >= _GCM_SINCE else {}),
         CORES.name: str(sizing.cores),
@@ -143,7 +200,7 @@ def cluster_conf(
 
 
 def application_conf(conf: Mapping[str, str]) -> dict[str, str]:
-    """Check `conf`, and express a number of executors in standalone terms. Raises InvalidValue."""
+    """Check `conf`, and add the defaults for its number of executors. Raises InvalidValue."""
     if SHUFFLE_SERVICE.of(conf):
         raise InvalidValue(
             SHUFFLE_SERVICE.name,
@@ -152,19 +209,83 @@ def application_conf(conf: Mapping[str, str]) -> dict[str, str]:
         )
     if (mode := conf.get("spark.submit.deployMode", "client")) != "client":
         raise InvalidValue("--deploy-mode", mode, "is not supported: the driver runs here (client)")
-    if not (count := INSTANCES.of(conf)):
-        return dict(conf)
-    return {
-        "spark.cores.max": str(count * CORES.of(conf)),
-        "spark.dynamicAllocation.initialExecutors": str(count),
-        **conf,
-    }
+    added = _ELASTIC | _executor_limit(conf)
+    added |= _parallelism({**added, **conf})
+    return {**added, **conf, _ADDED: ",".join(sorted(added.keys() - conf.keys()))}
+
+
+def shared_conf(base: Mapping[str, str], own: Mapping[str, str], *, python: bool) -> dict[str, str]:
+    """Return an application's properties on a running cluster that has those in `base`.
+
+    Raises InvalidValue if it asks for more than the workers have.
+    """
+    # A cluster of release 0.2.0 has no list.
+    usual = [name for name, value in _ELASTIC.items() if base.get(name) == value]
+    added = base[_ADDED].split(",") if _ADDED in base else usual
+    conf = {name: value for name, value in base.items() if name not in added}
+    conf |= {name: value for name, value in own.items() if name not in daemon_changes(base, own)}
+    if INSTANCES.name in own and MAX_CORES.name not in own and _executor_limit(conf):
+        conf.pop(MAX_CORES.name, None)
+    for each in (ROLE, USER):
+        if each.of(conf) != each.of(base):
+            raise InvalidValue(each.name, own[each.name], "must be given to `spark up` instead")
+    for size in (CORES, MEMORY):
+        if size.of(conf) > size.of(base):
+            reason = f"exceeds the shared cluster's workers, which allow {base[size.name]}"
+            raise InvalidValue(size.name, own[size.name], reason)
+    wanted_mb, room_mb = Sizing.of(conf, python=python).executor_mb, Sizing.of(base).executor_mb
+    if wanted_mb > room_mb:
+        names = (each.name for each in _MEMORY_PROPERTIES)
+        name = next(name for name in names if conf.get(name) != base.get(name))
+        reason = (
+            f"makes an executor need {wanted_mb} MB, but the shared cluster's workers allow "
+            f"{room_mb} MB; give it to `spark up`"
+        )
+        raise InvalidValue(name, own[name], reason)
+    return application_conf(conf | {"spark.master": base["spark.master"]})
+
+
+def daemon_changes(base: Mapping[str, str], own: Mapping[str, str]) -> list[str]:
+    """List the properties in `own` that could apply only to new daemons."""
+    changed = (name for name, value in own.items() if base.get(name) != value)
+    return [name for name in changed if name.startswith(_DAEMON_ONLY_PREFIXES)]
+
+
+def _executor_limit(conf: Mapping[str, str]) -> dict[str, str]:
+    """Express spark.executor.instances, which standalone mode ignores, as a limit if it is one."""
+    count, dynamic = INSTANCES.of(conf), DYNAMIC.of(conf)
+    if INSTANCES.name in conf and not count and not dynamic:
+        reason = "must be at least 1 without dynamic allocation"
+        raise InvalidValue(INSTANCES.name, conf[INSTANCES.name], reason)
+    if not count or (dynamic and (DYNAMIC.name in conf or MAX_EXECUTORS.name in conf)):
+        return {}
+    limit = {MAX_CORES.name: str(count * CORES.of(conf))}
+    if any(name.startswith("spark.dynamicAllocation.") for name in conf):
+        return limit | {"spark.dynamicAllocation.initialExecutors": str(count)}
+    # Spark refuses barrier stages under dynamic allocation.
+    return limit | {DYNAMIC.name: "false"}
+
+
+def _parallelism(conf: Mapping[str, str]) -> dict[str, str]:
+    """Count the requested cores. Spark counts the registered ones, and at first there are none."""
+    cores = CORES.of(conf)
+    limits = [MAX_CORES.of(conf) or DEFAULT_CORES.of(conf)]
+    if 0 < limits[0] < cores:
+        name = MAX_CORES.name if MAX_CORES.name in conf else DEFAULT_CORES.name
+        raise InvalidValue(name, conf[name], f"is less than one executor's {cores} cores")
+    if DYNAMIC.of(conf):
+        limits.append(MAX_EXECUTORS.of(conf) * cores)
+    # A limit that no cluster reaches stands for "unlimited".
+    known = [each for each in limits if 0 < each <= MAX_WORKERS * cores]
+    return {"spark.default.parallelism": str(max(2, min(known)))} if known else {}
 
 
 def daemon_conf(conf: Mapping[str, str]) -> dict[str, str]:
     """Return the properties of the Spark master and workers, without the secret."""
     shared = {name: text for name, text in conf.items() if name.startswith(_DAEMON_PREFIXES)}
-    shared.pop(SECRET, None)
+    # The ports would override those on the daemons' command lines.
+    for name in (SECRET, UI_PORT.name, _WORKER_UI_PORT):
+        shared.pop(name, None)
     return shared | {
         # The REST server runs submitted code without authentication.
         "spark.master.rest.enabled": "false",
@@ -180,7 +301,7 @@ def ui_login_conf(key: str) -> dict[str, str]:
 
 
 def ignored_properties(conf: Mapping[str, str]) -> list[str]:
-    """List the Mesos properties in `conf` that neither Spark nor this framework reads."""
-    known = (ROLE.name, USER.name, PYTHON.name)
-    prefixes = ("spark.mesos.", "spark.mesos_py.")
+    """List the properties in `conf` that neither Spark nor this framework reads."""
+    known = (ROLE.name, USER.name, PYTHON.name, _ADDED)
+    prefixes = ("spark.mesos.", "spark.mesos_py.", _WORKER_UI_PORT)
     return sorted(name for name in conf if name.startswith(prefixes) and name not in known)

@@ -7,7 +7,6 @@ import sys
 import time
 import urllib.error
 import urllib.request
-import uuid
 from concurrent.futures import CancelledError
 from pathlib import Path
 
@@ -21,30 +20,12 @@ from frameworks.dask import MesosCluster
 from mesos_py import MesosPyError, Refused, Resources
 from mesos_py.v1 import maintenance_pb2
 from tests.kit.cluster import Cluster
+from tests.kit.dask_clusters import dask_cluster, names, unrepeatable
 from tests.kit.security import SecureCluster
 from tests.kit.waiting import LIMIT_S, until
 from tests.kit.workers import kill_agent, resources, retiring, workers
 
 ONE_CPU = "cpus:1;mem:1024;disk:0"
-
-
-def dask_cluster(cluster, **options):
-    return MesosCluster(cluster.address, scheduler_options={"dashboard_address": ":0"}, **options)
-
-
-def names(cluster):
-    """Return the workers' names, read on the scheduler's thread, which modifies them."""
-
-    async def read():
-        return {ws.name for ws in cluster.scheduler.workers.values()}
-
-    return cluster.sync(read)
-
-
-def unrepeatable(client, name):
-    """Store a value on a worker that could not be computed again."""
-    future = client.submit(uuid.uuid4, workers=[name], allow_other_workers=True, pure=False)
-    return future, future.result(LIMIT_S)
 
 
 @pytest.mark.extended

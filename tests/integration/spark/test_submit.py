@@ -24,7 +24,7 @@ def test_spark_sql_job_is_correct_although_an_agent_is_killed(tmp_path):
             submit.until(lambda: len(started(tmp_path)) == 2)
             victim, host = min(workers(mesos, "spark").items())
             # The program itself asks for a heap of 600 MB.
-            assert resources(mesos, victim) == Resources.of(cpus=1, mem=600 + 384 + 320)
+            assert resources(mesos, victim) == Resources.of(cpus=1, mem=600 + 384 + 256 + 320)
             assert_only_loopback(submit.process.pid, *(each.process.pid for each in mesos.agents))
 
             kill_agent(mesos, host)

@@ -32,7 +32,7 @@ def main(directory):
     )
     script = directory / "job.py"
     script.write_text(PROGRAM)
-    with SparkCluster(spark, {}, options) as cluster:
+    with SparkCluster(spark, {}, options, print) as cluster:
         drivers = []
         for name, extra in APPLICATIONS.items():
             conf = [*(f"{key}={value}" for key, value in cluster.conf.items()), *extra]

@@ -1,4 +1,6 @@
 import importlib.util
+import json
+import ssl
 
 import dask
 import pytest
@@ -6,7 +8,13 @@ from distributed import Security
 
 import frameworks.dask
 from frameworks.dask import MesosCluster, settings
+from frameworks.dask.sizing import Sizing
 from mesos_py import InvalidValue, Resources
+
+
+def worker_settings(sizing=None, options=None, env=None, security=None, private=False):
+    arguments = sizing or Sizing.of(), options or {}, env or {}, security or Security()
+    return json.loads(json.dumps(settings.worker_settings(*arguments, private=private)))
 
 
 @pytest.mark.parametrize(
@@ -14,9 +22,9 @@ from mesos_py import InvalidValue, Resources
     [(1, 1024, 1, 1024), (0.5, "512", 1, 512), (2.5, "4GiB", 2, 4096), (1, "1GB", 1, 954)],
 )
 def test_worker_threads_and_memory_limit_follow_the_task_resources(cpus, mem, threads, mem_mb):
-    size = settings.worker_size(cpus, mem)
-    nanny = settings.worker_settings(size, {}, Security(), private=False)["nanny"]
-    assert size.resources == Resources.of(cpus=cpus, mem=mem_mb)
+    sizing = Sizing.of(cpus, mem)
+    nanny = worker_settings(sizing)["nanny"]
+    assert sizing.task.resources == Resources.of(cpus=cpus, mem=mem_mb)
     assert nanny == {"nthreads": threads, "memory_limit": mem_mb * 2**20}
 
 
@@ -28,7 +36,24 @@ def test_worker_threads_and_memory_limit_follow_the_task_resources(cpus, mem, th
         ({"cpus": float("nan")}, "cpus"),
         ({"mem": 4}, "mem"),
         ({"mem": "lots"}, "mem"),
-        ({"mem": None}, "mem"),
+        ({"mem": 2e9}, "mem"),
+        ({"mem": float("nan")}, "mem"),
+        ({"memory": 4096}, "memory"),
+        ({"memory": "1GB", "mem": 1024}, "memory"),
+        ({"memory": "512MiB", "cores": 4}, "memory"),
+        ({"cores": 1.5}, "cores"),
+        ({"cores": 2, "cpus": 2}, "cores"),
+        ({"cores": 2, "processes": 3}, "processes"),
+        ({"processes": 0}, "processes"),
+        ({"upload": [""]}, "upload"),
+        ({"upload_exclude": [".git"]}, "upload_exclude"),
+        ({"scheduler_options": {"idle": 1}}, "scheduler_options['idle']"),
+        ({"scheduler_options": {"security": {}}}, "scheduler_options['security']"),
+        ({"scheduler_options": {"interface": "lo"}, "host": "h"}, "scheduler_options['interface']"),
+        ({"worker_options": {"config": "a=b"}}, "worker_options['config']"),
+        ({"worker_options": {"kwargs": {}}}, "worker_options['kwargs']"),
+        ({"worker_options": {"listen_address": ":1"}}, "worker_options['listen_address']"),
+        ({"worker_options": {"scheduler_port": 1}}, "worker_options['scheduler_port']"),
         ({"n_workers": -1}, "n_workers"),
         ({"n_workers": 1.5}, "n_workers"),
         ({"n_workers": 2001}, "n_workers"),
@@ -48,8 +73,7 @@ def test_invalid_dask_arguments_are_named_before_anything_starts(arguments, fiel
 def test_only_changed_and_portable_configuration_reaches_workers():
     changes = {"array.chunk-size": "1MiB", "scheduler": "dask.distributed", "hook": object()}
     with dask.config.set(changes):
-        size = settings.worker_size(1, 1024)
-        config = settings.worker_settings(size, {}, Security(), private=False)["config"]
+        config = worker_settings()["config"]
     assert config["array"] == {"chunk-size": "1MiB"}
     assert not {"scheduler", "hook", "dataframe"} & set(config)
 
@@ -66,3 +90,36 @@ def test_missing_dask_package_raises_with_an_install_hint(monkeypatch):
     monkeypatch.setattr(importlib.util, "find_spec", lambda name: None)
     with pytest.raises(ImportError, match=r"pip install 'mesos-py\[dask\]'"):
         _ = frameworks.dask.MesosCluster
+
+
+@pytest.mark.parametrize(
+    ("arguments", "processes", "threads", "worker_mb"),
+    [
+        ({}, 1, 1, 1024),
+        ({"cpus": 4}, 1, 4, 4096),
+        ({"cores": 4, "memory": "8GiB"}, 4, 1, 2048),
+        ({"cores": 16, "memory": 2**33}, 4, 4, 2048),
+        ({"cores": 7, "memory": "2 GiB", "processes": 2}, 2, 3, 1024),
+    ],
+)
+def test_workers_divide_their_task_as_in_dask_jobqueue(arguments, processes, threads, worker_mb):
+    sizing = Sizing.of(**arguments)
+    assert worker_settings(sizing)["nanny"] == {
+        "nthreads": threads,
+        "memory_limit": worker_mb << 20,
+    }
+    assert len(set(sizing.worker_names("t"))) == processes
+    assert [sizing.tasks_for("n", n) for n in (0, 1, processes + 1)] == [0, 1, 2]
+
+
+def test_config_option_is_merged_with_the_other_worker_configuration():
+    extra = {"distributed": {"worker": {"daemon": False}}, "array.chunk-size": "1MiB"}
+    with dask.config.set({"distributed.worker.memory.spill": 0.5}):
+        config = worker_settings(options={"config": extra}, private=True)["config"]
+    assert config["array"] == {"chunk-size": "1MiB"}
+    assert config["distributed"]["worker"].keys() >= {"daemon", "memory", "http"}
+
+
+def test_workers_get_the_tls_version_bounds():
+    given = worker_settings(security=Security(tls_min_version=ssl.TLSVersion.TLSv1_3))["security"]
+    assert Security(**given).tls_min_version == ssl.TLSVersion.TLSv1_3

@@ -3,6 +3,8 @@
 import importlib.util
 import json
 import os
+import subprocess
+from contextlib import nullcontext
 
 import pytest
 from click.testing import CliRunner
@@ -23,6 +25,7 @@ def write(path, text=""):
 
 def install(directory, spark="4.1.0", java="17.0.1"):
     write(directory / f"spark/jars/spark-core_2.13-{spark}.jar")
+    write(directory / "spark/bin/load-spark-env.sh", 'set -a; . "$SPARK_HOME/conf/spark-env.sh"')
     write(directory / "java/bin/java").chmod(0o755)
     write(directory / "java/release", f'IMPLEMENTOR="x"\nJAVA_VERSION="{java}"\n')
     return {"SPARK_HOME": str(directory / "spark"), "JAVA_HOME": str(directory / "java")}
@@ -164,6 +167,7 @@ def test_spark_submit_reuses_a_shared_spark_cluster_only_on_the_same_master(run,
         ("--executor-memory", "2g", "exceeds the shared cluster's workers, which allow 1g"),
         ("--executor-cores", "3", "which allow 2"),
         ("--role", "web", "must be given to `spark up`"),
+        ("--upload", "lib", "must be given to `spark up`"),
         ("--host", "h", "must be given to `spark up`"),
         ("--deploy-mode", "cluster", "is not supported"),
         ("--master", "other:5060", "has a cluster on another --master"),
@@ -200,3 +204,50 @@ def test_spark_up_refuses_a_state_directory_with_foreign_files(run, tmp_path):
     with pytest.raises(InvalidValue, match=r"contains env\.sh"):
         run("up", "--state-dir", str(own.parent))
     assert list(own.parent.iterdir()) == [own]
+
+
+def test_spark_env_supplies_java_and_default_sizes(run, tmp_path, monkeypatch):
+    lines = [f"JAVA_HOME={tmp_path}/java", "SPARK_EXECUTOR_MEMORY=3g", "SPARK_EXECUTOR_CORES=2"]
+    lines += ["echo noise", "SPARK_MASTER_OPTS='-Dx=y -Dspark.deploy.defaultCores=8'"]
+    write(tmp_path / "spark/conf/spark-env.sh", "\n".join(lines))
+    monkeypatch.setenv("JAVA_HOME", "/none")
+    assert run("submit", "--executor-cores", "4", "x.py")[0] == {
+        "spark.executor.cores": "4",
+        "spark.executor.memory": "3g",
+        "spark.deploy.defaultCores": "8",
+    }
+
+
+def test_spark_env_that_exits_is_reported(run, tmp_path):
+    write(tmp_path / "spark/conf/spark-env.sh", "echo no licence; exit 3")
+    with pytest.raises(MesosPyError, match=r"spark-env\.sh exited with status 3: no licence"):
+        run("submit", "x.py")
+
+
+def test_command_variables_override_spark_env_and_the_rest_of_it_applies(tmp_path):
+    spark = find_installation(install(tmp_path))
+    write(spark.home / "conf/spark-env.sh", "A=site; B=site; ulimit -n 99")
+    write(spark.home / "bin/show", '#!/bin/sh\necho "$A,$B,$(ulimit -n),$1"').chmod(0o755)
+    argv = [*spark.command("show", {"A": "it's $ours"}), "a b"]
+    assert subprocess.check_output(argv, env=spark.environment) == b"it's $ours,site,99,a b\n"
+
+
+def test_submit_with_an_upload_gets_its_own_cluster(run, state, monkeypatch):
+    monkeypatch.setattr(cli, "uploaded", lambda paths, *args, **options: nullcontext([*paths]))
+    assert run("submit", "--upload", "lib", "x.py")[2]["uris"] == ["lib"]
+
+
+def test_jar_application_gets_no_memory_for_python(run):
+    assert [run("submit", name)[2]["python"] for name in ("a.jar", "a.py")] == [False, True]
+
+
+def test_shared_submit_shows_new_warnings_and_repeats_a_memory_kill(
+    run, state, monkeypatch, capsys
+):
+    shared._warn(state, "earlier")
+    monkeypatch.setattr(submit, "_run_driver", lambda *_: shared._warn(state, "out of memory") or 1)
+    assert submit.run_shared(None, {}, [], state, python=True) == 1
+    lines = capsys.readouterr().err.splitlines()
+    assert [line for line in lines if line.startswith("mesos-py")] == [
+        "mesos-py: out of memory"
+    ] * 2

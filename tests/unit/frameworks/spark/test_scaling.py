@@ -88,6 +88,13 @@ def test_spark_application_waiting_for_workers_is_not_reported_unschedulable():
         assert (decision.count, decision.unfit) == (1, {})
 
 
+@pytest.mark.parametrize(("cores_left", "count"), [(None, 3), (10, 6)])
+def test_default_cores_limit_an_application_without_its_own_limit(cores_left, count):
+    subject = Scaler(Limits(max_workers=10), 2, 1024, grow=False, default_cores=6)
+    requests = {Application("app-1", "job", 2, 1024): Request(1, None, cores_left)}
+    assert subject.decide([worker("a", busy=True)], requests, 0).count == count
+
+
 _LIMIT = st.none() | st.integers(0, 20)
 _POLLS = st.tuples(
     st.lists(st.tuples(st.booleans(), st.sampled_from("hi")), max_size=6),

@@ -20,7 +20,9 @@ def cluster_conf(conf, *, secure=False, release=(4, 3)):
     ],
 )
 def test_task_resources_cover_the_spark_executor_and_the_worker_daemon(conf, cpus, mem):
-    sizing = settings.Sizing.of({f"spark.{name}": value for name, value in conf.items()})
+    sizing = settings.Sizing.of(
+        {f"spark.{name}": value for name, value in conf.items()}, python=False
+    )
     expected = Resources.of(cpus=cpus, mem=mem + settings.DAEMON_MB)
     assert sizing.task_size(sizing.heap_mb).resources == expected
 
@@ -31,9 +33,101 @@ def test_user_spark_properties_override_the_defaults():
     assert cluster_conf({name: "false"})[name] == "false"
 
 
-def test_spark_executor_instances_is_converted_to_cores_max():
-    conf = cluster_conf({"spark.executor.instances": "3", "spark.executor.cores": "2"})
-    assert (conf["spark.cores.max"], conf["spark.dynamicAllocation.initialExecutors"]) == ("6", "3")
+def properties(text):
+    """Parse words such as `executor.cores=2`, where `da` is short for dynamicAllocation."""
+    words = text.replace("da.", "dynamicAllocation.").split()
+    return dict(f"spark.{word}".split("=") for word in words)
+
+
+def allocation(conf):
+    names = (settings.DYNAMIC.name, "spark.cores.max", "spark.default.parallelism")
+    return tuple(map(conf.get, names))
+
+
+@pytest.mark.parametrize(
+    ("given", "mem_mb"),
+    [
+        ("", 1024 + 384 + 256),
+        ("executor.cores=8", 1024 + 384 + 8 * 256),
+        ("executor.cores=8 executor.memoryOverhead=500", 1024 + 500),
+        ("executor.cores=8 executor.pyspark.memory=500", 1024 + 384 + 500),
+    ],
+)
+def test_default_overhead_has_room_for_one_python_process_per_core(given, mem_mb):
+    assert settings.Sizing.of(properties(given)).executor_mb == mem_mb
+
+
+@pytest.mark.parametrize(
+    ("given", "expected"),
+    [
+        ("", ("true", None, None)),
+        ("executor.instances=3 executor.cores=2", ("false", "6", "6")),
+        ("executor.instances=1", ("false", "1", "2")),
+        ("executor.instances=3 da.executorIdleTimeout=5s", ("true", "3", "3")),
+        ("executor.instances=3 da.enabled=true", ("true", None, None)),
+        ("executor.instances=0 da.enabled=true", ("true", None, None)),
+        ("executor.instances=2 da.maxExecutors=50", ("true", None, "50")),
+        ("executor.instances=3 da.enabled=false da.maxExecutors=2", ("false", "3", "3")),
+        ("da.maxExecutors=2147483647", ("true", None, None)),
+        ("cores.max=8 da.maxExecutors=50", ("true", "8", "8")),
+        ("cores.max=8 default.parallelism=100", ("true", "8", "100")),
+        ("deploy.defaultCores=4", ("true", None, "4")),
+    ],
+)
+def test_executor_counts_decide_dynamic_allocation_core_limit_and_parallelism(given, expected):
+    assert allocation(cluster_conf(properties(given))) == expected
+
+
+@pytest.mark.parametrize(
+    "given", ["executor.instances=0 da.enabled=false", "cores.max=1 executor.cores=2"]
+)
+def test_limit_that_allows_no_executor_is_refused(given):
+    with pytest.raises(InvalidValue) as caught:
+        cluster_conf(properties(given))
+    assert caught.value.field == next(iter(properties(given)))
+
+
+def shared_conf(up, own):
+    base = cluster_conf(properties(f"master=spark://h:1 {up}"))
+    return settings.shared_conf(base, properties(own), python=True)
+
+
+@pytest.mark.parametrize(
+    ("up", "own", "expected"),
+    [
+        ("", "executor.instances=3", ("false", "3", "3")),
+        ("executor.instances=3", "", ("false", "3", "3")),
+        ("executor.instances=3", "da.maxExecutors=9", ("true", None, "9")),
+        ("da.enabled=true cores.max=8", "executor.instances=3", ("true", "8", "8")),
+        ("", "deploy.defaultCores=4", ("true", None, None)),
+    ],
+)
+def test_shared_cluster_chooses_the_defaults_again_for_each_application(up, own, expected):
+    assert allocation(shared_conf(up, own)) == expected
+
+
+@pytest.mark.parametrize(
+    "own",
+    [
+        "executor.memoryOverhead=3g",
+        "executor.memoryOverheadFactor=2",
+        "executor.minMemoryOverhead=1g",
+        "executor.pyspark.memory=1g",
+        "memory.offHeap.size=1g memory.offHeap.enabled=true",
+    ],
+)
+def test_shared_cluster_refuses_memory_that_its_workers_lack(own):
+    with pytest.raises(InvalidValue, match="workers allow 1664 MB") as caught:
+        shared_conf("", own)
+    assert caught.value.field == next(iter(properties(own)))
+    fitting = shared_conf("executor.memory=4g", f"executor.memory=1g {own}")
+    assert fitting.items() >= properties(own).items()
+
+
+def test_ui_port_properties_do_not_override_the_daemons_command_lines():
+    conf = properties("master.ui.port=8080 worker.ui.port=8081")
+    assert not settings.daemon_conf(conf).keys() & conf.keys()
+    assert settings.ignored_properties(conf) == ["spark.worker.ui.port"]
 
 
 def test_a_secure_cluster_turns_on_authentication_and_encryption():

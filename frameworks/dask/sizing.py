@@ -1,0 +1,116 @@
+"""The size of a Dask task, and its division into worker processes."""
+
+from __future__ import annotations
+
+import math
+from dataclasses import dataclass
+from typing import Final
+
+from dask.utils import parse_bytes
+from distributed.deploy.utils import nprocesses_nthreads
+
+from frameworks.common.executor_pool import ExecutorSize
+from frameworks.common.worker_pool import MAX_WORKERS
+from mesos_py.errors import InvalidValue
+
+MB: Final = 2**20
+MEM_PER_THREAD_MB: Final = 1024
+MIN_MEM_MB: Final = 256
+# More than any machine has, and less than the minimum if it was meant as bytes.
+MAX_MEM_MB: Final = 64 * 2**20
+
+
+@dataclass(frozen=True, slots=True)
+class Sizing:
+    """The resources of one task, which dask-jobqueue calls a job, and its number of workers.
+
+    Attributes:
+        mem_field: The name by which the user knows the memory argument.
+    """
+
+    task: ExecutorSize
+    processes: int
+    mem_field: str
+
+    @classmethod
+    def of(
+        cls,
+        cpus: float | None = None,
+        mem: float | str | None = None,
+        *,
+        cores: int | None = None,
+        memory: float | str | None = None,
+        processes: int | None = None,
+    ) -> Sizing:
+        """Interpret the arguments of `MesosCluster`. Raises InvalidValue."""
+        if cores is not None and cpus is not None:
+            raise InvalidValue("cores", cores, "cannot be combined with cpus")
+        if memory is not None and mem is not None:
+            raise InvalidValue("memory", memory, "cannot be combined with mem")
+        if cores is not None:
+            cpus = cores = whole_number("cores", cores, 1)
+        elif cpus is None:
+            cpus = 1
+        elif not _is_number(cpus) or cpus < 0.01:
+            raise InvalidValue("cpus", cpus, "must be a number of at least 0.01")
+        threads = max(1, int(cpus))
+        if processes is None:
+            processes = 1 if cores is None else nprocesses_nthreads(cores)[0]
+        processes = whole_number("processes", processes, 1, threads)
+        if memory is not None:
+            field, mem_mb = "memory", _megabytes("memory", memory, "bytes", processes)
+        elif mem is not None:
+            field, mem_mb = "mem", _megabytes("mem", mem, "MB", processes)
+        else:
+            field, mem_mb = "mem" if cores is None else "memory", threads * MEM_PER_THREAD_MB
+        return cls(ExecutorSize(threads, mem_mb, 0, cpus), processes, field)
+
+    @property
+    def worker_threads(self) -> int:
+        return self.task.slots // self.processes
+
+    @property
+    def worker_bytes(self) -> int:
+        return self.task.mem_mb * MB // self.processes
+
+    @property
+    def max_workers(self) -> int:
+        return MAX_WORKERS * self.processes
+
+    def tasks_for(self, field: str, workers: float) -> int:
+        """Return the number of tasks that have at least `workers`. Raises InvalidValue."""
+        return math.ceil(whole_number(field, workers, 0, self.max_workers) / self.processes)
+
+    def worker_names(self, task: str) -> list[str]:
+        if self.processes == 1:
+            return [task]
+        return [f"{task}-{number}" for number in range(self.processes)]
+
+
+def whole_number(field: str, value: float, low: int = 0, high: int = MAX_WORKERS) -> int:
+    """Return `value` as an integer. Raises InvalidValue if it is out of range."""
+    if not _is_number(value) or value != int(value) or not low <= value <= high:
+        raise InvalidValue(field, value, f"must be a whole number from {low} to {high}")
+    return int(value)
+
+
+def _megabytes(field: str, value: float | str, unit: str, processes: int) -> int:
+    """Convert a size, or a number of `unit`, to MB. Raises InvalidValue."""
+    forms = f'a number of {unit} or a size such as "4GiB"'
+    try:
+        if isinstance(value, str) and not value.isdigit():
+            mem_mb = parse_bytes(value) / MB
+        else:
+            mem_mb = float(value) / (1 if unit == "MB" else MB)
+    except (ValueError, TypeError, OverflowError):
+        raise InvalidValue(field, value, f"must be {forms}") from None
+    if not mem_mb >= MIN_MEM_MB * processes:
+        each = f" for each of {processes} processes" if processes > 1 else ""
+        raise InvalidValue(field, value, f"must be at least {MIN_MEM_MB} MB{each}; give {forms}")
+    if mem_mb > MAX_MEM_MB:
+        raise InvalidValue(field, value, f"is more than {MAX_MEM_MB >> 20} TB; give {forms}")
+    return math.ceil(mem_mb)
+
+
+def _is_number(value: object) -> bool:
+    return isinstance(value, int | float) and not isinstance(value, bool) and math.isfinite(value)
