@@ -177,8 +177,6 @@ class AgentDaemon:
             stack.push_async_callback(server.stop, 0.2)
             health = Health(agent_pb2.DESCRIPTOR.services_by_name["AgentFiles"])
             health.add_to(server, self._guard)
-            history = HistoryService(self._history, self._logins)
-            agent_pb2_grpc.add_AgentHistoryServicer_to_server(history, server)
             stack.push_async_callback(health.stop)
             self.port = rpc.bind(server, flags.ip, flags.port, tls)
             info = pb.AgentInfo(
@@ -325,7 +323,7 @@ class AgentDaemon:
             stack, server, core, used, metrics, http, self._startup_info(), nested=nested
         )
         self._serve_stdio(server, core, files, launcher)
-        await server.start()
+        await self._start_server(server, core)
         self._started = True
         self._start_health(stack, core, launcher, link, sandboxes)
         self._start_link(stack, link, UsageCollector(core.state, used, SystemClock()))
@@ -368,6 +366,12 @@ class AgentDaemon:
         task = asyncio.create_task(work)
         task.add_done_callback(ended)
         stack.push_async_callback(_cancel_and_wait, task)
+
+    async def _start_server(self, server: grpc.aio.Server, core: AgentCore) -> None:
+        """Add the history service, and start the gRPC server."""
+        history = HistoryService(self._history, core.state, self._logins)
+        agent_pb2_grpc.add_AgentHistoryServicer_to_server(history, server)
+        await server.start()
 
     def _start_link(
         self, stack: contextlib.AsyncExitStack, link: MasterLink, usage: UsageCollector

@@ -96,7 +96,7 @@ class AgentFlags(DockerFlags, HealthFlags, SandboxFlags, HttpFlags, AgentSecurit
         check=_check_sample_interval,
         group="Resources",
         help=(
-            "Interval between measurements of the containers' total CPU and memory use, which "
+            "Interval between measurements of the containers' CPU and memory use, which "
             "the web console shows; 0 turns them off"
         ),
     )

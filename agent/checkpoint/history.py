@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import time
+from collections.abc import Iterable
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -22,11 +23,15 @@ from mesos_py.base.history_file import (
 from mesos_py.errors import Unavailable
 from mesos_py.v1 import history_pb2
 
-FORMAT: Final = 1
+FORMAT: Final = 2
+_INDEX: Final = "CREATE INDEX by_launch ON records (launched) WHERE launched IS NOT NULL"
 SCHEMA: Final = Schema(
     0x6D706861,  # "mpha"
     FORMAT,
-    "CREATE TABLE records (sequence INTEGER PRIMARY KEY AUTOINCREMENT, ended REAL, record BLOB)",
+    f"""CREATE TABLE records (
+        sequence INTEGER PRIMARY KEY AUTOINCREMENT, ended REAL, record BLOB, launched REAL
+    ); {_INDEX}""",
+    upgrades=(f"ALTER TABLE records ADD COLUMN launched REAL; {_INDEX}",),
 )
 FLUSH_S: Final = 0.5
 MAX_PENDING: Final = 10_000
@@ -41,7 +46,7 @@ class AgentHistory:
         self._file = HistoryFile(work_dir, SCHEMA)
         self.existed = self._file.path.exists()
         self._max_bytes = max_bytes
-        self._pending: list[tuple[float, bytes]] = []
+        self._pending: list[tuple[float, float, bytes]] = []
         # The end time of the last record that did not fit in the queue.
         self._dropped_s = 0.0
         # Whether tasks may have ended before a file that is created now.
@@ -65,7 +70,8 @@ class AgentHistory:
 
     def add(self, record: history_pb2.Record) -> None:
         if len(self._pending) < MAX_PENDING:
-            self._pending.append((record.task.ended_time, record.SerializeToString()))
+            task = record.task
+            self._pending.append((task.launched_time, task.ended_time, record.SerializeToString()))
         else:
             self._dropped_s = record.task.ended_time
         self._due.set()
@@ -80,6 +86,16 @@ class AgentHistory:
                 raise Unavailable("the agent's history cannot be written")
             page.more = True
         return page
+
+    async def details(self, launch: history_pb2.Launch) -> history_pb2.TaskDetails | None:
+        """Return the details of an ended task, if it has a record. Raises Unavailable."""
+        queued = (data for at_s, _, data in self._pending if at_s == launch.launched_time)
+
+        def stored(db: Db) -> history_pb2.TaskDetails | None:
+            sql = "SELECT record FROM records WHERE launched = ?"
+            return _details(launch, (row[0] for row in db.execute(sql, (launch.launched_time,))))
+
+        return _details(launch, queued) or await self._file.read(stored)
 
     async def _run(self) -> None:
         while await self._due.wait():
@@ -100,12 +116,12 @@ class AgentHistory:
                 return True
         return False
 
-    def _append(self, rows: list[tuple[float, bytes]], dropped_s: float, db: Db) -> None:
+    def _append(self, rows: list[tuple[float, float, bytes]], dropped_s: float, db: Db) -> None:
         if not get_meta(db, "created"):
             set_meta(db, "created", time.time())
             if self._has_past:
                 _mark_lost(db, 0, time.time())
-        insert(db, "INSERT INTO records (ended, record) VALUES {}", rows)
+        insert(db, "INSERT INTO records (launched, ended, record) VALUES {}", rows)
         if dropped_s:
             _mark_lost(db, _last_sequence(db) + 1, dropped_s)
         while used_bytes(db) > self._max_bytes:
@@ -117,6 +133,14 @@ class AgentHistory:
                 break
             db.execute("DELETE FROM records WHERE sequence <= ?", (last,))
             _mark_lost(db, last, ended_s)
+
+
+def _details(launch: history_pb2.Launch, rows: Iterable[bytes]) -> history_pb2.TaskDetails | None:
+    for record in map(history_pb2.Record.FromString, rows):
+        key = record.task.framework_id.value, record.task.task_id.value
+        if key == (launch.framework_id, launch.task_id) and record.HasField("details"):
+            return record.details
+    return None
 
 
 def _last_sequence(db: Db) -> int:
@@ -136,9 +160,12 @@ def _page(query: history_pb2.AgentQuery, db: Db) -> history_pb2.AgentPage:
         "SELECT sequence, record FROM records WHERE sequence > ? AND ended >= ? ORDER BY 1 LIMIT ?",
         (after, query.since, PAGE_RECORDS),
     ).fetchall()
+    records = [history_pb2.Record.FromString(data) for _, data in rows]
+    for each in records:
+        each.ClearField("details")
     more = len(rows) == PAGE_RECORDS
     return history_pb2.AgentPage(
-        records=[history_pb2.Record.FromString(data) for _, data in rows],
+        records=records,
         next=history_pb2.Cursor(file_id=file_id, sequence=rows[-1][0] if more else last),
         more=more,
         lost_until=get_meta(db, "lost_until") if after < get_meta(db, "lost_sequence") else 0,

@@ -9,8 +9,9 @@ from typing import Any, Final, TypeAlias
 from agent.core import operator_views
 from agent.core.operator_views import Container
 from agent.core.state.agent_state import AgentState
+from agent.core.state.usage_series import UsageSeries
 from agent.usage import processes
-from agent.usage.statistics import add_soft_limits, statistics
+from agent.usage.statistics import add_soft_limits, cpu_and_memory, statistics
 from mesos_py.base.clock import Clock
 from mesos_py.telemetry import logs
 
@@ -44,6 +45,18 @@ class UsageCollector:
             self._running = asyncio.create_task(self._collect())
             self._running.add_done_callback(self._done)
         return await asyncio.shield(self._running)
+
+    async def sample(self) -> list[Container]:
+        """Collect the usage, and add it to each container's series."""
+        found = await self.collect()
+        now_s = self._clock.now().monotonic_s
+        for each in found:
+            executor = self._state.containers.get(each.container_id.value)
+            cpu_s, mem_bytes = cpu_and_memory(each.resource_statistics)
+            if executor is not None and (cpu_s or mem_bytes):
+                executor.usage = executor.usage or UsageSeries()
+                executor.usage.add(now_s, cpu_s, mem_bytes / 2**20)
+        return found
 
     async def close(self) -> None:
         pending: list[asyncio.Task[Any]] = list(self._pending.values())

@@ -109,6 +109,12 @@ def as_mesos(given: pb.ResourceStatistics) -> pb.ResourceStatistics:
     return message
 
 
+def cpu_and_memory(used: pb.ResourceStatistics) -> tuple[float, int]:
+    """Return the CPU seconds so far, and the bytes of memory in use."""
+    cpu_s = used.cpus_user_time_secs + used.cpus_system_time_secs
+    return cpu_s, used.mem_rss_bytes or used.mem_total_bytes
+
+
 def values_of(message: pb.ResourceStatistics) -> Iterator[tuple[str, float]]:
     """Yield (name, value) for each statistic that is set in the message."""
     for name, known in STATISTICS.items():

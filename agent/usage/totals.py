@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable
 
 from agent.core.operator_views import Container
 from agent.usage.collector import UsageCollector
+from agent.usage.statistics import cpu_and_memory
 from mesos_py.telemetry import logs
 from mesos_py.v1.agent_pb2 import Call
 
@@ -24,10 +25,10 @@ class Totals:
         """Record a sample, and return the usage since the previous one, if there was one."""
         cpu_s, mem_bytes = {}, 0
         for each in containers:
-            used, container_id = each.resource_statistics, each.container_id.value
-            measured_s = used.cpus_user_time_secs + used.cpus_system_time_secs
+            container_id = each.container_id.value
+            measured_s, used_bytes = cpu_and_memory(each.resource_statistics)
             cpu_s[container_id] = measured_s or self._cpu_s.get(container_id, 0.0)
-            mem_bytes += used.mem_rss_bytes or used.mem_total_bytes
+            mem_bytes += used_bytes
         growth_s = sum(max(0.0, each - self._cpu_s.get(key, 0.0)) for key, each in cpu_s.items())
         before_s, self._sampled_s, self._cpu_s = self._sampled_s, now_s, cpu_s
         if before_s is None or now_s <= before_s:
@@ -43,7 +44,7 @@ async def report_totals(
     try:
         while True:
             try:
-                report(totals.add(await collector.collect(), loop.time()))
+                report(totals.add(await collector.sample(), loop.time()))
             except Exception:
                 log.exception("measuring the total usage failed")
                 report(None)

@@ -25,31 +25,39 @@ _sym_db = _symbol_database.Default()
 from mesos_py.v1 import types_pb2 as mesos__py_dot_v1_dot_types__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x19mesos_py/v1/history.proto\x12\x13mesos_py.v1.history\x1a\x17mesos_py/v1/types.proto\"~\n\x06Record\x12\x1f\n\x04task\x18\x01 \x01(\x0b\x32\x11.mesos_py.v1.Task\x12\x16\n\x0e\x66ramework_name\x18\x02 \x01(\t\x12\x16\n\x0e\x66ramework_user\x18\x03 \x01(\t\x12\x10\n\x08\x65xecutor\x18\x04 \x01(\x08\x12\x11\n\testimated\x18\x05 \x01(\x08\"\'\n\x08\x43overage\x12\x0c\n\x04gaps\x18\x01 \x03(\t\x12\r\n\x05notes\x18\x02 \x03(\t\"\xf7\x01\n\tTaskQuery\x12\r\n\x05since\x18\x01 \x01(\x01\x12\x0f\n\x07task_id\x18\x02 \x01(\t\x12\x0e\n\x06search\x18\x03 \x01(\t\x12\x14\n\x0c\x66ramework_id\x18\x04 \x01(\t\x12\x11\n\tframework\x18\x05 \x01(\t\x12\x10\n\x08\x61gent_id\x18\x06 \x01(\t\x12&\n\x06states\x18\x07 \x03(\x0e\x32\x16.mesos_py.v1.TaskState\x12\x0c\n\x04role\x18\x08 \x01(\t\x12\x1a\n\rlaunched_time\x18\t \x01(\x01H\x00\x88\x01\x01\x12\r\n\x05limit\x18\n \x01(\r\x12\x0c\n\x04page\x18\x0b \x01(\tB\x10\n\x0e_launched_time\"y\n\x05Tasks\x12,\n\x07records\x18\x01 \x03(\x0b\x32\x1b.mesos_py.v1.history.Record\x12\x11\n\tnext_page\x18\x02 \x01(\t\x12/\n\x08\x63overage\x18\x03 \x01(\x0b\x32\x1d.mesos_py.v1.history.Coverage\"E\n\nUsageQuery\x12\n\n\x02\x62y\x18\x01 \x01(\t\x12\r\n\x05since\x18\x02 \x01(\x01\x12\x12\n\x05until\x18\x03 \x01(\x01H\x00\x88\x01\x01\x42\x08\n\x06_until\"\xe4\x01\n\x05Usage\x12,\n\x04rows\x18\x01 \x03(\x0b\x32\x1e.mesos_py.v1.history.Usage.Row\x12\r\n\x05since\x18\x02 \x01(\x01\x12\r\n\x05until\x18\x03 \x01(\x01\x12/\n\x08\x63overage\x18\x04 \x01(\x0b\x32\x1d.mesos_py.v1.history.Coverage\x1a^\n\x03Row\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\r\n\x05tasks\x18\x02 \x01(\x04\x12\x11\n\tcpu_hours\x18\x03 \x01(\x01\x12\x14\n\x0cmem_gb_hours\x18\x04 \x01(\x01\x12\x11\n\tgpu_hours\x18\x05 \x01(\x01\"+\n\x06\x43ursor\x12\x0f\n\x07\x66ile_id\x18\x01 \x01(\t\x12\x10\n\x08sequence\x18\x02 \x01(\x03\"G\n\nAgentQuery\x12*\n\x05\x61\x66ter\x18\x01 \x01(\x0b\x32\x1b.mesos_py.v1.history.Cursor\x12\r\n\x05since\x18\x02 \x01(\x01\"\x86\x01\n\tAgentPage\x12,\n\x07records\x18\x01 \x03(\x0b\x32\x1b.mesos_py.v1.history.Record\x12)\n\x04next\x18\x02 \x01(\x0b\x32\x1b.mesos_py.v1.history.Cursor\x12\x0c\n\x04more\x18\x03 \x01(\x08\x12\x12\n\nlost_until\x18\x04 \x01(\x01\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x19mesos_py/v1/history.proto\x12\x13mesos_py.v1.history\x1a\x17mesos_py/v1/types.proto\"\xb1\x01\n\x06Record\x12\x1f\n\x04task\x18\x01 \x01(\x0b\x32\x11.mesos_py.v1.Task\x12\x16\n\x0e\x66ramework_name\x18\x02 \x01(\t\x12\x16\n\x0e\x66ramework_user\x18\x03 \x01(\t\x12\x10\n\x08\x65xecutor\x18\x04 \x01(\x08\x12\x11\n\testimated\x18\x05 \x01(\x08\x12\x31\n\x07\x64\x65tails\x18\x06 \x01(\x0b\x32 .mesos_py.v1.history.TaskDetails\"\x88\x02\n\x0bTaskDetails\x12\x39\n\x07\x63ommand\x18\x01 \x01(\x0b\x32(.mesos_py.v1.history.TaskDetails.Command\x12\x35\n\x05usage\x18\x02 \x01(\x0b\x32&.mesos_py.v1.history.TaskDetails.Usage\x1aO\n\x07\x43ommand\x12\r\n\x05words\x18\x01 \x03(\t\x12\r\n\x05shell\x18\x02 \x01(\x08\x12\x11\n\ttruncated\x18\x03 \x01(\x08\x12\x13\n\x0bof_executor\x18\x04 \x01(\x08\x1a\x36\n\x05Usage\x12\x0f\n\x07seconds\x18\x01 \x03(\x02\x12\x0c\n\x04\x63pus\x18\x02 \x03(\x02\x12\x0e\n\x06mem_mb\x18\x03 \x03(\x02\"\'\n\x08\x43overage\x12\x0c\n\x04gaps\x18\x01 \x03(\t\x12\r\n\x05notes\x18\x02 \x03(\t\"\xf7\x01\n\tTaskQuery\x12\r\n\x05since\x18\x01 \x01(\x01\x12\x0f\n\x07task_id\x18\x02 \x01(\t\x12\x0e\n\x06search\x18\x03 \x01(\t\x12\x14\n\x0c\x66ramework_id\x18\x04 \x01(\t\x12\x11\n\tframework\x18\x05 \x01(\t\x12\x10\n\x08\x61gent_id\x18\x06 \x01(\t\x12&\n\x06states\x18\x07 \x03(\x0e\x32\x16.mesos_py.v1.TaskState\x12\x0c\n\x04role\x18\x08 \x01(\t\x12\x1a\n\rlaunched_time\x18\t \x01(\x01H\x00\x88\x01\x01\x12\r\n\x05limit\x18\n \x01(\r\x12\x0c\n\x04page\x18\x0b \x01(\tB\x10\n\x0e_launched_time\"y\n\x05Tasks\x12,\n\x07records\x18\x01 \x03(\x0b\x32\x1b.mesos_py.v1.history.Record\x12\x11\n\tnext_page\x18\x02 \x01(\t\x12/\n\x08\x63overage\x18\x03 \x01(\x0b\x32\x1d.mesos_py.v1.history.Coverage\"E\n\nUsageQuery\x12\n\n\x02\x62y\x18\x01 \x01(\t\x12\r\n\x05since\x18\x02 \x01(\x01\x12\x12\n\x05until\x18\x03 \x01(\x01H\x00\x88\x01\x01\x42\x08\n\x06_until\"\xe4\x01\n\x05Usage\x12,\n\x04rows\x18\x01 \x03(\x0b\x32\x1e.mesos_py.v1.history.Usage.Row\x12\r\n\x05since\x18\x02 \x01(\x01\x12\r\n\x05until\x18\x03 \x01(\x01\x12/\n\x08\x63overage\x18\x04 \x01(\x0b\x32\x1d.mesos_py.v1.history.Coverage\x1a^\n\x03Row\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\r\n\x05tasks\x18\x02 \x01(\x04\x12\x11\n\tcpu_hours\x18\x03 \x01(\x01\x12\x14\n\x0cmem_gb_hours\x18\x04 \x01(\x01\x12\x11\n\tgpu_hours\x18\x05 \x01(\x01\"+\n\x06\x43ursor\x12\x0f\n\x07\x66ile_id\x18\x01 \x01(\t\x12\x10\n\x08sequence\x18\x02 \x01(\x03\"F\n\x06Launch\x12\x14\n\x0c\x66ramework_id\x18\x01 \x01(\t\x12\x0f\n\x07task_id\x18\x02 \x01(\t\x12\x15\n\rlaunched_time\x18\x03 \x01(\x01\"x\n\nAgentQuery\x12*\n\x05\x61\x66ter\x18\x01 \x01(\x0b\x32\x1b.mesos_py.v1.history.Cursor\x12\r\n\x05since\x18\x02 \x01(\x01\x12/\n\ndetails_of\x18\x03 \x01(\x0b\x32\x1b.mesos_py.v1.history.Launch\"\xb9\x01\n\tAgentPage\x12,\n\x07records\x18\x01 \x03(\x0b\x32\x1b.mesos_py.v1.history.Record\x12)\n\x04next\x18\x02 \x01(\x0b\x32\x1b.mesos_py.v1.history.Cursor\x12\x0c\n\x04more\x18\x03 \x01(\x08\x12\x12\n\nlost_until\x18\x04 \x01(\x01\x12\x31\n\x07\x64\x65tails\x18\x05 \x01(\x0b\x32 .mesos_py.v1.history.TaskDetailsb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'mesos_py.v1.history_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_RECORD']._serialized_start=75
-  _globals['_RECORD']._serialized_end=201
-  _globals['_COVERAGE']._serialized_start=203
-  _globals['_COVERAGE']._serialized_end=242
-  _globals['_TASKQUERY']._serialized_start=245
-  _globals['_TASKQUERY']._serialized_end=492
-  _globals['_TASKS']._serialized_start=494
-  _globals['_TASKS']._serialized_end=615
-  _globals['_USAGEQUERY']._serialized_start=617
-  _globals['_USAGEQUERY']._serialized_end=686
-  _globals['_USAGE']._serialized_start=689
-  _globals['_USAGE']._serialized_end=917
-  _globals['_USAGE_ROW']._serialized_start=823
-  _globals['_USAGE_ROW']._serialized_end=917
-  _globals['_CURSOR']._serialized_start=919
-  _globals['_CURSOR']._serialized_end=962
-  _globals['_AGENTQUERY']._serialized_start=964
-  _globals['_AGENTQUERY']._serialized_end=1035
-  _globals['_AGENTPAGE']._serialized_start=1038
-  _globals['_AGENTPAGE']._serialized_end=1172
+  _globals['_RECORD']._serialized_start=76
+  _globals['_RECORD']._serialized_end=253
+  _globals['_TASKDETAILS']._serialized_start=256
+  _globals['_TASKDETAILS']._serialized_end=520
+  _globals['_TASKDETAILS_COMMAND']._serialized_start=385
+  _globals['_TASKDETAILS_COMMAND']._serialized_end=464
+  _globals['_TASKDETAILS_USAGE']._serialized_start=466
+  _globals['_TASKDETAILS_USAGE']._serialized_end=520
+  _globals['_COVERAGE']._serialized_start=522
+  _globals['_COVERAGE']._serialized_end=561
+  _globals['_TASKQUERY']._serialized_start=564
+  _globals['_TASKQUERY']._serialized_end=811
+  _globals['_TASKS']._serialized_start=813
+  _globals['_TASKS']._serialized_end=934
+  _globals['_USAGEQUERY']._serialized_start=936
+  _globals['_USAGEQUERY']._serialized_end=1005
+  _globals['_USAGE']._serialized_start=1008
+  _globals['_USAGE']._serialized_end=1236
+  _globals['_USAGE_ROW']._serialized_start=1142
+  _globals['_USAGE_ROW']._serialized_end=1236
+  _globals['_CURSOR']._serialized_start=1238
+  _globals['_CURSOR']._serialized_end=1281
+  _globals['_LAUNCH']._serialized_start=1283
+  _globals['_LAUNCH']._serialized_end=1353
+  _globals['_AGENTQUERY']._serialized_start=1355
+  _globals['_AGENTQUERY']._serialized_end=1475
+  _globals['_AGENTPAGE']._serialized_start=1478
+  _globals['_AGENTPAGE']._serialized_end=1663
 # @@protoc_insertion_point(module_scope)

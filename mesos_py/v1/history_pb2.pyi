@@ -32,6 +32,7 @@ class Record(_message.Message):
     FRAMEWORK_USER_FIELD_NUMBER: _builtins.int
     EXECUTOR_FIELD_NUMBER: _builtins.int
     ESTIMATED_FIELD_NUMBER: _builtins.int
+    DETAILS_FIELD_NUMBER: _builtins.int
     framework_name: _builtins.str
     """The framework's name, and its user at the launch."""
     framework_user: _builtins.str
@@ -45,6 +46,10 @@ class Record(_message.Message):
         the last status and at most one earlier one.
         """
 
+    @_builtins.property
+    def details(self) -> Global___TaskDetails:
+        """Only in an agent's file. Masters do not copy it."""
+
     def __init__(
         self,
         *,
@@ -53,14 +58,105 @@ class Record(_message.Message):
         framework_user: _builtins.str = ...,
         executor: _builtins.bool = ...,
         estimated: _builtins.bool = ...,
+        details: Global___TaskDetails | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["task", b"task"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["details", b"details", "task", b"task"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["estimated", b"estimated", "executor", b"executor", "framework_name", b"framework_name", "framework_user", b"framework_user", "task", b"task"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["details", b"details", "estimated", b"estimated", "executor", b"executor", "framework_name", b"framework_name", "framework_user", b"framework_user", "task", b"task"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___Record: _TypeAlias = Record  # noqa: Y015
+
+@_typing.final
+class TaskDetails(_message.Message):
+    """What only its agent knows of a task."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class Command(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        WORDS_FIELD_NUMBER: _builtins.int
+        SHELL_FIELD_NUMBER: _builtins.int
+        TRUNCATED_FIELD_NUMBER: _builtins.int
+        OF_EXECUTOR_FIELD_NUMBER: _builtins.int
+        shell: _builtins.bool
+        truncated: _builtins.bool
+        of_executor: _builtins.bool
+        """Whether it is the command of the task's custom executor."""
+        @_builtins.property
+        def words(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+            """`CommandInfo.value` and, without `shell`, the arguments. Secret values are masked."""
+
+        def __init__(
+            self,
+            *,
+            words: _abc.Iterable[_builtins.str] | None = ...,
+            shell: _builtins.bool = ...,
+            truncated: _builtins.bool = ...,
+            of_executor: _builtins.bool = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["of_executor", b"of_executor", "shell", b"shell", "truncated", b"truncated", "words", b"words"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    @_typing.final
+    class Usage(_message.Message):
+        """The usage of the task's container, with one entry per interval in each list."""
+
+        DESCRIPTOR: _descriptor.Descriptor
+
+        SECONDS_FIELD_NUMBER: _builtins.int
+        CPUS_FIELD_NUMBER: _builtins.int
+        MEM_MB_FIELD_NUMBER: _builtins.int
+        @_builtins.property
+        def seconds(self) -> _containers.RepeatedScalarFieldContainer[_builtins.float]:
+            """The end of the interval, counted from the task's launch."""
+
+        @_builtins.property
+        def cpus(self) -> _containers.RepeatedScalarFieldContainer[_builtins.float]:
+            """The mean."""
+
+        @_builtins.property
+        def mem_mb(self) -> _containers.RepeatedScalarFieldContainer[_builtins.float]:
+            """The highest sample."""
+
+        def __init__(
+            self,
+            *,
+            seconds: _abc.Iterable[_builtins.float] | None = ...,
+            cpus: _abc.Iterable[_builtins.float] | None = ...,
+            mem_mb: _abc.Iterable[_builtins.float] | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["cpus", b"cpus", "mem_mb", b"mem_mb", "seconds", b"seconds"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    COMMAND_FIELD_NUMBER: _builtins.int
+    USAGE_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def command(self) -> Global___TaskDetails.Command: ...
+    @_builtins.property
+    def usage(self) -> Global___TaskDetails.Usage: ...
+    def __init__(
+        self,
+        *,
+        command: Global___TaskDetails.Command | None = ...,
+        usage: Global___TaskDetails.Usage | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["command", b"command", "usage", b"usage"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["command", b"command", "usage", b"usage"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___TaskDetails: _TypeAlias = TaskDetails  # noqa: Y015
 
 @_typing.final
 class Coverage(_message.Message):
@@ -298,24 +394,55 @@ class Cursor(_message.Message):
 Global___Cursor: _TypeAlias = Cursor  # noqa: Y015
 
 @_typing.final
+class Launch(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    FRAMEWORK_ID_FIELD_NUMBER: _builtins.int
+    TASK_ID_FIELD_NUMBER: _builtins.int
+    LAUNCHED_TIME_FIELD_NUMBER: _builtins.int
+    framework_id: _builtins.str
+    task_id: _builtins.str
+    launched_time: _builtins.float
+    def __init__(
+        self,
+        *,
+        framework_id: _builtins.str = ...,
+        task_id: _builtins.str = ...,
+        launched_time: _builtins.float = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["framework_id", b"framework_id", "launched_time", b"launched_time", "task_id", b"task_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Launch: _TypeAlias = Launch  # noqa: Y015
+
+@_typing.final
 class AgentQuery(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     AFTER_FIELD_NUMBER: _builtins.int
     SINCE_FIELD_NUMBER: _builtins.int
+    DETAILS_OF_FIELD_NUMBER: _builtins.int
     since: _builtins.float
     """Skip records that ended earlier."""
     @_builtins.property
     def after(self) -> Global___Cursor: ...
+    @_builtins.property
+    def details_of(self) -> Global___Launch:
+        """If set, return only the details of this active or ended task."""
+
     def __init__(
         self,
         *,
         after: Global___Cursor | None = ...,
         since: _builtins.float = ...,
+        details_of: Global___Launch | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["after", b"after"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "details_of", b"details_of"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "since", b"since"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "details_of", b"details_of", "since", b"since"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -329,6 +456,7 @@ class AgentPage(_message.Message):
     NEXT_FIELD_NUMBER: _builtins.int
     MORE_FIELD_NUMBER: _builtins.int
     LOST_UNTIL_FIELD_NUMBER: _builtins.int
+    DETAILS_FIELD_NUMBER: _builtins.int
     more: _builtins.bool
     lost_until: _builtins.float
     """If not 0, records after the cursor that ended up to this time were pruned or lost."""
@@ -336,6 +464,10 @@ class AgentPage(_message.Message):
     def records(self) -> _containers.RepeatedCompositeFieldContainer[Global___Record]: ...
     @_builtins.property
     def next(self) -> Global___Cursor: ...
+    @_builtins.property
+    def details(self) -> Global___TaskDetails:
+        """Unset if the agent has none for `details_of`."""
+
     def __init__(
         self,
         *,
@@ -343,10 +475,11 @@ class AgentPage(_message.Message):
         next: Global___Cursor | None = ...,
         more: _builtins.bool = ...,
         lost_until: _builtins.float = ...,
+        details: Global___TaskDetails | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["next", b"next"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["details", b"details", "next", b"next"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["lost_until", b"lost_until", "more", b"more", "next", b"next", "records", b"records"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["details", b"details", "lost_until", b"lost_until", "more", b"more", "next", b"next", "records", b"records"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Protocol
 
 from agent.core.state.records import Executor, Task, task_message
+from agent.core.state.task_details import fill_details
 from mesos_py.base.clock import Now
 from mesos_py.model.history_records import MAX_TEXT_CHARS, kept_statuses, trim
 from mesos_py.security.authorization.launches import effective_user
@@ -32,7 +33,9 @@ def task_record(task: Task, agent_id: str, now: Now) -> history_pb2.Record:
     del message.statuses[:]
     message.statuses.extend(kept_statuses(task.statuses))
     trim(message)
-    return _record(message, task.executor, task.launched, now)
+    record = _record(message, task.executor, task.launched, now)
+    fill_details(record.details, task)
+    return record
 
 
 def executor_record(executor: Executor, agent_id: str, now: Now) -> history_pb2.Record | None:

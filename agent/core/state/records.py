@@ -10,6 +10,7 @@ from typing import Final, NamedTuple, TypeAlias
 
 from agent.core.state.check_state import Check, fill
 from agent.core.state.effects import ExecutorKey, TaskKey
+from agent.core.state.usage_series import UsageSeries
 from mesos_py.base.clock import Now
 from mesos_py.model.task_output import FOLLOWED_LABEL
 from mesos_py.model.task_states import is_terminal
@@ -251,6 +252,8 @@ class Executor:
     role: str = ""
     # Whether the host has rebooted since, which invalidates monotonic times.
     predates_boot: bool = False
+    # None until the first sample. It is not checkpointed.
+    usage: UsageSeries | None = None
 
     def fill(
         self, status: pb.ContainerStatus, task: pb.TaskInfo, agent_ip: str, *, networks: bool

@@ -9,10 +9,14 @@ import pytest
 from agent.checkpoint import history
 from mesos_py.base import history_file
 from mesos_py.errors import Unavailable
-from mesos_py.v1.history_pb2 import AgentQuery, Record
+from mesos_py.v1.history_pb2 import AgentQuery, Launch, Record, TaskDetails
 from mesos_py.v1.types_pb2 import Task
 
 pytestmark = pytest.mark.long
+
+DETAILS = TaskDetails(command={"words": ["true"]})
+DETAILED = Record(task=Task(task_id={"value": "t"}, launched_time=7, ended_time=8), details=DETAILS)
+LAUNCH = Launch(task_id="t", launched_time=7)
 
 
 @asynccontextmanager
@@ -68,8 +72,20 @@ async def test_full_disk_fails_reads_and_later_reports_dropped_records(tmp_path,
     assert (ends(page), page.lost_until) == ([1], 2)
 
 
-async def test_format_1_fixture_opens(tmp_path):
+async def test_details_are_found_by_launch_and_not_copied_to_masters(tmp_path):
+    async with opened(tmp_path) as log:
+        log.add(DETAILED)
+        assert await log.details(LAUNCH) == DETAILS
+        assert (await log.read(AgentQuery())).records == [Record(task=DETAILED.task)]
+        assert await log.details(LAUNCH) == DETAILS
+        assert await log.details(Launch(task_id="t", launched_time=6)) is None
+        assert await log.details(Launch(task_id="t", framework_id="f", launched_time=7)) is None
+
+
+async def test_format_1_fixture_is_upgraded_in_place(tmp_path):
     fixture = Path(__file__).parents[3] / "fixtures" / "agent-history-format-1.sqlite"
     shutil.copy(fixture, tmp_path / "history.sqlite")
     async with opened(tmp_path) as log:
-        assert ends(await log.read(AgentQuery())) == [1, 2, 3]
+        log.add(DETAILED)
+        assert ends(await log.read(AgentQuery())) == [1, 2, 3, 8]
+        assert await log.details(LAUNCH) == DETAILS

@@ -81,7 +81,7 @@ class Collector:
         self.exhausted = asyncio.Event()
         self.closed = False
 
-    async def collect(self):
+    async def sample(self):
         if not self.results:
             self.exhausted.set()
             await asyncio.Event().wait()

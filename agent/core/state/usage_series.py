@@ -1,0 +1,51 @@
+"""A container's CPU and memory use over its whole life, in bounded memory."""
+
+from __future__ import annotations
+
+from array import array
+from bisect import bisect_right
+from typing import Final
+
+from mesos_py.v1 import history_pb2
+
+MAX_POINTS: Final = 240
+# CPU time is counted in ticks, so a rate over a shorter time would be mostly noise.
+_MIN_INTERVAL_S: Final = 0.1
+
+
+class UsageSeries:
+    """Samples that merge in pairs when there are too many, keeping CPU time and memory peaks."""
+
+    def __init__(self) -> None:
+        # For each point: its monotonic end, the CPU time up to then, and its highest memory sample.
+        self._ends_s = array("d")
+        self._cpu_s = array("d")
+        self._mem_mb = array("f")
+        self._counter_s = 0.0
+        self._samples = 0
+        self._samples_per_point = 1
+
+    def add(self, now_s: float, counter_s: float, mem_mb: float) -> None:
+        """Record a sample. `counter_s` is the CPU time, which can fall when a process exits."""
+        cpu_s = (self._cpu_s[-1] if self._cpu_s else 0.0) + max(0.0, counter_s - self._counter_s)
+        self._counter_s = counter_s
+        if self._samples % self._samples_per_point:
+            del self._ends_s[-1], self._cpu_s[-1]
+            mem_mb = max(mem_mb, self._mem_mb.pop())
+        elif len(self._ends_s) == MAX_POINTS:
+            del self._ends_s[::2], self._cpu_s[::2]
+            self._mem_mb = array("f", map(max, self._mem_mb[::2], self._mem_mb[1::2]))
+            self._samples_per_point *= 2
+        self._samples += 1
+        self._ends_s.append(now_s)
+        self._cpu_s.append(cpu_s)
+        self._mem_mb.append(mem_mb)
+
+    def fill(self, usage: history_pb2.TaskDetails.Usage, created_s: float, since_s: float) -> None:
+        """Add the points after `since_s`, for a container that was created at `created_s`."""
+        for n in range(bisect_right(self._ends_s, since_s), len(self._ends_s)):
+            start_s, before_s = (self._ends_s[n - 1], self._cpu_s[n - 1]) if n else (created_s, 0)
+            interval_s = max(_MIN_INTERVAL_S, self._ends_s[n] - start_s)
+            usage.seconds.append(self._ends_s[n] - since_s)
+            usage.cpus.append((self._cpu_s[n] - before_s) / interval_s)
+            usage.mem_mb.append(self._mem_mb[n])
