@@ -44,6 +44,12 @@ class MasterFlags(UploadFlags, TransactionFlags, AllocationFlags, MasterSecurity
         group="HTTP API",
         help="Port for the Mesos v1 HTTP API; 0 picks a free port",
     )
+    cluster: str | None = flag(
+        None,
+        kind=config.text,
+        group="HTTP API",
+        help="Name of the cluster, which the web console shows",
+    )
     http_port_file: Path | None = flag(
         None,
         kind=config.path,

@@ -15,6 +15,7 @@ from mesos_py.http.error_responses import HttpRefusal
 _TYPES: Final = {
     "index.html": "text/html; charset=utf-8",
     "app.js": "text/javascript; charset=utf-8",
+    "terminal.js": "text/javascript; charset=utf-8",
     "app.css": "text/css; charset=utf-8",
     "icon.svg": "image/svg+xml",
     "licenses.txt": "text/plain; charset=utf-8",

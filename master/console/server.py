@@ -18,19 +18,31 @@ from master.api.http.operator import BodyReader, read_call
 from master.api.operator.service import OperatorService, authorize, spec_of
 from master.api.operator.visibility import Visibility
 from master.api.server import LeaderState
-from master.console import assets, history
+from master.console import assets, history, revisions
 from master.console.cache import Cache, Pacer
-from master.console.pages import activity, agents, explanations, frameworks, roles, sandbox, tasks
+from master.console.downloads import Downloads
+from master.console.pages import (
+    activity,
+    agents,
+    explanations,
+    frameworks,
+    reservations,
+    roles,
+    sandbox,
+    task_details,
+    tasks,
+)
 from master.console.paging import Json, Query
 from master.core.roles import plans
 from master.plans.reports import as_dict
 from mesos_py.base.address import Address
 from mesos_py.config.textfiles import decode_text, parse_json
-from mesos_py.errors import InvalidValue, MesosPyError, shown
+from mesos_py.errors import Conflict, InvalidValue, MesosPyError, shown
 from mesos_py.http import access
 from mesos_py.http.error_responses import HttpRefusal, not_allowed
 from mesos_py.http.media import Media
-from mesos_py.http.server import Routes, as_json
+from mesos_py.http.server import Routes, as_json, refusal
+from mesos_py.security.guard import Guard
 from mesos_py.telemetry import logs
 from mesos_py.v1 import operator_pb2 as op
 from mesos_py.version import VERSION
@@ -39,7 +51,8 @@ log = logs.get("master.console")
 
 # Set on a 503 response if another master leads.
 LEADER_HEADER: Final = "X-Mesos-Leader"
-_HEADERS: Final = {**assets.HEADERS, "Cache-Control": "no-store"}
+# The last header tells the master's responses from those of a proxy.
+_HEADERS: Final = {**assets.HEADERS, "Cache-Control": "no-store", "X-Mesos-Console": "1"}
 PAGES: Final[dict[str, Callable[[Query], Awaitable[Json]]]] = {
     "agents": agents.agents,
     "agent": agents.agent,
@@ -51,10 +64,13 @@ PAGES: Final[dict[str, Callable[[Query], Awaitable[Json]]]] = {
     "tasks": tasks.tasks,
     "task": tasks.task,
     "task-history": tasks.history,
+    "task-details": task_details.details,
     "files": sandbox.files,
     "file": sandbox.file,
     "roles": roles.roles,
     "plan": roles.plan,
+    "reservations": reservations.reservations,
+    "volumes": reservations.volumes,
     "offers": activity.offers,
     "conflicts": activity.conflicts,
     "reclaims": activity.reclaims,
@@ -73,23 +89,30 @@ class Console:
         find_masters: Returns the HTTP addresses of all masters.
     """
 
-    def __init__(self, leader_state: LeaderState, body: BodyReader) -> None:
+    def __init__(self, leader_state: LeaderState, body: BodyReader, guard: Guard) -> None:
         self.find_masters: Callable[[], Awaitable[list[Address]]] = _no_masters
         self._leader_state = leader_state
         self._body = body
         self._cache = Cache()
+        self._downloads = Downloads(guard)
         self._history = history.History()
         self._term: OperatorService | None = None
         self._masters: list[str] = []
         self._is_watched = False
         self._editing = asyncio.Lock()
-        self._pages = {**PAGES, "session": self._session, "overview": self._overview}
+        self._pages = {
+            **PAGES,
+            "session": self._session,
+            "overview": self._overview,
+            "download": self._ticket,
+        }
 
     def add_to(self, routes: Routes) -> None:
         """Register the console's routes."""
         routes.add("/", self._root, exact=True, access=access.PUBLIC)
         routes.add("/ui", self._file, access=access.PUBLIC)
         routes.add("/ui/api", self._api, access=access.OPERATOR)
+        routes.add("/ui/download", self._download, exact=True, access=access.PUBLIC)
 
     async def run(self) -> None:
         """Sample the cluster for the charts while this master leads, until cancelled."""
@@ -152,26 +175,40 @@ class Console:
             raise redirect(leader, "/ui/")
         return assets.serve(request, name or "index.html")
 
+    async def _download(self, request: web.Request) -> web.StreamResponse:
+        if request.method != "GET":
+            raise not_allowed(request.method, "GET")
+        return await self._downloads.stream(request, self._require_term())
+
     # --- API -------------------------------------------------------------------------------------
 
     async def _api(self, request: web.Request) -> web.StreamResponse:
+        try:
+            response = as_json(await self._answer(request))
+        except MesosPyError as error:
+            response = refusal(error)
+        response.headers.update(_HEADERS)
+        return response
+
+    async def _answer(self, request: web.Request) -> Json:
         caller, name = access.caller_of(request), request.path.partition("/ui/api/")[2]
         # Pages of other sites cannot set this header, because no response allows them to.
         if access.SCRIPT_HEADER not in request.headers:
             raise caller.denied(f"a request without {access.SCRIPT_HEADER}", None, "same origin")
         posts = {"call": self._call, "edit-plan": self._edit_plan}
-        if name not in (*self._pages, *posts, "download"):
+        if name not in (*self._pages, *posts):
             raise HttpRefusal(404, f"path: {shown(request.path)}: not found")
         if request.method != (method := "POST" if name in posts else "GET"):
             raise not_allowed(request.method, method)
         body = await self._body(request) if name in posts else b""
         query = Query(name, request.query, self._require_term(), Visibility(caller), self._cache)
-        if name == "download":
-            return await _download(request, query)
-        content = await (posts[name](query, body) if name in posts else self._pages[name](query))
-        response = as_json(content)
-        response.headers.update(_HEADERS)
-        return response
+        return await (posts[name](query, body) if name in posts else self._pages[name](query))
+
+    async def _ticket(self, query: Query) -> Json:
+        # The page cannot see why a download fails, so try the file first.
+        await sandbox.size_of(query)
+        file, now = sandbox.read_request(query, query.required("path")), query.operator.now()
+        return {"ticket": self._downloads.issue(file, query.view.caller, now.monotonic_s)}
 
     async def _session(self, query: Query) -> Json:
         c, period = query.cluster, query.cluster.plans.period
@@ -188,6 +225,7 @@ class Console:
         return {
             "principal": query.view.caller.principal,
             "login": query.view.caller.login.method,
+            "cluster": query.operator.flags.get("cluster", ""),
             "version": VERSION,
             "leader": str(self._leader_state.own_http),
             "elected": query.operator.term_info.elected_wall_s,
@@ -217,7 +255,14 @@ class Console:
         spec = spec_of(call)
         if not spec.in_console:
             raise InvalidValue("type", op.Call.Type.Name(call.type), "is not a call of the console")
-        response = await query.operator.answer(call, query.view.caller)
+        try:
+            response = await query.operator.answer(
+                call, query.view.caller, lambda: revisions.require_seen(query, call)
+            )
+        except Conflict:
+            # The page may have shown a cached revision.
+            self._cache.clear()
+            raise
         if spec.mutates:
             self._cache.clear()
         member = op.Call.Type.Name(call.type).lower()
@@ -241,21 +286,3 @@ class Console:
         call.check_plan.text = text.encode(errors="replace").decode()
         review = (await query.operator.answer(call, query.view.caller)).check_plan
         return {"text": text, "grid": grid, "review": as_dict(review)}
-
-
-async def _download(request: web.Request, query: Query) -> web.StreamResponse:
-    """Stream a sandbox file, with headers that keep browsers from rendering it."""
-    wanted = sandbox.read_request(query, query.required("path"))
-    headers = {"Content-Type": "application/octet-stream", "Content-Disposition": "attachment"}
-    response = web.StreamResponse(headers={**_HEADERS, **headers})
-    try:
-        async for chunk in query.operator.read_log(wanted, query.view.caller):
-            await response.prepare(request)
-            await response.write(chunk.data)
-    except MesosPyError:
-        if not response.prepared:
-            raise
-        # Ending the response normally would pass a partial file off as complete.
-        if request.transport is not None:
-            request.transport.abort()
-    return response

@@ -153,8 +153,14 @@ def task_findings(c: Cluster, framework: Framework, task: Task) -> list[str]:
         detail = ": ".join(part for part in (reason, latest.message) if part)
         if detail:
             found.append(detail)
+    return found + task_connection_findings(c, framework, task)
+
+
+def task_connection_findings(c: Cluster, framework: Framework, task: Task) -> list[str]:
+    """Describe how a disconnected agent or framework affects a task."""
+    agent, found = c.agents.get(task.agent_id), []
     if agent is not None and not agent.connected:
-        found.append(f"its agent {where} is not connected")
+        found.append(f"its agent {agent.info.hostname} is not connected")
         if task.kill_pending:
             found.append("it will be killed when its agent reconnects")
     if task.task_id in framework.tasks and not framework.connected:

@@ -44,7 +44,7 @@ class MasterHttpServer:
             self.server, leader_state, heartbeat_after_event=heartbeat_after_event
         )
         self.routes.add("/api/v1/scheduler", scheduler.answer, access=Access(Realm.HTTP_FRAMEWORKS))
-        self.console = Console(leader_state, self.server.body)
+        self.console = Console(leader_state, self.server.body, self.server.guard)
         self.console.add_to(self.routes)
         self.routes.add("/health", self._health, access=PUBLIC)
         self.routes.add("/version", _version, access=PUBLIC)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import math
 from collections.abc import AsyncIterator, Iterable, Iterator
 from typing import NamedTuple
 
@@ -22,7 +23,7 @@ from mesos_py.security.authorization.actions import Action
 from mesos_py.security.authorization.launches import effective_user
 from mesos_py.security.caller import Caller, concealed
 from mesos_py.transport import rpc
-from mesos_py.v1 import agent_pb2, agent_pb2_grpc
+from mesos_py.v1 import agent_pb2, agent_pb2_grpc, history_pb2
 from mesos_py.v1 import types_pb2 as pb
 from mesos_py.v1.transfer_pb2 import InputRequest, InputResponse
 
@@ -35,7 +36,7 @@ class Sandbox(NamedTuple):
 
 
 class LogRelay:
-    """A proxy for the agents' AgentFiles service."""
+    """A proxy for the agents' sandbox files and task details."""
 
     def __init__(self, channels: AgentChannels) -> None:
         self._channels = channels
@@ -63,6 +64,30 @@ class LogRelay:
         relayed, stub = _relayed(sandbox.task, request), self._stub(agent)
         with _agent_errors(agent):
             return await stub.ListFiles(relayed, metadata=(*metadata_for(agent), NAMES_SANDBOX))
+
+    async def details(self, c: Cluster, sandbox: Sandbox) -> history_pb2.TaskDetails:
+        """Return the task's command and usage. Raises like `read`."""
+        agent, task = _agent_of(c, sandbox), sandbox.task
+        launch = history_pb2.Launch(
+            framework_id=task.framework_id.value,
+            task_id=task.task_id.value,
+            launched_time=task.launched_time,
+        )
+        # With `since`, an agent that does not know `details_of` returns no records.
+        query = history_pb2.AgentQuery(details_of=launch, since=math.inf)
+        channel = self._channels.channel_for(agent)
+        stub: agent_pb2_grpc.AgentHistoryAsyncStub = agent_pb2_grpc.AgentHistoryStub(channel)
+        with _agent_errors(agent):
+            try:
+                page = await stub.ReadHistory(query, metadata=metadata_for(agent))
+            except grpc.aio.AioRpcError as error:
+                if error.code() is not grpc.StatusCode.UNIMPLEMENTED:
+                    raise
+                reason = f"its agent ({agent.version}) needs an upgrade"
+                raise NotFound("task", launch.task_id, reason) from None
+        if not page.HasField("details"):
+            raise NotFound("task", launch.task_id, "its agent has no record of it")
+        return page.details
 
     def _stub(self, agent: Agent) -> agent_pb2_grpc.AgentFilesAsyncStub:
         return agent_pb2_grpc.AgentFilesStub(self._channels.channel_for(agent))

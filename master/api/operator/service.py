@@ -109,9 +109,15 @@ class OperatorService:
         """Wait until the leader lease is valid. Return False if leadership has ended."""
         return await self._shell.lease.wait()
 
-    async def answer(self, call: op.Call, caller: Caller = UNRESTRICTED) -> op.Response:
+    async def answer(
+        self,
+        call: op.Call,
+        caller: Caller = UNRESTRICTED,
+        precondition: Callable[[], None] | None = None,
+    ) -> op.Response:
         """Execute a call from any transport and return its response.
 
+        `precondition` can reject a change, and runs in the same step of the event loop.
         Raises MesosPyError, without changing state, if the call is rejected.
         """
         try:
@@ -121,6 +127,8 @@ class OperatorService:
             spec.requires(caller, call)
             if spec.mutates:
                 await self._changes.confirm_lease()
+                if precondition is not None:
+                    precondition()
             response = spec.handler(self, call, caller)
             if spec.mutates or spec.audited:
                 return await _audited(response, call, caller)
@@ -178,6 +186,13 @@ class OperatorService:
         """List a directory of a task's sandbox. Raises MesosPyError."""
         sandbox = await self._authorize_sandbox(request, caller)
         return await self._relay.list_files(self.cluster, sandbox, request)
+
+    async def task_details(
+        self, request: agent_pb2.ReadLogRequest, caller: Caller
+    ) -> tuple[pb.Task, history_pb2.TaskDetails]:
+        """Return a task whose sandbox the caller may read, with its command and usage."""
+        sandbox = await self._authorize_sandbox(request, caller)
+        return sandbox.task, await self._relay.details(self.cluster, sandbox)
 
     async def _authorize_sandbox(
         self, request: agent_pb2.ReadLogRequest, caller: Caller

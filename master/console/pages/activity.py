@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from master.console.pages.names import agent_ref, amounts, find_framework, framework_ref
 from master.console.paging import Json, Listing, Query, searchable
+from master.console.wording import sentence
 from master.core.state.disclosure import Disclosure
 from master.core.state.machines import format_machine
 from master.core.state.records import Offer
@@ -130,7 +131,7 @@ async def reclaims(query: Query) -> Json:
             else None,
             "tasks": _visible_tasks(query, plan),
             "resources": amounts(plan.resources.scalars),
-            "reason": _masked(query, plan.framework_id, plan.reason),
+            "reason": sentence(_masked(query, plan.framework_id, plan.reason)),
             "started": active.started_wall_s,
             "deadline": active.deadline_wall_s,
             "ended": each.ended_wall_s if isinstance(each, EndedRevocation) else None,

@@ -7,15 +7,18 @@ from collections.abc import Callable, Sequence
 from typing import Any, Final
 
 from master.api.operator import convert
+from master.console import revisions, wording
 from master.console.cache import Pacer
 from master.console.pages.names import amounts
 from master.console.paging import SMALL_LIST, Json, Listing, Query
+from master.core.agents.draining import why_undrainable
 from master.core.state.cluster import Cluster
 from master.core.state.records import Agent
 from mesos_py.base.local_hosts import agent_name
 from mesos_py.errors import NotFound
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import MILLI
+from mesos_py.security.authorization.actions import Action
 
 STATES: Final = (
     "active",
@@ -79,7 +82,7 @@ def _filter(query: Query) -> Callable[[Sequence[Agent]], Sequence[Agent]]:
         if state == "inactive":
             some = [each for each in some if state_of(each) != "active"]
         elif state == "unhealthy":
-            some = list(filter(problems_of, some))
+            some = [each for each in some if each.problems or not each.connected]
         elif state:
             some = [each for each in some if state_of(each) == state]
         return [each for each in some if search in text(each)] if search else some
@@ -165,12 +168,18 @@ async def agent(query: Query) -> Json:
     state = c.plans.allocator.state if c.plans.allocator is not None else None
     book = state.book_of(agent_id) if state is not None else None
     host = found.host
+    undrainable = why_undrainable(c, agent_id, found.info)
     return _row(c, found) | {
         "address": f"{found.info.hostname}:{found.info.port}",
+        "revision": revisions.of_agent(found.deactivated, found.drain),
+        # It would reveal the maintenance schedule.
+        "why_undrainable": undrainable if query.view.caller.may(Action.DRAIN_AGENTS) else "",
         "version": found.version,
         "attributes": {**host.texts, **{name: f"{v:g}" for name, v in host.numbers.items()}},
         "domain": "/".join(filter(None, (host.region, host.zone))),
-        "resources": str(Resources.from_proto("resources", message.total_resources)),
+        "resources": wording.resources_text(
+            Resources.from_proto("resources", message.total_resources)
+        ),
         "offered": amounts(c.ledger.offered(agent_id).plain.scalars),
         "group": book.group.name if book is not None else "",
     }

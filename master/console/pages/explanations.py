@@ -3,11 +3,16 @@
 from __future__ import annotations
 
 from functools import partial
+from typing import Final
 
 from master.console.cache import Pacer
 from master.console.paging import Json, Query
+from master.console.wording import sentence
 from mesos_py.errors import NotFound
 from mesos_py.v1 import operator_pb2 as op
+
+# Up to this many agents and frameworks, a list waits for the explanations of all its rows.
+SMALL_CLUSTER: Final = 100
 
 
 async def _compute(query: Query, framework_id: str, role: str, _: Pacer) -> Json:
@@ -18,7 +23,7 @@ async def _compute(query: Query, framework_id: str, role: str, _: Pacer) -> Json
     refusals = [each for framework in answer.frameworks for each in framework.refusals]
     refusals.sort(key=lambda each: -each.last_time)
     return {
-        "findings": list(entry.findings),
+        "findings": list(map(sentence, entry.findings)),
         "refusals": [
             {"code": r.code, "message": r.message, "count": r.count, "time": r.last_time}
             for r in refusals[:20]
@@ -38,8 +43,10 @@ async def explain(query: Query) -> Json:
 async def first_findings(query: Query, framework_id: str) -> list[str]:
     """Return the main findings about a framework, or none while they are being computed."""
     key = "explain", framework_id, "", query.view.key
+    is_small = max(len(query.cluster.agents), len(query.cluster.frameworks)) <= SMALL_CLUSTER
+    get = query.cache.get if is_small else query.cache.get_later
     try:
-        found = await query.cache.get_later(key, partial(_compute, query, framework_id, ""))
+        found = await get(key, partial(_compute, query, framework_id, ""))
     except NotFound:
         return []
     return [] if found is None else list(found["findings"][:3])

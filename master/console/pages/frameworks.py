@@ -7,6 +7,7 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from master.allocator.revocation.quantities import dominant
+from master.console import revisions, wording
 from master.console.cache import Pacer
 from master.console.pages.explanations import first_findings
 from master.console.pages.names import amounts, find_framework
@@ -85,6 +86,7 @@ async def framework(query: Query) -> Json:
     if found is None or not query.view.framework(found.info):
         raise NotFound("framework", framework_id)
     return await _row(query, found) | {
+        "revision": revisions.of_framework(found),
         "principal": found.info.principal,
         "hostname": found.info.hostname,
         "webui_url": found.info.webui_url,
@@ -97,7 +99,9 @@ async def framework(query: Query) -> Json:
             {
                 "name": each.name,
                 "count": each.count or 1,
-                "resources": str(Resources.from_proto("resources", each.resources)),
+                "resources": wording.resources_text(
+                    Resources.from_proto("resources", each.resources)
+                ),
             }
             for each in found.requests[:MAX_NEEDS]
         ],

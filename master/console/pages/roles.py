@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable
-from typing import Any
+from typing import Any, TypeAlias
 
 from master.allocator.revocation.quantities import dominant
 from master.api.operator import plans as plan_calls
+from master.console import revisions, wording
 from master.console.cache import Pacer
 from master.console.pages.explanations import first_findings
 from master.console.pages.names import amounts
@@ -21,12 +22,16 @@ from mesos_py.resources.vector import MILLI
 from mesos_py.security.authorization.actions import Action
 from mesos_py.v1 import plan_pb2 as pl
 
+_Policies: TypeAlias = dict[str, RolePolicy]
+
 
 async def roles(query: Query) -> Json:
     """List the roles with a framework or a policy, and their ancestors."""
     c, caller = query.cluster, query.view.caller
 
-    async def collect(pacer: Pacer) -> tuple[dict[str, RolePolicy], Counter[str], dict[str, str]]:
+    async def collect(pacer: Pacer) -> tuple[_Policies, _Policies, Counter[str], dict[str, str]]:
+        # Cached together, so that a revision is never newer than the values beside it.
+        stored = dict(c.policies)
         policies, now = dict(plans.effective_policies(c)), query.operator.now()
         members: Counter[str] = Counter()
         waiting = {}
@@ -40,9 +45,14 @@ async def roles(query: Query) -> Json:
                 {each: DEFAULT_POLICY for each in ancestors(role) if each not in policies}
             )
             await pacer.step()
-        return {k: each for k, each in policies.items() if query.view.role(k)}, members, waiting
+        return (
+            stored,
+            {k: each for k, each in policies.items() if query.view.role(k)},
+            members,
+            waiting,
+        )
 
-    policies, members, waiting = await query.cache.get(("roles", query.view.key), collect)
+    stored, policies, members, waiting = await query.cache.get(("roles", query.view.key), collect)
 
     def share(role: str) -> float:
         return dominant(c.ledger.held_under(role), c.ledger.cluster_total())
@@ -63,6 +73,7 @@ async def roles(query: Query) -> Json:
         rows.append(
             {
                 "name": role,
+                "revision": revisions.of_role(role, stored.get(role)),
                 "weight": policy.weight,
                 "priority": policy.priority,
                 "guarantee": amounts(policy.guarantee) if sees_quota else {},
@@ -93,7 +104,7 @@ async def plan(query: Query) -> Json:
         raise NotFound("group", name)
     numbered = list(enumerate(group.consumers))
     listing = searchable(query, numbered, lambda e: e[1].path, {"tree": lambda e: e[0]}, "tree")
-    return await listing.page(query, lambda each: as_dict(each[1])) | {
+    return await listing.page(query, lambda each: _consumer(each[1])) | {
         "group": name,
         "groups": [
             {"name": each.name, "agents": each.agents, "capacity": dict(each.capacity)}
@@ -101,3 +112,7 @@ async def plan(query: Query) -> Json:
         ],
         "warnings": list(status.warnings),
     }
+
+
+def _consumer(consumer: pl.Status.Consumer) -> Json:
+    return as_dict(consumer) | {"reason": wording.sentence(consumer.reason)}

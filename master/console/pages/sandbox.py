@@ -28,7 +28,8 @@ def read_request(query: Query, path: str) -> agent_pb2.ReadLogRequest:
 
 
 @contextlib.asynccontextmanager
-async def _agent_timeout() -> AsyncIterator[None]:
+async def agent_timeout() -> AsyncIterator[None]:
+    """Raise Unavailable if a request to an agent takes too long."""
     try:
         async with asyncio.timeout(TIMEOUT_S):
             yield
@@ -38,7 +39,7 @@ async def _agent_timeout() -> AsyncIterator[None]:
 
 async def files(query: Query) -> Json:
     """List a directory, subdirectories first."""
-    async with _agent_timeout():
+    async with agent_timeout():
         request = read_request(query, query.text("path"))
         listed = await query.operator.list_files(request, query.view.caller)
     orders: dict[str, Callable[[pb.FileInfo], Any]] = {
@@ -64,14 +65,28 @@ async def files(query: Query) -> Json:
     return page | {"truncated": listed.truncated}
 
 
+async def _read(query: Query, offset: int, length: int) -> tuple[int, bytes]:
+    """Return contiguous bytes and their offset, which is later if the log was rotated."""
+    request = read_request(query, query.required("path"))
+    request.offset, request.length = offset, length
+    async with agent_timeout():
+        chunks = [each async for each in query.operator.read_log(request, query.view.caller)]
+    start, data = chunks[0].offset if chunks else max(0, offset), b""
+    for each in chunks:
+        if each.offset == start + len(data):
+            data += each.data
+    return start, data
+
+
+async def size_of(query: Query) -> int:
+    """Return the size of a file, including the parts of a log that were rotated."""
+    start, data = await _read(query, -1, 1)
+    return start + len(data)
+
+
 async def file(query: Query) -> Json:
     """Read part of a file as base64. A negative `offset` counts from the end."""
-    request = read_request(query, query.required("path"))
-    request.offset = query.integer("offset", 0, -(2**62), 2**62)
-    request.length = query.integer("length", MAX_READ_BYTES, 1, MAX_READ_BYTES)
-    async with _agent_timeout():
-        chunks = [each async for each in query.operator.read_log(request, query.view.caller)]
-    start = chunks[0].offset if chunks else max(0, request.offset)
-    end = chunks[-1].offset + len(chunks[-1].data) if chunks else start
-    data = base64.b64encode(b"".join(each.data for each in chunks)).decode()
-    return {"start": start, "end": end, "data": data}
+    offset = query.integer("offset", 0, -(2**62), 2**62)
+    length = query.integer("length", MAX_READ_BYTES, 1, MAX_READ_BYTES)
+    start, data = await _read(query, offset, length)
+    return {"start": start, "size": await size_of(query), "data": base64.b64encode(data).decode()}

@@ -6,6 +6,7 @@ from collections.abc import Iterable
 
 from master.console.pages.names import agent_ref, amounts
 from master.console.paging import Json, Query
+from master.console.wording import outcome
 from master.core.state.cluster import Cluster
 from mesos_py.errors import NotFound
 from mesos_py.model.task_states import TASK_FINISHED, short_name
@@ -28,7 +29,7 @@ def row(c: Cluster, record: history_pb2.Record) -> Json:
         "started": task.launched_time or None,
         "active": False,
         "resources": amounts(Resources.from_proto("resources", task.resources).plain.scalars),
-        "note": task.statuses[-1].message if task.statuses and task.state != TASK_FINISHED else "",
+        "note": outcome(task.statuses[-1]) if task.statuses and task.state != TASK_FINISHED else "",
     }
 
 

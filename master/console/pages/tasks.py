@@ -6,14 +6,15 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Final
 
 from master.api.operator.convert import task_message
+from master.console import revisions, wording
 from master.console.pages import task_history
 from master.console.pages.names import agent_ref, amounts, find_framework, framework_ref
 from master.console.paging import Json, Listing, Query
 from master.core import explain
 from master.core.state.cluster import Cluster
 from master.core.state.records import Framework, Task
-from mesos_py.base.enums import name_of
 from mesos_py.errors import NotFound
+from mesos_py.model.precedence import precedence_of
 from mesos_py.model.task_states import (
     STORED,
     TASK_FINISHED,
@@ -35,8 +36,10 @@ STATES: Final = {
     "killed": frozenset({TASK_KILLED}),
     "failed": TERMINAL - {TASK_FINISHED, TASK_KILLED},
 }
+_INTERNAL_LABELS: Final = "mesos_py."
 _ORDERS: Final[dict[str, Callable[[Task], Any]]] = {
     "started": lambda task: task.launched_wall_s or task.ended_wall_s or 0.0,
+    "ended": lambda task: task.ended_wall_s or 0.0,
     "name": lambda task: task.name or task.task_id,
     "state": lambda task: task.state,
     "cpus": lambda task: task.resources.plain.scalars.get("cpus", 0),
@@ -46,9 +49,14 @@ _ORDERS: Final[dict[str, Callable[[Task], Any]]] = {
 
 def _row(c: Cluster, task: Task) -> Json:
     framework = find_framework(c, task.framework_id)
-    note = ""
-    if framework is not None and task.state not in (TASK_RUNNING, TASK_FINISHED):
-        note = "; ".join(explain.task_findings(c, framework, task)[1:])
+    notes: list[str] = []
+    if framework is not None and not is_terminal(task.state):
+        notes += map(wording.sentence, explain.task_connection_findings(c, framework, task))
+    if task.statuses and task.state not in (TASK_RUNNING, TASK_FINISHED):
+        latest = task.statuses[-1]
+        # The state can be ahead of the statuses, which wait for acknowledgements.
+        if latest.state == task.state:
+            notes.append(wording.outcome(latest))
     return {
         "id": task.task_id,
         "name": task.name or task.task_id,
@@ -60,7 +68,7 @@ def _row(c: Cluster, task: Task) -> Json:
         "started": task.launched_wall_s,
         "active": not is_terminal(task.state),
         "resources": amounts(task.resources.plain.scalars),
-        "note": note,
+        "note": " ".join(filter(None, notes)),
     }
 
 
@@ -130,7 +138,8 @@ def _recent_task(query: Query) -> Json:
     ]
     message = task_message(found)
     message.user = framework.user_of(found)
-    return _row(c, found) | _details(message) | {"reclaim": notices[0] if notices else None}
+    live = {"reclaim": notices[0] if notices else None, "revision": revisions.of_task(found)}
+    return _row(c, found) | _details(message) | live
 
 
 def _details(task: pb.Task) -> Json:
@@ -138,19 +147,23 @@ def _details(task: pb.Task) -> Json:
         "user": task.user,
         "executor": task.executor_id.value or None,
         "image": task.container.docker.image,
-        "all_resources": str(Resources.from_proto("resources", task.resources)),
-        "labels": [[each.key, each.value] for each in task.labels.labels],
+        "all_resources": wording.resources_text(Resources.from_proto("resources", task.resources)),
+        "labels": [
+            [each.key, each.value]
+            for each in task.labels.labels
+            if not each.key.startswith(_INTERNAL_LABELS)
+        ],
+        "precedence": precedence_of(task.labels),
         "reclaim": None,
         "history": [_status(each) for each in task.statuses],
     }
 
 
 def _status(status: pb.TaskStatus) -> Json:
-    reason = name_of(pb.TaskStatus.Reason, status.reason) if status.HasField("reason") else ""
     return {
         "time": status.timestamp,
         "state": short_name(status.state),
-        "reason": reason.removeprefix("REASON_"),
+        "reason": wording.reason_of(status),
         "message": status.message,
         "healthy": status.healthy if status.HasField("healthy") else None,
     }

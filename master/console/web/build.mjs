@@ -11,7 +11,21 @@ for (const name of [...sources, "build.mjs", "package-lock.json"].sort()) {
 }
 
 await build({
-  entryPoints: { app: "src/main.tsx" },
+  entryPoints: {
+    app: "src/main.tsx",
+    terminal: "node_modules/@xterm/headless/lib-headless/xterm-headless.mjs",
+  },
+  // The terminal is as large as the rest, so it loads only when a log needs it.
+  plugins: [
+    {
+      name: "lazy-terminal",
+      setup: (build) =>
+        build.onResolve({ filter: /^@xterm\/headless$/ }, () => ({
+          path: "./terminal.js",
+          external: true,
+        })),
+    },
+  ],
   outdir: "../static",
   bundle: true,
   minify: true,
@@ -23,7 +37,10 @@ await build({
 for (const name of ["index.html", "icon.svg"]) copyFileSync(`src/${name}`, `../static/${name}`);
 
 const { dependencies } = JSON.parse(readFileSync("package.json", "utf8"));
+// This package does not include the license file of its repository.
+const copies = { "@xterm/headless": "licenses/xterm.txt" };
 const licenses = Object.entries(dependencies).map(
-  ([name, version]) => `${name} ${version}\n\n${readFileSync(`node_modules/${name}/LICENSE`)}`,
+  ([name, version]) =>
+    `${name} ${version}\n\n${readFileSync(copies[name] ?? `node_modules/${name}/LICENSE`)}`,
 );
 writeFileSync("../static/licenses.txt", licenses.join("\n\n"));

@@ -50,11 +50,8 @@ def drain(
     grace_ns = config.max_grace_period.nanoseconds
     if grace_ns < 0:
         raise InvalidValue("max_grace_period", grace_ns, "must not be negative")
-    if c.latest_machines.of(require_record(c, agent_id).info) is not None:
-        raise Conflict(f"agent {agent_id}: its machine is in the maintenance schedule")
-    agent = c.agents.get(agent_id)
-    if agent is not None and agent.connected and _CAPABLE not in agent.capabilities:
-        raise Conflict(f"agent {agent_id}: its version ({agent.version}) cannot be drained")
+    if reason := why_undrainable(c, agent_id, require_record(c, agent_id).info):
+        raise Conflict(f"agent {agent_id}: {reason}")
 
     def mutate(record: reg.Agent) -> None:
         record.deactivated = True
@@ -64,6 +61,16 @@ def drain(
     _persist_and_apply(
         c, agent_id, mutate, "the agent is being drained by an operator", on_durable, now
     )
+
+
+def why_undrainable(c: Cluster, agent_id: str, info: pb.AgentInfo) -> str:
+    """Return why `drain` would refuse the agent, or ""."""
+    if c.latest_machines.of(info) is not None:
+        return "its machine is in the maintenance schedule"
+    agent = c.agents.get(agent_id)
+    if agent is not None and agent.connected and _CAPABLE not in agent.capabilities:
+        return f"its version ({agent.version}) cannot be drained"
+    return ""
 
 
 def reactivate(c: Cluster, agent_id: str, on_durable: Callable[[Now], None], now: Now) -> None:

@@ -26,3 +26,25 @@ def connect(browser):
 
         yield make
     assert [error for tab in tabs for error in tab.errors] == []
+
+
+@pytest.fixture
+def violations(lacking):
+    """Return a function that lists the accessibility problems that axe-core finds in a tab."""
+    try:
+        from axe_playwright_python.sync_playwright import Axe
+    except ImportError:
+        lacking("axe-playwright-python")
+    options = {
+        "resultTypes": ["violations"],
+        "rules": {
+            "label-content-name-mismatch": {"enabled": True},
+            "target-size": {"enabled": True},
+        },
+    }
+
+    def run(tab):
+        found = Axe().run(tab.page, options=options).response["violations"]
+        return [(rule["id"], node["html"]) for rule in found for node in rule["nodes"]]
+
+    return run

@@ -112,6 +112,42 @@ def test_console_can_edit_dry_run_apply_and_roll_back_a_resource_plan(connect, t
         expect(tab.main.get_by_role("button", name="Dry run and apply…")).to_be_disabled()
 
 
+@pytest.mark.extended
+@pytest.mark.parametrize("polling", [True, False])
+def test_open_dialogs_do_not_overwrite_a_concurrent_change(connect, tmp_path, polling):
+    with Cluster(tmp_path, allocator="plan", http_port_file=str(tmp_path / "http")) as cluster:
+        tab = connect(http_port(tmp_path / "http"))
+
+        def interfere(change, verb):
+            button = tab.dialog.get_by_role("button", name=verb)
+            expect(button).to_be_enabled()
+            if polling:
+                change()
+                expect(button).to_be_disabled()
+            else:
+                # Hold back every poll, including one that has been sent, so the master must refuse.
+                tab.page.evaluate("() => { Response.prototype.json = () => new Promise(() => {}) }")
+                change()
+                with tab.page.expect_response(lambda each: each.status == 409):
+                    button.click()
+                expect(tab.dialog.get_by_role("alert")).to_be_visible()
+            tab.page.goto("about:blank")
+
+        def apply():
+            cluster.operator.apply_plan(plan_text({"batch": ""}))
+
+        cluster.cli("roles", "set", "web", "--weight", "2")
+        tab.open("roles").press("Edit policy")
+        tab.dialog.get_by_label("Priority").fill("1")
+        interfere(lambda: cluster.cli("roles", "set", "web", "--weight", "7.5"), "Save policy")
+        assert b"7.5" in cluster.cli("roles").out
+        apply()
+        for view, button in (("edit", "Dry run and apply…"), ("history", "Roll back to version 1")):
+            tab.open(f"plan?tab={view}").press(button)
+            interfere(apply, "Apply plan")
+        assert cluster.operator.plan().revision.version == 3
+
+
 def test_the_console_uses_the_logins_acls_and_audit_log_of_the_api(connect, tmp_path):
     cluster = SecureCluster(tmp_path)
     tokens = {name: cluster.token(name) for name in ("admin", "alice")}

@@ -61,14 +61,19 @@ def test_console_root_url_shows_the_overview_without_external_requests(tab):
     assert [url for url in requested if not url.startswith(f"{tab.origin}/")] == []
 
 
-def test_every_console_page_shows_its_data_or_its_empty_state(tab, cluster, framework):
-    pages = {
+@pytest.fixture
+def pages(cluster, framework):
+    """Map a route of each page to texts that it shows."""
+    return {
+        "": ["Failed tasks0", "Unhealthy agents0"],
+        "reservations": ["No reservations"],
+        "volumes": ["No persistent volumes"],
         "agents": ["north", "south"],
         f"agent?id={cluster.north_id}": ["north", MARKUP],
         "frameworks": [f"shop {MARKUP}"],
         f"framework?id={framework.id}": ["Tear down", "web"],
         "tasks": [MARKUP, "1–1 of 1"],
-        task_route(framework): ["Status history", "owner", MARKUP],
+        task_route(framework): ["Status history", "owner", MARKUP, "mkfifo in", "Highest sample"],
         task_route(framework, tab="stdout"): ["Follow", MARKUP],
         "roles": ["Dominant share", "web"],
         "role?name=web": [MARKUP],
@@ -83,10 +88,41 @@ def test_every_console_page_shows_its_data_or_its_empty_state(tab, cluster, fram
         "tasks?offset=x": ["offset: 'x'"],
         "nowhere": ["Page not found"],
     }
+
+
+def test_every_console_page_shows_its_data_or_its_empty_state(tab, pages):
     for route, texts in pages.items():
         tab.page.goto("about:blank")
         tab.open(route).shows(*texts)
         expect(tab.main.locator("img, #injected")).to_have_count(0)
+
+
+def test_agents_page_passes_axe(tab, violations):
+    tab.open("agents").shows("north 5%", "1–2 of 2")
+    assert violations(tab) == []
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize(("scheme", "width"), [("light", 1280), ("dark", 1280), ("light", 360)])
+def test_every_page_passes_axe_and_fits_the_window(tab, pages, violations, scheme, width):
+    tab.page.emulate_media(color_scheme=scheme)
+    tab.page.set_viewport_size({"width": width, "height": 800})
+    for route, texts in pages.items():
+        tab.open(route).shows(*texts)
+        assert violations(tab) == [], route
+        assert tab.page.evaluate("document.documentElement.scrollWidth") <= width, route
+
+
+@pytest.mark.extended
+def test_menu_on_a_phone_is_closed_until_it_is_needed(connect, cluster):
+    tab = connect(cluster.http_port, viewport={"width": 360, "height": 800}).open()
+    tab.shows("Overview")
+    link = tab.page.get_by_role("link", name="Volumes")
+    expect(link).to_be_hidden()
+    tab.page.get_by_role("button", name="Menu").click()
+    link.click()
+    tab.shows("No persistent volumes")
+    expect(link).to_be_hidden()
 
 
 def test_sandbox_files_render_as_plain_text_and_logs_update_live(tab, cluster, framework):
@@ -98,8 +134,9 @@ def test_sandbox_files_render_as_plain_text_and_logs_update_live(tab, cluster, f
         tab.press("Download")
     assert download.value.path().read_text() == f"{MARKUP}\n"
     tab.open(task_route(framework, tab="stdout")).shows("stdout", MARKUP)
-    next(cluster.directory.glob("**/runs/*/in")).write_text("one more line\n")
-    tab.shows("one more line")
+    next(cluster.directory.glob("**/runs/*/in")).write_text("10%\r\x1b[32mdone\x1b[m\n")
+    expect(tab.main.locator("pre .fg")).to_have_text("done")
+    expect(tab.main).not_to_contain_text("10%")
     tab.open(task_route(framework, tab="sandbox", path="../..")).shows("../..")
     expect(tab.main.get_by_role("table")).to_have_count(0)
 
@@ -109,7 +146,7 @@ def test_console_framework_list_updates_live_and_shows_pending_requests(tab, clu
     with Framework(cluster.address, "latecomer", roles=["batch"]) as late:
         late.driver.request_resources([("large", Resources.of(cpus=64), 1)])
         tab.follow("latecomer")
-        tab.shows("cpus:64")
+        tab.shows("64 CPUs")
 
 
 @pytest.mark.extended

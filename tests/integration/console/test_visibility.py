@@ -16,7 +16,9 @@ UNRELATED = {"agents", "agent", "heat-map", "maintenance", "session", "overview"
 
 def test_acls_hide_framework_and_role_data_from_a_guest_on_every_console_page(tmp_path):
     with SecureCluster(tmp_path, allocator="plan", offer_timeout="0s") as cluster:
-        cluster.start_agent("north", "cpus:3;mem:512")
+        cluster.start_agent("north", "cpus:3;mem:512;disk(hidden):10")
+        volume = "volume create north --role hidden --disk 1 --id hidden --path data"
+        cluster.cli(*volume.split())
         consumers = {"hidden": 'reclaim_grace = "1h"'}
         cluster.operator.apply_plan(plan_text(consumers))
         admin = {"identity": cluster.identity("admin")}
@@ -33,6 +35,7 @@ def test_acls_hide_framework_and_role_data_from_a_guest_on_every_console_page(tm
                 "framework": {"id": framework.id},
                 "explain": {"framework": framework.id},
                 "task": {"framework": framework.id, "id": "t1"},
+                "task-details": task,
                 "files": task,
                 "file": {**task, "path": "stdout"},
                 "download": {**task, "path": "stdout"},

@@ -153,6 +153,8 @@ def routes(agent_id, framework_id):
             *get(FILTERED, "/tasks"),
             (DENIED, "POST", "/call", {"type": "GET_PLAN"}),
         ],
+        # It takes a ticket instead of a login, and has its own test.
+        "/ui/download": [],
         "/health": get(PUBLIC),
         "/version": get(PUBLIC),
         "/redirect": get(PUBLIC),
@@ -296,7 +298,7 @@ def test_every_master_route_enforces_its_access_rule(scene, running):
             scene.check(f"{method} {route}{suffix}", expected, send)
         # The prefixed and nested spellings of a route have the same rule.
         for path in (f"/master{route}", f"/{route}/"):
-            if requests[0][0] != PUBLIC:
+            if requests and requests[0][0] != PUBLIC:
                 assert scene.http("anonymous", path)[0] == 401, path
 
 
@@ -304,6 +306,16 @@ def test_every_master_route_enforces_its_access_rule(scene, running):
 def test_console_api_requires_the_x_requested_with_header(scene):
     status, text = scene.http("admin", "/ui/api/session")
     assert (status, b"a request without X-Requested-With" in text) == (403, True), text
+
+
+@pytest.mark.extended_except("lean")
+def test_console_download_requires_an_unused_ticket(scene, running):
+    framework, task = (running[name][name]["value"] for name in ("framework_id", "task_id"))
+    path = f"/ui/api/download?framework={framework}&task={task}&path=stdout"
+    assert scene.http("guest", path, headers=HEADERS["/ui/api"])[0] == 404
+    ticket = urlencode(json.loads(scene.http("admin", path, headers=HEADERS["/ui/api"])[1]))
+    statuses = [scene.http("anonymous", f"/ui/download?{each}")[0] for each in ("", ticket, ticket)]
+    assert statuses == [404, 200, 404]
 
 
 @pytest.mark.parametrize("transport", ["http", "grpc"])

@@ -161,7 +161,7 @@ def naming_requests(world, framework_id, task_id, container_id, volume_id):
     yield master, "/api/v1", call("DESTROY_VOLUMES", volumes)
     yield master, "/api/v1/scheduler", {"type": "REVIVE", **owner}
     query = urlencode({"framework": framework_id, "task": task_id, "id": task_id, "path": "stdout"})
-    for page in ("task", "tasks", "explain", "files", "file", "download"):
+    for page in ("task", "task-details", "tasks", "explain", "files", "file", "download"):
         yield master, f"/ui/api/{page}?{query}", None
     yield master, f"/ui/api/framework?id={framework_id}", None
     url = urlsplit(environment_of(world.theirs)["MESOS_PY_FILES_URL"]).path
@@ -221,12 +221,13 @@ def test_revoking_a_permission_closes_open_streams_and_sessions(world):
             client = subprocess.Popen([*cluster.mesos_py, *args], env=env, **pipes)
             clients.append(stack.enter_context(client))
             stack.callback(client.kill)
+        ticket = json.loads(ask(world, "carol", master, f"/ui/api/download?{download}")[1])
         streams = [
             open_stream(stack, world, "carol", port, path)
             for port, path in (
                 (agent, f"{url}/stdout?follow=1"),
                 (agent, f"{url}/large"),
-                (master, f"/ui/api/download?{download}"),
+                (master, f"/ui/download?{urlencode(ticket)}"),
             )
         ]
         kept = open_stream(stack, world, "alice", agent, f"{url}/stdout?follow=1")

@@ -5,6 +5,8 @@ import { Store } from "./store";
 
 export const POLL_MS = 2000;
 const TIMEOUT_MS = 15000;
+// Checking a large plan takes seconds.
+const POST_TIMEOUT_MS = 60000;
 const LOGIN_KEY = "mesos-py-login";
 
 export class ApiError extends Error {
@@ -14,15 +16,20 @@ export class ApiError extends Error {
     message: string,
     /** Set if this master does not lead: the leader's address, or "" if there is none. */
     readonly leader: string | null = null,
+    /** Whether the response came from something in front of the console, such as a proxy. */
+    readonly isForeign = false,
   ) {
     super(message);
   }
 
   /** Whether the error is about the connection rather than the request. */
   get isOutage(): boolean {
-    return this.status === 0 || this.leader !== null;
+    return this.status === 0 || this.status >= 500 || this.isForeign;
   }
 }
+
+/** Whether the page's banner already reports an outage. */
+export const offline = new Store(false);
 
 /** Incremented to make every view reload at once. */
 export const reloads = new Store(0);
@@ -36,42 +43,57 @@ export function setLogin(authorization: string | null): void {
 
 export const hasLogin = () => sessionStorage.getItem(LOGIN_KEY) !== null;
 
-export async function request(
+async function request<T>(
   name: string,
   params: Params,
-  init: RequestInit = {},
-): Promise<Response> {
+  timeoutMs: number,
+  body?: string,
+): Promise<T> {
   const headers = new Headers({ "X-Requested-With": "mesos-py-console" });
   const login = sessionStorage.getItem(LOGIN_KEY);
   if (login) headers.set("Authorization", login);
-  if (init.body) headers.set("Content-Type", "application/json");
-  let response: Response;
+  if (body) headers.set("Content-Type", "application/json");
+  const init = {
+    method: body ? "POST" : "GET",
+    body,
+    headers,
+    signal: AbortSignal.timeout(timeoutMs),
+  };
+  const outcome = body ? " The request may or may not have taken effect." : "";
+  let response: Response, text: string, isOwn: boolean;
   try {
-    response = await fetch(`api/${name}${query(params)}`, { ...init, headers });
+    response = await fetch(`api/${name}${query(params)}`, init);
+    isOwn = response.headers.has("X-Mesos-Console");
+    if (response.ok && isOwn) return await response.json();
+    text = (await response.text()).trim();
   } catch {
-    const outcome = init.body ? " The request may or may not have taken effect." : "";
     throw new ApiError(0, `The master is not responding.${outcome}`);
   }
-  if (response.ok) return response;
-  const message = (await response.text()).trim() || response.statusText;
-  throw new ApiError(response.status, message, response.headers.get("X-Mesos-Leader"));
+  const { status } = response;
+  const isPlain = response.headers.get("Content-Type")?.startsWith("text/plain");
+  // The master checks logins before a request reaches the console.
+  if (isOwn || (isPlain && [401, 403].includes(status)))
+    throw new ApiError(status, text, response.headers.get("X-Mesos-Leader"));
+  const detail = isPlain && /^[^<\n]{1,100}$/.test(text) ? `: ${text}` : "";
+  throw new ApiError(
+    status,
+    `The master is not responding (HTTP ${status}${detail}).${outcome}`,
+    null,
+    true,
+  );
 }
 
-export async function get<T>(
-  name: string,
-  params: Params = {},
-  timeoutMs = TIMEOUT_MS,
-): Promise<T> {
-  return (await request(name, params, { signal: AbortSignal.timeout(timeoutMs) })).json();
+export function get<T>(name: string, params: Params = {}, timeoutMs = TIMEOUT_MS): Promise<T> {
+  return request(name, params, timeoutMs);
 }
 
-export async function post<T>(name: string, body: object): Promise<T> {
-  return (await request(name, {}, { method: "POST", body: JSON.stringify(body) })).json();
+export function post<T>(name: string, body: object, params: Params = {}): Promise<T> {
+  return request(name, params, POST_TIMEOUT_MS, JSON.stringify(body));
 }
 
-/** Make an operator call, such as `call("TEARDOWN", { framework_id })`. */
-export function call<T>(type: string, payload: object): Promise<T> {
-  return post("call", { type, [type.toLowerCase()]: payload });
+/** Make an operator call. A change needs the `revision` of its object that the user has seen. */
+export function call<T>(type: string, payload: object, revision?: string): Promise<T> {
+  return post("call", { type, [type.toLowerCase()]: payload }, { revision });
 }
 
 export function asError(error: unknown): ApiError {
@@ -102,6 +124,12 @@ export interface Live<T> {
   error?: ApiError;
 }
 
+/** Return the state after a failed request. */
+export function failed<T>(old: Live<T>, thrown: unknown): Live<T> {
+  const error = asError(thrown);
+  return { data: error.isOutage ? old.data : undefined, error };
+}
+
 /** Poll a page of the console API. */
 export function useLive<T>(
   name: string,
@@ -118,9 +146,7 @@ export function useLive<T>(
           const data = await get<T>(name, params, timeoutMs);
           if (isCurrent()) setState({ data });
         } catch (thrown) {
-          const error = asError(thrown);
-          if (isCurrent())
-            setState((old) => ({ data: error.isOutage ? old.data : undefined, error }));
+          if (isCurrent()) setState((old) => failed(old, thrown));
         }
       }, pollMs),
     [name, query(params), reloads.use()],

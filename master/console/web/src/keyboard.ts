@@ -11,6 +11,8 @@ export const MENU = [
   { page: "plan", label: "Plan", key: "p" },
   { page: "reclaims", label: "Reclaims", key: "c" },
   { page: "offers", label: "Offers", key: "e" },
+  { page: "reservations", label: "Reservations", key: "s" },
+  { page: "volumes", label: "Volumes", key: "v" },
   { page: "maintenance", label: "Maintenance", key: "m" },
 ];
 

@@ -1,7 +1,7 @@
 import { render, type ComponentType } from "preact";
 import { useEffect, useErrorBoundary, useRef, useState } from "preact/hooks";
-import { hasLogin, setLogin, useLive } from "./api";
-import { Empty, Header, Notice } from "./components/basics";
+import { hasLogin, offline, setLogin, useLive } from "./api";
+import { clusterName, Empty, Header, Notice } from "./components/basics";
 import { Dialog, Toast } from "./components/dialog";
 import { setMasterTime } from "./format";
 import { MENU, useShortcuts } from "./keyboard";
@@ -11,6 +11,7 @@ import { AgentPage, Agents } from "./pages/agents";
 import { FrameworkPage, Frameworks } from "./pages/frameworks";
 import { Login } from "./pages/login";
 import { Overview } from "./pages/overview";
+import { Reservations, Volumes } from "./pages/reservations";
 import { RolePage, Roles } from "./pages/roles";
 import { SearchPage } from "./pages/search";
 import { TaskPage, Tasks } from "./pages/tasks";
@@ -35,6 +36,8 @@ const PAGES = new Map<string, ComponentType<{ session: Session }>>([
   ["plan", PlanPage],
   ["reclaims", Reclaims],
   ["offers", Offers],
+  ["reservations", Reservations],
+  ["volumes", Volumes],
   ["maintenance", Maintenance],
   ["search", SearchPage],
 ]);
@@ -82,15 +85,21 @@ function Help({ onClose }: { onClose: () => void }) {
 
 function Sidebar({ session, onHelp }: { session?: Session; onHelp: () => void }) {
   const { page } = route.use();
+  const [open, setOpen] = useState(false);
+  useEffect(() => setOpen(false), [route.value]);
   const signOut = () => {
     setLogin(null);
     location.reload();
   };
   return (
-    <aside class="sidebar">
+    <aside class={`sidebar ${open ? "open" : ""}`}>
       <a class="brand" href={href("")}>
-        <img src="icon.svg" alt="" /> mesos-py
+        <img src="icon.svg" alt="" />{" "}
+        <span title={session?.cluster}>{session?.cluster || "mesos-py"}</span>
       </a>
+      <button class="menu" aria-expanded={open} onClick={() => setOpen(!open)}>
+        Menu
+      </button>
       <form
         role="search"
         onSubmit={(event) => {
@@ -124,7 +133,7 @@ function Sidebar({ session, onHelp }: { session?: Session; onHelp: () => void })
           {theme.use() === "dark" ? "Light theme" : "Dark theme"}
         </button>
         <button onClick={onHelp}>Shortcuts ( ? )</button>
-        {session && <span>Version {session.version}</span>}
+        {session && <span>mesos-py {session.version}</span>}
       </footer>
     </aside>
   );
@@ -139,17 +148,14 @@ function App() {
   useShortcuts(() => setHelp(true));
   useLeader(error, session?.leader ?? "", session?.masters ?? []);
   useEffect(() => session && setMasterTime(session.time), [session]);
+  useEffect(() => clusterName.set(session?.cluster || "mesos-py"), [session?.cluster]);
+  useEffect(() => offline.set(!!error), [error]);
   useEffect(() => {
     scrollTo(0, 0);
     main.current?.focus({ preventScroll: true });
   }, [key]);
-  if (error?.status === 401) return <Login />;
-  const reason =
-    error?.status === 0
-      ? "The master is not responding."
-      : error?.leader === ""
-        ? "No leader is elected."
-        : error?.message;
+  if (error?.status === 401 && !error.isForeign) return <Login />;
+  const reason = error?.leader === "" ? "No leader is elected." : error?.message;
   return (
     <div class="layout">
       <Sidebar session={session} onHelp={() => setHelp(true)} />

@@ -19,6 +19,7 @@ export interface Page<Row> {
 }
 
 export interface Session {
+  cluster: string;
   principal: string | null;
   login: string;
   version: string;

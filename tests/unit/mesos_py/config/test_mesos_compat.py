@@ -132,7 +132,7 @@ def test_inconsistent_mesos_flag_translation_table_raises_type_error(flags):
 def test_typical_mesos_master_and_agent_command_lines_are_translated():
     given = "--zk=zk://a:1/mesos --quorum=2 --work_dir=/var/lib/mesos --ip=10.0.0.1 --cluster=c"
     assert MASTER.arguments(given.split())[0] == [
-        *("--zk=zk://a:1/mesos", "--work-dir=/var/lib/mesos", "--ip=10.0.0.1"),
+        *("--zk=zk://a:1/mesos", "--work-dir=/var/lib/mesos", "--ip=10.0.0.1", "--cluster=c"),
     ]
     given = (
         "--master=zk://a:1/mesos --work_dir=/w --containerizers=docker,mesos "

@@ -1,17 +1,21 @@
 // Small building blocks. Cluster data is only ever rendered as text nodes.
 import type { ComponentChildren } from "preact";
 import { useEffect, useState } from "preact/hooks";
-import { reload, type ApiError, type Live } from "../api";
+import { offline, reload, type ApiError, type Live } from "../api";
 import { amount, duration, now, number, percent } from "../format";
 import { href, route, update } from "../router";
+import { Store } from "../store";
 import type { Ref } from "../types";
 
 type Children = { children?: ComponentChildren };
 
+export const clusterName = new Store("mesos-py");
+
 export function Header(
   props: Children & { title: string; parent?: [page: string, label: string]; state?: string },
 ) {
-  useEffect(() => void (document.title = `${props.title} · mesos-py`), [props.title]);
+  const title = `${props.title} · ${clusterName.use()}`;
+  useEffect(() => void (document.title = title), [title]);
   return (
     <header class="page-header">
       <div>
@@ -63,7 +67,7 @@ export function Failure({ error }: { error: ApiError }) {
   };
   return (
     <div class="empty" role="alert">
-      <strong>{titles[error.status] ?? "Could not load this"}</strong>
+      <strong>{(!error.isForeign && titles[error.status]) || "Could not load this"}</strong>
       <p>{error.message}</p>
       {error.status === 400 ? (
         <a href={href(route.value.page)}>Reset the filters</a>
@@ -74,16 +78,32 @@ export function Failure({ error }: { error: ApiError }) {
   );
 }
 
-/** Render live data, or its loading or error state. */
-export function Loaded<T>(props: { live: Live<T>; children: (data: T) => ComponentChildren }) {
+/** Render live data, or its loading or error state, under `title` if it is the whole page. */
+export function Loaded<T>(props: {
+  live: Live<T>;
+  title?: string;
+  children: (data: T) => ComponentChildren;
+}) {
   const { data, error } = props.live;
-  if (data !== undefined) return <>{props.children(data)}</>;
-  return error ? (
-    <Failure error={error} />
-  ) : (
-    <div class="empty" aria-busy="true">
-      Loading…
-    </div>
+  const isReported = offline.use();
+  if (data !== undefined)
+    return (
+      <>
+        {error && !isReported && <Notice>This may be out of date: {error.message}</Notice>}
+        {props.children(data)}
+      </>
+    );
+  return (
+    <>
+      {props.title && <Header title={props.title} />}
+      {error ? (
+        <Failure error={error} />
+      ) : (
+        <div class="empty" aria-busy="true">
+          Loading…
+        </div>
+      )}
+    </>
   );
 }
 
@@ -186,13 +206,32 @@ export const Labels = ({ pairs }: { pairs: [string, string][] }) => (
   </>
 );
 
+/** A link that tables shorten to one line. */
+export const NameLink = ({ name, to }: { name: string; to: string }) => (
+  <a class="name" href={to} title={name}>
+    {name}
+  </a>
+);
 export const AgentLink = ({ to }: { to: Ref }) => (
-  <a href={href("agent", { id: to.id })}>{to.name}</a>
+  <NameLink name={to.name} to={href("agent", { id: to.id })} />
 );
 export const FrameworkLink = ({ to }: { to: Ref }) => (
-  <a href={href("framework", { id: to.id })}>{to.name}</a>
+  <NameLink name={to.name} to={href("framework", { id: to.id })} />
 );
-export const RoleLink = ({ name }: { name: string }) => <a href={href("role", { name })}>{name}</a>;
+export const RoleLink = ({ name }: { name: string }) => (
+  <NameLink name={name} to={href("role", { name })} />
+);
+
+/** Define the terms of a table or chart. */
+export const Legend = ({ terms }: { terms: Record<string, string> }) => (
+  <dl class="terms">
+    {Object.entries(terms).map(([term, meaning]) => (
+      <div>
+        <dt>{term}</dt> <dd>{meaning}</dd>
+      </div>
+    ))}
+  </dl>
+);
 
 /** A search box for the `q` parameter. */
 export function Search({ label }: { label: string }) {

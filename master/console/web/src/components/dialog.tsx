@@ -93,19 +93,30 @@ export function Confirm(props: ConfirmProps & { onClose: () => void }) {
   );
 }
 
-/** A button that opens a confirmation. */
-export function Action(props: ConfirmProps & { label: string; name?: string }) {
-  const [open, setOpen] = useState(false);
+/** A button that opens a confirmation, which is blocked if `revision` changes while it is open. */
+export function Action(props: ConfirmProps & { label: string; name?: string; revision?: string }) {
+  // The action applies to what the page showed at the click, whatever is polled later.
+  const [opened, setOpened] = useState<typeof props | null>(null);
+  const isStale = opened?.revision !== props.revision;
   return (
     <>
       <button
         class={props.danger ? "caution" : ""}
         aria-label={props.name}
-        onClick={() => setOpen(true)}
+        onClick={() => setOpened(props)}
       >
         {props.label}
       </button>
-      {open && <Confirm {...props} onClose={() => setOpen(false)} />}
+      {opened && (
+        <Confirm {...opened} blocked={isStale} onClose={() => setOpened(null)}>
+          {props.children}
+          {isStale && (
+            <Notice>
+              This has changed since you opened the dialog. Cancel to see its current state.
+            </Notice>
+          )}
+        </Confirm>
+      )}
     </>
   );
 }

@@ -60,7 +60,7 @@ export function waitingNote(findings: string[] | null) {
   return (
     <>
       <span class="badge warn">waiting</span>{" "}
-      {findings.slice(0, 2).join(". ") || "The explanation is being computed."}
+      {findings.slice(0, 2).join(" ") || "The explanation is being computed."}
     </>
   );
 }
@@ -76,15 +76,11 @@ export function Waiting() {
     <Card title="Waiting for resources" tools={more}>
       <Table
         rows={data.rows}
+        note={(row) => waitingNote(row.waiting)}
         rowKey={(row) => row.id}
         columns={[
           { title: "Framework", cell: (row) => <FrameworkLink to={row} /> },
           { title: "Roles", cell: (row) => row.roles.join(", ") },
-          {
-            title: "Why",
-            cell: (row) =>
-              row.waiting?.slice(0, 2).join(". ") || "The explanation is being computed.",
-          },
         ]}
       />
     </Card>

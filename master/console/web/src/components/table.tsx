@@ -22,7 +22,7 @@ interface Props<Row> {
 
 export function Table<Row>(props: Props<Row> & { rows: Row[]; sort?: string }) {
   return (
-    <div class="scroll">
+    <div class="scroll" tabIndex={0}>
       <table>
         <thead>
           <tr>
@@ -42,7 +42,9 @@ export function Table<Row>(props: Props<Row> & { rows: Row[]; sort?: string }) {
               </tr>
               {note && (
                 <tr class="note">
-                  <td colSpan={props.columns.length}>{note}</td>
+                  <td colSpan={props.columns.length}>
+                    <div>{note}</div>
+                  </td>
                 </tr>
               )}
             </tbody>

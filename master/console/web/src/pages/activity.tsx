@@ -62,7 +62,7 @@ interface Machine {
   responses: { framework: Ref; answer: string }[];
 }
 
-function List<Row>(props: {
+export function List<Row>(props: {
   name: string;
   title?: string;
   columns: Column<Row>[];

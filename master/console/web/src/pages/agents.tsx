@@ -14,8 +14,9 @@ import {
   Search,
   Time,
 } from "../components/basics";
+import { Copyable } from "../components/copy";
 import { Action, Field } from "../components/dialog";
-import { PagedTable, Table, useListParams, type Column } from "../components/table";
+import { PagedTable, useListParams, type Column } from "../components/table";
 import { amounts, number, percent, plural } from "../format";
 import { href, route } from "../router";
 import type { Agent, Amounts, Page } from "../types";
@@ -31,6 +32,8 @@ type Cell = [
 ];
 
 interface Details extends Agent {
+  revision: string;
+  why_undrainable: string;
   address: string;
   version: string;
   attributes: Record<string, string>;
@@ -68,20 +71,6 @@ export const agentNote = (agent: Agent) =>
     .filter(Boolean)
     .join("; ");
 
-/** The agents whose health checks fail, or nothing if there are none. */
-export function UnhealthyAgents() {
-  const page = useLive<Page<Agent>>("agents", { state: "unhealthy", limit: 5 }).data;
-  if (!page?.total) return null;
-  return (
-    <Card
-      title="Unhealthy agents"
-      tools={<a href={href("agents", { state: "unhealthy" })}>All {number(page.total)}</a>}
-    >
-      <Table rows={page.rows} columns={AGENT_COLUMNS} rowKey={(row) => row.id} note={agentNote} />
-    </Card>
-  );
-}
-
 function HeatMap() {
   const { params } = route.use();
   const live = useLive<{ cells: Cell[]; size: number }>("heat-map", {
@@ -116,14 +105,17 @@ function HeatMap() {
                       id ? href("agent", { id }) : href("agents", { ...params, cell, offset: "" })
                     }
                     title={label}
-                    aria-label={label}
+                    aria-label={cells.length <= 40 ? undefined : label}
                     aria-current={params.cell === String(cell) ? "true" : undefined}
                     tabIndex={-1}
                   >
                     {cells.length <= 40 && (
                       <>
-                        <span>{name}</span>
-                        <b>{value}</b>
+                        <span>{name}</span>{" "}
+                        <b>
+                          {value}
+                          {inactive > 0 && ", inactive"}
+                        </b>
                       </>
                     )}
                   </a>
@@ -192,22 +184,26 @@ export function Agents() {
             />
           )}
         </Loaded>
+        <div class="legend">
+          <i class="allocated" /> allocated to tasks <i class="mark" /> measured use
+        </div>
       </Card>
     </>
   );
 }
 
-function Actions({ agent }: { agent: Agent }) {
+function Actions({ agent }: { agent: Details }) {
+  const { revision } = agent;
   const agent_id = { value: agent.id };
   const simple = (type: string, done: string) => async () => {
-    await call(type, { agent_id });
+    await call(type, { agent_id }, revision);
     return `${agent.name} is ${done}.`;
   };
   async function drain({ grace = "" }: Record<string, string>) {
     if (!/^\d{0,9}$/.test(grace.trim()))
       throw new Error(`Maximum grace period: "${grace}" is not a whole number of seconds.`);
     const limit = grace.trim() ? { max_grace_period: { seconds: Number(grace) } } : {};
-    await call("DRAIN_AGENT", { agent_id, ...limit });
+    await call("DRAIN_AGENT", { agent_id, ...limit }, revision);
     return `${agent.name} is draining.`;
   }
   const isOff = ["deactivated", "drained"].includes(agent.state);
@@ -216,6 +212,7 @@ function Actions({ agent }: { agent: Agent }) {
       {isOff && (
         <Action
           label="Reactivate"
+          revision={revision}
           verb="Reactivate agent"
           title={`Reactivate ${agent.name}?`}
           run={simple("REACTIVATE_AGENT", "active")}
@@ -226,6 +223,7 @@ function Actions({ agent }: { agent: Agent }) {
       {["active", "unhealthy"].includes(agent.state) && (
         <Action
           label="Deactivate"
+          revision={revision}
           verb="Deactivate agent"
           title={`Deactivate ${agent.name}?`}
           run={simple("DEACTIVATE_AGENT", "deactivated")}
@@ -233,8 +231,16 @@ function Actions({ agent }: { agent: Agent }) {
           <p>Its resources are no longer offered. Its tasks keep running.</p>
         </Action>
       )}
-      {!agent.state.startsWith("drain") && (
-        <Action label="Drain" verb="Drain agent" title={`Drain ${agent.name}?`} danger run={drain}>
+      {agent.why_undrainable && <small>Cannot be drained: {agent.why_undrainable}.</small>}
+      {!agent.why_undrainable && !agent.state.startsWith("drain") && (
+        <Action
+          label="Drain"
+          revision={revision}
+          verb="Drain agent"
+          title={`Drain ${agent.name}?`}
+          danger
+          run={drain}
+        >
           <p>This kills {plural(agent.tasks, "task")} and stops offering the agent's resources.</p>
           <Field
             label="Maximum grace period in seconds"
@@ -250,7 +256,7 @@ function Actions({ agent }: { agent: Agent }) {
 export function AgentPage() {
   const { id } = route.use().params;
   return (
-    <Loaded live={useLive<Details>("agent", { id })}>
+    <Loaded title="Agent" live={useLive<Details>("agent", { id })}>
       {(agent) => (
         <>
           <Header title={agent.name} parent={["agents", "Agents"]} state={agent.state}>
@@ -275,14 +281,14 @@ export function AgentPage() {
             />
             <Facts
               items={[
-                ["ID", agent.id],
-                ["Address", agent.address],
+                ["ID", <Copyable text={agent.id} />],
+                ["Address", <Copyable text={agent.address} what="address" />],
                 ["Version", agent.version],
                 ["Registered", <Time at={agent.registered} />],
                 ["Plan group", agent.group],
                 ["Fault domain", agent.domain],
                 ["On offer", amounts(agent.offered)],
-                ["Resources", agent.resources.replaceAll(";", "; ")],
+                ["Resources", agent.resources],
                 [
                   "Attributes",
                   Object.keys(agent.attributes).length > 0 && (

@@ -8,12 +8,14 @@ import {
   FrameworkLink,
   Header,
   Labels,
+  Legend,
   Loaded,
   RoleLink,
   Search,
   Share,
   Time,
 } from "../components/basics";
+import { Copyable } from "../components/copy";
 import { Action } from "../components/dialog";
 import { Explanation, waitingNote } from "../components/explanation";
 import { PagedTable, Table, useListParams, type Column } from "../components/table";
@@ -23,6 +25,7 @@ import type { Amounts, Framework, Page } from "../types";
 import { TaskList } from "./tasks";
 
 interface Details extends Framework {
+  revision: string;
   principal: string;
   hostname: string;
   webui_url: string;
@@ -43,13 +46,18 @@ const roles = (framework: Framework) =>
     </>
   ));
 
+export const SHARE_TERMS = {
+  Holds: "The resources of its tasks, executors and open offers.",
+  "Dominant share": "The largest part that it holds of any one resource.",
+};
+
 export const FRAMEWORK_COLUMNS: Column<Framework>[] = [
   { title: "Framework", sort: "name", cell: (row) => <FrameworkLink to={row} /> },
   { title: "State", sort: "state", cell: (row) => <Badge state={row.state} /> },
   { title: "Roles", cell: roles },
   { title: "User", cell: (row) => row.user },
   { title: "Tasks", sort: "-tasks", class: "number", cell: (row) => number(row.tasks) },
-  { title: "Holds", cell: (row) => amounts(row.held) },
+  { title: "Holds", class: "nowrap", cell: (row) => amounts(row.held) },
   { title: "Dominant share", sort: "-share", cell: (row) => <Share part={row.share} /> },
   {
     title: "Registered",
@@ -100,6 +108,7 @@ export const Frameworks = () => (
     </Header>
     <Card>
       <FrameworkTable />
+      <Legend terms={SHARE_TERMS} />
     </Card>
   </>
 );
@@ -117,12 +126,12 @@ function WebLink({ url }: { url: string }) {
 
 export function FrameworkPage() {
   const { id } = route.use().params;
-  async function teardown() {
-    await call("TEARDOWN", { framework_id: { value: id } });
+  async function teardown(revision: string) {
+    await call("TEARDOWN", { framework_id: { value: id } }, revision);
     return "The framework was torn down.";
   }
   return (
-    <Loaded live={useLive<Details>("framework", { id })}>
+    <Loaded title="Framework" live={useLive<Details>("framework", { id })}>
       {(framework) => (
         <>
           <Header
@@ -136,7 +145,8 @@ export function FrameworkPage() {
                 verb="Tear down framework"
                 title={`Tear down ${framework.name}?`}
                 danger
-                run={teardown}
+                revision={framework.revision}
+                run={() => teardown(framework.revision)}
               >
                 <p>
                   This kills {plural(framework.tasks, "task")} and removes the framework. It cannot
@@ -148,7 +158,7 @@ export function FrameworkPage() {
           <Card>
             <Facts
               items={[
-                ["ID", framework.id],
+                ["ID", <Copyable text={framework.id} />],
                 ["Roles", roles(framework)],
                 ["User", framework.user],
                 ["Principal", framework.principal],

@@ -1,11 +1,23 @@
-import { useLive } from "../api";
-import { Card, Choice, Empty, Facts, Header, Loaded, Meter, Time } from "../components/basics";
+import { useLive, type Live } from "../api";
+import {
+  Card,
+  Choice,
+  Empty,
+  Facts,
+  Header,
+  Legend,
+  Loaded,
+  Meter,
+  Time,
+} from "../components/basics";
 import { Chart } from "../components/chart";
 import { Waiting } from "../components/explanation";
+import { Table, type Column } from "../components/table";
 import { amount, number, percent } from "../format";
-import { href, route } from "../router";
-import type { Session } from "../types";
-import { UnhealthyAgents } from "./agents";
+import { href, route, type Params } from "../router";
+import type { Agent, Page, Session, Task } from "../types";
+import { AGENT_COLUMNS, agentNote } from "./agents";
+import { FAILURE_COLUMNS } from "./tasks";
 
 type Name = "cpus" | "mem";
 type Key = `${Name}_${"total" | "allocated" | "used"}` | "time" | "tasks";
@@ -30,13 +42,46 @@ function series(data: Data, key: Key): (number | null)[] {
   return [...data.history[key].slice(0, count), data.now[key]];
 }
 
-const Tile = (props: { page: string; label: string; value: number; detail?: string }) => (
-  <a class="tile" href={href(props.page)}>
+const FAILED = { state: "failed", sort: "-ended" };
+const UNHEALTHY = { state: "unhealthy" };
+
+/** A count that links to its list. With a `problem` filter, any count above 0 stands out. */
+const Tile = (props: {
+  page: string;
+  problem?: Params;
+  label: string;
+  value?: number;
+  detail?: string;
+}) => (
+  <a
+    class={`tile ${props.problem && props.value ? "bad" : ""}`}
+    href={href(props.page, props.problem)}
+  >
     <span>{props.label}</span>
-    <strong>{number(props.value)}</strong>
+    <strong>{props.value === undefined ? "–" : number(props.value)}</strong>
     <small>{props.detail}</small>
   </a>
 );
+
+/** The first rows of a list of problems, or nothing if there are none. */
+function Problems<Row>(props: {
+  title: string;
+  all: string;
+  live: Live<Page<Row>>;
+  columns: Column<Row>[];
+  note: (row: Row) => string;
+}) {
+  const page = props.live.data;
+  if (!page?.total) return null;
+  return (
+    <Card
+      title={props.title}
+      tools={page.total > page.rows.length && <a href={props.all}>All {number(page.total)}</a>}
+    >
+      <Table rows={page.rows} columns={props.columns} note={props.note} />
+    </Card>
+  );
+}
 
 function Resource({ data, name, title }: { data: Data; name: Name; title: string }) {
   const total = data.now[`${name}_total`] ?? 0;
@@ -73,6 +118,7 @@ function Cluster({ data, session }: { data: Data; session: Session }) {
     <Card title="Cluster">
       <Facts
         items={[
+          ["Name", session.cluster],
           ["Leader", session.leader],
           ["Elected", <Time at={session.elected} />],
           ["Masters", session.masters.length || 1],
@@ -102,6 +148,8 @@ function Cluster({ data, session }: { data: Data; session: Session }) {
 
 export function Overview({ session }: { session: Session }) {
   const live = useLive<Data>("overview", { range: route.use().params.range });
+  const failures = useLive<Page<Task>>("tasks", { ...FAILED, limit: 3 });
+  const unhealthy = useLive<Page<Agent>>("agents", { ...UNHEALTHY, limit: 5 });
   return (
     <>
       <Header title="Overview">
@@ -127,10 +175,22 @@ export function Overview({ session }: { session: Session }) {
                   value={data.now.agents}
                   detail={absent ? `${number(absent)} inactive` : ""}
                 />
+                <Tile
+                  page="agents"
+                  problem={UNHEALTHY}
+                  label="Unhealthy agents"
+                  value={unhealthy.data?.total}
+                />
                 <Tile page="frameworks" label="Frameworks" value={data.frameworks} />
                 <Tile page="tasks" label="Active tasks" value={data.now.tasks ?? 0} />
+                <Tile
+                  page="tasks"
+                  problem={FAILED}
+                  label="Failed tasks"
+                  value={failures.data?.total}
+                />
                 <Tile page="offers" label="Open offers" value={data.offers} />
-                <Tile page="reclaims" label="Reclaims in progress" value={data.reclaims} />
+                <Tile page="reclaims" label="Open reclaims" value={data.reclaims} />
               </div>
               {!data.now.agents && (
                 <Card>
@@ -139,7 +199,20 @@ export function Overview({ session }: { session: Session }) {
                   </Empty>
                 </Card>
               )}
-              {data.now.inactive > 0 && <UnhealthyAgents />}
+              <Problems
+                title="Unhealthy agents"
+                all={href("agents", UNHEALTHY)}
+                live={unhealthy}
+                columns={AGENT_COLUMNS}
+                note={agentNote}
+              />
+              <Problems
+                title="Recent failures"
+                all={href("tasks", FAILED)}
+                live={failures}
+                columns={FAILURE_COLUMNS}
+                note={(row) => row.note}
+              />
               <Waiting />
               <div class="columns">
                 <Resource data={data} name="cpus" title="CPUs" />
@@ -161,6 +234,13 @@ export function Overview({ session }: { session: Session }) {
                 </Card>
                 <Cluster data={data} session={session} />
               </div>
+              <Legend
+                terms={{
+                  Capacity: "What the agents provide.",
+                  Allocated: "What tasks and executors have been given.",
+                  Used: "What the agents measure them using.",
+                }}
+              />
             </>
           );
         }}

@@ -1,15 +1,26 @@
 import { call, useLive } from "../api";
-import { Card, Empty, Facts, Header, Loaded, RoleLink, Search, Share } from "../components/basics";
+import {
+  Card,
+  Empty,
+  Facts,
+  Header,
+  Legend,
+  Loaded,
+  RoleLink,
+  Search,
+  Share,
+} from "../components/basics";
 import { Action, Field } from "../components/dialog";
 import { Explanation, waitingNote } from "../components/explanation";
 import { PagedTable, useListParams, type Column } from "../components/table";
 import { amounts, number } from "../format";
 import { href, route } from "../router";
 import type { Amounts, Page } from "../types";
-import { FrameworkTable } from "./frameworks";
+import { FrameworkTable, SHARE_TERMS } from "./frameworks";
 
 export interface Role {
   name: string;
+  revision: string;
   weight: number;
   priority: number;
   guarantee: Amounts;
@@ -21,6 +32,7 @@ export interface Role {
   waiting: string[] | null;
 }
 
+const NO_POLICY = "none";
 const NUMBER = /^\d+(\.\d+)?$/;
 const amountsText = (values: Amounts) =>
   Object.entries(values)
@@ -69,7 +81,11 @@ function EditPolicy({ role }: { role?: Role }) {
       guarantees: parseAmounts("Guarantee", given.guarantees!),
       limits: parseAmounts("Limit", given.limits!),
     };
-    await call("UPDATE_ROLES", { changes: [{ role: name, policy, fields }] });
+    await call(
+      "UPDATE_ROLES",
+      { changes: [{ role: name, policy, fields }] },
+      role?.revision ?? NO_POLICY,
+    );
     return `The policy of ${name} was saved.`;
   }
   return (
@@ -77,6 +93,7 @@ function EditPolicy({ role }: { role?: Role }) {
       label={role ? "Edit policy" : "Add policy"}
       verb="Save policy"
       title={role ? `Policy of ${role.name}` : "New role policy"}
+      revision={role?.revision}
       run={save}
     >
       <p>
@@ -107,9 +124,9 @@ export const ROLE_COLUMNS: Column<Role>[] = [
     cell: (row) => number(row.frameworks),
   },
   { title: "Dominant share", sort: "-share", cell: (row) => <Share part={row.share} /> },
-  { title: "Holds", cell: (row) => amounts(row.held) },
-  { title: "Guarantee", cell: (row) => amounts(row.guarantee) },
-  { title: "Limit", cell: (row) => amounts(row.limit) },
+  { title: "Holds", class: "nowrap", cell: (row) => amounts(row.held) },
+  { title: "Guarantee", class: "nowrap", cell: (row) => amounts(row.guarantee) },
+  { title: "Limit", class: "nowrap", cell: (row) => amounts(row.limit) },
 ];
 
 export function Roles() {
@@ -138,6 +155,14 @@ export function Roles() {
             />
           )}
         </Loaded>
+        <Legend
+          terms={{
+            Weight: "Its fair share, relative to its siblings.",
+            ...SHARE_TERMS,
+            Guarantee: "What it can get even if other tasks must be revoked.",
+            Limit: "The most that it may hold.",
+          }}
+        />
       </Card>
     </>
   );
@@ -146,7 +171,7 @@ export function Roles() {
 export function RolePage() {
   const { name = "" } = route.use().params;
   return (
-    <Loaded live={useLive<Page<Role>>("roles", { name })}>
+    <Loaded title="Role" live={useLive<Page<Role>>("roles", { name })}>
       {({ rows: [role] }) => (
         <>
           <Header title={name} parent={["roles", "Roles"]}>

@@ -11,20 +11,27 @@ import {
   Header,
   Labels,
   Loaded,
+  NameLink,
   Notice,
   RoleLink,
   Search,
   Time,
 } from "../components/basics";
+import { Copyable } from "../components/copy";
 import { Action } from "../components/dialog";
 import { Waiting } from "../components/explanation";
 import { PagedTable, Table, useListParams, type Column } from "../components/table";
 import { amount, duration, now } from "../format";
+import type { Where } from "../logs/file";
+import { FileView } from "../logs/view";
 import { href, route, type Params } from "../router";
 import type { Page, Task } from "../types";
-import { FileView, Sandbox } from "./sandbox";
+import { Sandbox } from "./sandbox";
+import { TaskDetails } from "./task-details";
 
 interface Details extends Task {
+  revision?: string;
+  precedence: number;
   user: string;
   executor: string | null;
   image: string;
@@ -55,11 +62,7 @@ export const TASK_COLUMNS: Column<Task>[] = [
   {
     title: "Task",
     sort: "name",
-    cell: (row) => (
-      <a href={taskHref(row)} title={row.id}>
-        {row.name}
-      </a>
-    ),
+    cell: (row) => <NameLink name={row.name} to={taskHref(row)} />,
   },
   { title: "State", sort: "state", cell: (row) => <Badge state={row.state} /> },
   { title: "Framework", cell: (row) => <FrameworkLink to={row.framework} /> },
@@ -79,6 +82,11 @@ export const TASK_COLUMNS: Column<Task>[] = [
   },
   { title: "Started", sort: "-started", class: "nowrap", cell: (row) => <Time at={row.started} /> },
   { title: "Run time", class: "number", cell: runTime },
+];
+
+export const FAILURE_COLUMNS: Column<Task>[] = [
+  ...TASK_COLUMNS.slice(0, 5),
+  { title: "Ended", class: "nowrap", cell: (row) => <Time at={row.ended} /> },
 ];
 
 const Filters = () => (
@@ -207,25 +215,29 @@ export const Tasks = () => (
   </>
 );
 
-const Summary = ({ task }: { task: Details }) => (
+const Summary = ({ task, where }: { task: Details; where: Where }) => (
   <>
     <Card>
       <Facts
         items={[
-          ["ID", task.id],
+          ["ID", <Copyable text={task.id} />],
           ["Framework", <FrameworkLink to={task.framework} />],
           ["Agent", <AgentLink to={task.agent} />],
           ["Role", <RoleLink name={task.role} />],
           ["User", task.user],
           ["Started", <Time at={task.started} />],
           ["Run time", runTime(task)],
-          ["Resources", task.all_resources.replaceAll(";", "; ")],
+          ["Resources", task.all_resources],
           ["Executor", task.executor],
+          ["Precedence", task.precedence || ""],
           ["Image", task.image],
           ["Labels", task.labels.length > 0 && <Labels pairs={task.labels} />],
         ]}
       />
     </Card>
+    {task.started && (
+      <TaskDetails key={task.started} where={where} task={task} shared={!!task.executor} />
+    )}
     <Card title="Status history">
       {task.history.length === 0 ? (
         <Empty title="The agent has not reported a status yet" />
@@ -260,17 +272,28 @@ const Summary = ({ task }: { task: Details }) => (
 export function TaskPage() {
   const { framework = "", id = "", launched, tab } = route.use().params;
   const where = { framework, task: id, launched };
-  async function kill() {
-    await call("KILL_TASK", { framework_id: { value: framework }, task_id: { value: id } });
+  async function kill(revision?: string) {
+    await call(
+      "KILL_TASK",
+      { framework_id: { value: framework }, task_id: { value: id } },
+      revision,
+    );
     return "The task is being killed.";
   }
   return (
-    <Loaded live={useLive<Details>("task", { framework, id, launched })}>
+    <Loaded title="Task" live={useLive<Details>("task", { framework, id, launched })}>
       {(task) => (
         <>
           <Header title={task.name} parent={["tasks", "Tasks"]} state={task.state}>
             {task.active && (
-              <Action label="Kill" verb="Kill task" title={`Kill ${task.name}?`} danger run={kill}>
+              <Action
+                label="Kill"
+                verb="Kill task"
+                title={`Kill ${task.name}?`}
+                danger
+                revision={task.revision}
+                run={() => kill(task.revision)}
+              >
                 <p>
                   The task gets SIGTERM, and SIGKILL after its grace period. Its framework may start
                   it again.
@@ -278,7 +301,11 @@ export function TaskPage() {
               </Action>
             )}
           </Header>
-          {task.active && task.note && <Notice>{task.note}</Notice>}
+          {task.note && (
+            <Notice tone={task.active || task.state === "KILLED" ? "warn" : "bad"}>
+              {task.note}
+            </Notice>
+          )}
           {task.reclaim && (
             <Notice>
               This task is being <a href={href("reclaims", { q: id })}>reclaimed</a>; its deadline
@@ -300,9 +327,9 @@ export function TaskPage() {
           {tab === "sandbox" ? (
             <Sandbox where={where} />
           ) : tab ? (
-            <FileView key={tab} where={where} path={tab} />
+            <FileView key={tab} source={{ ...where, path: tab }} />
           ) : (
-            <Summary task={task} />
+            <Summary task={task} where={where} />
           )}
         </>
       )}

@@ -1,5 +1,5 @@
 import { useLive } from "../api";
-import { Bar, Card, Choice, Empty, Loaded, Notice, Search } from "../components/basics";
+import { Bar, Card, Choice, Empty, Legend, Loaded, Notice, Search } from "../components/basics";
 import { PagedTable, useListParams, type Column } from "../components/table";
 import { amounts, number, plural } from "../format";
 import { href, route } from "../router";
@@ -21,6 +21,17 @@ interface Status extends Page<Consumer> {
   groups: { name: string; agents: number; capacity: Amounts }[];
   warnings: string[];
 }
+
+const TERMS = {
+  Used: "What its tasks, reservations and open offers hold now.",
+  Target: "What it should hold at the current demand.",
+  Want: "What it holds and asks for; max takes all it can get.",
+  Owned: "What the plan sets aside for it.",
+  Lent: "What it owns and others are using.",
+  Borrowed: "What it uses and others own.",
+  Ratio: "Its weight in sharing what nobody owns.",
+  Limit: "The most that it may hold.",
+};
 
 /** Show a path as its last part, indented by its depth, unless a search hides its parents. */
 export function Indented({ path }: { path: string }) {
@@ -122,6 +133,7 @@ export function Consumers() {
                 <i class="own" /> owned <i class="share" /> shared <i class="borrow" /> borrowed{" "}
                 <i class="mark" /> target
               </div>
+              <Legend terms={TERMS} />
             </Card>
           </>
         );

@@ -241,6 +241,7 @@ export function Editor({ liveVersion }: { liveVersion: number }) {
           title="Apply this plan?"
           text={draft.text}
           base={draft.base}
+          liveVersion={liveVersion}
           onApplied={discard}
           onClose={() => setApplying(false)}
         />

@@ -1,5 +1,5 @@
 import { useEffect, useState } from "preact/hooks";
-import { asError, call, reloads, type Live } from "../api";
+import { asError, call, failed, offline, reloads, type Live } from "../api";
 import { Badge, Card, Empty, Loaded, Time } from "../components/basics";
 import { announce, Dialog } from "../components/dialog";
 import { Table } from "../components/table";
@@ -12,9 +12,9 @@ export function History({ liveVersion }: { liveVersion: number }) {
   useEffect(() => {
     call<Versions>("GET_PLAN", {}).then(
       (data) => setLive({ data }),
-      (thrown) => setLive({ error: asError(thrown) }),
+      (thrown) => setLive((old) => failed(old, thrown)),
     );
-  }, [liveVersion, reloads.use()]);
+  }, [liveVersion, reloads.use(), offline.use()]);
   function open(version: number, rollBack: boolean) {
     call<Versions>("GET_PLAN", { version }).then(
       ({ revision }) => setOpened({ revision: revision!, rollBack }),
@@ -58,7 +58,7 @@ export function History({ liveVersion }: { liveVersion: number }) {
                 { title: "Applied", class: "nowrap", cell: (row) => <Time at={row.time} /> },
                 { title: "Author", class: "nowrap", cell: (row) => row.author || "anonymous" },
                 { title: "Message", class: "wide", cell: (row) => row.message },
-                { title: "", class: "nowrap", cell: buttons },
+                { title: "Actions", class: "nowrap", cell: buttons },
               ]}
             />
           )
@@ -69,6 +69,7 @@ export function History({ liveVersion }: { liveVersion: number }) {
           title={`Roll back to version ${opened.revision.version}?`}
           text={opened.revision.text}
           base={latest}
+          liveVersion={liveVersion}
           message={`Roll back to version ${opened.revision.version}`}
           onClose={close}
         />

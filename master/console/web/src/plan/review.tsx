@@ -90,6 +90,7 @@ interface ApplyProps {
   text: string;
   /** The version that this text replaces. */
   base: number;
+  liveVersion: number;
   message?: string;
   onApplied?: () => void;
   onClose: () => void;
@@ -99,7 +100,10 @@ export function ApplyDialog(props: ApplyProps) {
   const [review, setReview] = useState<Review | undefined>(undefined);
   const [error, setError] = useState("");
   const [dropped, setDropped] = useState<string[]>([]);
-  const proposal = { text: props.text, if_version: props.base, drop_roles: dropped };
+  // The dry run is of this text and version, so later polls must not replace them.
+  const [{ text, base }] = useState(props);
+  const isStale = props.liveVersion > base;
+  const proposal = { text, if_version: base, drop_roles: dropped };
   useEffect(() => {
     call<Review>("CHECK_PLAN", { ...proposal, dry_run: true }).then(setReview, (thrown) =>
       setError(asError(thrown).message),
@@ -119,7 +123,7 @@ export function ApplyDialog(props: ApplyProps) {
       title={props.title}
       verb="Apply plan"
       danger={!!review?.victims.length}
-      blocked={!isValid}
+      blocked={!isValid || isStale}
       run={apply}
       onClose={props.onClose}
     >
@@ -133,6 +137,11 @@ export function ApplyDialog(props: ApplyProps) {
       )}
       {review && isValid && <DryRun review={review} />}
       <Field label="Message for the history" name="message" initial={props.message} />
+      {isStale && (
+        <Notice>
+          Version {props.liveVersion} was applied after this dry run. Cancel and review it first.
+        </Notice>
+      )}
     </Confirm>
   );
 }

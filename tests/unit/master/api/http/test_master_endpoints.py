@@ -160,6 +160,7 @@ def endpoints(master: HttpMaster, rng: random.Random) -> dict[str, Endpoint]:
         "/reserve": about(RESERVED, "resources"),
         "/teardown": Endpoint(posted, form(frameworkId=lambda: rng.choice(ids)), FORM),
         "/ui": Endpoint(),
+        "/ui/download": Endpoint(),
         "/ui/api": Endpoint(("GET", "POST"), call),
         "/unreserve": about(RESERVED, "resources"),
         "/weights": Endpoint(("GET", "PUT"), listed(WEIGHTS)),

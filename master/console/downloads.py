@@ -1,0 +1,84 @@
+"""Sandbox downloads that the browser streams to disk.
+
+A link cannot carry the login header, so a page first trades its login for a single-use ticket.
+"""
+
+from __future__ import annotations
+
+import secrets
+from typing import Final, NamedTuple
+
+from aiohttp import web
+
+from master.api.operator.service import OperatorService
+from master.console import assets
+from mesos_py.errors import MesosPyError
+from mesos_py.http.error_responses import HttpRefusal
+from mesos_py.security.caller import Caller
+from mesos_py.security.guard import Guard
+from mesos_py.v1.agent_pb2 import ReadLogRequest
+
+TICKET_S: Final = 30.0
+MAX_TICKETS_PER_PRINCIPAL: Final = 32
+# These keep browsers from rendering the file.
+_HEADERS: Final = {
+    **assets.HEADERS,
+    "Cache-Control": "no-store",
+    "Content-Type": "application/octet-stream",
+    "Content-Disposition": "attachment",
+}
+
+
+class Ticket(NamedTuple):
+    """The right to read one file as `caller`."""
+
+    file: ReadLogRequest
+    caller: Caller
+    expires_s: float
+
+
+class Downloads:
+    """The unused tickets of one master."""
+
+    def __init__(self, guard: Guard) -> None:
+        self._guard = guard
+        self._tickets: dict[str, Ticket] = {}
+
+    def issue(self, file: ReadLogRequest, caller: Caller, now_s: float) -> str:
+        """Return the key of a new ticket, which may replace the caller's oldest."""
+        tickets = self._tickets = {k: t for k, t in self._tickets.items() if now_s < t.expires_s}
+        own = [key for key, each in tickets.items() if each.caller.principal == caller.principal]
+        if len(own) >= MAX_TICKETS_PER_PRINCIPAL:
+            del tickets[own[0]]
+        tickets[key := secrets.token_urlsafe()] = Ticket(file, caller, now_s + TICKET_S)
+        return key
+
+    def redeem(self, key: str, now_s: float) -> Ticket:
+        """Use up a ticket. Raises HttpRefusal unless it and its login are still valid."""
+        ticket = self._tickets.pop(key, None)
+        if ticket is None or now_s >= ticket.expires_s or not self._guard.is_valid(ticket.caller):
+            raise HttpRefusal(404, "ticket: is unknown, used or expired; start the download again")
+        return ticket
+
+    async def stream(self, request: web.Request, operator: OperatorService) -> web.StreamResponse:
+        """Send the file of the request's `ticket`, for as long as its owner may read it."""
+        file, caller, _ = self.redeem(request.query.get("ticket", ""), operator.now().monotonic_s)
+
+        def abort(_: object) -> None:
+            # Ending the response normally would pass a partial file off as complete.
+            if request.transport is not None:
+                request.transport.abort()
+
+        response = web.StreamResponse(headers=_HEADERS)
+        untrack = self._guard.track(caller, abort, caller.recheck)
+        try:
+            async for chunk in operator.read_log(file, caller):
+                await response.prepare(request)
+                await response.write(chunk.data)
+        except MesosPyError as error:
+            if not response.prepared:
+                raise
+            abort(error)
+        finally:
+            untrack()
+        return response

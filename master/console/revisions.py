@@ -1,0 +1,107 @@
+"""Optimistic concurrency control for the console's actions.
+
+A page gets a revision with each object that it can change, and an action sends it back. The master
+compares it with the latest state, including writes that are not durable yet.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import secrets
+from collections.abc import Callable
+from typing import Final
+
+from master.console.paging import Query
+from master.core.agents.draining import require_record
+from master.core.state.records import Framework, Task
+from mesos_py.errors import Conflict, InvalidValue, NotFound
+from mesos_py.policy import RolePolicy, policy_to_proto
+from mesos_py.v1 import operator_pb2 as op
+from mesos_py.v1 import types_pb2 as pb
+
+NO_POLICY: Final = "none"
+# Without a key, a caller could find a hidden quota by trying values.
+_KEY: Final = secrets.token_bytes(16)
+
+
+def _digest(*values: object) -> str:
+    return hashlib.blake2s(repr(values).encode(), key=_KEY, digest_size=12).hexdigest()
+
+
+def of_task(task: Task) -> str:
+    return _digest(task.agent_id, task.launched_wall_s)
+
+
+def of_framework(framework: Framework) -> str:
+    return _digest(framework.encoded_info)
+
+
+def of_agent(deactivated: bool, drain: pb.DrainInfo | None) -> str:
+    return _digest(deactivated, None if drain is None else drain.config.SerializeToString())
+
+
+def of_role(role: str, policy: RolePolicy | None) -> str:
+    if policy is None or policy.is_default:
+        return NO_POLICY
+    return _digest(role, policy_to_proto(policy).SerializeToString(deterministic=True))
+
+
+def _visible_framework(query: Query, framework_id: str) -> Framework:
+    found = query.cluster.frameworks.get(framework_id)
+    if found is None or not query.view.framework(found.info):
+        raise NotFound("framework", framework_id)
+    return found
+
+
+def _task(query: Query, call: op.Call) -> tuple[str, str]:
+    framework = _visible_framework(query, call.kill_task.framework_id.value)
+    task = query.operator.find_task(framework.framework_id, call.kill_task.task_id.value)
+    if not query.view.task(framework, task):
+        raise NotFound("task", task.task_id)
+    return f"Task {task.task_id!r}", of_task(task)
+
+
+def _framework(query: Query, call: op.Call) -> tuple[str, str]:
+    framework = _visible_framework(query, call.teardown.framework_id.value)
+    return f"Framework {framework.info.name!r}", of_framework(framework)
+
+
+def _agent(query: Query, call: op.Call) -> tuple[str, str]:
+    payload = getattr(call, op.Call.Type.Name(call.type).lower())
+    record = require_record(query.cluster, payload.agent_id.value)
+    drain = record.drain_info if record.HasField("drain_info") else None
+    return f"Agent {record.info.hostname}", of_agent(record.deactivated, drain)
+
+
+def _role(query: Query, call: op.Call) -> tuple[str, str]:
+    if len(changes := call.update_roles.changes) != 1:
+        raise InvalidValue("update_roles.changes", len(changes), "must have exactly one entry")
+    role = changes[0].role
+    latest = of_role(role, query.cluster.latest_policies.get(role))
+    if query.text("revision") == NO_POLICY != latest:
+        raise Conflict(f"Role {role!r} already has a policy, so nothing was done. Edit that one.")
+    return f"The policy of role {role!r}", latest
+
+
+# For each action: the name and latest revision of what it changes.
+SUBJECTS: Final[dict[int, Callable[[Query, op.Call], tuple[str, str]]]] = {
+    op.Call.KILL_TASK: _task,
+    op.Call.TEARDOWN: _framework,
+    op.Call.DRAIN_AGENT: _agent,
+    op.Call.DEACTIVATE_AGENT: _agent,
+    op.Call.REACTIVATE_AGENT: _agent,
+    op.Call.UPDATE_ROLES: _role,
+}
+
+
+def require_seen(query: Query, call: op.Call) -> None:
+    """Raise Conflict unless the query's `revision` is the latest of what the call changes."""
+    if call.type == op.Call.APPLY_PLAN:
+        # Plans have their own versions, which the call compares.
+        if not call.apply_plan.HasField("if_version"):
+            raise InvalidValue("apply_plan.if_version", "", "is missing")
+        return
+    seen = query.required("revision")
+    name, latest = SUBJECTS[call.type](query, call)
+    if seen != latest:
+        raise Conflict(f"{name} has changed, so nothing was done. Review it and try again.")

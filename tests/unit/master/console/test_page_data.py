@@ -1,0 +1,72 @@
+"""The data of the console's pages."""
+
+from types import SimpleNamespace
+from unittest.mock import AsyncMock
+
+from master.console import cache
+from master.console.pages import task_details
+from master.console.paging import Query
+from mesos_py.resources import Resources
+from mesos_py.security.authorization.actions import Action
+from mesos_py.v1 import scheduler_pb2 as sched
+from mesos_py.v1.history_pb2 import TaskDetails
+from mesos_py.v1.operator_pb2 import Call
+from mesos_py.v1.types_pb2 import Task
+from tests.kit.master.operators import machine, window
+
+
+async def test_small_cluster_explains_every_waiting_framework_on_first_view(scene, monkeypatch):
+    monkeypatch.setattr(cache, "CHEAP_S", -1)
+    scene.world.agent()
+    needs = {"requests": [{"resources": Resources.of(cpus=64).to_proto()}]}
+    for name in "abc":
+        scene.world.framework(name).call(type=sched.Call.REQUEST, request=needs)
+    rows = (await scene.page("waiting"))["rows"]
+    assert ["64 CPUs" in " ".join(row["waiting"]) for row in rows] == [True] * 3
+
+
+async def test_agent_in_the_maintenance_schedule_is_not_drainable(scene):
+    agent = scene.world.agent("north")
+    assert not (await scene.page("agent", id=agent.id))["why_undrainable"]
+    schedule = {"schedule": {"windows": [window(machine("north"))]}}
+    await scene.ask(Call.UPDATE_MAINTENANCE_SCHEDULE, update_maintenance_schedule=schedule)
+    assert "maintenance" in (await scene.page("agent", id=agent.id))["why_undrainable"]
+
+
+async def test_disconnected_agent_is_listed_as_unhealthy(scene):
+    scene.world.agent("north")
+    scene.world.agent("south").disconnect()
+    rows = (await scene.page("agents", state="unhealthy"))["rows"]
+    assert [row["name"] for row in rows] == ["south"]
+
+
+async def test_reservation_lists_its_allocated_part_and_its_users(scene):
+    scene.world.agent(resources="cpus(db):2;mem:100")
+    scene.world.framework("orders", role="db").start("t", text="cpus(db):1;mem:32")
+    (row,) = (await scene.page("reservations"))["rows"]
+    assert (row["role"], row["resources"], row["allocated"]) == ("db", "2 CPUs", "1 CPU")
+    assert [each["name"] for each in row["frameworks"]] == ["orders"]
+
+
+async def details_for(allowed):
+    found = TaskDetails(
+        command={"words": ["/bin/echo", "echo", "a b"]},
+        usage={"seconds": [2, 6], "cpus": [1, 0.5], "mem_mb": [3, 4]},
+    )
+    operator = SimpleNamespace(
+        task_details=AsyncMock(return_value=(Task(user="alice", launched_time=100), found))
+    )
+    view = SimpleNamespace(caller=SimpleNamespace(may=lambda *asked: asked == (allowed, "alice")))
+    return await task_details.details(
+        Query("", {"framework": "f", "task": "t"}, operator, view, None)
+    )
+
+
+async def test_view_executors_shows_only_the_quoted_command():
+    page = await details_for(Action.VIEW_EXECUTORS)
+    assert (page["command"]["text"], page["usage"]) == ("/bin/echo 'a b'", None)
+
+
+async def test_view_containers_shows_only_the_usage_on_the_masters_clock():
+    usage = {"time": [102, 106], "cpus": [1, 0.5], "mem": [3, 4], "cpu_seconds": 4}
+    assert await details_for(Action.VIEW_CONTAINERS) == {"command": None, "usage": usage}
