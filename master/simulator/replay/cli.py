@@ -158,7 +158,6 @@ def _scenarios(trace: Trace, options: dict[str, Any]) -> list[Scenario]:
         agents_with,
         default_agent,
         default_agents,
-        dividing_agent,
         smallest_offer,
     )
     from mesos_py.allocation import AllocatorOptions
@@ -170,7 +169,8 @@ def _scenarios(trace: Trace, options: dict[str, Any]) -> list[Scenario]:
         raise InvalidValue("--agent-resources", text, "must be scalars, such as cpus:16;mem:65536")
     sizes = options["agents"]
     if not sizes and trace.cpus:
-        each = dividing_agent(trace.cpus) if text is None else each
+        # One-CPU tasks fit anywhere, so more agents would only slow down the replay.
+        each = Resources.of(cpus=trace.cpus) if text is None else each
         sizes = [agents_with(trace.cpus, each)]
         trace.notes[f"took the cluster size of {trace.cpus} CPUs from the header"] = 0
     sizes = sizes or [default_agents(jobs, each)]

@@ -18,7 +18,6 @@ from mesos_py.resources.vector import MILLI
 
 MAX_AGENTS: Final = 100_000
 _DEFAULT_CPUS: Final = 8 * MILLI
-_DIVIDED_AGENTS: Final = 64
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,13 +79,6 @@ def default_agent(jobs: Sequence[TraceJob]) -> Resources:
         for name, milli in each.scalars.items():
             amounts[name] = max(amounts.get(name, 0), copies * milli)
     return Resources(amounts)
-
-
-def dividing_agent(cpus: int) -> Resources:
-    """Return an agent of which a few have exactly `cpus` CPUs, for a trace of one-CPU tasks."""
-    # Such tasks fit anywhere, so more agents would only slow down the replay.
-    most = max(1, min(_DIVIDED_AGENTS, cpus * MILLI // _DEFAULT_CPUS))
-    return Resources.of(cpus=next(cpus // n for n in range(most, 0, -1) if not cpus % n))
 
 
 def agents_with(cpus: int, each: Resources) -> int:

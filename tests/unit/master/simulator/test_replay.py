@@ -332,7 +332,7 @@ def test_invalid_replay_scenario_option_exits_with_a_specific_error(replay, args
 
 @pytest.mark.parametrize(
     ("args", "agents", "cpus"),
-    [("", 10, 10), ("--agent-resources cpus:16", 7, 16), ("--agents 2", 2, 8)],
+    [("", 1, 100), ("--agent-resources cpus:16", 7, 16), ("--agents 2", 2, 8)],
 )
 def test_swf_header_sizes_the_cluster_unless_agents_are_given(replay, args, agents, cpus):
     (scenario,) = replay("; MaxProcs: 100\n" + swf(1, 0, 0, 5, 4, 1), *args.split())["scenarios"]
