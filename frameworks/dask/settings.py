@@ -5,6 +5,7 @@ from __future__ import annotations
 import copy
 import inspect
 import json
+import warnings
 from collections.abc import Mapping
 from typing import Any, Final
 
@@ -24,11 +25,9 @@ PRIVATE_HTTP: Final = {
     "distributed.worker.http.routes": ["distributed.http.health"],
 }
 _REFUSED_OPTIONS: Final = {
-    "listen_address": "is ignored by Dask's nanny; use host or interface, and worker_port",
     "memory_limit": "is set by the argument mem",
     "name": "is the ID of the worker's task",
     "nanny": "is set by the cluster",
-    "scheduler_file": "belongs in scheduler_options",
     "scheduler_ip": "is set by the argument host",
     "scheduler_port": "is set by scheduler_options['port']",
     "security": "is set by the argument security",
@@ -68,8 +67,8 @@ def scheduler_settings(
         field = f"scheduler_options[{name!r}]"
         if name not in known:
             raise InvalidValue(field, value, "is not an argument of Scheduler")
-        if name == "security" and value is not security:
-            raise InvalidValue(field, "...", _REFUSED_OPTIONS[name])
+        if name == "security" and private and not getattr(value, "require_encryption", False):
+            raise InvalidValue(field, "...", "must require encryption on a secure cluster")
         if name == "interface" and value and host:
             raise InvalidValue(field, value, "cannot be combined with host")
     return {
@@ -102,6 +101,9 @@ def worker_settings(
             raise InvalidValue(field, value, "must be JSON-serializable")
         if name in ("config", "env") and not isinstance(value, dict | None):
             raise InvalidValue(field, value, "must be a dict")
+    if options.get("listen_address"):
+        text = "is ignored by Dask's nanny; use host or interface, and worker_port"
+        warnings.warn(f"worker_options['listen_address'] {text}", stacklevel=3)
     nanny = {"nthreads": sizing.worker_threads, "memory_limit": sizing.worker_bytes, **options}
     # The nanny would replace whole sections with its `config`, and not apply it to itself.
     config = _worker_config(nanny.pop("config", None) or {}, {**env, **(nanny.get("env") or {})})
