@@ -33,6 +33,7 @@ from mesos_py.v1 import types_pb2 as pb
 from mesos_py.v1.agent_operator_pb2 import Call
 from mesos_py.v1.executor_pb2_grpc import ExecutorServiceStub
 from mesos_py.v1.history_pb2 import AgentQuery
+from mesos_py.v1.transfer_pb2 import InputRequest
 from tests.kit.agent.secure import (
     container_of,
     environment_of,
@@ -128,6 +129,7 @@ RPCS = {
     "AgentFiles/ReadLog": (0, 401, 404, 200),
     "AgentFiles/ReadOutput": (0, 401, 404, 200),
     "AgentHistory/ReadHistory": (0, 401, 403, 200),
+    "AgentInput/WriteInput": (0, 401, 403, 200),
     "AgentOperatorService/Execute": (0, 401, 403, 200),
 }
 SOCKET_RPCS = {"ExecutorService/Subscribe"}
@@ -279,6 +281,7 @@ def test_every_agent_rpc_enforces_its_access_rule(world):
     messages = {
         "ListFiles": agent_pb2.ReadLogRequest(framework_id=framework_id, task_id=task_id),
         "ReadHistory": AgentQuery(),
+        "WriteInput": InputRequest(),
         "ReadLog": agent_pb2.ReadLogRequest(
             framework_id=framework_id, task_id=task_id, path="stdout"
         ),

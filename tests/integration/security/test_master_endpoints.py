@@ -21,7 +21,7 @@ from mesos_py.errors import Forbidden
 from mesos_py.http.jsonpb import from_object
 from mesos_py.security.authorization.actions import Action
 from mesos_py.transport import rpc
-from mesos_py.v1 import agent_pb2
+from mesos_py.v1 import agent_pb2, transfer_pb2
 from mesos_py.v1 import operator_pb2 as op
 from mesos_py.v1 import scheduler_pb2 as sched
 from tests.kit.framework import Framework
@@ -397,7 +397,12 @@ def test_every_master_rpc_enforces_its_access_rule(scene, running):
     ids = running["framework_id"] | running["agent_id"]
     log = {**running["framework_id"], **running["task_id"], "path": "stdout"}
     cursors = [{"task_id": running["task_id"]["task_id"]["value"], "path": "stdout"}]
+    stdin = transfer_pb2.InputRequest(task_id="ended", **{k: v["value"] for k, v in ids.items()})
+    upload = {"user": "nobody", "digest": hashlib.sha256(b"x").hexdigest()}
     table = {
+        "OperatorService/WriteInput": (UNKNOWN, stdin),
+        "OperatorService/PutUpload": (DENIED, transfer_pb2.PutUploadRequest(size=1, **upload)),
+        "OperatorService/GetUpload": (DENIED, transfer_pb2.GetUploadRequest(**upload)),
         "OperatorService/Execute": (OPEN, op.Call(type=op.Call.GET_HEALTH)),
         "OperatorService/ReadLog": (UNKNOWN, from_object(agent_pb2.ReadLogRequest, log)),
         "OperatorService/ReadOutput": (

@@ -13,6 +13,8 @@ from tests.kit.agent.secure import framework_of
 from tests.kit.cluster import ON
 from tests.kit.security import SecureCluster
 
+pytestmark = pytest.mark.extended
+
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory):
@@ -50,7 +52,6 @@ def test_tenant_can_neither_send_nor_read_uploads_of_another_user(cluster, uploa
     assert code == "PERMISSION_DENIED"
 
 
-@pytest.mark.extended
 def test_task_of_another_user_cannot_fetch_a_cached_upload_by_its_uri(cluster, upload):
     words = "-i", "--uri", upload.uri, "cat secret -"
     ended = cluster.cli("run", "--user", "nobody", *words, principal="alice", input=b"!")

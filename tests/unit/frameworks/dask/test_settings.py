@@ -121,3 +121,15 @@ def test_config_option_is_merged_with_the_other_worker_configuration():
 def test_workers_get_the_tls_version_bounds():
     given = worker_settings(security=Security(tls_min_version=ssl.TLSVersion.TLSv1_3))["security"]
     assert Security(**given).tls_min_version == ssl.TLSVersion.TLSv1_3
+
+
+def test_listen_address_is_accepted_with_a_warning():
+    with pytest.warns(UserWarning, match="listen_address.* is ignored"):
+        worker_settings(options={"listen_address": ":1"})
+
+
+def test_schedulers_own_security_must_be_encrypted_only_on_a_secure_cluster():
+    arguments = {"security": (own := Security())}, None, Security()
+    assert settings.scheduler_settings(*arguments, private=False)["security"] is own
+    with pytest.raises(InvalidValue, match="must require encryption"):
+        settings.scheduler_settings(*arguments, private=True)
