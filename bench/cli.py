@@ -32,6 +32,7 @@ BENCHES: Final = {
     "scale": "bench.scale",
     "transactions": "bench.transactions",
     "simulator": "bench.simulator",
+    "replay": "bench.replay",
     "allocation": "bench.allocation",
     "plans": "bench.plans",
     "plan_figures": "bench.plans.figures",
@@ -101,6 +102,11 @@ BENCHES: Final = {
     type=click.Path(path_type=Path, dir_okay=False, writable=True, resolve_path=True),
     help="Write the last round at 90% load in DIMACS format, with its cost in a comment (flow).",
 )
+@click.option(
+    "--trace",
+    type=click.Path(path_type=Path, exists=True, dir_okay=False, resolve_path=True),
+    help="Trace file to use instead of a generated one (replay).",
+)
 def main(
     *,
     names: tuple[str, ...],
@@ -118,10 +124,13 @@ def main(
     pyspark: Path | None,
     mesos: str | None,
     dump: Path | None,
+    trace: Path | None,
 ) -> None:
     """Run the benchmarks NAMES (default: all) and compare them with their baselines."""
     if dump is not None and names and "flow" not in names:
         raise click.UsageError("--dump requires the flow benchmark")
+    if trace is not None and names and "replay" not in names:
+        raise click.UsageError("--trace requires the replay benchmark")
     if tls and names != ("scale",):
         raise click.UsageError("--tls applies only to the scale benchmark")
     # Unwind on SIGTERM so that child processes are stopped too.
@@ -130,7 +139,12 @@ def main(
     for name in names or BENCHES:
         module = importlib.import_module(BENCHES[name])
         run = cast("Callable[..., Result]", module.run)
-        extra = {"failover": (peer,), "transactions": (front,), "flow": (front, dump)}
+        extra = {
+            "failover": (peer,),
+            "transactions": (front,),
+            "flow": (front, dump),
+            "replay": (trace,),
+        }
         args: tuple[object, ...] = (quick, *extra.get(name, ()))
         if name == "scale":
             from bench.scale import SIZES, Options

@@ -70,6 +70,12 @@ def test_agents_command_shows_resources_as_allocated_while_a_task_runs(cluster, 
 # --- logs ---------------------------------------------------------------------
 
 
+def test_cp_copies_a_folder_of_an_ended_task(cluster, tmp_path):
+    cluster.cli("run", "--name", "made", "mkdir out; head -c 3M /dev/zero > out/f; ln -s f out/l")
+    assert cluster.cli("cp", "made:out", str(tmp_path)).code == 0
+    assert (tmp_path / "out/l").read_bytes() == bytes(3 * 2**20)
+
+
 def test_the_log_of_an_ended_task_can_be_read(cluster):
     cluster.cli("run", "--name", "said", "echo one; echo two; echo err >&2")
     assert cluster.cli("logs", "said").out == b"one\ntwo\n"

@@ -397,6 +397,9 @@ def test_exec_and_logs_are_authorized_as_the_calling_principal(world):
     assert "launch_nested_container_sessions_as_user on 'root'" in denied.err
     # The master relays these with the agent's access token.
     assert cli("logs", "web", principal="alice").out == b"from-web\n"
+    assert cli("cp", "web:stdout", "-", principal="alice").out == b"from-web\n"
+    denied = cli("cp", "web:stdout", "-", principal="bob")
+    assert (denied.code, denied.out) == (1, b"")
     assert b"failed_logins" in world.get("admin", "/metrics")[1]
 
 

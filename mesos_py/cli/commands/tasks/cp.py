@@ -16,6 +16,7 @@ from mesos_py.cli.copying.extractor import Extractor
 from mesos_py.cli.copying.operands import parse_source, target_of
 from mesos_py.cli.options import with_master
 from mesos_py.cli.output import printable
+from mesos_py.cli.summaries import SUMMARIES
 from mesos_py.errors import InvalidValue, Refused
 from mesos_py.model.sandbox_archive import PREFIX, Kind, Record, decode
 
@@ -24,7 +25,7 @@ if TYPE_CHECKING:
     from mesos_py.v1.types_pb2 import Task
 
 
-@click.command()
+@click.command(short_help=SUMMARIES["cp"])
 @click.argument("remote", metavar="TASK:PATH", shell_complete=completers.tasks)
 @click.argument("dest", type=click.Path(readable=False, allow_dash=True))
 @click.option("-q", "--quiet", is_flag=True, help="Do not show progress.")

@@ -1,12 +1,10 @@
 """`mesos-py cp` against a fake master that serves prepared archives."""
 
 import os
-from importlib.metadata import EntryPoint
 from pathlib import Path
 
 import pytest
 
-from mesos_py.cli import main
 from mesos_py.cli.copying.operands import parse_source
 from mesos_py.errors import InvalidValue, Unavailable
 from mesos_py.model.sandbox_archive import PREFIX, Kind, Record
@@ -31,8 +29,6 @@ def contents():
 
 @pytest.fixture
 def cp(master, cli, tmp_path, monkeypatch):
-    entry = EntryPoint("cp", "mesos_py.cli.commands.tasks.cp:command", main.GROUP)
-    monkeypatch.setattr(main, "entry_points", lambda group: [entry])
     monkeypatch.chdir(tmp_path)
     Path("dir").mkdir()
     Path("old").write_text("old")
