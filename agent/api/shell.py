@@ -43,6 +43,7 @@ from agent.core.state.effects import (
 from agent.core.state.journal import DURABLE_KINDS, Change
 from agent.core.state.records import Exit
 from agent.core.tasks.executors import SubscriptionStatus
+from agent.core.tasks.returns import RESTARTED
 from agent.health.monitor import HealthMonitor
 from agent.isolation.base import Limitation
 from agent.volumes.manager import VolumeManager
@@ -278,7 +279,9 @@ class Shell:
 
     def container_failed(self, container_id: str, message: str, *, never_ran: bool = False) -> None:
         executor = self.core.state.containers.get(container_id)
-        if never_ran and executor is not None and not executor.killed:
+        if message == RESTARTED:
+            self._end_launch(container_id, message, host_fault=message)
+        elif never_ran and executor is not None and not executor.killed:
             self._health.diagnose(partial(self._diagnosed, container_id, message))
         else:
             self._end_launch(container_id, message)

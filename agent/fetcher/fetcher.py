@@ -283,7 +283,9 @@ class Fetcher:
                     watch = JobMonitor(job, destination, reservation, current, now_s)
                     await self._read_messages(process, job, watch)
                 finally:
-                    if process.returncode is None:
+                    # After EOF it is exiting, and `kill` could reap it before asyncio does.
+                    assert process.stdout is not None
+                    if process.returncode is None and not process.stdout.at_eof():
                         with contextlib.suppress(ProcessLookupError):
                             process.kill()
                     await _reap(process)

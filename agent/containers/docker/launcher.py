@@ -14,6 +14,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import functools
+import os
 import time
 from collections.abc import Coroutine, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -41,8 +42,10 @@ from agent.core.recovery import SavedContainer
 from agent.core.state.effects import ContainerSpec, Signal
 from agent.core.state.records import Exit
 from agent.core.state.volume_mounts import without_volumes
+from agent.core.tasks.returns import RESTARTED
 from agent.isolation.base import Limitation
 from agent.os_level.processes import start_ticks
+from agent.os_level.sandbox import STDOUT
 from mesos_py.errors import MesosPyError, Unavailable
 from mesos_py.resources import Resources
 from mesos_py.telemetry import logs
@@ -329,7 +332,10 @@ class DockerLauncher:
             return
         if state is None or state.is_new:
             await self._remove(container)
-            self._failed(container, NOT_CREATED)
+            # Logs are created after fetching. From then on, it may have run and been removed.
+            stdout = Path(self._work_dir, *saved.sandbox, STDOUT)
+            logs_exist = await asyncio.to_thread(os.path.lexists, stdout)
+            self._failed(container, NOT_CREATED if logs_exist else RESTARTED)
             return
         self._identify(container, docker_id)
         if self.stdin.was_cut(container.container_id):

@@ -14,13 +14,13 @@ from agent.containers.recovery import pidfd_watcher
 from agent.containers.warden.client import Attached, read_results
 from agent.core.recovery import SavedContainer
 from agent.core.state.volume_mounts import without_volumes
+from agent.core.tasks.returns import RESTARTED
 from agent.isolation.base import Recovered
 from mesos_py.telemetry import logs
 
 log = logs.get("agent.containers")
 
 LOST_AT_START: Final = "the warden exited during the launch; it is not known whether the task ran"
-NEVER_STARTED: Final = "the agent restarted before the container was started"
 EXIT_UNOBSERVED: Final = "the warden exited before the container did"
 
 
@@ -100,7 +100,7 @@ def _outcome(
     if each.container_id in known.results:
         return Reported(known.results[each.container_id])
     if each.pid is None and not start_attempted(each.sandbox):
-        return Failed(NEVER_STARTED)
+        return Failed(RESTARTED)
     found = pidfd_watcher.find(each.container_id, each.pid, each.start_ticks)
     if found is not None:
         return Alive(found.pid, found)

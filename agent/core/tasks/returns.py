@@ -1,6 +1,8 @@
-"""Return launches that an unhealthy agent cannot start, so that they are placed elsewhere."""
+"""Return launches that an unhealthy or restarted agent did not start, to be placed again."""
 
 from __future__ import annotations
+
+from typing import Final
 
 from agent.core.state.agent_state import AgentState
 from agent.core.state.effects import Effect, LaunchContainer, LinkVolumes, SendExecutor
@@ -8,6 +10,8 @@ from agent.core.state.records import Task
 from agent.core.tasks import container_events, executors
 from mesos_py.base.clock import Now
 from mesos_py.v1 import types_pb2 as pb
+
+RESTARTED: Final = "the agent restarted before the container was started"
 
 
 def return_container(s: AgentState, container_id: str, why: str, now: Now) -> None:
@@ -41,6 +45,6 @@ def _report(s: AgentState, task: Task, why: str, now: Now) -> None:
         now,
         source=pb.TaskStatus.SOURCE_AGENT,
         reason=pb.TaskStatus.REASON_CONTAINER_LAUNCH_FAILED,
-        message=f"the agent is unhealthy: {why}",
+        message=why if why == RESTARTED else f"the agent is unhealthy: {why}",
         returned=True,
     )

@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from mesos_py.scheduler.outcomes import is_handed_back
 from mesos_py.v1 import types_pb2 as pb
 from tests.kit.agent.core import command
 from tests.kit.agent.fake_master import (
@@ -216,7 +217,7 @@ async def test_killed_agent_leaves_no_fetcher_process(master, web, tmp_path):
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGKILL])
-async def test_agent_restart_during_a_fetch_fails_the_task(master, web, tmp_path, number):
+async def test_agent_restart_during_a_fetch_hands_the_task_back(master, web, tmp_path, number):
     web.files["/f"] = b"x"
     web.gate.clear()
     keep = ("--tasks-on-exit", "keep")
@@ -228,7 +229,7 @@ async def test_agent_restart_during_a_fetch_fails_the_task(master, web, tmp_path
         await agent.ended()
         await eventually(lambda: not helper.exists())
     async with running_agent(master, tmp_path / "agent"):
-        assert "before the container was started" in (await failed(master, "t")).message
+        assert is_handed_back(await master.status("t", pb.TASK_LOST))
 
 
 async def test_concurrent_tasks_download_a_cached_uri_once(master, agent, web):

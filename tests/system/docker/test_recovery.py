@@ -9,6 +9,7 @@ import pytest
 from agent.containers.docker.launcher import GONE, NOT_CREATED
 from agent.core.state.effects import Signal
 from agent.core.state.records import Exit
+from agent.core.tasks.returns import RESTARTED
 from mesos_py.resources import Resources
 from tests.kit.agent.docker_tasks import Rig, container_spec, rig, saved_container
 from tests.kit.agent.dockerd import NEEDS, PrivateDockerd
@@ -208,10 +209,12 @@ async def test_docker_recovery_reports_vanished_and_never_started_containers(
     labels = {"mesos_py.agent_id": "A1", "mesos_py.container_id": "made"}
     dockerd.client.create_container("tiny:1", ["true"], labels=labels)
     saved = [saved_container(*each) for each in (("ran", 5), ("asked", None), ("made", None))]
+    (sandbox := tmp_path.joinpath("agent", *saved[2].sandbox)).mkdir(parents=True)
+    (sandbox / "stdout").touch()
     async with rig(dockerd, tmp_path / "agent") as second:
         await second.launcher.recover("A1", saved)
         assert await second.listener.until("ended", "ran") == ("ended", "ran", Exit(None, GONE))
-        assert (await second.listener.until("failed", "asked"))[2] == NOT_CREATED
+        assert (await second.listener.until("failed", "asked"))[2] == RESTARTED
         assert (await second.listener.until("failed", "made"))[2] == NOT_CREATED
         assert not dockerd.ids()
 
