@@ -16,7 +16,7 @@ from typing import Final, TypeAlias
 from master.uploads.flags import UploadFlags
 from mesos_py.base.human_units import format_size
 from mesos_py.config.types import size_text
-from mesos_py.errors import InvalidValue, NotFound, Refused, TooLarge, shown
+from mesos_py.errors import InvalidValue, NotFound, Refused, shown
 from mesos_py.model.task_input import DIGEST, MAX_CHUNK_BYTES
 from mesos_py.v1.transfer_pb2 import PutUploadRequest, UploadChunk
 
@@ -61,7 +61,7 @@ class UploadStore:
     def put(self, request: PutUploadRequest, now_s: float) -> tuple[int, bool]:
         """Apply a request. Return the bytes received, and whether it completed the upload.
 
-        Raises InvalidValue, TooLarge or Refused.
+        Raises InvalidValue or Refused.
         """
         self._validate(request)
         key = request.user, request.digest
@@ -117,18 +117,18 @@ class UploadStore:
             raise InvalidValue("data", f"{length} bytes", "exceeds 1 MiB or the upload's size")
 
     def _make_room(self, user: str, size: int, now_s: float) -> None:
-        """Evict unleased uploads until a new one fits. Raises TooLarge or OSError."""
+        """Evict unleased uploads until a new one fits. Raises Refused or OSError."""
         per_user, total = self.limits.upload_user_size_bytes, self.limits.upload_store_size_bytes
         if not self._evict(lambda key: key[0] == user, per_user - size, MAX_PER_USER, now_s):
             limit = f"{format_size(per_user)} (--upload-user-size) or {MAX_PER_USER} uploads"
-            raise TooLarge(f"the running jobs of user {shown(user)} would exceed {limit}")
+            raise Refused(f"the running jobs of user {shown(user)} would exceed {limit}")
         if not self._evict(bool, total - size, MAX_UPLOADS, now_s):
             limit = f"{format_size(total)} (--upload-store-size) or {MAX_UPLOADS} uploads"
-            raise TooLarge(f"the master would hold more than {limit}; try again later")
+            raise Refused(f"the master would hold more than {limit}; try again later")
         free = shutil.disk_usage(self._directory or tempfile.gettempdir()).free - MIN_FREE_BYTES
         stored = sum(each.received for each in self._uploads.values())
         if not self._evict(bool, free + stored - size, MAX_UPLOADS, now_s):
-            raise TooLarge(f"the master's disk has no room for an upload of {format_size(size)}")
+            raise Refused(f"the master's disk has no room for an upload of {format_size(size)}")
 
     def _evict(self, among: Callable[[_Key], bool], size: int, count: int, now_s: float) -> bool:
         """Reduce some uploads to `size` bytes and fewer than `count`, if their leases allow it."""

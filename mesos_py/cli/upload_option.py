@@ -72,9 +72,11 @@ def uploaded(
         with contextlib.nullcontext() if quiet else _display(say) as progress:
             upload.open(progress)
     except InvalidValue as error:
-        if error.field != packing.FIELD:
+        if not error.field.startswith(packing.FIELD):
             raise
-        raise InvalidValue("--upload", error.value, error.reason) from None
+        raise InvalidValue(
+            f"--{error.field.replace('_', '-')}", error.value, error.reason
+        ) from None
     with upload:
         if not quiet:
             took = format_duration(time.monotonic() - began_s)
@@ -88,9 +90,9 @@ def _display(say: Callable[[str], None]) -> Iterator[Progress]:
 
     def line(step: str, done: int, total: int) -> None:
         nonlocal said_s
-        if step == "sending" and time.monotonic() - said_s >= _LINE_S:
+        if time.monotonic() - said_s >= _LINE_S:
             said_s = time.monotonic()
-            say(f"uploading: {format_size(done)} of {format_size(total)}")
+            say(f"{step} the upload: {format_size(done)} of {format_size(total)}")
 
     if not sys.stderr.isatty():
         yield line

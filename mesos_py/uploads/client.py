@@ -50,7 +50,6 @@ class Upload:
         warn: Called from a thread if the master later refuses the upload. Defaults to logging.
 
     Attributes:
-        uri: The value for `CommandInfo.uris`. Set by `open`.
         size: The size of the archive in bytes. Set by `open`.
     """
 
@@ -68,7 +67,7 @@ class Upload:
             if isinstance(value, str | os.PathLike):
                 raise InvalidValue(field, str(value), "must be a list")
         self._sources = [packing.source_of(each) for each in paths]
-        self._exclude = [each.removeprefix("./").rstrip("/") for each in exclude]
+        self._exclude = [packing.pattern_of(each) for each in exclude]
         self._client = OperatorClient(
             master, election_timeout_s=ELECTION_TIMEOUT_S, identity=identity
         )
@@ -76,8 +75,15 @@ class Upload:
         self._warn = warn or (lambda text: log.warning("upload is unavailable", why=text))
         self._closed = threading.Event()
         self._keeper: threading.Thread | None = None
-        self._digest = self.uri = ""
+        self._digest = ""
         self.size = 0
+
+    @property
+    def uri(self) -> str:
+        """The value for `CommandInfo.uris`. Raises RuntimeError before `open`."""
+        if self._keeper is None:
+            raise RuntimeError("the upload has not been opened")
+        return UPLOAD_PREFIX + self._digest
 
     def __enter__(self) -> Upload:
         self.open()
@@ -100,7 +106,6 @@ class Upload:
             stack.callback(self._release)
             archive = self._pack(stack, report)
             self._send(archive, report)
-            self.uri = UPLOAD_PREFIX + self._digest
             arguments = archive, stack.pop_all()
         self._keeper = threading.Thread(None, self._keep, "upload", arguments, daemon=True)
         self._keeper.start()

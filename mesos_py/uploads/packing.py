@@ -56,6 +56,15 @@ def source_of(given: str | os.PathLike[str]) -> Source:
     return Source(path, name)
 
 
+def pattern_of(text: str) -> str:
+    """Normalize an exclude pattern. Raises InvalidValue if it could never match."""
+    pattern = PurePosixPath(text)
+    if pattern.is_absolute() or ".." in pattern.parts or not pattern.parts:
+        reason = "must be a name, or a relative path without '..'"
+        raise InvalidValue(f"{FIELD}_exclude", text, reason)
+    return str(pattern)
+
+
 def scan(
     sources: Iterable[Source], exclude: Sequence[str], max_bytes: int
 ) -> tuple[list[Entry], int]:
@@ -103,9 +112,11 @@ def _walk(
         raise InvalidValue(FIELD, path, "is not a directory")
     for child in children:
         below = name / child.name
-        if not any(
-            fnmatchcase(text, each) for each in exclude for text in (child.name, str(below))
-        ):
+        # The local path is compared literally, or a wildcard could match a parent of the upload.
+        if child.as_posix() in exclude:
+            continue
+        texts = child.name, str(below)
+        if not any(fnmatchcase(text, each) for each in exclude for text in texts):
             yield from _walk(str(child), below, exclude)
 
 

@@ -1136,6 +1136,7 @@ class ReadLogRequest(_message.Message):
     LAUNCHED_TIME_FIELD_NUMBER: _builtins.int
     SANDBOX_FIELD_NUMBER: _builtins.int
     path: _builtins.str
+    """"/archive/1/PATH" streams a file or directory; see mesos_py/model/sandbox_archive.py."""
     offset: _builtins.int
     """Byte offset. Negative values count from the end."""
     length: _builtins.int

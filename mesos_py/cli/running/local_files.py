@@ -25,20 +25,42 @@ def files_of(options: dict[str, Any]) -> LocalFiles:
     paths, exclude = tuple(options.get("uploads", ())), tuple(options.get("upload_exclude", ()))
     if exclude and not paths:
         raise InvalidValue("--upload-exclude", exclude[0], "requires --upload")
-    # These can provide a file of the same name.
-    if any(map(options.get, ("uris", "chdir"))) or (options.get("image") and not paths):
-        return LocalFiles(paths, exclude)
     words = _words(options)
+    # These can provide a file of the same name.
+    if not words or options.get("uris") or (options.get("image") and not paths):
+        return LocalFiles(paths, exclude)
+    program = words[0]
+    is_local = _is_file(program) and not program.startswith("/")
+    if options.get("chdir"):
+        hint = f"with --chdir, {program!r} is not uploaded, and must exist on the agent"
+        return LocalFiles(paths, exclude, hint if is_local and not paths else "")
     secrets = {PurePosixPath(each.partition("=")[0]) for each in options.get("secret_files", ())}
     missing = [w for w in words if PurePosixPath(w) not in secrets and _is_missing(w, paths)]
-    if missing and missing[0] == words[0] and words[0].startswith("./"):
-        paths += (f"./{missing.pop(0)}",)
-    hint = ""
-    if missing:
+    if program.startswith("./") and program in missing:
+        paths += (f"./{program}",)
+        missing = [each for each in missing if each != program]
+    hint = _program_hint(program) if is_local else ""
+    if missing and not hint:
         name = PurePosixPath(missing[0])
         option = f"--upload {shlex.quote(name.parts[0])}"
         hint = f"{str(name)!r} is a local file that tasks do not get; to send it, add {option}"
     return LocalFiles(paths, exclude, hint)
+
+
+def _program_hint(program: str) -> str:
+    """Return why a command that starts with a local file may not have run, or ""."""
+    path = PurePosixPath(program)
+    here = shlex.quote(f"./{path.name}")
+    if "/" not in program:
+        return f"to run the local file {program!r}, write {here}"
+    if ".." in path.parts:
+        return f"to run the local file {program!r}, write --upload {shlex.quote(program)} {here}"
+    return "" if os.access(program, os.X_OK) else f"{program!r} is not executable; use chmod +x"
+
+
+def _is_file(word: str) -> bool:
+    # Unlike Path.is_file, this accepts any text.
+    return os.path.isfile(word)  # noqa: PTH113
 
 
 def _words(options: dict[str, Any]) -> list[str]:
@@ -56,8 +78,7 @@ def _words(options: dict[str, Any]) -> list[str]:
 def _is_missing(word: str, uploads: tuple[str, ...]) -> bool:
     """Return whether a word names a file below the current directory that no upload provides."""
     name = PurePosixPath(word)
-    # Unlike Path.is_file, this accepts any text.
-    if name.is_absolute() or ".." in name.parts or not os.path.isfile(word):  # noqa: PTH113
+    if name.is_absolute() or ".." in name.parts or not _is_file(word):
         return False
     from mesos_py.uploads.packing import source_of
 

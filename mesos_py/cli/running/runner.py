@@ -108,9 +108,9 @@ class Runner:
         self._copies = Copies(
             self._logs, self._sink, self._warn, self._on_broken_pipe, prefix=settings.prefix
         )
-        self._stdin = StdinForwarder(
-            job, self._relay.write_input, lambda text: self._fail(text, Exit.INCOMPLETE)
-        )
+        self._stdin = StdinForwarder(job, self._relay.write_input, self._on_stdin_failed)
+        # Tasks that cannot get their stdin. A kill is repeated if it may have been lost.
+        self._starved: set[str] = set()
         self._placement = settings.placement(job, settings.shared) if settings.shared else None
         self._signalled_at: float | None = None
         self._launched_at = 0.0
@@ -173,6 +173,8 @@ class Runner:
             await self._copies.close()
             await self._logs.close()
             await self._relay.close()
+        if self._stdin.incomplete and self._job.given_up is None:
+            return Exit.INCOMPLETE
         return self._job.exit_code or (Exit.INCOMPLETE if self._copies.incomplete else Exit.OK)
 
     async def _until_finished(self) -> None:
@@ -198,6 +200,7 @@ class Runner:
                         self._start_watchdog()
                         live = [(each.task_id, each.agent_id) for each in self._job.live]
                         self._client.reconcile_tasks(live, until_answered=True)
+                        self._kill_starved()
                         self._last_resort.clear()
                         self._await_better_offers()
                     case Event.OFFERS:
@@ -400,6 +403,16 @@ class Runner:
         if self._job.done:
             self._finished.set()
         asyncio.get_running_loop().call_later(KILL_WAIT_S if live else LOST_OUTPUT_S, self._abandon)
+
+    def _on_stdin_failed(self, task_id: str, reason: str) -> None:
+        self._warn(f"error: cannot forward stdin to task {task_id}: {reason}")
+        self._starved.add(task_id)
+        self._kill_starved()
+
+    def _kill_starved(self) -> None:
+        self._starved = set(filter(self._job.is_live, self._starved))
+        for task_id in self._starved:
+            self._client.kill_task(task_id, self._job.agent_of(task_id))
 
     def _on_broken_pipe(self) -> None:
         discard_stdout()

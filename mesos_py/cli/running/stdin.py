@@ -27,14 +27,14 @@ _MIN_CHUNK_BYTES: Final = 16 << 10
 class StdinForwarder:
     """The copies of stdin to a job's tasks, if it has `-i`. Use from one loop, then `close`.
 
-    `fail(text)` must abort the job. A task never sees the end of an incomplete input.
+    A task never sees the end of an incomplete input. Instead, `fail(task_id, reason)` must kill it.
     """
 
     def __init__(
         self,
         job: Job,
         write: Callable[[InputRequest], Awaitable[InputResponse]],
-        fail: Callable[[str], None],
+        fail: Callable[[str, str], None],
         fd: int = 0,
     ) -> None:
         self._job = job
@@ -43,7 +43,7 @@ class StdinForwarder:
         self._fd = fd
         self._buffer = StdinBuffer(fd) if job.spec.stdin else None
         self._copies: dict[str, asyncio.Task[None]] = {}
-        self._stopped = False
+        self._stopped = self.incomplete = False
         # Restores the local terminal, while that is in raw mode.
         self._raw: contextlib.ExitStack | None = None
 
@@ -87,7 +87,8 @@ class StdinForwarder:
         except Exception as error:
             is_old = isinstance(error, UnsupportedProtocol)
             why = "its agent or the master is too old" if is_old else error
-            self._fail(f"cannot forward stdin to task {request.task_id}: {why}")
+            self.incomplete = True
+            self._fail(request.task_id, str(why))
         finally:
             buffer.leave(request.task_id)
 

@@ -44,7 +44,10 @@ class StdinBuffer:
         self._watch()
 
     async def read(self, reader: str, offset: int, limit: int) -> bytes | None:
-        """Return data, b"" at its end, or None if woken without data. Raises OSError."""
+        """Return data, b"" at its end, or None if woken without data.
+
+        Raises OSError or Refused.
+        """
         if self._file_start is not None:
             return await asyncio.to_thread(os.pread, self._fd, limit, self._file_start + offset)
         self._positions[reader] = offset
@@ -53,7 +56,7 @@ class StdinBuffer:
         if offset == self._size and not self._ended:
             await self._changed.wait()
         if self._error is not None:
-            raise self._error
+            raise Refused(f"cannot read it, or keep it in TMPDIR: {self._error.strerror}")
         if offset == self._size:
             return b"" if self._ended else None
         self._ring.seek(offset % self._keep)

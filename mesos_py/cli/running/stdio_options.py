@@ -6,6 +6,7 @@ import contextlib
 import os
 import stat
 from collections.abc import Iterator
+from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 import click
@@ -45,7 +46,7 @@ def forwards_stdin(options: dict[str, Any]) -> bool:
             if options[name] not in (default, None):
                 raise InvalidValue(f"--{name}", options[name], "cannot be used with -it")
         if not os.isatty(0):
-            raise InvalidValue("--tty", True, "cannot be used with -i: stdin is not a terminal")
+            raise InvalidValue("-it", "stdin", "is not a terminal; use -i alone")
     return True
 
 
@@ -84,12 +85,24 @@ def window_size() -> tuple[int, int]:
 @contextlib.contextmanager
 def warning_of_unread_stdin(program: str) -> Iterator[None]:
     """Warn once if stdin holds data, before the block or, for a slow producer, after it."""
-    text = "warning: stdin has data that tasks do not get; add -i to forward it, or </dev/null"
-    if warned := has_data(0):
+    text = "warning: tasks do not get your stdin; add -i to forward it, or </dev/null"
+    if warned := has_data(0) or _follows_in_pipeline():
         click.echo(f"{program}: {text}", err=True)
     yield
     if not warned and has_data(0):
         click.echo(f"{program}: {text}", err=True)
+
+
+def _follows_in_pipeline() -> bool:
+    """Return whether a sibling process writes to stdin. A pipe from sshd or CI does not count."""
+    with contextlib.suppress(OSError):
+        own, parent = os.fstat(0), os.getppid()
+        if stat.S_ISFIFO(own.st_mode):
+            for pid in Path(f"/proc/{parent}/task/{parent}/children").read_text().split():
+                with contextlib.suppress(OSError):
+                    if os.path.samestat(own, Path(f"/proc/{pid}/fd/1").stat()):
+                        return True
+    return False
 
 
 def has_data(fd: int) -> bool:

@@ -9,6 +9,8 @@ import subprocess
 
 import pytest
 
+from mesos_py.cli.running.stdin_buffer import KEEP_BYTES
+from mesos_py.uploads import Upload
 from mesos_py.v1 import types_pb2 as pb
 from tests.kit.cluster import Cluster
 from tests.kit.local import LIMIT_S, MESOS_PY, environment
@@ -102,5 +104,39 @@ def test_uploads_and_stdin_survive_restarts_of_the_master_and_the_agent(tmp_path
             out, err = process.communicate(timeout=LIMIT_S)
             assert (process.returncode, out) == (0, b"two\ndata\none\ntwo\ndata\n"), err
         until(lambda: not list(tmp_path.glob("*/stdin/*")))
+        agent.process.send_signal(signal.SIGINT)
+        agent.wait()
+
+
+@pytest.mark.extended
+def test_pipeline_whose_producer_is_still_silent_gets_the_stdin_warning(cluster):
+    with subprocess.Popen(["cat"], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as producer:
+        assert "add -i" in cluster.cli("run", "true", stdin=producer.stdout).err
+    assert cluster.cli("run", "true", input=b"").err == ""
+
+
+@pytest.mark.extended
+def test_only_the_instance_that_starts_after_input_was_discarded_fails(cluster):
+    size = KEEP_BYTES + 1
+    ended = cluster.cli("run", "-i", "-n", "2", "--cpus", "2", "wc -c", input=bytes(size))
+    assert (ended.code, ended.out) == (5, b"wc.0 | %d\n" % size)
+
+
+@pytest.mark.extended
+def test_task_is_launched_again_if_its_agent_restarts_while_it_fetches(tmp_path):
+    (path := tmp_path / "data").write_text("data")
+    with Cluster(tmp_path) as cluster:
+        with Upload([path], cluster.address) as upload:
+            uri = upload.uri
+        # The agent now waits for the upload.
+        cluster.restart_master()
+        agent = cluster.start_agent(tasks_on_exit="keep")
+        with run(cluster, "--uri", uri, "cat data") as process:
+            until(lambda: list(tmp_path.glob("**/stderr")), LIMIT_S)
+            agent.kill()
+            agent.start()
+            with Upload([path], cluster.address):
+                out, err = process.communicate(timeout=LIMIT_S)
+            assert (process.returncode, out) == (0, b"data"), err
         agent.process.send_signal(signal.SIGINT)
         agent.wait()

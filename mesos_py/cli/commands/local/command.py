@@ -213,13 +213,11 @@ def _run_in_work_dir(plan: Plan, keeper: Keeper) -> int:
         DirectoryLock(plan.work_dir)
         os.umask(umask)
         return Cluster(plan, keeper, plan.work_dir.absolute()).run()
-    directory = Path(tempfile.mkdtemp(prefix="mesos-py-local-"))
-    # Tasks may run as other users: they must reach their sandboxes.
-    directory.chmod(0o755)
-    try:
-        return Cluster(plan, keeper, directory).run()
-    finally:
-        shutil.rmtree(directory, ignore_errors=True)
+    # Unlike rmtree, this also removes the read-only directories of tasks.
+    with tempfile.TemporaryDirectory(prefix="mesos-py-local-", ignore_cleanup_errors=True) as name:
+        # Tasks may run as other users: they must reach their sandboxes.
+        Path(name).chmod(0o755)
+        return Cluster(plan, keeper, Path(name)).run()
 
 
 class Cluster:

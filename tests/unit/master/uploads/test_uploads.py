@@ -13,7 +13,7 @@ from master.uploads import store as store_module
 from master.uploads.flags import UploadFlags
 from master.uploads.service import UploadService
 from master.uploads.store import KEEP_S, LEASE_S, UploadStore
-from mesos_py.errors import InvalidValue, NotFound, NotLeader, Refused, TooLarge
+from mesos_py.errors import InvalidValue, NotFound, NotLeader, Refused
 from mesos_py.security.caller import UNRESTRICTED
 from mesos_py.v1.transfer_pb2 import GetUploadRequest, PutUploadRequest
 
@@ -74,10 +74,10 @@ def test_invalid_request_names_the_field_and_stores_nothing(store, fields, name)
 def test_leased_uploads_are_never_evicted_and_a_full_user_does_not_block_others(store):
     store.put(request(A), 0)
     store.put(request(B), 0)
-    with pytest.raises(TooLarge, match="--upload-user-size"):
+    with pytest.raises(Refused, match="--upload-user-size"):
         store.put(request(C), 1)
     store.put(request(A, user="bob"), 1)
-    with pytest.raises(TooLarge, match="--upload-store-size"):
+    with pytest.raises(Refused, match="--upload-store-size"):
         store.put(request(B, user="bob"), 1)
     assert (read(store, A), read(store, B)) == (A, B)
 
@@ -103,7 +103,7 @@ def test_unused_upload_is_deleted_after_an_hour(store):
 
 def test_upload_that_would_fill_the_disk_is_refused(store, monkeypatch):
     monkeypatch.setattr(store_module, "MIN_FREE_BYTES", 1 << 60)
-    with pytest.raises(TooLarge, match="disk has no room"):
+    with pytest.raises(Refused, match="disk has no room"):
         store.put(request(A), 0)
 
 

@@ -281,7 +281,10 @@ def test_failover_timeout_defaults_to_ten_minutes_and_is_at_most_a_year():
         (["--upload", "bin", "./bin/job.sh", "x"], ("bin",), ""),
         (["--uri", "http://h/bin.tar", "./bin/job.sh"], (), ""),
         (["--image", "debian", "./bin/job.sh"], (), ""),
-        (["--chdir", "/shared", "./bin/job.sh"], (), ""),
+        (["--chdir", "/shared", "./bin/job.sh"], (), "must exist on the agent"),
+        (["plain"], (), "write ./plain"),
+        (["./plain"], ("././plain",), "chmod +x"),
+        (["bin/../plain"], (), "--upload bin/../plain ./plain"),
         (["./other.sh"], (), ""),
         (["sh", "bin/job.sh"], (), "--upload bin"),
     ],
@@ -291,9 +294,10 @@ def test_local_program_is_uploaded_unless_something_else_may_provide_it(
 ):
     monkeypatch.chdir(tmp_path)
     (tmp_path / "bin").mkdir()
-    (tmp_path / "bin" / "job.sh").touch()
+    (tmp_path / "bin" / "job.sh").touch(0o755)
+    (tmp_path / "plain").touch()
     files = settings(*args).files
-    assert (files.paths, files.hint.partition("add ")[2]) == (paths, hint)
+    assert (files.paths, files.hint[-len(hint) :]) == (paths, hint)
 
 
 @pytest.mark.parametrize(

@@ -136,3 +136,9 @@ def test_file_that_changes_its_size_during_packing_is_refused(text):
 def test_upload_refuses_a_string_in_place_of_a_list():
     with pytest.raises(InvalidValue, match="paths: 'lib': must be a list"):
         Upload("lib")
+
+
+def test_exclude_takes_a_relative_local_path_and_refuses_an_absolute_one():
+    assert names("lib/.", exclude=[packing.pattern_of("./lib/a.py")]) == []
+    with pytest.raises(InvalidValue, match="upload_exclude: '/src/lib'"):
+        packing.pattern_of("/src/lib")

@@ -34,9 +34,11 @@ class World:
         self.sockets = StdinSockets(str(directory))
         self.sockets.prepare()
         self.service = InputService(self.find, [self.sockets], print, Logins())
-        self.servers, self.failures, self.error = {}, [], lambda: None
+        self.servers, self.failures, self.error = {}, {}, lambda: None
         self.stdin, self.producer = os.pipe()
-        self.forwarder = stdin.StdinForwarder(self, self.write, self.failures.append, self.stdin)
+        self.forwarder = stdin.StdinForwarder(
+            self, self.write, self.failures.setdefault, self.stdin
+        )
 
     def is_live(self, task_id):
         return task_id in self.servers
@@ -94,11 +96,11 @@ async def test_retry_gets_the_input_from_its_start(world):
     assert [await world.consume(each) for each in ("first", "retry")] == [b"data"] * 2
 
 
-async def test_retry_after_the_input_was_discarded_fails_the_run_without_an_eof(world):
+async def test_retry_after_the_input_was_discarded_fails_without_an_eof(world):
     await asyncio.gather(world.consume("first"), world.produce(bytes(KEEP + 1)))
     with world.start("retry"):
         await world.forwarder.finish()
-    assert "task retry: it started after more than" in world.failures[0]
+    assert "it started after more than" in world.failures["retry"]
     assert world.servers["retry"].fd >= 0
 
 
@@ -107,7 +109,8 @@ async def test_old_agent_fails_the_run_even_if_the_task_has_already_finished(wor
     world.error = lambda: UnsupportedProtocol("unknown call")
     world.forwarder.on_update("F", "t")
     await world.forwarder.finish()
-    assert world.failures == ["cannot forward stdin to task t: its agent or the master is too old"]
+    assert world.failures == {"t": "its agent or the master is too old"}
+    assert world.forwarder.incomplete
 
 
 @pytest.mark.parametrize(
