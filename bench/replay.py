@@ -31,12 +31,14 @@ RUNS: Final = 3
 
 
 def run(quick: bool, trace: Path | None = None) -> Result:
-    seconds, floor_seconds = [], []
+    seconds, split_seconds, floor_seconds = [], [], []
     with tempfile.TemporaryDirectory() as directory:
         path = trace or _generate(Path(directory, "generated.swf"), 200 if quick else JOBS)
         for _ in range(1 if quick else RUNS):
             cpu_s, scenario = _replay(path)
             seconds.append(cpu_s)
+            if scenario["agents"] == 1 and path.name.removesuffix(".gz").endswith(".swf"):
+                split_seconds.append(_replay(path, "--agent-resources", "cpus:8")[0])
             total = multiple(Resources.of(**scenario["agent_resources"]), scenario["agents"])
             start_s = time.process_time()
             jobs = read_trace(path).jobs
@@ -49,6 +51,7 @@ def run(quick: bool, trace: Path | None = None) -> Result:
         title=f"replay: CPU time for {len(jobs):,} jobs of {path.name} ({scenario['name']})",
         rows=[
             Row("simulate replay", Spread.of(seconds), "s", note=waits[0]),
+            *([Row("on agents of 8 CPUs", Spread.of(split_seconds), "s")] if split_seconds else []),
             Row("bare FCFS queue", Spread.of(floor_seconds), "s", True, waits[1], digits=2),
         ],
         aim=f"under {MAX_SECONDS} s per {JOBS:,} jobs",
@@ -70,11 +73,11 @@ def _generate(path: Path, count: int) -> Path:
     return path
 
 
-def _replay(path: Path) -> tuple[float, Any]:
+def _replay(path: Path, *options: str) -> tuple[float, Any]:
     """Run the command, and return its CPU seconds and its scenario."""
     argv = [sys.executable, "-m", "mesos_py.cli", "simulate", "replay", "--json", str(path)]
     before = resource.getrusage(resource.RUSAGE_CHILDREN)
-    done = subprocess.run(argv, capture_output=True, text=True, check=False)
+    done = subprocess.run([*argv, *options], capture_output=True, text=True, check=False)
     after = resource.getrusage(resource.RUSAGE_CHILDREN)
     if done.returncode:
         raise BenchFailed(done.stderr.strip())

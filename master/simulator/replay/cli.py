@@ -243,10 +243,12 @@ def _show(results: Sequence[Json]) -> None:
     rows += [{**result, "role": "(all)" if len(roles) > 1 else roles[0]} for result in results]
     for row in rows:
         row["cpu"], row["gpu"] = map(row["utilization"].get, ("cpus", "gpus"))
+    never = number_column("NEVER STARTED", "never_started", "d")
     columns = [
         Column("ROLE", lambda row: row["role"]),
         Column("SCENARIO", lambda row: row["name"]),
         number_column("TASKS", "tasks", "d"),
+        *([never] if any(row["never_started"] for row in rows) else []),
         number_column("WAIT S", "wait_mean_s", ".1f"),
         number_column("P90 S", "wait_p90_s", ".1f"),
         number_column("MAX S", "wait_max_s", ".1f"),

@@ -8,7 +8,7 @@ import re
 from collections import Counter
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass, replace
-from itertools import islice
+from itertools import islice, takewhile
 from typing import Final
 
 from mesos_py.errors import InvalidValue
@@ -113,13 +113,10 @@ def find_table(name: str, text: str, known: Collection[str]) -> Table:
     if best.has_header:
         return best
     # Rows may leave out their last cells, so the widest need not be the first.
-    table = next(
-        (
-            t
-            for (_, plain, size), t in found
-            if plain and size > 2 and t.delimiter == best.delimiter
-        ),
-        best,
-    )
-    # Every job has numbers, so a line without any is a header with unknown names.
-    return replace(table, has_header=not any(cell[:1].isdigit() for cell in table.first))
+    rows = [t for (_, plain, n), t in found if plain and n > 2 and t.delimiter == best.delimiter]
+    rows = rows or [best]
+    # Every job has numbers. Of the lines above the first one, a title fills fewer cells.
+    above = list(takewhile(lambda t: not any(cell[:1].isdigit() for cell in t.first), rows))
+    if not above:
+        return rows[0]
+    return replace(max(above, key=lambda t: sum(map(bool, t.first))), has_header=True)

@@ -24,7 +24,7 @@ MAX_BYTES: Final = 256 * 1024 * 1024
 _DETECT_CHARS: Final = 64 * 1024
 _WIDE_MARKS: Final = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE, codecs.BOM_UTF32_BE)
 # What sacct prints without -P. It truncates values, so it is recognized only to say so.
-_ALIGNED_SACCT: Final = re.compile(r"\bJobID\b.*\n-+ -")
+_ALIGNED_SACCT: Final = re.compile(r"\bJobID\b.*\n-+ -|\AJobID  +\w")
 
 
 def read_trace(path: Path, kind: str | None = None, columns: Sequence[str] = ()) -> Trace:

@@ -71,8 +71,24 @@ def read_sacct(table: Table, chosen: Names) -> Trace:
     note_columns(table, sources, trace.notes)
     if "job_id" not in sources:
         trace.notes["there is no JobID column, so steps count as jobs unless sacct had -X"] = 0
-    add_jobs(trace, table, sources, _job_rows(table, sources, trace.notes), Row)
+    rows = _job_rows(table, sources, trace.notes)
+    add_jobs(trace, table, sources, _without_repeats(rows, sources, trace.notes), Row)
     return trace
+
+
+def _without_repeats(
+    rows: Iterator[tuple[str, list[str]]], sources: Mapping[str, Source], notes: Counter[str]
+) -> Iterator[tuple[str, list[str]]]:
+    """Keep the last row of each run. A job is in the export of every period in which it ran."""
+    if "job_id" not in sources:
+        return rows
+    fields = [sources[name].position for name in ("job_id", "submit", "start") if name in sources]
+    latest = {}
+    for where, cells in rows:
+        if (key := tuple(cells[at] for at in fields)) in latest:
+            notes["skipped repeated jobs"] += 1
+        latest[key] = where, cells
+    return iter(latest.values())
 
 
 def _job_rows(

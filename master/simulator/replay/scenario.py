@@ -45,6 +45,8 @@ class Scenario:
             fitting = count_fitting(self.each, job.each)
             if not fitting:
                 reason = f"does not fit on an agent with {self.each} (--agent-resources)"
+                if absent := job.each.scalars.keys() - self.each.scalars.keys():
+                    reason += f"; add {min(absent)} to that option"
                 raise InvalidValue(job.where, str(job.each), reason)
             if job.gang and job.count > fitting * self.agents:
                 reason = f"does not fit on {self.agents} agents with {self.each} (--agents)"
@@ -96,8 +98,12 @@ def default_agents(jobs: Sequence[TraceJob], each: Resources) -> int:
             (start_s + job.duration_s, -job.count, job.each),
         ]
     used: Counter[str] = Counter()
+    tasks: Counter[Resources] = Counter()
     peak = 1.0
     for _, count, shape in sorted(changes, key=lambda change: change[:2]):
+        # Tasks of one size may be unable to fill an agent.
+        tasks[shape] += count
+        peak = max(peak, tasks[shape] / max(1, count_fitting(each, shape)))
         for name, milli in shape.scalars.items():
             used[name] += count * milli
             peak = max(peak, used[name] / each.scalars.get(name, math.inf))

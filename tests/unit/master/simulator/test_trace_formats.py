@@ -5,6 +5,7 @@ import math
 import pytest
 
 from master.simulator.replay.formats import read_trace
+from master.simulator.replay.scenario import default_agents
 from mesos_py.errors import InvalidValue
 from mesos_py.resources import Resources
 
@@ -159,3 +160,18 @@ OWN = "submit,duration,cpus\n0,1,1\n"
 def test_unusable_columns_are_rejected_with_the_cause(read, content, columns, message):
     with pytest.raises(InvalidValue, match=message):
         read(content, *columns.split())
+
+
+def test_job_in_two_concatenated_sacct_exports_counts_once_with_its_last_duration(read):
+    trace = read(SACCT + SACCT.replace("02:05", "03:00"))
+    assert times(trace) == [(0, 30, 86_401), (60, 0, 180)]
+
+
+def test_padded_title_is_not_taken_for_a_header_with_unknown_names(read):
+    content = "Cluster report,March,\nQueued,Finished,Cores\n0,60,1\n"
+    assert times(read(content, "submit=1", "end=2", "cpus=3")) == [(0, None, 60)]
+
+
+def test_default_cluster_has_room_for_tasks_that_cannot_share_an_agent(read):
+    jobs = read("submit,duration,cpus,count\n0,100,5,3\n").jobs
+    assert default_agents(jobs, Resources.of(cpus=8)) == 3
