@@ -12,8 +12,9 @@ from aiohttp import web
 
 from master.api.operator.service import OperatorService
 from master.console import assets
-from mesos_py.errors import MesosPyError
+from mesos_py.errors import MesosPyError, NotFound
 from mesos_py.http.error_responses import HttpRefusal
+from mesos_py.model.task_output import describe_gap
 from mesos_py.security.caller import Caller
 from mesos_py.security.guard import Guard
 from mesos_py.v1.agent_pb2 import ReadLogRequest
@@ -71,8 +72,12 @@ class Downloads:
 
         response = web.StreamResponse(headers=_HEADERS)
         untrack = self._guard.track(caller, abort, caller.recheck)
+        expected: int | None = None
         try:
             async for chunk in operator.read_log(file, caller):
+                if expected is not None and chunk.offset != expected:
+                    raise NotFound("log", file.path, describe_gap(expected, chunk.offset))
+                expected = chunk.offset + len(chunk.data)
                 await response.prepare(request)
                 await response.write(chunk.data)
         except MesosPyError as error:

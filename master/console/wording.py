@@ -42,7 +42,10 @@ REASONS: Final = {
     "TASK_UNAUTHORIZED": "Its launch was not authorized",
 }
 # The conventions of POSIX shells.
-_EXIT_CODES: Final = {126: "not executable", 127: "command not found"}
+_EXIT_CODES: Final = {
+    126: "cannot execute, or cannot enter the directory",
+    127: "command not found",
+}
 _SIGNAL_BASE: Final = 128
 _AMOUNT: Final = r"([\w.-]+)(?:\(([\w./-]+)\))?:(\d+(?:\.\d+)?|\[[\d, -]+\])"
 # Quoted text is a name, and a lone `rack:1` is an attribute, so both are left alone.
@@ -69,6 +72,8 @@ def outcome(status: pb.TaskStatus) -> str:
     reason, message = reason_of(status), status.message
     if status.HasField("healthy") and not status.healthy and not reason:
         reason = "It failed its health check"
+    elif status.state == pb.TASK_KILLED and not reason:
+        reason = "Its framework or an operator asked to kill it"
     elif message and status.reason == pb.TaskStatus.REASON_COMMAND_EXECUTOR_FAILED:
         reason = ""
     text, code = ": ".join(filter(None, (reason, message))), status.exit_status.exit_code

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import shlex
 from itertools import pairwise
 
 from master.console.pages.sandbox import agent_timeout, read_request
 from master.console.paging import Json, Query
+from mesos_py.cli.workdir_option import as_shell_text
 from mesos_py.security.authorization.actions import Action
 from mesos_py.v1 import types_pb2 as pb
 from mesos_py.v1.history_pb2 import TaskDetails
@@ -32,7 +32,7 @@ def _command(task: pb.Task, command: TaskDetails.Command) -> Json:
         del arguments[:1]
     words = [program, *arguments] if program else arguments
     return {
-        "text": program if command.shell else shlex.join(words),
+        "text": program if command.shell else as_shell_text(words),
         "of_executor": command.of_executor,
         "truncated": command.truncated,
     }

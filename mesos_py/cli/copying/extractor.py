@@ -102,7 +102,12 @@ class Extractor:
         elif not stat.S_ISDIR(mode):
             raise OSError(errno.EEXIST, "a folder cannot replace a file or link")
         fd = os.open(record.name, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW, dir_fd=parent)
+        # An earlier copy of a read-only folder must not block this one.
+        wanted = record.mode & _PERMISSIONS
+        unlock = mode == stat.S_IFDIR | wanted and not wanted & stat.S_IWUSR
         try:
+            if unlock:
+                os.fchmod(fd, wanted | stat.S_IWUSR)
             kinds = Kind.FILE, Kind.DIRECTORY, Kind.LINK, Kind.MISSING, Kind.END
             while (child := self._next(*kinds)).kind is not Kind.END:
                 name = os.fsdecode(child.name)
@@ -112,8 +117,8 @@ class Extractor:
         finally:
             # Also after an interruption, because a second copy keeps the modes that it finds.
             try:
-                if mode is None:
-                    os.fchmod(fd, record.mode & _PERMISSIONS)
+                if mode is None or unlock:
+                    os.fchmod(fd, wanted)
             finally:
                 os.close(fd)
 

@@ -149,3 +149,18 @@ def test_page_keeps_its_data_while_a_proxy_fails_and_then_recovers(view, status)
     expect(tab.main).not_to_contain_text("Proxy")
     tab.page.unroute_all(behavior="ignoreErrors")
     expect(tab.main).not_to_contain_text("not responding")
+
+
+def test_download_of_a_log_whose_start_was_discarded_is_marked_as_partial(tmp_path, connect):
+    with start(tmp_path) as cluster, Framework(cluster.address, "f") as framework:
+        cluster.start_agent(max_log_size="64KB", max_log_files="1")
+        script = "until test -e go; do seq 20000; sleep 0.2; done; echo last; sleep 600"
+        framework.run(script, task_id="t")
+        until(lambda: cluster.cli("logs", "t").code == 5)
+        (sandbox_of(cluster) / "go").touch()
+        tab = connect(int((tmp_path / "http").read_text()))
+        tab.open(route(framework, tab="stdout")).shows("last")
+        with tab.page.expect_download() as started:
+            tab.press("Download")
+        assert started.value.suggested_filename == "stdout.partial"
+        expect(tab.page.locator("body")).to_contain_text("The download lacks the first")

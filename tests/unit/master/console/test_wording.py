@@ -33,6 +33,7 @@ def test_finding_becomes_a_sentence_with_its_names_unchanged(finding, expected):
         ({"reason": "REASON_COMMAND_EXECUTOR_FAILED", "message": "Exited"}, "Exited"),
         ({"reason": "REASON_RESOURCES_UNKNOWN"}, "Resources unknown"),
         ({"healthy": False}, "It failed its health check"),
+        ({"state": "TASK_KILLED"}, "Its framework or an operator asked to kill it"),
         (
             {"message": "Exited", "exit_status": {"exit_code": 139}},
             "Exited (in a shell, 139 means: killed by SIGSEGV)",

@@ -6,6 +6,7 @@ from mesos_py import FrameworkInfo
 from mesos_py.cli.commands.tasks.run import command, default_name, settings_of, spec_of
 from mesos_py.cli.running.job import Job
 from mesos_py.cli.running.sink import MAX_LINE, Prefixed
+from mesos_py.cli.workdir_option import as_shell_text
 from mesos_py.errors import InvalidValue
 from mesos_py.resources import Resources
 
@@ -315,3 +316,8 @@ def test_conflicting_input_options_are_refused_by_name(args, field):
     with pytest.raises(InvalidValue) as raised:
         settings(*args)
     assert raised.value.field == field
+
+
+def test_chdir_wrapper_is_displayed_as_a_plain_cd():
+    made = spec("--chdir", "my dir", "ls", "-l").command
+    assert as_shell_text([made.value, *made.arguments[1:]]) == "cd './my dir' && ls -l"

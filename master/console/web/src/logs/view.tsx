@@ -227,7 +227,10 @@ export function FileView({ source }: { source: Source }) {
   const file = useFile(source);
   const [asText, setAsText] = useState(false);
   const save = () =>
-    download(source).catch((thrown) => announce(`The download failed: ${asError(thrown).message}`));
+    download(source).then(
+      (lost) => lost && announce(`The download lacks the first ${bytes(lost)}. ${ROTATED}`),
+      (thrown) => announce(`The download failed: ${asError(thrown).message}`),
+    );
   const tools = file.shown && (
     <div class="actions">
       <small>{bytes(file.size)}</small>

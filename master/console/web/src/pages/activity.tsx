@@ -193,7 +193,7 @@ export const Reclaims = () => (
         },
       ]}
     >
-      <Empty title="Nothing has been reclaimed">
+      <Empty title="No reclaimed tasks to show">
         Tasks appear here when they must make room for an owner, a guarantee or a higher precedence.
       </Empty>
     </List>
