@@ -42,5 +42,5 @@ class Property(Generic[T]):
         except InvalidValue as error:
             raise InvalidValue(field, text, error.reason) from None
         except ValueError as error:
-            raise InvalidValue(field, text, f"{error}; allowed: {self.kind.allowed}") from None
+            raise InvalidValue(field, text, self.kind.explain(error)) from None
         return value

@@ -46,7 +46,7 @@ class KindType(_ParamType):
         except InvalidValue as error:
             self.fail(f"{value!r} {error.reason}", param, ctx)
         except ValueError as error:
-            self.fail(f"{value!r} {error}; allowed: {self._kind.allowed}", param, ctx)
+            self.fail(f"{value!r} {self._kind.explain(error)}", param, ctx)
 
 
 DURATION: Final = KindType(duration_s)

@@ -45,7 +45,12 @@ class Kind(Generic[T]):
         except InvalidValue as error:
             raise InvalidValue(field, given, error.reason) from None
         except ValueError as error:
-            raise InvalidValue(field, given, f"{error}; allowed: {self.allowed}") from None
+            raise InvalidValue(field, given, self.explain(error)) from None
+
+    def explain(self, error: ValueError) -> str:
+        """Return the reason in `error`, followed by the valid input unless it already names it."""
+        reason = str(error)
+        return reason if reason.endswith(self.allowed) else f"{reason}; allowed: {self.allowed}"
 
     def read(self, given: object) -> T:
         """Parse a string, or a TOML value of one of the `native` types."""

@@ -44,7 +44,10 @@ class Entry(NamedTuple):
 
 def source_of(given: str | os.PathLike[str]) -> Source:
     """Place a path under its base name or, as in rsync, under what follows a `/./`."""
-    path = os.fspath(given)
+    try:
+        path = os.fsdecode(given)
+    except TypeError:
+        raise InvalidValue(FIELD, repr(given), "must be the path of a file or directory") from None
     if not path or "\0" in path:
         raise InvalidValue(FIELD, path, "is not a path")
     _, marker, rest = f"{path}/".partition("/./")
@@ -58,7 +61,10 @@ def source_of(given: str | os.PathLike[str]) -> Source:
 
 def pattern_of(text: str) -> str:
     """Normalize an exclude pattern. Raises InvalidValue if it could never match."""
-    pattern = PurePosixPath(text)
+    try:
+        pattern = PurePosixPath(text)
+    except TypeError:
+        raise InvalidValue(f"{FIELD}_exclude", repr(text), "must be a string") from None
     if pattern.is_absolute() or ".." in pattern.parts or not pattern.parts:
         reason = "must be a name, or a relative path without '..'"
         raise InvalidValue(f"{FIELD}_exclude", text, reason)
