@@ -19,7 +19,7 @@ from frameworks.runtime.task_secrets import is_secure
 from frameworks.spark import worker
 from frameworks.spark.core import settings
 from frameworks.spark.core.replies import Application
-from frameworks.spark.core.scaling import Limits, Scaler
+from frameworks.spark.core.scaling import Limits, Scaler, Shortages
 from frameworks.spark.installation import Installation
 from frameworks.spark.standalone import SparkMaster
 from mesos_py.base.local_hosts import is_local_agent
@@ -77,7 +77,7 @@ class SparkCluster:
     ) -> None:
         """Validate the settings without starting anything. Raises InvalidValue.
 
-        `warn` is called on an internal thread with a line for the applications' users.
+        `warn` is called on any thread with a line for the applications' users.
         """
         self._warn = warn
         identity = Identity.from_environment()
@@ -102,6 +102,7 @@ class SparkCluster:
             grow=options.grow,
             default_cores=settings.DEFAULT_CORES.of(conf),
         )
+        self._shortages = Shortages(sizing.cores)
         self._failure: MesosPyError | None = None
         self._answered_s = 0.0
         self._host = options.host
@@ -123,6 +124,8 @@ class SparkCluster:
         options, master = self._options, None
         if names := sorted(self._spark.site.keys() & settings.OVERRIDDEN_VARIABLES):
             log.warning("the daemons ignore variables of spark-env.sh", names=",".join(names))
+        for text in settings.count_warnings(self.conf):
+            self._warn(text)
         try:
             master_host = self.workers.start()
             self._host = host = self._host or own_address(master_host, "--host")
@@ -177,6 +180,19 @@ class SparkCluster:
         )
         self.applications = {app: decision.unfit.get(app.id, "") for app in requests}
         self.was_used |= bool(requests or state.completed)
+        fitting = {app: each for app, each in requests.items() if app.id not in decision.unfit}
+        for text in self._shortages.warnings(fitting, self._obstacle(decision.count), now_s):
+            self._warn(text)
+
+    def _obstacle(self, target: int) -> str:
+        """Return the reason why no further worker is starting, or ""."""
+        view, limit = self.workers.view, self._options.limits.max_workers
+        if len(view.active) < target and view.waiting:
+            return f"{view.waiting}; see `mesos-py explain {self.workers.framework_id}`"
+        if sum(each.state == "busy" for each in view.workers) >= limit:
+            option = "" if self._options.grow else " (`spark up --max-workers`)"
+            return f"the cluster has reached its worker limit of {limit}{option}"
+        return ""
 
     def _command(self, name: str, host: str, size: ExecutorSize) -> WorkerCommand:
         self._heap_mb, uris = size.mem_mb, self._options.uris

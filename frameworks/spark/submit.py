@@ -114,6 +114,8 @@ def run_shared(
     for name in settings.daemon_changes(base, conf):
         log.warning("property has no effect unless it is given to `spark up`", name=name)
     warnings = _Warnings()
+    for text in settings.count_warnings(merged):
+        warnings.show(text)
     # Appending starts at the end, and creates the file for a cluster of release 0.2.0.
     with (
         (state_dir / shared.WARNINGS_FILE).open("a+") as file,

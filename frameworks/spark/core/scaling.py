@@ -14,6 +14,7 @@ from frameworks.spark.core.replies import Application, Request, Worker
 SHARED_HOST_IDLE_S: Final = 300.0
 # The master uses a free worker at once. If an application leaves one free, its executors don't fit.
 UNFIT_AFTER_S: Final = 10.0
+SHORT_AFTER_S: Final = 15.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -130,3 +131,28 @@ class Scaler:
             # The application's page says "Unlimited", although the master applies this limit.
             bounds.append(math.ceil(max(0, self._default_cores - app.cores) / self._cores))
         return min(bounds)
+
+
+class Shortages:
+    """The applications that stay below a fixed number of executors, on workers with `cores`."""
+
+    def __init__(self, cores: int) -> None:
+        self._cores = cores
+        self._due_s: dict[str, float] = {}
+
+    def warnings(
+        self, requests: Mapping[Application, Request], reason: str, now_s: float
+    ) -> list[str]:
+        """Describe each lasting shortage once. `reason` is why no worker can be added, or ""."""
+        before, self._due_s = self._due_s, {}
+        for app, request in requests.items():
+            count = request.executors
+            cores = (app.cores // count if count else 0) or self._cores
+            missing = (request.cores_left or 0) // cores
+            # Dynamic allocation, which sets an executor limit, often asks for more than exists.
+            if reason and missing and request.executors_left is None:
+                text = f"{app.id} ({app.name}) has {count} of {count + missing} executors"
+                self._due_s[text] = before.get(text, now_s + SHORT_AFTER_S)
+        due = [text for text, due_s in self._due_s.items() if now_s >= due_s]
+        self._due_s |= dict.fromkeys(due, math.inf)
+        return [f"{text}: {reason}" for text in due]

@@ -251,6 +251,25 @@ def daemon_changes(base: Mapping[str, str], own: Mapping[str, str]) -> list[str]
     return [name for name in changed if name.startswith(_DAEMON_ONLY_PREFIXES)]
 
 
+def count_warnings(conf: Mapping[str, str]) -> list[str]:
+    """List the conflicts of spark.executor.instances in a result of `application_conf`."""
+    if INSTANCES.name not in conf:
+        return []
+    count, problems = INSTANCES.of(conf), []
+    given = conf.keys() - conf[_ADDED].split(",")
+    if not count and not given & {DYNAMIC.name, MAX_EXECUTORS.name}:
+        problems.append("sets no limit: the number of executors follows the load")
+    # Spark does not parse the maximum without dynamic allocation.
+    maximum = conf.get(MAX_EXECUTORS.name, "").strip()
+    if maximum.isdecimal() and count > int(maximum):
+        problems.append(f"exceeds {MAX_EXECUTORS.name}={maximum}, which does not reduce it")
+    if 0 < (cores := MAX_CORES.of(conf)) < count * CORES.of(conf):
+        problems.append(f"is reduced to {cores // CORES.of(conf)} by {MAX_CORES.name}={cores}")
+    if count > MAX_WORKERS:
+        problems.append(f"exceeds the limit of {MAX_WORKERS:,} workers")
+    return [f"--num-executors {count} ({INSTANCES.name}) {problem}" for problem in problems]
+
+
 def _executor_limit(conf: Mapping[str, str]) -> dict[str, str]:
     """Express spark.executor.instances, which standalone mode ignores, as a limit if it is one."""
     count, dynamic = INSTANCES.of(conf), DYNAMIC.of(conf)

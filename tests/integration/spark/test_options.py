@@ -119,3 +119,15 @@ def test_sigkill_of_submit_leaves_no_temporary_files(tmp_path):
         submit.process.kill()
         until(lambda: not any(map(is_alive, children)), LIMIT_S)
         assert list(temporary.iterdir()) == []
+
+
+def test_submit_says_why_executors_are_missing(tmp_path):
+    write(
+        tmp_path, {"job.py": "import pyspark, time\nsc = pyspark.SparkContext()\ntime.sleep(600)"}
+    )
+    options = [*QUICK, "--num-executors=3", "--total-executor-cores=2"]
+    with Cluster(tmp_path) as mesos, spark(mesos, "submit", *options, "job.py") as submit:
+        mesos.start_agent("a", "cpus:1;mem:4096;disk:0")
+        submit.until(lambda: "has 1 of 2 executors" in submit.output)
+        assert "no offer is large enough; see `mesos-py explain " in submit.output
+        assert "is reduced to 2 by spark.cores.max=2" in submit.output

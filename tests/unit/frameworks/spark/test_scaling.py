@@ -3,7 +3,13 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from frameworks.spark.core.replies import Application, Request, Worker
-from frameworks.spark.core.scaling import SHARED_HOST_IDLE_S, UNFIT_AFTER_S, Limits, Scaler
+from frameworks.spark.core.scaling import (
+    SHARED_HOST_IDLE_S,
+    UNFIT_AFTER_S,
+    Limits,
+    Scaler,
+    Shortages,
+)
 
 APP = Application("app-1", "job", 0, 1024)
 
@@ -112,3 +118,22 @@ def test_spark_scaling_decisions_respect_the_limits_and_spare_busy_workers(polls
         assert 1 <= decision.needed <= decision.count <= 6
         assert decision.count >= len(workers) - len(decision.retire)
         assert not {each.name for each in workers if each.busy} & set(decision.retire)
+
+
+@pytest.mark.parametrize(
+    ("executors_left", "cores_left", "reason", "expected"),
+    [
+        (None, 2, "full", ["app-1 (job) has 2 of 3 executors: full"]),
+        (None, 2, "", []),
+        (None, 1, "full", []),
+        (None, None, "full", []),
+        (1, 2, "full", []),
+    ],
+)
+def test_lasting_shortage_of_a_fixed_executor_count_is_reported_once(
+    executors_left, cores_left, reason, expected
+):
+    requests = {Application("app-1", "job", 4, 1024): Request(2, executors_left, cores_left)}
+    shortages = Shortages(2)
+    found = [shortages.warnings(requests, reason, now_s) for now_s in (0, 14, 15, 99)]
+    assert found == [[], [], expected, []]

@@ -162,3 +162,29 @@ def test_invalid_property_error_names_the_property_and_value(name, value):
     with pytest.raises(InvalidValue) as caught:
         cluster_conf({name: value}, secure=True)
     assert (caught.value.field, caught.value.value) == (name, value)
+
+
+@pytest.mark.parametrize(
+    ("given", "expected"),
+    [
+        ("0", "sets no limit"),
+        ("3 da.maxExecutors=1", "maxExecutors=1, which does not reduce it"),
+        ("3 cores.max=2", "is reduced to 2"),
+        ("5000", "limit of 2,000 workers"),
+    ],
+)
+def test_conflicting_executor_count_causes_a_warning(given, expected):
+    own = f"executor.instances={given}"
+    for conf in (cluster_conf(properties(own)), shared_conf("", own)):
+        (warning,) = settings.count_warnings(conf)
+        assert expected in warning
+
+
+@pytest.mark.parametrize("given", ["2000", "0 da.enabled=true", "3 da.maxExecutors=3"])
+def test_consistent_executor_count_causes_no_warning(given):
+    assert not settings.count_warnings(cluster_conf(properties(f"executor.instances={given}")))
+
+
+def test_error_for_a_non_integer_names_the_type_once():
+    with pytest.raises(InvalidValue, match=r"'abc': is not an integer$"):
+        cluster_conf(properties("executor.instances=abc"))
