@@ -323,7 +323,7 @@ class ExecutorPool:
             return ""
         return (
             f"{self.PLURAL} failed to start {self._failed_starts} times; last failure: {reason} "
-            f"(`mesos-py logs {member.task_id}` shows its output)"
+            f"(`mesos-py logs --stderr {member.task_id}` shows its log)"
         )
 
     def _start(self, offer: Offer, resources: Resources, now_s: float) -> LaunchExecutor:

@@ -8,7 +8,8 @@ import math
 import os
 import sys
 from collections.abc import Awaitable, Callable, Generator, Iterable, Mapping, Sequence
-from typing import Any, Final, Self
+from dataclasses import replace
+from typing import Any, Final, Never, Self
 
 import dask.config
 from dask.utils import parse_bytes
@@ -65,26 +66,25 @@ def _task_of(state: WorkerState) -> str:
 
 
 def _as_list(given: Iterable[Any] | os.PathLike[str] | None) -> list[Any]:
-    return [given] if isinstance(given, str | os.PathLike) else list(given or ())
+    if isinstance(given, Iterable) and not isinstance(given, str | bytes | os.PathLike):
+        return list(given)
+    return [] if given is None else [given]
 
 
 class _SchedulerEvents(SchedulerPlugin):
-    """A plugin that reports the scheduler's shutdown, and restarts by a nanny's memory monitor."""
+    """A plugin that reports the scheduler's shutdown and the events that it logs."""
 
     name = "mesos-py"
 
-    def __init__(
-        self, closing: Callable[[], None], out_of_memory: Callable[[str, str], None]
-    ) -> None:
+    def __init__(self, closing: Callable[[], None], logged: Callable[[str, Any], None]) -> None:
         self._closing = closing
-        self._out_of_memory = out_of_memory
+        self._logged = logged
 
     async def before_close(self) -> None:
         self._closing()
 
     def log_event(self, topic: str, msg: Any) -> None:
-        if topic == "worker-restart-memory":
-            self._out_of_memory(msg["worker"], f"its nanny restarted it at {msg['rss'] // MB} MB")
+        self._logged(topic, msg)
 
 
 class MesosCluster(SpecCluster):
@@ -130,6 +130,7 @@ class MesosCluster(SpecCluster):
         silence_logs: int | bool = 30,
         asynchronous: bool = False,
         loop: IOLoop | None = None,
+        **unsupported: Never,
     ) -> None:
         """Start the scheduler and subscribe to the master.
 
@@ -160,12 +161,14 @@ class MesosCluster(SpecCluster):
             silence_logs: Minimum level of the scheduler's log messages, or False for all.
             asynchronous: Whether the cluster is used with `async with`.
             loop: Event loop to run on.
+            **unsupported: Raise TypeError, which names the replacement of a dask-jobqueue argument.
 
         Raises:
             InvalidValue: An argument is invalid.
             MasterUnreachable: No master answered within 10 s.
             Refused: The master rejected the framework or the upload.
         """
+        settings.reject_arguments(unsupported)
         identity = identity or Identity.from_environment()
         self._private = is_secure(identity)
         self._sizing = Sizing.of(cpus, mem, cores=cores, memory=memory, processes=processes)
@@ -192,6 +195,8 @@ class MesosCluster(SpecCluster):
         )
         self._failure: MesosPyError | None = None
         self._memory_kill = ""
+        self._unreadable_task = ""
+        self._shadowed: set[str] = set()
         self._pool = ElasticWorkers(
             master,
             identity,
@@ -228,7 +233,11 @@ class MesosCluster(SpecCluster):
     def workers(self) -> dict[str, WorkerView]:
         """The launched tasks that are not retiring, by ID, with `name`, `host` and `state`."""
         launched = () if self.status == Status.closed else self._pool.view.workers
-        return {each.name: each for each in launched if each.state != "retiring"}
+        tasks = {each.name: each for each in launched if each.state != "retiring"}
+        # The pool's view lags behind the scheduler.
+        for name, busy in self._registered(tasks).items():
+            tasks[name] = replace(tasks[name], state="busy" if busy else "idle")
+        return tasks
 
     @workers.setter
     def workers(self, value: object) -> None:
@@ -303,7 +312,13 @@ class MesosCluster(SpecCluster):
         if processes > 1:
             kwargs.setdefault("worker_key", _task_of)
         if minimum > maximum:
-            raise InvalidValue("minimum", minimum, f"must be at most {maximum} (maximum)")
+            by_jobs = maximum_jobs is not None and maximum == processes * maximum_jobs
+            bound = f"maximum_jobs={maximum_jobs}" if by_jobs else f"maximum={maximum}"
+            field, unit = "minimum", 1
+            if minimum == processes * (minimum_jobs or 0):
+                field, unit = "minimum_jobs", processes
+            reason = f"must be at most {maximum // unit} ({bound})"
+            raise InvalidValue(field, minimum // unit, reason)
         return super().adapt(Adaptive, minimum, maximum, *args, **kwargs)
 
     @property
@@ -363,7 +378,7 @@ class MesosCluster(SpecCluster):
             raise
         self.periodic_callbacks["observe"] = PeriodicCallback(self._observe, _OBSERVE_EVERY_MS)
         await super()._start()
-        self.scheduler.add_plugin(_SchedulerEvents(self._scheduler_closing, self._out_of_memory))
+        self.scheduler.add_plugin(_SchedulerEvents(self._scheduler_closing, self._on_event))
         for listener in self.scheduler.listeners:
             _close_streams_on_cancel(listener)
         self._resize()
@@ -423,16 +438,22 @@ class MesosCluster(SpecCluster):
         self._observe()
         self._pool.scale(self._target)
 
-    def _observe(self) -> None:
-        workers = self.scheduler.workers.values()
-        busy = {str(ws.name): bool(ws.processing or ws.has_what) for ws in workers}
+    def _registered(self, tasks: Iterable[str]) -> dict[str, bool]:
+        """Return the tasks that have all their workers, and whether each has work or data."""
         complete = {}
-        for task in self._pool.view.workers:
-            states = [busy.get(name) for name in self._sizing.worker_names(task.name)]
-            # The pool replaces a task that stays short of a worker.
-            if None not in states:
-                complete[task.name] = any(states)
-        self._pool.observe(complete)
+        for task in tasks:
+            # Unlike iteration, lookups are safe outside the scheduler's thread.
+            addresses = map(self.scheduler.aliases.get, self._sizing.worker_names(task))
+            states = [self.scheduler.workers.get(address or "") for address in addresses]
+            if all(states):
+                complete[task] = any(ws.processing or ws.has_what for ws in states if ws)
+        return complete
+
+    def _observe(self, *started: str) -> None:
+        # The pool replaces a task that stays short of a worker.
+        complete = self._registered(task.name for task in self._pool.view.workers)
+        self._pool.observe(dict.fromkeys(started, True) | complete)
+        workers = self.scheduler.workers.values()
         waiting = self.scheduler.queued or self.scheduler.unrunnable
         if waiting or any(ws.processing for ws in workers):
             self._pool.working()
@@ -452,6 +473,26 @@ class MesosCluster(SpecCluster):
         self._failure = error
         self.loop.add_callback(self._close)
 
+    def _on_event(self, topic: str, msg: Any) -> None:
+        if topic == "worker-restart-memory":
+            self._out_of_memory(msg["worker"], f"its nanny restarted it at {msg['rss'] // MB} MB")
+        elif topic == worker.UNREADABLE_TOPIC:
+            self._cannot_unpickle(msg["name"], msg["cause"])
+        elif topic == worker.SHADOWED_TOPIC and msg["module"] not in self._shadowed:
+            self._shadowed.add(msg["module"])
+            advice = "workers have already imported an installed module of that name; rename yours"
+            log.warning("your module is shadowed", name=msg["module"], advice=advice)
+
+    def _cannot_unpickle(self, name: str, cause: str) -> None:
+        # A worker that exits between two observations would count as a failed start.
+        self._observe(name if self._sizing.processes == 1 else name.rpartition("-")[0])
+        advice = (
+            "pass your own modules in MesosCluster(upload=[...]), "
+            "and install the client's packages on the agents"
+        )
+        self._unreadable_task = f"Worker {name} could not unpickle a task ({cause}): {advice}"
+        log.warning("worker could not unpickle a task", worker=name, cause=cause, advice=advice)
+
     def _out_of_memory(self, name: str, reason: str) -> None:
         field, mem_mb = self._sizing.mem_field, self._sizing.task.mem_mb
         advice = f"raise MesosCluster({field}=...), now {mem_mb} MB, or use smaller partitions"
@@ -459,7 +500,8 @@ class MesosCluster(SpecCluster):
         log.warning("worker ran out of memory", worker=name, reason=reason, advice=advice)
 
     def _raise_failure(self, raised: BaseException | None = None) -> None:
-        if isinstance(raised, KilledWorker) and self._memory_kill:
-            raised.add_note(self._memory_kill)
+        if isinstance(raised, KilledWorker):
+            for note in filter(None, (self._memory_kill, self._unreadable_task)):
+                raised.add_note(note)
         if self._failure is not None and raised is not self._failure:
             raise self._failure

@@ -6,7 +6,7 @@ import copy
 import inspect
 import json
 import warnings
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
 import dask.config
@@ -43,6 +43,37 @@ _WORKER_TLS_FIELDS: Final = (
     *("tls_ciphers", "tls_min_version", "tls_max_version"),
 )
 _NANNY_ENVIRONMENTS: Final = ("distributed.nanny.pre-spawn-environ", "distributed.nanny.environ")
+_NO_JOB_SCRIPT: Final = "there is no job script; use env, python or worker_options['preload']"
+_NO_DIRECTIVES: Final = "there are no batch directives; use cores, memory and role"
+# dask-jobqueue's arguments, and what replaces them.
+_REPLACEMENTS: Final = {
+    **dict.fromkeys(("account", "project", "queue"), "use role"),
+    **dict.fromkeys(("env_extra", "job_script_prologue", "job_script_epilogue"), _NO_JOB_SCRIPT),
+    **dict.fromkeys(("job_directives_skip", "job_extra_directives"), _NO_DIRECTIVES),
+    **dict.fromkeys(("header_skip", "job_extra", "resource_spec"), _NO_DIRECTIVES),
+    **dict.fromkeys(("extra", "worker_extra_args"), "use worker_options"),
+    **dict.fromkeys(("job_cpu", "ncpus"), "use cores"),
+    "dashboard_address": "use scheduler_options['dashboard_address']",
+    "death_timeout": "use worker_options['death_timeout']",
+    "interface": "use scheduler_options['interface'] and worker_options['interface']",
+    "job_mem": "use memory",
+    "job_name": "use name",
+    "local_directory": "use worker_options['local_directory']",
+    "log_directory": "logs stay in the sandbox; use `mesos-py logs --stderr dask-worker-1`",
+    "nanny": "workers always have a nanny",
+    "protocol": "use security, or scheduler_options['protocol']",
+    "shared_temp_directory": "workers need no shared directory",
+    "shebang": _NO_JOB_SCRIPT,
+    "walltime": "tasks have no time limit; worker_options['lifetime'] replaces workers regularly",
+    "worker_command": "use python or worker_options['worker_class']",
+}
+
+
+def reject_arguments(names: Iterable[str]) -> None:
+    """Raise TypeError for any unknown arguments of `MesosCluster`, with their replacements."""
+    found = [f"{n!r} ({_REPLACEMENTS[n]})" if n in _REPLACEMENTS else repr(n) for n in names]
+    if found:
+        raise TypeError(f"MesosCluster() got unexpected keyword arguments: {', '.join(found)}")
 
 
 def choose_security(security: Security | bool | None, cluster_is_secure: bool) -> Security:
@@ -104,6 +135,10 @@ def worker_settings(
     if options.get("listen_address"):
         text = "is ignored by Dask's nanny; use host or interface, and worker_port"
         warnings.warn(f"worker_options['listen_address'] {text}", stacklevel=3)
+    cpus, threads = sizing.task.slots, sizing.worker_threads * sizing.processes
+    if threads < cpus and "nthreads" not in options:
+        text = f"does not divide {cpus} CPUs evenly, so each task runs only {threads} threads"
+        warnings.warn(f"processes={sizing.processes} {text}", stacklevel=3)
     nanny = {"nthreads": sizing.worker_threads, "memory_limit": sizing.worker_bytes, **options}
     # The nanny would replace whole sections with its `config`, and not apply it to itself.
     config = _worker_config(nanny.pop("config", None) or {}, {**env, **(nanny.get("env") or {})})

@@ -15,7 +15,7 @@ import traceback
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
-from mesos_py.errors import MesosPyError
+from mesos_py.errors import MesosPyError, shortened
 
 if TYPE_CHECKING:
     from distributed import Nanny, Security
@@ -25,6 +25,9 @@ MODULE: Final = "frameworks.dask.worker"
 # the workers' "names".
 SETTINGS_VARIABLE: Final = "MESOS_PY_DASK_WORKER"
 NOT_INSTALLED: Final = "Dask's distributed package is not installed: pip install 'mesos-py[dask]'"
+# Topics of the events that workers log on the scheduler.
+UNREADABLE_TOPIC: Final = "mesos-py-unreadable-task"
+SHADOWED_TOPIC: Final = "mesos-py-shadowed-module"
 _RETRY_S: Final = 2.0
 _CONNECT_S: Final = 15.0
 
@@ -35,9 +38,53 @@ def _create_worker(class_name: str, sandbox: str, /, **options: Any) -> object:
 
     # Leave the task's process group, so that SIGTERM reaches only the nannies.
     os.setpgid(0, 0)
+    shadowed = shadowed_modules(Path(sandbox))
     # Our modules are loaded, so the user's can now take precedence over installed ones.
     sys.path.insert(0, sandbox)
-    return import_term(class_name)(**options)
+    worker = import_term(class_name)(**options)
+    _report_import_problems(worker, shadowed)
+    return worker
+
+
+def shadowed_modules(sandbox: Path) -> list[str]:
+    """List the modules and packages in `sandbox` whose names this process has already imported."""
+    names = {path.stem for path in sandbox.glob("*.py")}
+    names |= {path.parent.name for path in sandbox.glob("*/*.py")}
+    return sorted((names - {"__main__"}) & sys.modules.keys())
+
+
+def _report_import_problems(worker: Any, shadowed: list[str]) -> None:
+    """Make `worker` tell the scheduler about shadowed modules and tasks that it cannot unpickle.
+
+    After such a task, Dask closes the worker with status 0 and leaves the cause only in its log.
+    """
+    from distributed.comm.core import CommClosedError
+
+    handle_stream = worker.handle_stream
+
+    async def report(topic: str, **event: object) -> None:
+        # A scheduler that lists log_event in blocked_handlers raises ValueError.
+        with contextlib.suppress(OSError, ValueError):
+            await worker.scheduler.log_event(topic=topic, msg=event)
+
+    async def read(original: Any, *args: Any, **kwargs: Any) -> Any:
+        try:
+            return await original(*args, **kwargs)
+        except CommClosedError:
+            raise
+        except Exception as error:
+            # Report before the stream closes, which is what fails the task.
+            cause = shortened(f"{type(error).__name__}: {error}")
+            await report(UNREADABLE_TOPIC, name=worker.name, cause=cause)
+            raise
+
+    async def handle(comm: Any, *args: Any, **kwargs: Any) -> None:
+        for module in shadowed:
+            await report(SHADOWED_TOPIC, module=module)
+        comm.read = functools.partial(read, comm.read)
+        await handle_stream(comm, *args, **kwargs)
+
+    worker.handle_stream = handle
 
 
 async def _serve(settings: dict[str, Any]) -> None:

@@ -62,6 +62,10 @@ def test_scaling_rounds_up_to_whole_tasks(tmp_path):
         assert (adaptive.minimum, adaptive.maximum) == (2, 6)
         with pytest.raises(InvalidValue, match="jobs"):
             c.scale(jobs=-1)
+        with pytest.raises(InvalidValue, match=r"minimum_jobs: 3: .* 1 \(maximum_jobs=1\)"):
+            c.adapt(minimum_jobs=3, maximum_jobs=1)
+        with pytest.raises(InvalidValue, match=r"minimum: 3: .* 2 \(maximum_jobs=1\)"):
+            c.adapt(minimum=3, maximum_jobs=1)
 
 
 @pytest.mark.extended
@@ -69,6 +73,7 @@ def test_tasks_with_several_processes_scale_and_hand_over_their_data(mesos):
     with dask_cluster(mesos, cores=2, memory="1GiB", processes=2) as c, Client(c) as client:
         c.scale(jobs=2)
         c.wait_for_workers(4, LIMIT_S)
+        assert [each.state for each in c.workers.values()] == ["idle", "idle"]
         assert {name: each.host for name, each in c.workers.items()} == workers(mesos, "dask")
         assert resources(mesos, "dask-worker-1") == Resources.of(cpus=2, mem=1024)
         assert "workers=4, threads=4, memory=2.00 GiB" in repr(c)
@@ -179,3 +184,25 @@ def test_upload_is_importable_on_a_secure_worker_that_starts_after_a_failover(tm
             mesos.restart_master()
             cluster.scale(1)
             assert client.submit(read).result(2 * LIMIT_S) == (19, False)
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("cores", [1, 2])
+def test_client_reports_missing_and_shadowed_modules(mesos, tmp_path, cores):
+    (tmp_path / "prices.py").write_text("def f(x): return x")
+    (tmp_path / "src/frameworks").mkdir(parents=True)
+    (tmp_path / "src/frameworks/__init__.py").touch()
+    program = f"""if True:
+        import prices
+        from distributed import Client
+        from frameworks.dask import MesosCluster
+        with MesosCluster(n_workers=1, cores={cores}, upload="src/frameworks") as c, Client(c) as k:
+            k.submit(prices.f, 1).result({4 * LIMIT_S})"""
+    argv, env = [sys.executable, "-c", program], environment(mesos.address)
+    done = subprocess.run(argv, cwd=tmp_path, env=env, capture_output=True, text=True, check=False)
+    log, _, raised = done.stderr.rpartition("KilledWorker: ")
+    for text in (log, raised):
+        assert "ModuleNotFoundError: No module named 'prices'" in text, done.stderr
+        assert "upload=[...]" in text
+    assert "failed to start" not in done.stderr
+    assert log.count("your module is shadowed") == 1

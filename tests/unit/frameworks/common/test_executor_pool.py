@@ -171,7 +171,7 @@ def test_repeated_executor_start_failures_are_fatal_and_report_the_last_reason(s
         orders = scene.status(executor_id, TASK_FAILED, "no module named frameworks")
         assert bool(orders.fatal_error) == (count == MAX_FAILED_STARTS)
     assert "no module named frameworks" in orders.fatal_error
-    assert f"mesos-py logs {executor_id}" in orders.fatal_error
+    assert f"mesos-py logs --stderr {executor_id}" in orders.fatal_error
 
 
 def test_executors_failing_to_start_together_count_as_one_failure(scene):

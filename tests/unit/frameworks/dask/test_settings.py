@@ -7,7 +7,7 @@ import pytest
 from distributed import Security
 
 import frameworks.dask
-from frameworks.dask import MesosCluster, settings
+from frameworks.dask import MesosCluster, settings, worker
 from frameworks.dask.sizing import Sizing
 from mesos_py import InvalidValue, Resources
 
@@ -46,6 +46,9 @@ def test_worker_threads_and_memory_limit_follow_the_task_resources(cpus, mem, th
         ({"cores": 2, "processes": 3}, "processes"),
         ({"processes": 0}, "processes"),
         ({"upload": [""]}, "upload"),
+        ({"upload": [json]}, "upload"),
+        ({"upload": json}, "upload"),
+        ({"upload": ["a"], "upload_exclude": [1]}, "upload_exclude"),
         ({"upload_exclude": [".git"]}, "upload_exclude"),
         ({"scheduler_options": {"idle": 1}}, "scheduler_options['idle']"),
         ({"scheduler_options": {"interface": "lo"}, "host": "h"}, "scheduler_options['interface']"),
@@ -97,7 +100,7 @@ def test_missing_dask_package_raises_with_an_install_hint(monkeypatch):
         ({"cpus": 4}, 1, 4, 4096),
         ({"cores": 4, "memory": "8GiB"}, 4, 1, 2048),
         ({"cores": 16, "memory": 2**33}, 4, 4, 2048),
-        ({"cores": 7, "memory": "2 GiB", "processes": 2}, 2, 3, 1024),
+        ({"cores": 6, "memory": "2 GiB", "processes": 2}, 2, 3, 1024),
     ],
 )
 def test_workers_divide_their_task_as_in_dask_jobqueue(arguments, processes, threads, worker_mb):
@@ -133,3 +136,22 @@ def test_schedulers_own_security_must_be_encrypted_only_on_a_secure_cluster():
     assert settings.scheduler_settings(*arguments, private=False)["security"] is own
     with pytest.raises(InvalidValue, match="must require encryption"):
         settings.scheduler_settings(*arguments, private=True)
+
+
+def test_uneven_division_of_cores_warns_unless_nthreads_is_set():
+    sizing = Sizing.of(cores=3, processes=2)
+    with pytest.warns(UserWarning, match="processes=2 does not divide 3 CPUs.*only 2 threads"):
+        assert worker_settings(sizing)["nanny"]["nthreads"] == 1
+    assert worker_settings(sizing, {"nthreads": 2})["nanny"]["nthreads"] == 2
+
+
+def test_jobqueue_arguments_raise_a_type_error_that_names_their_replacements():
+    with pytest.raises(TypeError, match=r"'queue' \(use role\), 'walltime' .*lifetime.*, 'typo'$"):
+        MesosCluster("127.0.0.1:1", queue="short", walltime="1:00:00", typo=1)
+
+
+def test_only_code_with_the_name_of_an_imported_module_counts_as_shadowed(tmp_path):
+    for name in ("frameworks/a.py", "ssl.py", "json/data.json", "my_prices.py", "__main__.py"):
+        (tmp_path / name).parent.mkdir(exist_ok=True)
+        (tmp_path / name).touch()
+    assert worker.shadowed_modules(tmp_path) == ["frameworks", "ssl"]
