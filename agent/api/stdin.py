@@ -12,7 +12,7 @@ from agent.containers.stdin import StdinWriter
 from agent.core.state.effects import TaskKey
 from agent.core.state.records import SandboxLocation
 from mesos_py.errors import Forbidden, InvalidValue, MesosPyError, Unavailable, shown
-from mesos_py.model.task_input import INPUT_WAIT_S, MAX_CHUNK_BYTES, STDIN_LABEL
+from mesos_py.model.task_input import INPUT_WAIT_S, MAX_CHUNK_BYTES, STDIN_LABEL, with_data
 from mesos_py.security.authorization.actions import Action
 from mesos_py.transport import rpc
 from mesos_py.v1.agent_pb2_grpc import AgentInputServicer
@@ -60,7 +60,8 @@ class InputService(AgentInputServicer):
                         problem = str(error)
                     else:
                         if (taken := response.received - request.offset) > 0:
-                            request.offset, request.data = response.received, request.data[taken:]
+                            request = with_data(request, request.data[taken:])
+                            request.offset = response.received
                             pause_s = _FIRST_POLL_S
                         if response.closed or not (request.data or request.end):
                             break

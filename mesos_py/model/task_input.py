@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+import copy
 import re
-from typing import Final
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from mesos_py.v1.transfer_pb2 import InputRequest
 
 MAX_CHUNK_BYTES: Final = 1 << 20
 # The URI of an upload is this prefix and the SHA-256 of its archive.
@@ -13,3 +17,10 @@ DIGEST: Final = re.compile(r"[0-9a-f]{64}")
 STDIN_LABEL: Final = "mesos_py.stdin"
 # How long WriteInput waits for a task that does not read.
 INPUT_WAIT_S: Final = 5.0
+
+
+def with_data(request: InputRequest, data: bytes) -> InputRequest:
+    """Return a copy with other data. A reused message keeps every earlier value in its arena."""
+    result = copy.deepcopy(request)
+    result.data = data
+    return result

@@ -142,21 +142,23 @@ class Upload:
         request, length, answered_s = self._request(), _MIN_CHUNK_BYTES, time.monotonic()
         while not self._closed.is_set():
             try:
-                request.offset = self._client.put_upload(request).received
+                offset = self._client.put_upload(request).received
             except Unavailable:
                 if time.monotonic() - answered_s > ELECTION_TIMEOUT_S:
                     raise
                 request.data = b""
                 self._closed.wait(_RETRY_S)
                 continue
-            report("sending", request.offset, self.size)
-            if request.offset == self.size:
+            report("sending", offset, self.size)
+            if offset == self.size:
                 return
             length = 2 * length if time.monotonic() - answered_s < _QUICK_S else length // 4
             length = min(max(length, _MIN_CHUNK_BYTES), MAX_CHUNK_BYTES)
             answered_s = time.monotonic()
-            archive.seek(request.offset)
-            request.data = archive.read(length)
+            archive.seek(offset)
+            # A reused message would keep every earlier chunk in its arena.
+            request = self._request()
+            request.offset, request.data = offset, archive.read(length)
 
     def _keep(self, archive: IO[bytes], clean_up: contextlib.ExitStack) -> None:
         warned = False

@@ -15,7 +15,7 @@ from mesos_py.cli.running.job import Job
 from mesos_py.cli.running.stdin_buffer import StdinBuffer
 from mesos_py.cli.running.stdio_options import window_size
 from mesos_py.errors import Forbidden, InvalidValue, MesosPyError, UnsupportedProtocol
-from mesos_py.model.task_input import MAX_CHUNK_BYTES
+from mesos_py.model.task_input import MAX_CHUNK_BYTES, with_data
 from mesos_py.v1.transfer_pb2 import InputRequest, InputResponse
 
 RETRY_S: Final = 0.5
@@ -104,7 +104,8 @@ class StdinForwarder:
                 if not self._job.is_live(request.task_id):
                     return
                 data = await buffer.read(request.task_id, request.offset, limit)
-            request.data, request.end = data or b"", data == b""
+            request = with_data(request, data or b"")
+            request.end = data == b""
             if request.end and self._job.spec.is_session:
                 raise EOFError("the terminal was closed")
 
@@ -125,7 +126,8 @@ class StdinForwarder:
                     return None
                 # Ctrl-C must be able to end the run while keys cannot be delivered.
                 self._set_raw(False)
-                request.data = request.data[: max(_MIN_CHUNK_BYTES, len(request.data) // 2)]
+                if len(request.data) > _MIN_CHUNK_BYTES:
+                    request.data = request.data[:_MIN_CHUNK_BYTES]
                 await asyncio.sleep(RETRY_S)
             else:
                 self._set_raw(True)

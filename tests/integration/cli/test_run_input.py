@@ -6,6 +6,7 @@ import pwd
 import signal
 import socket
 import subprocess
+from pathlib import Path
 
 import pytest
 
@@ -140,3 +141,17 @@ def test_task_is_launched_again_if_its_agent_restarts_while_it_fetches(tmp_path)
             assert (process.returncode, out) == (0, b"data"), err
         agent.process.send_signal(signal.SIGINT)
         agent.wait()
+
+
+@pytest.mark.extended
+def test_memory_of_the_client_does_not_grow_with_its_upload_or_stdin(cluster, tmp_path):
+    size = 200 << 20
+    (path := tmp_path / "large").touch()
+    os.truncate(path, size)
+    script = f"head -c {size} | cmp - large && echo same; cat"
+    with run(cluster, "-i", "--upload", str(path), script) as process:
+        subprocess.run(["cat", path], stdout=process.stdin, check=True)
+        assert process.stdout.readline() == b"same\n"
+        status = Path(f"/proc/{process.pid}/status").read_text()
+        process.communicate(timeout=LIMIT_S)
+    assert int(status.partition("VmHWM:")[2].split()[0]) < 150 * 1024
