@@ -98,6 +98,8 @@ nav:
   - Reference:
       - reference/cli.md
       - reference/configuration.md
+      - reference/job-file.md
+      - reference/jobs-api.md
       - reference/plan-file.md
       - reference/http-api.md
       - reference/v0-protocol.md

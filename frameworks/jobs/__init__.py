@@ -1,0 +1,1 @@
+"""Jobs: services, batch arrays and schedules that the leading master keeps running."""
