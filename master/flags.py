@@ -104,6 +104,12 @@ class MasterFlags(UploadFlags, TransactionFlags, AllocationFlags, MasterSecurity
             "that a v0 scheduler advertises (default: only to the address it connects from)"
         ),
     )
+    jobs: str = flag(
+        "on",
+        kind=config.choice("on", "off"),
+        group="Jobs",
+        help="Whether the leader runs the job scheduler, a child process that starts on first use",
+    )
     front: str = flag(
         "lean",
         kind=config.choice("grpc", "lean"),

@@ -162,7 +162,8 @@ class Leadership:
         registrar.start()
         self.registrar = registrar
         who = {"id": context.info.id, "epoch": term.epoch}
-        self._leader_state.begin(term.streams, term.operator)
+        term.jobs.resume()
+        self._leader_state.begin(term.streams, term.operator, term.jobs)
         self.has_led.set()
         log.info("leading", **who, monotonic_s=time.monotonic())
         try:
@@ -172,6 +173,7 @@ class Leadership:
             term.end(NotLeader(None))
             self.term = self.registrar = None
             await registrar.stop()
+            await term.jobs.wait_ended()
             log.info("not leading any more", **who, monotonic_s=time.monotonic())
 
 

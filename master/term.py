@@ -28,6 +28,7 @@ from master.core.roles import plans
 from master.flags import MasterFlags, options_of, parse_weights
 from master.history.reader import HistoryReader
 from master.history.service import TaskHistory
+from master.jobs.host import JobHost
 from master.plans import parser
 from master.rate_limits import RateLimits
 from master.registry.base import Claimed
@@ -111,7 +112,9 @@ class Term:
         throttle = None
         if rate_limits is not None:
             throttle = Throttle(self.shell, self.links, lambda: rate_limits.value)
-        self.streams = Streams(self.shell, self.links, self.epoch, guard or Guard(), throttle)
+        guard = guard or Guard()
+        self.streams = Streams(self.shell, self.links, self.epoch, guard, throttle)
+        self.jobs = JobHost(flags, self.streams.schedulers, guard)
         self._recorder = history.record(core.cluster, clock) if history is not None else None
         self.operator = OperatorService(
             self.shell,
@@ -133,6 +136,7 @@ class Term:
     def acls_changed(self) -> None:
         """Apply new ACLs to the subscribed frameworks and registered agents."""
         self.shell.guarded("acls", self.shell.core.acls_changed, self.shell.now())
+        self.jobs.acls_changed()
         self.shell.rearm()
 
     def raise_epoch(self, epoch: int) -> None:
@@ -144,6 +148,7 @@ class Term:
 
     async def drain(self, error: MesosPyError) -> None:
         """Close all streams with `error`, allowing up to DRAIN_S to flush their queues."""
+        self.jobs.end()
         self.links.end(error, drain=True)
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(DRAIN_S):
@@ -155,6 +160,7 @@ class Term:
         self.shell.stop()
         if self.streams.throttle is not None:
             self.streams.throttle.stop()
+        self.jobs.end()
         self.operator.end()
         if self._recorder is not None:
             self._recorder.stop()

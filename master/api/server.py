@@ -24,6 +24,7 @@ from master.api.operator.service import (
 )
 from master.api.runtime.fair_queue import FairQueue
 from master.api.stream_handler import Streams
+from master.jobs.host import JobHost, realm_for
 from master.uploads.service import UploadService
 from mesos_py.base.address import Address, MasterAddress
 from mesos_py.errors import MesosPyError, NotLeader
@@ -31,7 +32,7 @@ from mesos_py.security.caller import Caller
 from mesos_py.security.grpc_calls import LoginFirst, interrupted_if_revoked, require_caller
 from mesos_py.security.guard import Guard, Realm
 from mesos_py.transport import health, rpc
-from mesos_py.v1 import agent_pb2, operator_pb2_grpc, scheduler_pb2, transfer_pb2
+from mesos_py.v1 import agent_pb2, jobs_pb2, operator_pb2_grpc, scheduler_pb2, transfer_pb2
 from mesos_py.v1 import operator_pb2 as op
 from mesos_py.v1 import types_pb2 as pb
 
@@ -47,6 +48,7 @@ class LeaderState:
     def __init__(self) -> None:
         self.streams: Streams | None = None
         self.operator: OperatorService | None = None
+        self.jobs: JobHost | None = None
         # This master's advertised gRPC and HTTP addresses.
         self.own: Address | None = None
         self.own_http: Address | None = None
@@ -67,15 +69,15 @@ class LeaderState:
             self.registry_error = ""
         self._wake()
 
-    def begin(self, streams: Streams, operator: OperatorService) -> None:
+    def begin(self, streams: Streams, operator: OperatorService, jobs: JobHost) -> None:
         """Publish the services of a new term."""
-        self.streams, self.operator = streams, operator
+        self.streams, self.operator, self.jobs = streams, operator, jobs
         self.registry_error = ""
         self._wake()
 
     def end(self) -> None:
         """Withdraw the term's services. Idempotent."""
-        self.streams = self.operator = None
+        self.streams = self.operator = self.jobs = None
 
     def not_leader(self) -> NotLeader:
         return NotLeader(None if self.detected is None else str(self.detected))
@@ -179,6 +181,11 @@ class OperatorRouter(operator_pb2_grpc.OperatorServiceServicer):
         ):
             async for chunk in chunks:
                 yield chunk
+
+    async def CallJobs(self, request: jobs_pb2.Request, context: Context) -> jobs_pb2.Response:
+        async with self._leading(context, realm_for(self._guard, request.method)) as (_, caller):
+            assert self._leader_state.jobs is not None
+            return await self._leader_state.jobs.forward(caller, request)
 
     @contextlib.asynccontextmanager
     async def _leading(

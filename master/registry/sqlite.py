@@ -22,7 +22,7 @@ from mesos_py.errors import InternalError, InvalidValue, Superseded, Unavailable
 
 NAME: Final = "registry.sqlite"
 # Schema version. Adding fields to records does not require a new one.
-FORMAT: Final = 4
+FORMAT: Final = 5
 # "mprg"; distinguishes a registry from other SQLite files.
 _APPLICATION_ID: Final = 0x6D707267
 # Busy timeout. Normally only a backup locks the file.

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from aiohttp import web
@@ -30,11 +30,13 @@ class Access:
         realm: The realm whose flag requires a login. None never requires one.
         action: A permission to require. Handlers check those that depend on the request.
         target: The object of `action`.
+        write_realm: The realm for methods other than GET and HEAD, if it differs.
     """
 
     realm: Realm | None
     action: Action | None = None
     target: str | None = None
+    write_realm: Realm | None = None
 
 
 PUBLIC: Final = Access(None)
@@ -56,6 +58,9 @@ def admit(guard: Guard, request: web.Request, access: Access) -> Caller:
 
     Raises HttpRefusal with status 401, or Forbidden.
     """
+    is_change = request.method not in ("GET", "HEAD")
+    if is_change and access.write_realm is not None:
+        access = replace(access, realm=access.write_realm)
     header = request.headers.get("Authorization")
     certificate = peer_chain(request.transport) if guard.tls is not None else None
     try:
@@ -69,7 +74,7 @@ def admit(guard: Guard, request: web.Request, access: Access) -> Caller:
         raise HttpRefusal(401, error.message, challenge) from None
     # Browsers attach certificates and saved passwords to requests from any page. Without logins,
     # any page could still make a visitor's browser send changes to a server that it can reach.
-    is_sensitive = caller.principal is not None or request.method not in ("GET", "HEAD")
+    is_sensitive = caller.principal is not None or is_change
     if is_sensitive and _is_cross_site(request):
         raise caller.denied("a cross-site request", None, "same origin")
     if access.realm is not None and access.realm not in guard.realms:

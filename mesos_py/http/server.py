@@ -34,6 +34,7 @@ from mesos_py.telemetry import logs
 log = logs.get("http")
 
 Answer: TypeAlias = Callable[[web.Request], Awaitable[web.StreamResponse]]
+Refuse: TypeAlias = Callable[[MesosPyError], web.Response]
 
 # aiohttp requires an idle timeout, so use one that never expires in practice.
 _NEVER_S: Final = 10 * 365 * 86400.0
@@ -63,6 +64,7 @@ class Route(NamedTuple):
     answer: Answer
     exact: bool
     access: Access
+    refuse: Refuse
 
 
 class Routes:
@@ -74,14 +76,15 @@ class Routes:
         self._handlers: dict[tuple[str, ...], Route] = {}
 
     def add(
-        self, path: str, answer: Answer, *, exact: bool = False, access: Access | None = None
+        self, path: str, answer: Answer, *, exact: bool = False, access: Access | None = None, refuse: Refuse | None = None
     ) -> None:
         """Register a handler for `path` and, unless `exact`, for the paths below it.
 
-        Without `access`, the route requires a login and the get_endpoints permission.
+        Without `access`, the route requires a login and the get_endpoints permission. `refuse`
+        formats its errors, which are plain text by default.
         """
         access = access or http_access.endpoint(path, Realm.OPERATOR)
-        self._handlers[_parts(path)] = Route(answer, exact, access)
+        self._handlers[_parts(path)] = Route(answer, exact, access, refuse or refusal)
 
     def paths(self) -> list[str]:
         """Return all registered paths, sorted."""
@@ -262,10 +265,10 @@ class HttpServer:
         return response
 
     async def _dispatch(self, request: web.Request) -> web.StreamResponse:
+        route = self._routes.match(request.rel_url.path)
+        if route is None:
+            return refusal(HttpRefusal(404, f"path: {request.rel_url.path[:200]!r}: not found"))
         try:
-            route = self._routes.match(request.rel_url.path)
-            if route is None:
-                raise HttpRefusal(404, f"path: {request.rel_url.path[:200]!r}: not found")
             caller = http_access.admit(self.guard, request, route.access)
             # Streams and downloads can outlast their credentials and permissions.
             untrack = self.guard.track(caller, lambda _: _abort(request), caller.recheck)
@@ -274,7 +277,7 @@ class HttpServer:
             finally:
                 untrack()
         except MesosPyError as error:
-            return refusal(error)
+            return route.refuse(error)
         except web.HTTPException as error:
             return text(error.status, f"{error.reason}\n")
         except ConnectionError:

@@ -26,7 +26,7 @@ class Login(NamedTuple):
     """An authenticated principal and the credentials that proved it."""
 
     principal: str | None = None
-    # "certificate", "token", "basic", "cram-md5", or "" if anonymous.
+    # "certificate", "token", "basic", "cram-md5", JOB_LOGIN, or "" if anonymous.
     method: str = ""
     # Digest of the token or secret.
     digest: bytes = b""
@@ -38,6 +38,8 @@ class Login(NamedTuple):
 
 
 ANONYMOUS: Final = Login()
+# The login method of the job scheduler, which acts for a job's owner without credentials.
+JOB_LOGIN: Final = "job"
 
 
 @dataclass(slots=True)
@@ -66,6 +68,11 @@ class Caller:
         if self.principal is None:
             return "an anonymous caller"
         return f"principal {shown(self.principal)}"
+
+    @property
+    def is_job(self) -> bool:
+        """Whether this is the master's job scheduler, acting for the principal."""
+        return self.login.method == JOB_LOGIN
 
     def may(self, action: Action, target: str | None = None) -> bool:
         """Return whether the action is allowed. Use it to filter listings; it is not audited."""

@@ -4,6 +4,7 @@ import grpc
 import warnings
 
 from mesos_py.v1 import agent_pb2 as mesos__py_dot_v1_dot_agent__pb2
+from mesos_py.v1 import jobs_pb2 as mesos__py_dot_v1_dot_jobs__pb2
 from mesos_py.v1 import operator_pb2 as mesos__py_dot_v1_dot_operator__pb2
 from mesos_py.v1 import transfer_pb2 as mesos__py_dot_v1_dot_transfer__pb2
 
@@ -66,6 +67,11 @@ class OperatorServiceStub(object):
                 request_serializer=mesos__py_dot_v1_dot_transfer__pb2.GetUploadRequest.SerializeToString,
                 response_deserializer=mesos__py_dot_v1_dot_transfer__pb2.UploadChunk.FromString,
                 _registered_method=True)
+        self.CallJobs = channel.unary_unary(
+                '/mesos_py.v1.operator.OperatorService/CallJobs',
+                request_serializer=mesos__py_dot_v1_dot_jobs__pb2.Request.SerializeToString,
+                response_deserializer=mesos__py_dot_v1_dot_jobs__pb2.Response.FromString,
+                _registered_method=True)
 
 
 class OperatorServiceServicer(object):
@@ -111,6 +117,13 @@ class OperatorServiceServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def CallJobs(self, request, context):
+        """Serves the jobs API. An error of the job scheduler is a response, not a gRPC status.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_OperatorServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -143,6 +156,11 @@ def add_OperatorServiceServicer_to_server(servicer, server):
                     servicer.GetUpload,
                     request_deserializer=mesos__py_dot_v1_dot_transfer__pb2.GetUploadRequest.FromString,
                     response_serializer=mesos__py_dot_v1_dot_transfer__pb2.UploadChunk.SerializeToString,
+            ),
+            'CallJobs': grpc.unary_unary_rpc_method_handler(
+                    servicer.CallJobs,
+                    request_deserializer=mesos__py_dot_v1_dot_jobs__pb2.Request.FromString,
+                    response_serializer=mesos__py_dot_v1_dot_jobs__pb2.Response.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -307,6 +325,33 @@ class OperatorService(object):
             '/mesos_py.v1.operator.OperatorService/GetUpload',
             mesos__py_dot_v1_dot_transfer__pb2.GetUploadRequest.SerializeToString,
             mesos__py_dot_v1_dot_transfer__pb2.UploadChunk.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def CallJobs(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/mesos_py.v1.operator.OperatorService/CallJobs',
+            mesos__py_dot_v1_dot_jobs__pb2.Request.SerializeToString,
+            mesos__py_dot_v1_dot_jobs__pb2.Response.FromString,
             options,
             channel_credentials,
             insecure,

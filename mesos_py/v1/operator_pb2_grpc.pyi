@@ -8,6 +8,7 @@ on agents.
 from collections import abc as _abc
 from grpc import aio as _aio
 from mesos_py.v1 import agent_pb2 as _agent_pb2
+from mesos_py.v1 import jobs_pb2 as _jobs_pb2
 from mesos_py.v1 import operator_pb2 as _operator_pb2
 from mesos_py.v1 import transfer_pb2 as _transfer_pb2
 import abc as _abc_1
@@ -46,6 +47,8 @@ class OperatorServiceStub:
     """Is routed, and fails, like ReadOutput."""
     PutUpload: _grpc.UnaryUnaryMultiCallable[_transfer_pb2.PutUploadRequest, _transfer_pb2.PutUploadResponse]
     GetUpload: _grpc.UnaryStreamMultiCallable[_transfer_pb2.GetUploadRequest, _transfer_pb2.UploadChunk]
+    CallJobs: _grpc.UnaryUnaryMultiCallable[_jobs_pb2.Request, _jobs_pb2.Response]
+    """Serves the jobs API. An error of the job scheduler is a response, not a gRPC status."""
 
 @_typing.type_check_only
 class OperatorServiceAsyncStub(OperatorServiceStub):
@@ -61,6 +64,8 @@ class OperatorServiceAsyncStub(OperatorServiceStub):
     """Is routed, and fails, like ReadOutput."""
     PutUpload: _aio.UnaryUnaryMultiCallable[_transfer_pb2.PutUploadRequest, _transfer_pb2.PutUploadResponse]  # type: ignore[assignment]
     GetUpload: _aio.UnaryStreamMultiCallable[_transfer_pb2.GetUploadRequest, _transfer_pb2.UploadChunk]  # type: ignore[assignment]
+    CallJobs: _aio.UnaryUnaryMultiCallable[_jobs_pb2.Request, _jobs_pb2.Response]  # type: ignore[assignment]
+    """Serves the jobs API. An error of the job scheduler is a response, not a gRPC status."""
 
 class OperatorServiceServicer(metaclass=_abc_1.ABCMeta):
     @_abc_1.abstractmethod
@@ -109,5 +114,13 @@ class OperatorServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _transfer_pb2.GetUploadRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_abc.Iterator[_transfer_pb2.UploadChunk], _abc.AsyncIterator[_transfer_pb2.UploadChunk]]: ...
+
+    @_abc_1.abstractmethod
+    def CallJobs(
+        self,
+        request: _jobs_pb2.Request,
+        context: _ServicerContext,
+    ) -> _typing.Union[_jobs_pb2.Response, _abc.Awaitable[_jobs_pb2.Response]]:
+        """Serves the jobs API. An error of the job scheduler is a response, not a gRPC status."""
 
 def add_OperatorServiceServicer_to_server(servicer: OperatorServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -7,6 +7,7 @@ from aiohttp import web
 from master.api.operator.service import OperatorService
 from master.api.server import LeaderState
 from master.api.stream_handler import Streams
+from master.jobs.host import JobHost
 from mesos_py.base.address import Address
 from mesos_py.http.error_responses import HttpRefusal
 
@@ -33,6 +34,13 @@ def require_operator(leader_state: LeaderState, request: web.Request) -> Operato
     """Return the current term's operator service. Raises like `require_leading`."""
     if leader_state.operator is not None:
         return leader_state.operator
+    raise _not_leading(leader_state, request)
+
+
+def require_jobs(leader_state: LeaderState, request: web.Request) -> JobHost:
+    """Return the current term's job scheduler. Raises like `require_leading`."""
+    if leader_state.jobs is not None:
+        return leader_state.jobs
     raise _not_leading(leader_state, request)
 
 

@@ -30,7 +30,10 @@ PLAN: Final = "plan/"
 PLAN_CLOCK: Final = "plan-clock"
 # Storage uses format 4 once it holds a policy, which older masters would not enforce.
 SECURITY_POLICY: Final = "security-policy"
-_FORMATS: Final = {OWNERS: 2, SECURITY_POLICY: 4}
+# The job scheduler's records, which are opaque here. Storage uses format 5 once it holds one.
+JOBS: Final = "jobs/"
+# By key, or by prefix up to the first slash.
+_FORMATS: Final = {OWNERS: 2, PLAN: 3, SECURITY_POLICY: 4, JOBS: 5}
 
 # ZooKeeper transactions are limited to 1 MB. Without this bound, one oversized record would end the
 # term of every master that tried to store it.
@@ -43,7 +46,7 @@ M = TypeVar("M", bound=Message)
 
 def format_for(keys: Iterable[str]) -> int:
     """Return the lowest storage format that can hold records with these keys."""
-    return max((3 if k.startswith(PLAN) else _FORMATS.get(k, 1) for k in keys), default=1)
+    return max((_FORMATS.get("".join(key.partition("/")[:2]), 1) for key in keys), default=1)
 
 
 def too_large(what: str, size: int, limit: int) -> TooLarge:
@@ -104,13 +107,17 @@ class Registry:
         """Iterate over a snapshot of the keys that start with `prefix`."""
         return iter([key for key in self._records if key.startswith(prefix)])
 
+    def encoded(self, prefix: str) -> dict[str, bytes]:
+        """Return the unparsed records whose keys start with `prefix`."""
+        return {key: self._records[key] for key in self.keys(prefix)}
+
     @property
     def has_pending(self) -> bool:
         """Whether any write is not durable yet."""
         return bool(self._waiting)
 
     def write(
-        self, changes: Mapping[str, Message | None], on_durable: Callable[[Now], None], now: Now
+        self, changes: Mapping[str, Message | bytes | None], on_durable: Callable[[Now], None], now: Now
     ) -> None:
         """Write `changes` atomically (None deletes a key), and call `on_durable` when durable.
 
@@ -120,8 +127,9 @@ class Registry:
         """
         different: dict[str, bytes | None] = {}
         total = 0
-        for key, message in changes.items():
-            value = None if message is None else message.SerializeToString(deterministic=True)
+        for key, value in changes.items():
+            if isinstance(value, Message):
+                value = value.SerializeToString(deterministic=True)
             if value is not None and len(value) > MAX_RECORD_BYTES:
                 raise too_large(key, len(value), MAX_RECORD_BYTES)
             total += 0 if value is None else len(key) + len(value)

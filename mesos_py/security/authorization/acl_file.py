@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from typing import Final
 
 from mesos_py.errors import InvalidValue
@@ -42,6 +43,23 @@ def parse_acls(text: str, source: str) -> Authorizer:
         if action is not None:
             rules[action] = parsed
     return Authorizer(rules, permissive=permissive)
+
+
+def dump_acls(authorizer: Authorizer) -> str:
+    """Return a document from which `parse_acls` builds an equal authorizer."""
+    content: dict[str, object] = {"permissive": authorizer.permissive}
+    for action, rules in authorizer.rules.items():
+        content[str(action)] = [
+            {"principals": _dumped(rule.principals), OBJECT_KEY[action]: _dumped(rule.objects)}
+            for rule in rules
+        ]
+    return json.dumps(content)
+
+
+def _dumped(entity: Entity) -> dict[str, object]:
+    if entity.values is None:
+        return {"type": "NONE" if entity.denies else "ANY"}
+    return {"values": sorted(entity.values)}
 
 
 def _rule(field: str, entry: object, key: str, action: Action | None) -> Rule:

@@ -56,8 +56,8 @@ class Authorizer:
     def __init__(
         self, rules: Mapping[Action, Sequence[Rule]] | None = None, *, permissive: bool = True
     ) -> None:
-        self._rules = dict(rules or {})
-        self._permissive = permissive
+        self.rules = dict(rules or {})
+        self.permissive = permissive
         self._decisions: dict[tuple[str | None, Action, str | None], Decision] = {}
         self._unrestricted: dict[tuple[str | None, Action], bool] = {}
 
@@ -83,7 +83,7 @@ class Authorizer:
 
     def grants_object(self, action: Action, target: str) -> bool:
         """Return whether a rule allows `action` on `target` by name, to any principal."""
-        rules = self._rules.get(action, ())
+        rules = self.rules.get(action, ())
         return any(rule.allows and target in (rule.objects.values or ()) for rule in rules)
 
     def is_administrator(self, principal: str) -> bool:
@@ -101,28 +101,28 @@ class Authorizer:
         denied = next((action for action in Action if not self.allows_all("", action)), None)
         if denied is None:
             return True
-        rules = (rule for rule in self._rules.get(denied, ()) if rule.objects.values is None)
+        rules = (rule for rule in self.rules.get(denied, ()) if rule.objects.values is None)
         named = {name for rule in rules for name in rule.principals.values or ()}
         return any(map(self.is_administrator, named))
 
     def _grants_by_name(self, principal: str, action: Action) -> bool:
-        for rule in self._rules.get(action, ()):
+        for rule in self.rules.get(action, ()):
             names = rule.principals.values or ()
             if principal in names and (not rule.allows or rule.objects.values is None):
                 return rule.allows
         return False
 
     def _evaluate(self, principal: str | None, action: Action, target: str | None) -> Decision:
-        for index, rule in enumerate(self._rules.get(action, ())):
+        for index, rule in enumerate(self.rules.get(action, ())):
             if rule.principals.matches(principal) and rule.objects.matches(target):
                 return Decision(rule.allows, f"{action}[{index}]")
-        return Decision(self._permissive, f"permissive={str(self._permissive).lower()}")
+        return Decision(self.permissive, f"permissive={str(self.permissive).lower()}")
 
     def _evaluate_all(self, principal: str | None, action: Action) -> bool:
-        for rule in self._rules.get(action, ()):
+        for rule in self.rules.get(action, ()):
             if rule.principals.matches(principal):
                 if not rule.allows:
                     return False
                 if rule.objects.values is None:
                     return True
-        return self._permissive
+        return self.permissive

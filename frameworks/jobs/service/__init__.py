@@ -1,0 +1,1 @@
+"""The process that runs the job scheduler for the leading master."""

@@ -1,0 +1,129 @@
+"""Long polls, which wait for a reply whose revision differs from their `after` parameter."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass, field
+from typing import Final
+
+from mesos_py.base.clock import Clock
+from mesos_py.errors import MesosPyError
+from mesos_py.model.job_requests import AFTER, error_response, json_response
+from mesos_py.v1.jobs_pb2 import Input, Output, Response
+
+WAIT_S: Final = 30.0
+# A principal's polls are recomputed at most this often, for about _SLICE_S at a time.
+INTERVAL_S: Final = 0.05
+_SLICE_S: Final = 0.01
+# After a longer computation, the pause is this many times as long.
+_PAUSE_FACTOR: Final = 4
+
+
+@dataclass(slots=True)
+class _Group:
+    """Equal polls, which share one computation and the deadline of the first."""
+
+    forwarded: Input.Forwarded
+    ids: set[int]
+    deadline_s: float
+    # The value of the change counter at the last computation.
+    seen: int
+
+
+@dataclass(slots=True)
+class _Principal:
+    # The least recently computed group is first.
+    groups: dict[bytes, _Group] = field(default_factory=dict)
+    not_before_s: float = 0.0
+
+
+class LongPolls:
+    """The waiting polls. `handle` computes a result, which holds until `changes` grows."""
+
+    def __init__(
+        self, handle: Callable[[Input.Forwarded], object], changes: Callable[[], int], clock: Clock
+    ) -> None:
+        self._handle = handle
+        self._changes = changes
+        self._clock = clock
+        self._principals: dict[str, _Principal] = {}
+
+    def join(self, forwarded: Input.Forwarded) -> bool:
+        """Add a request to an equal poll, or return False if none is waiting."""
+        principal = self._principals.get(forwarded.principal)
+        if principal is None or (group := principal.groups.get(_key(forwarded))) is None:
+            return False
+        group.ids.add(forwarded.id)
+        return True
+
+    def hold(self, forwarded: Input.Forwarded, result: object) -> bool:
+        """Make a request wait if its client already has `result`, or else return False."""
+        if not _is_unchanged(forwarded, result):
+            return False
+        # A part of a message would keep the whole round's input in memory.
+        copy = Input.Forwarded.FromString(forwarded.SerializeToString())
+        group = _Group(copy, {copy.id}, self._now_s() + WAIT_S, self._changes())
+        self._principals.setdefault(copy.principal, _Principal()).groups[_key(copy)] = group
+        return True
+
+    def cancel(self, ids: Iterable[int]) -> None:
+        """Forget the polls whose clients have gone."""
+        if gone := set(ids):
+            for principal in self._principals.values():
+                for group in principal.groups.values():
+                    group.ids -= gone
+                principal.groups = {key: each for key, each in principal.groups.items() if each.ids}
+
+    def finished(self) -> Iterator[Output.Reply]:
+        """Remove the polls that have news or have timed out, and yield their replies."""
+        for name, principal in list(self._principals.items()):
+            if principal.not_before_s <= self._now_s():
+                if principal.groups:
+                    yield from self._recompute(principal)
+                else:
+                    del self._principals[name]
+
+    def next_s(self) -> float | None:
+        """Return the monotonic time at which `finished` has work, or None."""
+        changes = self._changes()
+        due = (
+            max(principal.not_before_s, group.deadline_s if group.seen == changes else 0.0)
+            for principal in self._principals.values()
+            for group in principal.groups.values()
+        )
+        return min(due, default=None)
+
+    def _recompute(self, principal: _Principal) -> Iterator[Output.Reply]:
+        begun_s, changes = self._now_s(), self._changes()
+        for key, group in list(principal.groups.items()):
+            is_late = group.deadline_s <= begun_s
+            if group.seen == changes and not is_late:
+                continue
+            del principal.groups[key]
+            result, group.seen = self._handle(group.forwarded), changes
+            if is_late or not _is_unchanged(group.forwarded, result):
+                yield Output.Reply(ids=sorted(group.ids), response=response_for(result))
+            else:
+                principal.groups[key] = group
+            took_s = self._now_s() - begun_s
+            principal.not_before_s = begun_s + took_s + max(INTERVAL_S, _PAUSE_FACTOR * took_s)
+            if took_s > _SLICE_S:
+                return
+
+    def _now_s(self) -> float:
+        return self._clock.now().monotonic_s
+
+
+def response_for(result: object) -> Response:
+    """Encode a reply's content, or a MesosPyError."""
+    return error_response(result) if isinstance(result, MesosPyError) else json_response(result)
+
+
+def _key(forwarded: Input.Forwarded) -> bytes:
+    rights = bytes((forwarded.unrestricted, forwarded.HasField("principal")))
+    return rights + forwarded.request.SerializeToString(deterministic=True)
+
+
+def _is_unchanged(forwarded: Input.Forwarded, result: object) -> bool:
+    after = forwarded.request.query.get(AFTER)
+    return after is not None and isinstance(result, dict) and result.get("revision") == after

@@ -1,0 +1,132 @@
+"""Translate between the master's messages and the job scheduler's core."""
+
+from __future__ import annotations
+
+import json
+import os
+import pwd
+from collections.abc import Callable
+
+from frameworks.jobs.core import api
+from frameworks.jobs.core.scheduler import JobScheduler
+from frameworks.jobs.service.polls import LongPolls, response_for
+from mesos_py.base.clock import Clock
+from mesos_py.errors import InternalError, InvalidValue, MesosPyError, NotFound
+from mesos_py.model.job_requests import PREFIX
+from mesos_py.security.authorization.acl_file import parse_acls
+from mesos_py.security.caller import UNRESTRICTED, Caller, Login, Policy
+from mesos_py.security.documents import parse_document
+from mesos_py.telemetry import logs
+from mesos_py.v1 import scheduler_pb2
+from mesos_py.v1.jobs_pb2 import Input, Output
+
+log = logs.get("jobs")
+
+
+class Shell:
+    """The driver of the core. The master stores a round's writes before it acts on the rest."""
+
+    def __init__(self, first: Input, clock: Clock, new_id: Callable[[], str]) -> None:
+        """Load the records of the first round. Raises InvalidValue if they are unreadable."""
+        self._audit: list[dict[str, object]] = []
+        self._policy = Policy(parse_acls(first.acls, "the master"), self._audit.append)
+        self._core = JobScheduler(
+            dict(first.start.records),
+            policy=self._policy,
+            clock=clock,
+            new_id=new_id,
+            durable=first.start.durable,
+            default_user=_own_user(),
+        )
+        self._core.on_error = _log_failure
+        self._acl_changes = 0
+        self._polls = LongPolls(self._handle, lambda: self._core.changes + self._acl_changes, clock)
+
+    def run_round(self, message: Input) -> Output:
+        """Feed the core one batch of events and requests, and return its effects."""
+        output = Output(round=message.round)
+        if message.acls:
+            self._policy.authorizer = parse_acls(message.acls, "the master")
+            self._acl_changes += 1
+        for stream in message.streams:
+            if events := stream.events:
+                self._core.receive(stream.id, scheduler_pb2.Events.FromString(events).events)
+            if stream.HasField("closed"):
+                self._core.closed(stream.id, stream.closed)
+        self._polls.cancel(message.cancelled)
+        for forwarded in message.requests:
+            if self._polls.join(forwarded):
+                continue
+            result = self._handle(forwarded)
+            if not self._polls.hold(forwarded, result):
+                output.replies.add(ids=[forwarded.id], response=response_for(result))
+        self._step(output)
+        output.replies.extend(self._polls.finished())
+        output.audit.extend(json.dumps(record, default=str) for record in self._audit)
+        self._audit.clear()
+        if due := [at for at in (self._core.next_s(), self._polls.next_s()) if at is not None]:
+            output.wake_s = max(0.0, min(due))
+        return output
+
+    def _step(self, output: Output) -> None:
+        effects = self._core.step()
+        for changes in effects.writes:
+            output.writes.add(
+                put={key: value for key, value in changes.items() if value is not None},
+                delete=[key for key, value in changes.items() if value is None],
+            )
+        for stream, principal in effects.opens:
+            output.opens.add(stream=stream, principal=principal)
+        for stream, calls in effects.calls:
+            output.calls.add(stream=stream, calls=calls.SerializeToString())
+        output.closes.extend(effects.closes)
+
+    def _handle(self, forwarded: Input.Forwarded) -> object:
+        """Return the content of a request's reply, or the MesosPyError that refuses it."""
+        request = forwarded.request
+        if not request.path.startswith(f"{PREFIX}/"):
+            return NotFound("path", request.path)
+        principal = forwarded.principal if forwarded.HasField("principal") else None
+        caller = Caller(self._policy, Login(principal, forwarded.login_method), forwarded.peer)
+        try:
+            return api.handle(
+                self._core,
+                UNRESTRICTED if forwarded.unrestricted else caller,
+                request.method,
+                request.path.removeprefix(PREFIX),
+                dict(request.query),
+                _decode(request.body),
+            )
+        except MesosPyError as error:
+            return error
+        except Exception:
+            log.exception("request failed", method=request.method, path=request.path)
+            return InternalError("internal error in the job scheduler; see the master's log")
+
+
+def _decode(body: bytes) -> object:
+    if not body:
+        return None
+    # Errors show the size, because the text may hold secrets.
+    source = f"{len(body)} bytes"
+    try:
+        content = parse_document("body", body.decode(), source)
+        # JSON can escape lone surrogates, which no protobuf string can hold.
+        json.dumps(content, ensure_ascii=False).encode()
+    except UnicodeError:
+        raise InvalidValue("body", source, "is not valid UTF-8") from None
+    return content
+
+
+def _own_user() -> str:
+    try:
+        return pwd.getpwuid(os.geteuid()).pw_name
+    except KeyError:
+        return "nobody"
+
+
+def _log_failure(job: str, error: Exception) -> None:
+    try:
+        raise error
+    except Exception:
+        log.exception("handling a job failed", job=job)

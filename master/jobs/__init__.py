@@ -1,0 +1,1 @@
+"""Hosting of the job scheduler, a child process of the leading master."""

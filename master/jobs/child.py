@@ -1,0 +1,92 @@
+"""The job scheduler's process, and the socket pair that it inherits as its standard input."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+import subprocess
+import sys
+from typing import Final
+
+from mesos_py.errors import Unavailable
+from mesos_py.http import recordio
+from mesos_py.v1.jobs_pb2 import Input, Output
+
+# -P keeps the working directory off the import path.
+COMMAND: Final = (sys.executable, "-P", "-m", "master.jobs")
+# A child that takes longer for one round is considered hung.
+ROUND_TIMEOUT_S: Final = 60.0
+_TIMEOUT_STEPS: Final = 10
+_MAX_OUTPUT_BYTES: Final = 1 << 30
+_READ_BYTES: Final = 64 * 1024
+
+
+class Child:
+    """One run of the job scheduler. Call `close` to end it."""
+
+    def __init__(self) -> None:
+        """Start the process. Raises OSError."""
+        self._socket, theirs = socket.socketpair()
+        with theirs:
+            try:
+                # Its own session shields it from Ctrl-C, which is for the master to handle.
+                self._process = subprocess.Popen(
+                    COMMAND,
+                    stdin=theirs.fileno(),
+                    stdout=subprocess.DEVNULL,
+                    start_new_session=True,
+                )
+            except OSError:
+                self._socket.close()
+                raise
+        self._socket.setblocking(False)
+        self._reader = recordio.Reader(_MAX_OUTPUT_BYTES)
+        self._round = 0
+        self.pid = self._process.pid
+
+    async def exchange(self, message: Input) -> Output:
+        """Run one round. Raises Unavailable if the child exits or hangs."""
+        self._round = message.round = self._round + 1
+        work = asyncio.create_task(self._exchange(message))
+        try:
+            # Short waits, so that a pause of the master does not count against the child.
+            for _ in range(_TIMEOUT_STEPS):
+                await asyncio.wait([work], timeout=ROUND_TIMEOUT_S / _TIMEOUT_STEPS)
+                if work.done():
+                    return work.result()
+            raise Unavailable(f"it did not respond for {ROUND_TIMEOUT_S:g} s")
+        finally:
+            work.cancel()
+            await asyncio.gather(work, return_exceptions=True)
+
+    async def idle(self, wake: asyncio.Event, until_s: float | None) -> None:
+        """Wait for `wake`, the monotonic time `until_s` or the child's exit."""
+        loop = asyncio.get_running_loop()
+        timer = None if until_s is None else loop.call_at(until_s, wake.set)
+        loop.add_reader(self._socket.fileno(), wake.set)
+        try:
+            await wake.wait()
+        finally:
+            loop.remove_reader(self._socket.fileno())
+            if timer is not None:
+                timer.cancel()
+
+    def close(self) -> int:
+        """Kill the process, which has no state of its own, and return its exit status."""
+        self._process.kill()
+        self._socket.close()
+        return self._process.wait()
+
+    async def _exchange(self, message: Input) -> Output:
+        loop = asyncio.get_running_loop()
+        try:
+            await loop.sock_sendall(self._socket, recordio.framed(message.SerializeToString()))
+            while data := await loop.sock_recv(self._socket, _READ_BYTES):
+                if records := self._reader.feed(data):
+                    output = Output.FromString(records[0])
+                    if len(records) > 1 or output.round != self._round:
+                        raise Unavailable("it responded out of turn")
+                    return output
+        except ConnectionError:
+            pass
+        raise Unavailable("it exited")

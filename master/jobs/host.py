@@ -1,0 +1,250 @@
+"""Run the job scheduler for one leader term, and carry out its effects.
+
+The master and the child take turns. The master makes a round's writes durable before it acts on the
+rest, so the child can be killed at any time.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import random
+import time
+from collections.abc import Callable, Iterable, Mapping
+from typing import Any, Final
+
+from master.api.stream_handler import StreamHandler
+from master.core.state.registry import JOBS
+from master.flags import MasterFlags
+from master.jobs.child import Child
+from master.jobs.requests import Requests
+from master.jobs.streams import OwnerStreams
+from mesos_py.election.base import Backoff
+from mesos_py.errors import Conflict, InvalidValue, MesosPyError, Unauthenticated, Unavailable
+from mesos_py.model.job_requests import content_of, json_response, make_request
+from mesos_py.security.authorization.acl_file import dump_acls
+from mesos_py.security.authorization.authorizer import Authorizer
+from mesos_py.security.caller import Caller
+from mesos_py.security.guard import Guard, Realm
+from mesos_py.telemetry import logs
+from mesos_py.v1.jobs_pb2 import Input, Output, Request, Response
+
+log = logs.get("master.jobs")
+
+_FIRST_RESTART_S: Final = 0.1
+_MAX_RESTART_S: Final = 10.0
+# A child that ran for this long resets the backoff.
+_STABLE_S: Final = 60.0
+_ENDED: Final = "the leadership has ended; the outcome is unknown"
+# Dashboards and scrapers poll these, which must not start a process on a cluster without jobs.
+_EMPTY_LISTINGS: Final[tuple[tuple[Request, object], ...]] = (
+    (make_request("GET", "/jobs"), {"jobs": [], "orphans": []}),
+    (make_request("GET", "/endpoints", {"format": "prometheus"}), []),
+)
+
+
+def realm_for(guard: Guard, method: str) -> Realm:
+    """Return the realm that protects a request. A job launches tasks, as a framework does."""
+    if method == "GET":
+        return Realm.READ
+    launching = (Realm.FRAMEWORKS, Realm.HTTP_FRAMEWORKS)
+    return next((each for each in launching if each in guard.realms), Realm.OPERATOR)
+
+
+class JobHost:
+    """The job scheduler of one leader term. Use only from the event loop thread.
+
+    Attributes:
+        enabled: False with `--jobs off`.
+        is_up: Whether a child is running and has loaded its records.
+        restarts: The number of children that have failed in this term.
+    """
+
+    def __init__(
+        self,
+        flags: MasterFlags,
+        handler: StreamHandler,
+        guard: Guard,
+        spawn: Callable[[], Child] = Child,
+    ) -> None:
+        self.enabled = flags.jobs == "on"
+        self.is_up = False
+        self.restarts = 0
+        self._flags = flags
+        self._guard = guard
+        self._spawn = spawn
+        self._shell = handler.shell
+        self._registry = handler.shell.core.cluster.registry
+        self._wake = asyncio.Event()
+        self._requests = Requests(self._wake.set)
+        self._streams = OwnerStreams(handler, guard.policy, self._wake.set)
+        self._sent_acls: Authorizer | None = None
+        self._task: asyncio.Task[None] | None = None
+        self._ended = False
+
+    @property
+    def is_started(self) -> bool:
+        """Whether this term has needed the scheduler."""
+        return self._task is not None
+
+    def resume(self) -> None:
+        """Start the scheduler if jobs are stored."""
+        if any(self._registry.keys(JOBS)):
+            if self.enabled:
+                self._start()
+            else:
+                log.warning("--jobs off: stored jobs keep their tasks, but launch no more")
+
+    async def request(
+        self,
+        caller: Caller,
+        method: str,
+        path: str,
+        query: Mapping[str, str] | None = None,
+        body: object = None,
+    ) -> Any:
+        """Return the decoded reply for a path below /jobs/v1. Raises MesosPyError."""
+        return content_of(await self.forward(caller, make_request(method, path, query, body)))
+
+    async def forward(self, caller: Caller, request: Request) -> Response:
+        """Return the scheduler's response. Raises MesosPyError if the request is not passed on."""
+        needs_login = realm_for(self._guard, request.method) in self._guard.realms
+        if needs_login and request.method != "GET" and caller.principal is None:
+            error = Unauthenticated("changing jobs requires a login on this cluster")
+            self._guard.reject(caller.peer, error.message)
+            raise error
+        if not self.enabled:
+            raise Conflict("jobs are disabled on this master (--jobs off)")
+        if not self.is_started:
+            # A deposed leader must not report that there are no jobs.
+            await self._confirm_lease()
+        if self._ended:
+            raise Unavailable(_ENDED)
+        if not self.is_started:
+            for listing, content in _EMPTY_LISTINGS:
+                if request == listing:
+                    return json_response(content)
+            self._start()
+        return await self._requests.submit(caller, request)
+
+    def acls_changed(self) -> None:
+        """Send the new ACLs to the scheduler."""
+        self._wake.set()
+
+    def end(self) -> None:
+        """Fail the open requests and stop the scheduler. Idempotent."""
+        if not self._ended:
+            self._ended = True
+            self._requests.fail_all(Unavailable(_ENDED))
+            if self._task is not None:
+                self._task.cancel()
+
+    async def wait_ended(self) -> None:
+        """Wait, after `end`, until the child has exited."""
+        if self._task is not None:
+            await asyncio.wait([self._task])
+
+    # --- Supervision -----------------------------------------------------------------------------
+
+    def _start(self) -> None:
+        self._task = asyncio.create_task(self._supervise(), name="jobs")
+
+    async def _supervise(self) -> None:
+        backoff = Backoff(_FIRST_RESTART_S, _MAX_RESTART_S, random.random)
+        while await self._shell.lease.wait():
+            started_s = time.monotonic()
+            error, status = await self._run_child()
+            if not await self._shell.lease.wait():
+                return
+            log.error("restarting the job scheduler", why=error.message, status=status)
+            self.restarts += 1
+            self._streams.close_all()
+            self._requests.fail_all(error)
+            if time.monotonic() - started_s > _STABLE_S:
+                backoff.reset()
+            await asyncio.sleep(backoff.next())
+
+    async def _run_child(self) -> tuple[MesosPyError, int | None]:
+        """Run a child until it fails. Return the error for clients, and its exit status."""
+        child = None
+        error: MesosPyError
+        try:
+            # A write of the previous child may still be in flight.
+            await self._store(())
+            child = self._spawn()
+            log.info("job scheduler started", pid=child.pid)
+            error = Conflict(f"the job scheduler cannot start: {await self._serve(child)}")
+        except Exception as cause:
+            if not isinstance(cause, MesosPyError | OSError):
+                log.exception("hosting the job scheduler failed")
+            error = Unavailable(f"the job scheduler failed: {cause}; see the master's log")
+        finally:
+            self.is_up = False
+            status = None if child is None else child.close()
+            if self._ended:
+                self._streams.close_all()
+        return error, status
+
+    # --- Rounds ----------------------------------------------------------------------------------
+
+    async def _serve(self, child: Child) -> str:
+        """Run rounds until one raises, or return why the child cannot load its records."""
+        self._sent_acls = None
+        while True:
+            await self._confirm_lease()
+            output = await child.exchange(self._next_input())
+            if output.fatal:
+                return output.fatal
+            self.is_up = True
+            await self._carry_out(output)
+            await child.idle(self._wake, output.wake_s if output.HasField("wake_s") else None)
+
+    def _next_input(self) -> Input:
+        self._wake.clear()
+        message = Input()
+        if not self.is_up:
+            start = message.start
+            start.records.update(self._registry.encoded(JOBS))
+            start.durable = self._shell.core.cluster.options.durable
+            start.log_level, start.log_format = self._flags.log_level, self._flags.log_format
+        if (acls := self._guard.policy.authorizer) is not self._sent_acls:
+            self._sent_acls, message.acls = acls, dump_acls(acls)
+        self._streams.fill(message)
+        self._requests.fill(message)
+        return message
+
+    async def _carry_out(self, output: Output) -> None:
+        await self._confirm_lease()
+        if (audit := self._guard.policy.audit) is not None:
+            for record in output.audit:
+                audit(json.loads(record))
+        if output.writes:
+            await self._store(output.writes)
+        for reply in output.replies:
+            self._requests.answer(reply)
+        for each in output.opens:
+            self._streams.open(each.stream, each.principal if each.HasField("principal") else None)
+        for batch in output.calls:
+            self._streams.call(batch.stream, batch.calls)
+            # Let other peers run between batches.
+            await asyncio.sleep(0)
+            await self._confirm_lease()
+        for stream in output.closes:
+            self._streams.close(stream)
+
+    async def _store(self, writes: Iterable[Output.Write]) -> None:
+        """Apply the writes, and wait until they and all earlier ones are durable."""
+        now, durable = self._shell.now(), asyncio.Event()
+        for write in writes:
+            changes: dict[str, bytes | None] = {**write.put, **dict.fromkeys(write.delete)}
+            for key in changes:
+                if not key.startswith(JOBS):
+                    raise InvalidValue("registry key", key, f"must start with {JOBS}")
+            self._registry.write(changes, lambda _: None, now)
+        self._registry.write({}, lambda _: durable.set(), now)
+        await durable.wait()
+        await self._confirm_lease()
+
+    async def _confirm_lease(self) -> None:
+        if not await self._shell.lease.wait():
+            raise Unavailable(_ENDED)

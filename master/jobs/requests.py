@@ -1,0 +1,101 @@
+"""The requests that wait for the job scheduler, bounded and served in turn by caller."""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+from collections import Counter
+from collections.abc import Callable
+from typing import Final
+
+from mesos_py.errors import MesosPyError, TooLarge, Unavailable
+from mesos_py.model.job_requests import AFTER, MAX_BODY_BYTES, error_response
+from mesos_py.security.caller import UNRESTRICTED, Caller
+from mesos_py.v1.jobs_pb2 import Input, Output, Request, Response
+
+# Per principal. Anonymous callers count as one.
+MAX_REQUESTS: Final = 64
+MAX_POLLS: Final = 1024
+# The method, path and query.
+MAX_HEAD_BYTES: Final = 4096
+_CALLERS_PER_ROUND: Final = 16
+
+
+class Requests:
+    """The open requests of one leader term. `wake` is called when `fill` has work."""
+
+    def __init__(self, wake: Callable[[], None]) -> None:
+        self._wake = wake
+        self._ids = itertools.count(1)
+        self._replies: dict[int, asyncio.Future[Response]] = {}
+        # By caller. Long polls count separately, so that they never delay a change.
+        self._open: Counter[object] = Counter()
+        self._unsent: dict[object, dict[int, Input.Forwarded]] = {}
+        self._sent: set[int] = set()
+        self._cancelled: list[int] = []
+
+    async def submit(self, caller: Caller, request: Request) -> Response:
+        """Queue a request and wait for its response. Raises TooLarge or Unavailable."""
+        _check_size(request)
+        is_poll = AFTER in request.query and not request.body
+        key = (caller is UNRESTRICTED, caller.principal, is_poll)
+        limit, what = (MAX_POLLS, "long polls") if is_poll else (MAX_REQUESTS, "requests")
+        if self._open[key] >= limit:
+            raise Unavailable(f"{caller} already has {limit} {what} open; try again")
+        number = next(self._ids)
+        self._unsent.setdefault(key, {})[number] = Input.Forwarded(
+            id=number,
+            request=request,
+            principal=caller.principal,
+            login_method=caller.login.method,
+            peer=caller.peer,
+            unrestricted=caller is UNRESTRICTED,
+        )
+        reply = self._replies[number] = asyncio.get_running_loop().create_future()
+        self._open[key] += 1
+        self._wake()
+        try:
+            return await reply
+        finally:
+            del self._replies[number]
+            self._open[key] -= 1
+            self._unsent.get(key, {}).pop(number, None)
+            if number in self._sent:
+                self._sent.remove(number)
+                self._cancelled.append(number)
+
+    def fill(self, message: Input) -> None:
+        """Add one request of each caller whose turn it is."""
+        message.cancelled.extend(self._cancelled)
+        self._cancelled.clear()
+        for key in list(itertools.islice(self._unsent, _CALLERS_PER_ROUND)):
+            if queue := self._unsent.pop(key):
+                number = next(iter(queue))
+                message.requests.append(queue.pop(number))
+                self._sent.add(number)
+            if queue:
+                self._unsent[key] = queue
+        if self._unsent:
+            self._wake()
+
+    def answer(self, reply: Output.Reply) -> None:
+        """Complete the requests that still wait for this reply."""
+        for number in reply.ids:
+            self._sent.discard(number)
+            if (future := self._replies.get(number)) is not None and not future.done():
+                future.set_result(reply.response)
+
+    def fail_all(self, error: MesosPyError) -> None:
+        """Answer every open request with `error`."""
+        self._unsent.clear()
+        self.answer(Output.Reply(ids=list(self._replies), response=error_response(error)))
+
+
+def _check_size(request: Request) -> None:
+    body = len(request.body)
+    for field, size, limit in (
+        ("body", body, MAX_BODY_BYTES),
+        ("path and query", request.ByteSize() - body, MAX_HEAD_BYTES),
+    ):
+        if size > limit:
+            raise TooLarge(f"{field}: {size} bytes; the limit is {limit}", limit=limit)

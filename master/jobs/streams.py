@@ -1,0 +1,72 @@
+"""The scheduler streams that the job scheduler opens on behalf of the jobs' owners."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+
+from master.api.runtime.links import Link
+from master.api.stream_handler import MAX_BATCH_BYTES, MAX_BATCH_ITEMS, StreamHandler
+from mesos_py.security.caller import JOB_LOGIN, Caller, Login, Policy
+from mesos_py.v1.jobs_pb2 import Input
+
+_PEER = "job scheduler"
+
+
+class OwnerStreams:
+    """The links of one child, by its own stream numbers. `wake` is called when `fill` has work."""
+
+    def __init__(self, handler: StreamHandler, policy: Policy, wake: Callable[[], None]) -> None:
+        self._handler = handler
+        self._policy = policy
+        self._wake = wake
+        self._links: dict[int, Link] = {}
+        # The streams with something to report, oldest first.
+        self._ready: dict[int, None] = {}
+
+    def open(self, stream: int, principal: str | None) -> None:
+        """Open a stream as `principal`. No other transport takes a principal without proof."""
+        self.close(stream)
+        notify = partial(self._notify, stream)
+        link = self._links[stream] = self._handler.links.open(_PEER, notify)
+        link.queue.on_some = notify
+        self._handler.attach(link, Caller(self._policy, Login(principal, JOB_LOGIN), _PEER))
+
+    def call(self, stream: int, calls: bytes) -> None:
+        """Pass a batch of calls to the core. The caller must have just checked the lease."""
+        link = self._links.get(stream)
+        if link is not None and link.queue.closed is None:
+            self._handler.handle_message(link, calls)
+
+    def close(self, stream: int) -> None:
+        """Disconnect a stream, if it is open."""
+        self._ready.pop(stream, None)
+        if (link := self._links.pop(stream, None)) is not None:
+            self._handler.disconnect(link, self._handler.shell.rearm_soon)
+
+    def close_all(self) -> None:
+        for stream in list(self._links):
+            self.close(stream)
+
+    def fill(self, message: Input) -> None:
+        """Add a bounded batch of queued events, and the streams that have ended."""
+        items, size = MAX_BATCH_ITEMS, MAX_BATCH_BYTES
+        while self._ready and items > 0 and size > 0:
+            stream = next(iter(self._ready))
+            del self._ready[stream]
+            queue = self._links[stream].queue
+            events = queue.take(items, size)
+            entry = message.streams.add(id=stream, events=b"".join(events))
+            items, size = items - len(events), size - sum(map(len, events))
+            if len(queue):
+                self._ready[stream] = None
+            elif queue.closed is not None:
+                entry.closed = queue.closed
+                self.close(stream)
+        if self._ready:
+            self._wake()
+
+    def _notify(self, stream: int) -> None:
+        if stream in self._links:
+            self._ready[stream] = None
+            self._wake()
