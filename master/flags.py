@@ -8,7 +8,7 @@ from typing import Final
 
 from master.allocation_flags import AllocationFlags, first_offer_timeout_s
 from master.core.state.cluster import Options
-from master.security import MasterSecurityFlags
+from master.security import MasterSecurityFlags, realms_of
 from master.transaction_flags import TransactionFlags, limits_of
 from master.uploads.flags import UploadFlags
 from mesos_py.base.ids import check_role
@@ -16,6 +16,7 @@ from mesos_py.base.master_address import MASTER_PORT
 from mesos_py.config import flags as config
 from mesos_py.config.flags import at_least, between, flag
 from mesos_py.errors import InvalidValue
+from mesos_py.security.guard import Realm
 from mesos_py.transport import rpc
 
 ENV_PREFIX: Final = "MESOS_PY_MASTER_"
@@ -399,6 +400,7 @@ def options_of(flags: MasterFlags, *, durable: bool) -> Options:
         protocol_version=rpc.PROTOCOL_VERSION,
         durable=durable,
         authenticate_frameworks=bool(flags.authenticate_frameworks),
+        authenticate_jobs=bool(realms_of(flags) & {Realm.FRAMEWORKS, Realm.HTTP_FRAMEWORKS}),
         authenticate_agents=bool(flags.authenticate_agents),
         transactions=limits_of(flags),
     )

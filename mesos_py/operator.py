@@ -38,7 +38,15 @@ from mesos_py.resources.vector import EMPTY
 from mesos_py.security.defaults import default_master
 from mesos_py.security.identity import Identity
 from mesos_py.transport import rpc
-from mesos_py.v1 import agent_pb2, history_pb2, jobs_pb2, maintenance_pb2, plan_pb2, security_pb2, types_pb2
+from mesos_py.v1 import (
+    agent_pb2,
+    history_pb2,
+    jobs_pb2,
+    maintenance_pb2,
+    plan_pb2,
+    security_pb2,
+    types_pb2,
+)
 from mesos_py.v1 import operator_pb2 as pb
 from mesos_py.v1.operator_pb2_grpc import OperatorServiceStub
 from mesos_py.v1.transfer_pb2 import PutUploadRequest, PutUploadResponse
@@ -544,8 +552,9 @@ class OperatorClient:
             )
         )
 
-    def call_jobs(self, request: jobs_pb2.Request, timeout_s: float) -> jobs_pb2.Response:
-        """Make a raw call of the jobs API, and wait up to `timeout_s` for each master tried."""
+    def call_jobs(self, request: jobs_pb2.Request, wait_s: float = 0.0) -> jobs_pb2.Response:
+        """Make a raw call of the jobs API, allowing a long poll `wait_s` more for its reply."""
+        timeout_s = min(self.timeout_s + wait_s, _MAX_TIMEOUT_S)
         return self._call_leader(
             lambda stub, _: stub.CallJobs(
                 request, timeout=timeout_s, metadata=self.identity.metadata()

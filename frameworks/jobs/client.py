@@ -6,17 +6,14 @@ import random
 import time
 import uuid
 from collections.abc import Mapping
-from typing import Any, Final
+from typing import Any
 
 from mesos_py.election.base import ELECTION_TIMEOUT_S, Backoff
 from mesos_py.errors import Unavailable, UnsupportedProtocol
-from mesos_py.model.job_requests import content_of, make_request
+from mesos_py.model.job_requests import AFTER, LONG_POLL_S, content_of, make_request
 from mesos_py.operator import OperatorClient
 from mesos_py.security.identity import Identity
 from mesos_py.v1 import operator_pb2 as op
-
-# Covers a long poll, and the time that the master gives a hung scheduler.
-_REPLY_TIMEOUT_S: Final = 90.0
 
 
 class JobClient:
@@ -25,7 +22,8 @@ class JobClient:
     Args:
         master: The master's location, with the defaults of `OperatorClient`.
         identity: TLS settings and credentials. Defaults to `Identity.from_environment()`.
-        retry_s: How long to repeat a request during a failover or a restart of the scheduler.
+        timeout_s: Timeout for finding the leader, and for each reply beyond a long poll's wait.
+        election_timeout_s: How long to repeat a request during a failover or a scheduler restart.
     """
 
     def __init__(
@@ -33,11 +31,14 @@ class JobClient:
         master: str | None = None,
         identity: Identity | None = None,
         *,
-        retry_s: float = ELECTION_TIMEOUT_S,
+        timeout_s: float = 10.0,
+        election_timeout_s: float = ELECTION_TIMEOUT_S,
     ) -> None:
-        self._operator = OperatorClient(master, election_timeout_s=retry_s, identity=identity)
+        self._operator = OperatorClient(
+            master, timeout_s=timeout_s, election_timeout_s=election_timeout_s, identity=identity
+        )
         self.identity = self._operator.identity
-        self._retry_s = retry_s
+        self._retry_s = election_timeout_s
         self._has_connected = False
 
     def __enter__(self) -> JobClient:
@@ -62,12 +63,13 @@ class JobClient:
             # Outside the retries, so that a wrong address fails at once.
             self._find_leader()
             self._has_connected, self._operator.election_timeout_s = True, 0.0
+        wait_s = LONG_POLL_S if AFTER in request.query else 0.0
         backoff, deadline_s = Backoff(0.1, 2.0, random.random), None
         while True:
             try:
                 if deadline_s is not None:
                     self._find_leader()
-                return content_of(self._operator.call_jobs(request, _REPLY_TIMEOUT_S))
+                return content_of(self._operator.call_jobs(request, wait_s))
             except UnsupportedProtocol:
                 raise UnsupportedProtocol("this master is too old for jobs; upgrade it") from None
             except Unavailable:

@@ -51,11 +51,11 @@ class Requests:
             peer=caller.peer,
             unrestricted=caller is UNRESTRICTED,
         )
-        reply = self._replies[number] = asyncio.get_running_loop().create_future()
+        self._replies[number] = asyncio.get_running_loop().create_future()
         self._open[key] += 1
         self._wake()
         try:
-            return await reply
+            return await self._replies[number]
         finally:
             del self._replies[number]
             self._open[key] -= 1

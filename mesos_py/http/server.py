@@ -76,7 +76,13 @@ class Routes:
         self._handlers: dict[tuple[str, ...], Route] = {}
 
     def add(
-        self, path: str, answer: Answer, *, exact: bool = False, access: Access | None = None, refuse: Refuse | None = None
+        self,
+        path: str,
+        answer: Answer,
+        *,
+        exact: bool = False,
+        access: Access | None = None,
+        refuse: Refuse | None = None,
     ) -> None:
         """Register a handler for `path` and, unless `exact`, for the paths below it.
 

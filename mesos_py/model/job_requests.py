@@ -14,6 +14,7 @@ PREFIX: Final = "/jobs/v1"
 MAX_BODY_BYTES: Final = 1024 * 1024
 # The query parameter that makes a request a long poll.
 AFTER: Final = "after"
+LONG_POLL_S: Final = 30.0
 
 _CLASSES: Final = {
     each.code: each

@@ -8,10 +8,9 @@ from typing import Final
 
 from mesos_py.base.clock import Clock
 from mesos_py.errors import MesosPyError
-from mesos_py.model.job_requests import AFTER, error_response, json_response
+from mesos_py.model.job_requests import AFTER, LONG_POLL_S, error_response, json_response
 from mesos_py.v1.jobs_pb2 import Input, Output, Response
 
-WAIT_S: Final = 30.0
 # A principal's polls are recomputed at most this often, for about _SLICE_S at a time.
 INTERVAL_S: Final = 0.05
 _SLICE_S: Final = 0.01
@@ -62,7 +61,7 @@ class LongPolls:
             return False
         # A part of a message would keep the whole round's input in memory.
         copy = Input.Forwarded.FromString(forwarded.SerializeToString())
-        group = _Group(copy, {copy.id}, self._now_s() + WAIT_S, self._changes())
+        group = _Group(copy, {copy.id}, self._now_s() + LONG_POLL_S, self._changes())
         self._principals.setdefault(copy.principal, _Principal()).groups[_key(copy)] = group
         return True
 

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from functools import partial
 from operator import sub
 from typing import Final, TypeAlias
 
@@ -89,7 +90,14 @@ class PlanCalls:
         await self._changes.confirm_lease()
         # Another plan may have been applied during the check.
         plans.require_version(c, review.version)
-        await self._changes.done(lambda done: plans.apply(c, plan, record, done, self._shell.now()))
+
+        def in_force(done: Callable[[], None]) -> None:
+            done()
+            self._shell.core.recheck_roles(self._shell.now())
+
+        await self._changes.done(
+            lambda done: plans.apply(c, plan, record, partial(in_force, done), self._shell.now())
+        )
         log.info("plan applied", plan=plan.name, version=record.version)
         review.version = record.version
         return op.Response(type=op.Response.APPLY_PLAN, apply_plan=review)

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import partial
 
-from master.core.frameworks import standbys
+from master.core.frameworks import rights, standbys
 from master.core.offers import inverse_offers, offer_lifecycle, operation_status, revocation
 from master.core.roles import guarantees, needs, plans
 from master.core.state.cluster import Cluster
@@ -117,6 +117,8 @@ def _send_subscribed(c: Cluster, framework: Framework, call: sched.Call, now: No
     c.to_framework(framework, sched.Event(type=sched.Event.HEARTBEAT))
     c.timers.set(("heartbeat", framework.framework_id), now.monotonic_s + c.options.heartbeat_s)
     revocation.resend(c, framework)
+    if framework.caller.is_job:
+        rights.recheck_roles(c, framework, now)
 
 
 def reject_resubscribe(c: Cluster, framework: Framework, now: Now) -> None:
@@ -157,8 +159,10 @@ def _validate(c: Cluster, call: sched.Call, caller: Caller) -> _Subscription:
     roles = checked_roles(info)
     check_info(info)
     permissions.set_principal("subscribe.framework_info.principal", info, caller)
-    permissions.authorize_roles(caller, Action.REGISTER_FRAMEWORKS, roles)
-    plans.check_roles(c, roles, c.frameworks.get(framework_id))
+    # The job scheduler must be able to kill its tasks, so its roles are withdrawn instead.
+    if not caller.is_job:
+        permissions.authorize_roles(caller, Action.REGISTER_FRAMEWORKS, roles)
+        plans.check_roles(c, roles, c.frameworks.get(framework_id))
     suppressed = checked_suppressed(subscribe.suppressed_roles, roles)
     allowed = constraints.from_proto("offer_constraints", subscribe.offer_constraints, roles)
     min_free = checked_min_free(info, roles)
@@ -380,6 +384,8 @@ def change_framework(
     apply_info(c, framework, info, roles, suppressed, now)
     _set_filters(framework, call.offer_constraints, allowed, min_free)
     c.publish_framework(framework, now)
+    if framework.caller.is_job:
+        rights.recheck_roles(c, framework, now)
 
 
 def suppress(c: Cluster, framework: Framework, named: Sequence[str], now: Now) -> None:

@@ -1,14 +1,14 @@
-"""Apply a change of the ACLs to the frameworks that are already subscribed."""
+"""Apply a change of the ACLs or the plan to the frameworks that are already subscribed."""
 
 from __future__ import annotations
 
 from master.core.offers import offer_lifecycle
 from master.core.roles import needs
+from master.core.roles.access import role_refusal
 from master.core.state.cluster import Cluster
 from master.core.state.records import Framework
 from mesos_py.base.clock import Now
-from mesos_py.errors import Forbidden
-from mesos_py.security.authorization.actions import Action
+from mesos_py.security.caller import Caller, Policy
 from mesos_py.v1 import scheduler_pb2 as sched
 
 
@@ -17,14 +17,14 @@ def recheck_roles(c: Cluster, framework: Framework, now: Now) -> None:
 
     It stays connected, because a disconnect would kill its tasks after the failover timeout.
     """
-    caller, action = framework.caller, Action.REGISTER_FRAMEWORKS
-    withdrawn = frozenset(role for role in framework.roles if not caller.may(action, role))
+    # Only a new denial is audited.
+    caller = framework.caller
+    quiet = Caller(Policy(caller.policy.authorizer), caller.login)
+    withdrawn = frozenset(role for role in framework.roles if role_refusal(c, quiet, role))
     if withdrawn == framework.withdrawn_roles:
         return
     for role in sorted(withdrawn - framework.withdrawn_roles):
-        try:
-            caller.require(action, role)
-        except Forbidden as error:
+        if (error := role_refusal(c, caller, role)) is not None:
             c.refuse_call(framework, sched.Call.SUBSCRIBE, error, now)
     framework.withdrawn_roles = withdrawn
     stale = [offer for offer in framework.offers if c.offers[offer].role in withdrawn]

@@ -107,6 +107,8 @@ class Options:
     max_remembered_agents: int = 10_000
     # Whether logins are required, in which case each ID belongs to the first principal to use it.
     authenticate_frameworks: bool = False
+    # Whether frameworks need a login on any transport, and so the owners of jobs do.
+    authenticate_jobs: bool = False
     authenticate_agents: bool = False
     transactions: TransactionLimits = field(default_factory=TransactionLimits)
 

@@ -117,7 +117,10 @@ class Registry:
         return bool(self._waiting)
 
     def write(
-        self, changes: Mapping[str, Message | bytes | None], on_durable: Callable[[Now], None], now: Now
+        self,
+        changes: Mapping[str, Message | bytes | None],
+        on_durable: Callable[[Now], None],
+        now: Now,
     ) -> None:
         """Write `changes` atomically (None deletes a key), and call `on_durable` when durable.
 

@@ -8,6 +8,7 @@ from functools import partial
 from typing import Final
 
 from master.core.offers import offer_lifecycle, revocation
+from master.core.roles.access import role_refusal
 from master.core.state.cluster import Cluster
 from master.core.state.records import Framework
 from master.core.state.transactions import Earmark, History, PendingCommit
@@ -115,7 +116,8 @@ def _validate(c: Cluster, framework: Framework, call: Commit) -> str:
     if role not in framework.roles:
         reason = f"must be one of the framework's roles: {', '.join(framework.roles)}"
         raise InvalidValue("role", call.role, reason)
-    _require(framework, Action.REGISTER_FRAMEWORKS, role, "role", role)
+    if (refusal := role_refusal(c, framework.caller, role)) is not None:
+        raise InvalidValue("role", role, refusal.message)
     if call.precedence > (highest := limits.precedence_for(role)):
         reason = f"must be at most {highest} in role {role!r} (--max-precedence)"
         raise InvalidValue("precedence", call.precedence, reason)

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
+from typing import Final
 
 from master.core.state.cluster import Cluster
+from master.core.state.registry import JOBS
 from mesos_py.errors import InvalidValue
 from mesos_py.resources import Resources, reservation_keys
 from mesos_py.resources.conversions import Conversion
@@ -14,6 +17,8 @@ from mesos_py.security.caller import Caller
 from mesos_py.v1 import types_pb2 as pb
 
 Operation = pb.Offer.Operation
+
+_JOB_FRAMEWORK: Final = re.compile(r"jobs-[0-9a-f]{8,}")
 
 
 def set_principal(field: str, info: pb.FrameworkInfo, caller: Caller) -> None:
@@ -40,6 +45,11 @@ def authorize_takeover(c: Cluster, caller: Caller, info: pb.FrameworkInfo) -> bo
     on or off.
     """
     framework_id = info.id.value
+    if not caller.is_job and _JOB_FRAMEWORK.fullmatch(framework_id) and any(c.registry.keys(JOBS)):
+        # A takeover would leave tasks that `job stop` cannot reach.
+        raise caller.denied(
+            Action.REGISTER_FRAMEWORKS, framework_id, "this ID is reserved for the job scheduler"
+        )
     record = c.owners.get(framework_id)
     owner = None if record is None else record.principal
     if caller.principal is None and not c.options.authenticate_frameworks:
@@ -68,6 +78,8 @@ def authorize_user(caller: Caller, info: pb.FrameworkInfo) -> None:
 
     Other users are accepted, because a framework that sets each task's user never runs as its own.
     """
+    if caller.is_job:
+        return  # The user was authorized when the job was applied, and is again at each launch.
     user, view = effective_user(info.user), Action.VIEW_FRAMEWORKS
     if not caller.may(view, user) and caller.policy.authorizer.grants_object(view, user):
         caller.require(Action.RUN_TASKS, user)

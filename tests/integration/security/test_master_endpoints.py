@@ -19,6 +19,7 @@ import mesos_py.v1
 from mesos_py import TASK_RUNNING
 from mesos_py.errors import Forbidden
 from mesos_py.http.jsonpb import from_object
+from mesos_py.model.job_requests import make_request
 from mesos_py.security.authorization.actions import Action
 from mesos_py.transport import rpc
 from mesos_py.v1 import agent_pb2, transfer_pb2
@@ -155,6 +156,7 @@ def routes(agent_id, framework_id):
         ],
         # It takes a ticket instead of a login, and has its own test.
         "/ui/download": [],
+        "/jobs/v1": get(OPEN, "/jobs"),
         "/health": get(PUBLIC),
         "/version": get(PUBLIC),
         "/redirect": get(PUBLIC),
@@ -403,6 +405,7 @@ def test_every_master_rpc_enforces_its_access_rule(scene, running):
         "OperatorService/WriteInput": (UNKNOWN, stdin),
         "OperatorService/PutUpload": (DENIED, transfer_pb2.PutUploadRequest(size=1, **upload)),
         "OperatorService/GetUpload": (DENIED, transfer_pb2.GetUploadRequest(**upload)),
+        "OperatorService/CallJobs": (OPEN, make_request("GET", "/jobs")),
         "OperatorService/Execute": (OPEN, op.Call(type=op.Call.GET_HEALTH)),
         "OperatorService/ReadLog": (UNKNOWN, from_object(agent_pb2.ReadLogRequest, log)),
         "OperatorService/ReadOutput": (

@@ -244,7 +244,7 @@ async def test_stream_opened_just_before_the_leader_term_starts_is_held_and_then
     reading = asyncio.create_task(call.read())
     done, _ = await asyncio.wait({reading}, timeout=0.05)
     assert not done
-    leading.begin(streams, operator)
+    leading.begin(streams, operator, leading.jobs)
     assert (await reading).events[0].type == agent_pb2.Event.REGISTERED
     call.cancel()
 
@@ -299,7 +299,7 @@ async def test_calls_on_a_stream_half_closed_before_the_leader_term_are_still_ha
     reading = asyncio.create_task(read_to_the_end(call))
     done, _ = await asyncio.wait({reading}, timeout=0.05)
     assert not done
-    leading.begin(streams, operator)
+    leading.begin(streams, operator, leading.jobs)
     await reading
     (known,) = streams.agents.shell.core.cluster.agents.values()
     assert not known.connected
@@ -376,7 +376,7 @@ async def test_registration_sent_with_its_headers_is_answered_once_the_leader_te
         # The acknowledgement shows that the server has processed the write.
         await read(frames.SETTINGS)
         await read(frames.SETTINGS)
-        leading.begin(streams, operator)
+        leading.begin(streams, operator, leading.jobs)
         events = agent_pb2.Events.FromString((await read(frames.DATA))[frames.PREFIX_BYTES :])
     assert events.events[0].type == agent_pb2.Event.REGISTERED
 
