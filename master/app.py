@@ -29,6 +29,7 @@ from master.registry.memory import MemoryStorage
 from master.registry.sqlite import SqliteStorage
 from master.security import make_guard
 from master.term import Term, TermContext, make_allocator
+from master.uploads import pins
 from master.uploads.service import UploadService
 from master.uploads.store import UploadStore
 from mesos_py.base import gc_tuning
@@ -140,7 +141,7 @@ class MasterDaemon:
             # Runs before the server stops, so that relayed calls end within its grace period.
             stack.push_async_callback(self._channels.close)
             await server.server.start()
-            await self._begin(stack, leadership)
+            await self._begin(stack, leadership, uploads)
             assert http.starting is not None
             http.starting.set_result(None)
             sampling = asyncio.create_task(http.console.run())
@@ -222,17 +223,27 @@ class MasterDaemon:
         if self._leadership is not None and self._leadership.term is not None:
             self._leadership.term.acls_changed()
 
-    async def _begin(self, stack: contextlib.AsyncExitStack, leadership: Leadership) -> None:
+    async def _begin(
+        self, stack: contextlib.AsyncExitStack, leadership: Leadership, uploads: UploadService
+    ) -> None:
         """Join the election. A standalone master also waits until it leads."""
+        timeout_s = self.flags.zk_session_timeout_s
+        pinning = asyncio.create_task(pins.follow(uploads, leadership, self._zk, timeout_s))
+        stack.push_async_callback(asyncio.wait, [pinning])
+        stack.callback(pinning.cancel)
         detector: Detector | None = None
         if self._zk is not None:
             from mesos_py.election.zookeeper.detector import ZooKeeperDetector
 
-            detector = election = ZooKeeperDetector(self._zk, self.flags.zk_session_timeout_s)
+            detector = election = ZooKeeperDetector(self._zk, timeout_s)
 
             async def find_masters() -> list[Address]:
                 return [each.http for each in await election.candidates() if each.http]
 
+            async def find_peers() -> list[Address]:
+                return sorted(set(await election.candidates()) - {self._leader_state.own})
+
+            uploads.find_peers = find_peers
             assert self.http is not None
             self.http.console.find_masters = find_masters
             following = asyncio.create_task(self._track_leader(detector))
@@ -240,7 +251,6 @@ class MasterDaemon:
             if self._policy.enabled:
                 from master.standby_policy import follow
 
-                timeout_s = self.flags.zk_session_timeout_s
                 reading = asyncio.create_task(follow(self._zk, timeout_s, self._policy, leadership))
                 stack.push_async_callback(asyncio.wait, [reading])
                 stack.callback(reading.cancel)

@@ -169,7 +169,10 @@ class OperatorRouter(operator_pb2_grpc.OperatorServiceServicer):
     async def PutUpload(
         self, request: transfer_pb2.PutUploadRequest, context: Context
     ) -> transfer_pb2.PutUploadResponse:
-        async with self._leading(context, Realm.FRAMEWORKS) as (_, caller):
+        async with self._serving(context, Realm.FRAMEWORKS) as caller:
+            # Masters have no login at each other, so clients send standbys their copies.
+            if self._leader_state.operator is None and not request.durable:
+                raise self._leader_state.not_leader()
             return await self._uploads.put(request, caller)
 
     async def GetUpload(
@@ -191,14 +194,20 @@ class OperatorRouter(operator_pb2_grpc.OperatorServiceServicer):
     async def _leading(
         self, context: Context, realm: Realm = Realm.OPERATOR
     ) -> AsyncIterator[tuple[OperatorService, Caller]]:
-        """Serve a call that needs the leader, and a login if `realm` or the operator API does."""
+        """Serve a call that needs the leader."""
+        async with self._serving(context, realm) as caller:
+            if (operator := self._leader_state.operator) is None:
+                raise self._leader_state.not_leader()
+            yield operator, caller
+
+    @contextlib.asynccontextmanager
+    async def _serving(self, context: Context, realm: Realm) -> AsyncIterator[Caller]:
+        """Serve a call that needs a login if `realm` or the operator API does."""
         protected = realm if realm in self._guard.realms else Realm.OPERATOR
         caller = await require_caller(self._guard, protected, context)
         try:
-            if (operator := self._leader_state.operator) is None:
-                raise self._leader_state.not_leader()
             with interrupted_if_revoked(self._guard, caller):
-                yield operator, caller
+                yield caller
         except MesosPyError as error:
             await rpc.abort(context, error)
 

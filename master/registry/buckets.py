@@ -190,6 +190,12 @@ def find(name: str, data: bytes, key: str) -> bytes | None:
     return next((each.value for each in _parse(name, data).records if each.key == key), None)
 
 
+def keys_under(nodes: Iterable[tuple[str, bytes]], prefix: str) -> list[str]:
+    """Return the stored keys that start with `prefix`. Raises InvalidValue if a node is corrupt."""
+    records = (each for name, data in nodes for each in _parse(name, data).records)
+    return [each.key for each in records if each.key.startswith(prefix)]
+
+
 def _parse(name: str, data: bytes) -> registry_pb2.Bucket:
     try:
         int(name)

@@ -146,6 +146,19 @@ class ZooKeeperStorage(Storage):
         self._peeked = (None if value is None else head, name)
         return value
 
+    async def peek_keys(self, prefix: str) -> list[str] | None:
+        """List the keys with a prefix without claiming the registry. Raises MesosPyError.
+
+        Returns None if a concurrent write may have moved a record to a bucket that was not read.
+        """
+        async with self._with_timeout():
+            await self._read_head()
+            nodes = await self._read_all()
+            names = await self._with_retries(lambda: self._tree.children(self._records_path))
+        if set(names) != {name for name, _ in nodes}:
+            return None
+        return await asyncio.to_thread(buckets.keys_under, nodes, prefix)
+
     async def close(self) -> None:
         await self._tree.close()
 

@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import asyncio
-import math
 import time
-from collections.abc import AsyncGenerator, Callable
+from collections.abc import AsyncGenerator, Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import Final, TypeVar
 
 from master.uploads.store import LEASE_S, UploadStore
+from mesos_py.base.address import Address
 from mesos_py.errors import InvalidValue, Refused
 from mesos_py.model.task_output import reuse_response_buffers
 from mesos_py.security.authorization.actions import Action
@@ -35,6 +35,17 @@ class UploadService:
         self._thread = ThreadPoolExecutor(1, thread_name_prefix="uploads")
         self._expiry: asyncio.TimerHandle | None = None
         self._readers = 0
+        # Set with ZooKeeper. Returns the other masters, or raises Unavailable.
+        self.find_peers: Callable[[], Awaitable[list[Address]]] | None = None
+        if not store.is_empty():
+            self._expire()
+
+    async def is_empty(self) -> bool:
+        return await self._in_thread(self._store.is_empty)
+
+    async def pin(self, needed: list[tuple[str, str]], read_s: float) -> None:
+        """Call `UploadStore.pin`."""
+        await self._in_thread(partial(self._store.pin, needed, read_s))
 
     async def put(self, request: pb.PutUploadRequest, caller: Caller) -> pb.PutUploadResponse:
         """Store part of an upload. Raises MesosPyError."""
@@ -44,14 +55,17 @@ class UploadService:
         response = pb.PutUploadResponse(max_bytes=self._store.limits.upload_max_size_bytes)
         if not response.max_bytes:
             raise Refused("uploads are disabled on this master (--upload-max-size 0)")
+        response.durable = request.durable and self._store.is_durable
         if request.digest or request.data:
             if self._expiry is None:
-                reuse_response_buffers()
                 self._expire()
             put = partial(self._store.put, request, time.monotonic())
             response.received, completed = await self._in_thread(put)
             if completed:
                 caller.record("upload", user=request.user, digest=request.digest, size=request.size)
+        elif request.durable and self.find_peers is not None:
+            response.elected = True
+            response.peers.extend(map(str, await self.find_peers()))
         return response
 
     async def get(
@@ -79,9 +93,10 @@ class UploadService:
         if self._expiry is not None:
             self._expiry.cancel()
         self._thread.shutdown(cancel_futures=True)
-        self._store.expire(math.inf)
+        self._store.close()
 
     def _expire(self) -> None:
+        reuse_response_buffers()
         self._thread.submit(self._store.expire, time.monotonic())
         self._expiry = asyncio.get_running_loop().call_later(LEASE_S, self._expire)
 

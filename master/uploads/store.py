@@ -1,18 +1,22 @@
-"""The upload store, whose content is soft state that clients send again to a new leader.
+"""The upload store.
 
-Files have no names, so other users cannot open them and a crash leaves nothing behind.
+Most uploads are soft state that clients send again to a new leader. Those of jobs are durable, and
+stay pinned for as long as the registry refers to them.
 """
 
 from __future__ import annotations
 
 import hashlib
+import math
 import os
+import re
 import shutil
 import tempfile
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import Final, TypeAlias
 
+from master.uploads.files import PARTIAL, UploadFile
 from master.uploads.flags import UploadFlags
 from mesos_py.base.human_units import format_size
 from mesos_py.config.types import size_text
@@ -23,30 +27,30 @@ from mesos_py.v1.transfer_pb2 import PutUploadRequest, UploadChunk
 # An upload that was not renewed for this long may be evicted, and after KEEP_S it is deleted.
 LEASE_S: Final = 60.0
 KEEP_S: Final = 3600.0
+# How long a client has to submit the job of a durable upload. It exceeds a leader election.
+PIN_S: Final = 180.0
 # Each upload holds a file descriptor.
 MAX_PER_USER: Final = 256
 MAX_UPLOADS: Final = 2048
 # Disk space that is left to the registry and the history.
 MIN_FREE_BYTES: Final = 512 << 20
 
-# (user, digest)
+DIRECTORY: Final = "uploads"
+_FILE_NAME: Final = re.compile(r"([0-9a-f]{64})-([0-9a-f]{64})")
+
+# The digests of the user's name, which need not be a valid file name, and of the content.
 _Key: TypeAlias = tuple[str, str]
 
 
-class _Upload:
-    def __init__(self, directory: Path | None, size: int) -> None:
-        self.file = tempfile.TemporaryFile(dir=directory, buffering=0)  # noqa: SIM115
-        self.size = size
-        self.received = 0
-        self.hash = hashlib.sha256()
-        self.leased_until_s = 0.0
+def _key(user: str, digest: str) -> _Key:
+    return hashlib.sha256(user.encode()).hexdigest(), digest
 
 
 class UploadStore:
     """Uploads by user and digest. Its methods block, and must be called from one thread."""
 
     def __init__(self, directory: Path | None, limits: UploadFlags) -> None:
-        """Use `directory`, or else the temporary one. Raises InvalidValue for the limits."""
+        """Use `directory`, or else the temporary one. Raises InvalidValue or OSError."""
         totals = {"user": limits.upload_user_size_bytes, "store": limits.upload_store_size_bytes}
         for name, total in totals.items():
             if total < limits.upload_max_size_bytes:
@@ -56,7 +60,21 @@ class UploadStore:
                 raise InvalidValue(f"--upload-{name}-size", size_text(total), reason)
         self.limits = limits
         self._directory = directory
-        self._uploads: dict[_Key, _Upload] = {}
+        self._uploads: dict[_Key, UploadFile] = {}
+        self.is_durable = directory is not None
+        for path in directory.glob(f"{DIRECTORY}/*") if directory else ():
+            if match := _FILE_NAME.fullmatch(path.name):
+                self._uploads[match[1], match[2]] = UploadFile.load(path)
+            elif _FILE_NAME.fullmatch(path.name.removesuffix(PARTIAL)):
+                path.unlink()
+
+    def is_empty(self) -> bool:
+        return not self._uploads
+
+    def close(self) -> None:
+        """Close all files. Durable uploads stay on disk."""
+        while self._uploads:
+            self._uploads.popitem()[1].file.close()
 
     def put(self, request: PutUploadRequest, now_s: float) -> tuple[int, bool]:
         """Apply a request. Return the bytes received, and whether it completed the upload.
@@ -64,7 +82,7 @@ class UploadStore:
         Raises InvalidValue or Refused.
         """
         self._validate(request)
-        key = request.user, request.digest
+        key = _key(request.user, request.digest)
         upload = self._uploads.get(key)
         if upload is not None and upload.size != request.size:
             raise InvalidValue("size", request.size, f"was {upload.size} in earlier requests")
@@ -75,25 +93,43 @@ class UploadStore:
         try:
             if upload is None:
                 self._make_room(request.user, request.size, now_s)
-                upload = self._uploads[key] = _Upload(self._directory, request.size)
+                upload = self._uploads[key] = UploadFile.create(self._directory, request.size)
             upload.leased_until_s = now_s + LEASE_S
-            if request.offset != upload.received or not (data := request.data):
-                return upload.received, False
-            written = upload.file.write(data)
+            if request.durable:
+                upload.pinned_until_s = now_s + PIN_S
+                if upload.path is None and self._directory is not None:
+                    upload.move_to(self._directory / DIRECTORY / "-".join(key))
+            completed = self._receive(key, request)
         except OSError as error:
             self._remove(key)
             raise Refused(f"the master cannot store the upload: {error.strerror}") from None
-        upload.hash.update(data[:written])
-        upload.received += written
-        complete = upload.received == upload.size
-        if complete and upload.hash.hexdigest() != request.digest:
+        return upload.received, completed
+
+    def _receive(self, key: _Key, request: PutUploadRequest) -> bool:
+        upload, completed = self._uploads[key], False
+        if request.offset == upload.received and (data := request.data):
+            upload.append(data)
+            completed = upload.received == upload.size
+        if completed and upload.hash.hexdigest() != request.digest:
             self._remove(key)
             raise InvalidValue("digest", request.digest, "does not match the data")
-        return upload.received, complete
+        if upload.received == upload.size:
+            upload.commit()
+        return completed
+
+    def pin(self, needed: Iterable[tuple[str, str]], read_s: float) -> None:
+        """Pin the (user, digest) pairs that jobs needed at `read_s`, and unpin the others."""
+        keys = {_key(*each) for each in needed}
+        for key, upload in self._uploads.items():
+            if key in keys:
+                upload.pinned_until_s = max(upload.pinned_until_s or 0.0, read_s)
+            elif upload.pinned_until_s is not None and upload.pinned_until_s < read_s:
+                upload.pinned_until_s = None
+                upload.leased_until_s = max(upload.leased_until_s, read_s)
 
     def read(self, user: str, digest: str, offset: int, length: int) -> UploadChunk:
         """Read part of an upload, or nothing until it is verified. Raises NotFound or OSError."""
-        upload = self._uploads.get((user, digest))
+        upload = self._uploads.get(_key(user, digest))
         if upload is None:
             raise NotFound("upload", digest, f"the master does not have it for user {shown(user)}")
         chunk = UploadChunk(size=upload.size, received=upload.received)
@@ -102,9 +138,9 @@ class UploadStore:
         return chunk
 
     def expire(self, now_s: float) -> None:
-        """Delete the uploads whose lease ended KEEP_S ago."""
+        """Delete the unpinned uploads whose lease ended KEEP_S ago."""
         for key, upload in list(self._uploads.items()):
-            if upload.leased_until_s + KEEP_S <= now_s:
+            if _needed_until_s(upload) + KEEP_S <= now_s:
                 self._remove(key)
 
     def _validate(self, request: PutUploadRequest) -> None:
@@ -119,7 +155,8 @@ class UploadStore:
     def _make_room(self, user: str, size: int, now_s: float) -> None:
         """Evict unleased uploads until a new one fits. Raises Refused or OSError."""
         per_user, total = self.limits.upload_user_size_bytes, self.limits.upload_store_size_bytes
-        if not self._evict(lambda key: key[0] == user, per_user - size, MAX_PER_USER, now_s):
+        owner, _ = _key(user, "")
+        if not self._evict(lambda key: key[0] == owner, per_user - size, MAX_PER_USER, now_s):
             limit = f"{format_size(per_user)} (--upload-user-size) or {MAX_PER_USER} uploads"
             raise Refused(f"the running jobs of user {shown(user)} would exceed {limit}")
         if not self._evict(bool, total - size, MAX_UPLOADS, now_s):
@@ -133,10 +170,10 @@ class UploadStore:
     def _evict(self, among: Callable[[_Key], bool], size: int, count: int, now_s: float) -> bool:
         """Reduce some uploads to `size` bytes and fewer than `count`, if their leases allow it."""
         chosen = [(key, each) for key, each in self._uploads.items() if among(key)]
-        chosen.sort(key=lambda pair: -pair[1].leased_until_s)
+        chosen.sort(key=lambda pair: -_needed_until_s(pair[1]))
         used = sum(each.size for _, each in chosen)
         while used > size or len(chosen) >= count:
-            if not chosen or chosen[-1][1].leased_until_s > now_s:
+            if not chosen or _needed_until_s(chosen[-1][1]) > now_s:
                 return False
             key, upload = chosen.pop()
             used -= upload.size
@@ -145,4 +182,8 @@ class UploadStore:
 
     def _remove(self, key: _Key) -> None:
         if (upload := self._uploads.pop(key, None)) is not None:
-            upload.file.close()
+            upload.delete()
+
+
+def _needed_until_s(upload: UploadFile) -> float:
+    return upload.leased_until_s if upload.pinned_until_s is None else math.inf

@@ -51,6 +51,7 @@ def uploaded(
     user: str | None,
     program: str,
     quiet: bool = False,
+    durable: bool = False,
 ) -> Iterator[list[str]]:
     """Send the options' files, and yield the URIs, none or one, that are valid in the block.
 
@@ -68,7 +69,7 @@ def uploaded(
 
     began_s = time.monotonic()
     try:
-        upload = Upload(paths, master, user=user, exclude=exclude, warn=say)
+        upload = Upload(paths, master, user=user, exclude=exclude, warn=say, durable=durable)
         with contextlib.nullcontext() if quiet else _display(say) as progress:
             upload.open(progress)
     except InvalidValue as error:
@@ -80,7 +81,10 @@ def uploaded(
     with upload:
         if not quiet:
             took = format_duration(time.monotonic() - began_s)
-            say(f"uploaded {format_size(upload.size)} in {took}")
+            where = f"; only the {upload.copies} masters that took a copy can serve it"
+            say(
+                f"uploaded {format_size(upload.size)} in {took}{where if upload.copies > 1 else ''}"
+            )
         yield [upload.uri]
 
 

@@ -25,6 +25,9 @@ log = logs.get("uploads")
 RENEW_S: Final = 2.0
 _RETRY_S: Final = 0.5
 _RELEASE_S: Final = 1.0
+# A standby must answer its first call quickly. Its last one includes an fsync of the archive.
+_PROBE_S: Final = 5.0
+_SYNC_S: Final = 60.0
 # Chunks grow only while they are quick, so that a slow link does not run into the call's timeout.
 _MIN_CHUNK_BYTES: Final = 32 * 1024
 _QUICK_S: Final = 1.0
@@ -47,10 +50,13 @@ class Upload:
         user: The Unix user of the tasks. Defaults to the identity's user, or the current one.
         exclude: Shell patterns for names, or paths in the sandbox, to leave out of directories.
         identity: TLS settings and credentials. Defaults to `Identity.from_environment()`.
-        warn: Called from a thread if the master later refuses the upload. Defaults to logging.
+        warn: Called if a durable upload lacks a copy, and from a thread if the master later refuses
+            the upload. Defaults to logging.
+        durable: Store it on the disk of every running master, for a job that is submitted next.
 
     Attributes:
         size: The size of the archive in bytes. Set by `open`.
+        copies: The number of masters that have a durable upload on disk. Set by `open`.
     """
 
     def __init__(
@@ -62,6 +68,7 @@ class Upload:
         exclude: Iterable[str] = (),
         identity: Identity | None = None,
         warn: Callable[[str], None] | None = None,
+        durable: bool = False,
     ) -> None:
         for field, value in (("paths", paths), ("exclude", exclude)):
             if isinstance(value, str | os.PathLike):
@@ -76,7 +83,8 @@ class Upload:
         self._closed = threading.Event()
         self._keeper: threading.Thread | None = None
         self._digest = ""
-        self.size = 0
+        self._durable = durable
+        self.size = self.copies = 0
 
     @property
     def uri(self) -> str:
@@ -105,7 +113,9 @@ class Upload:
         with contextlib.ExitStack() as stack:
             stack.callback(self._release)
             archive = self._pack(stack, report)
-            self._send(archive, report)
+            self._send(self._client, archive, report)
+            if self._durable:
+                self._replicate(archive, report)
             arguments = archive, stack.pop_all()
         self._keeper = threading.Thread(None, self._keep, "upload", arguments, daemon=True)
         self._keeper.start()
@@ -135,16 +145,45 @@ class Upload:
         return archive
 
     def _request(self) -> PutUploadRequest:
-        return PutUploadRequest(user=self._user, digest=self._digest, size=self.size)
+        return PutUploadRequest(
+            user=self._user, digest=self._digest, size=self.size, durable=self._durable
+        )
 
-    def _send(self, archive: IO[bytes], report: Progress) -> None:
-        """Renew the lease, and send whatever the leader lacks."""
+    def _replicate(self, archive: IO[bytes], report: Progress) -> None:
+        """Send the archive to the standbys, and warn of each event that would lose it."""
+        probe = PutUploadRequest(user=self._user, durable=True)
+        leader = self._client.put_upload(probe)
+        risk = "warning: tasks cannot fetch the upload"
+        if not leader.durable:
+            self._warn(f"{risk} after a restart of the master, which has no --work-dir")
+        if leader.elected and not leader.peers:
+            self._warn(f"{risk} after a failover, because no standby master is running")
+        durable = dict.fromkeys(leader.peers, False)
+        # The second pass renews the copies, because the first may have outlasted their leases.
+        for progress in (report, _ignore):
+            for address in list(durable):
+                peer = OperatorClient(address, timeout_s=_PROBE_S, identity=self._client.identity)
+                try:
+                    with peer:
+                        durable[address] = peer.put_upload(probe).durable
+                        peer.timeout_s = _SYNC_S
+                        self._send(peer, archive, progress)
+                except MesosPyError as error:
+                    del durable[address]
+                    self._warn(f"{risk} if master {address} becomes the leader: {error}")
+        self._send(self._client, archive, _ignore)
+        for address in (each for each in durable if not durable[each]):
+            self._warn(f"{risk} from master {address} after its restart: it has no --work-dir")
+        self.copies = leader.durable + sum(durable.values())
+
+    def _send(self, client: OperatorClient, archive: IO[bytes], report: Progress) -> None:
+        """Renew the lease, and send whatever the master lacks."""
         request, length, answered_s = self._request(), _MIN_CHUNK_BYTES, time.monotonic()
         while not self._closed.is_set():
             try:
-                offset = self._client.put_upload(request).received
+                offset = client.put_upload(request).received
             except Unavailable:
-                if time.monotonic() - answered_s > ELECTION_TIMEOUT_S:
+                if client is not self._client or time.monotonic() - answered_s > ELECTION_TIMEOUT_S:
                     raise
                 request.data = b""
                 self._closed.wait(_RETRY_S)
@@ -165,7 +204,7 @@ class Upload:
         with clean_up:
             while not self._closed.wait(RENEW_S):
                 try:
-                    self._send(archive, _ignore)
+                    self._send(self._client, archive, _ignore)
                     warned = False
                 except (MesosPyError, OSError) as error:
                     if not warned:

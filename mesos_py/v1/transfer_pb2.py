@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1amesos_py/v1/transfer.proto\x12\x14mesos_py.v1.transfer\"m\n\x10PutUploadRequest\x12\x0c\n\x04user\x18\x01 \x01(\t\x12\x0e\n\x06\x64igest\x18\x02 \x01(\t\x12\x0c\n\x04size\x18\x03 \x01(\x04\x12\x0e\n\x06offset\x18\x04 \x01(\x04\x12\x0c\n\x04\x64\x61ta\x18\x05 \x01(\x0c\x12\x0f\n\x07release\x18\x06 \x01(\x08\"8\n\x11PutUploadResponse\x12\x10\n\x08received\x18\x01 \x01(\x04\x12\x11\n\tmax_bytes\x18\x02 \x01(\x04\"@\n\x10GetUploadRequest\x12\x0c\n\x04user\x18\x01 \x01(\t\x12\x0e\n\x06\x64igest\x18\x02 \x01(\t\x12\x0e\n\x06offset\x18\x03 \x01(\x04\";\n\x0bUploadChunk\x12\x0c\n\x04size\x18\x01 \x01(\x04\x12\x10\n\x08received\x18\x02 \x01(\x04\x12\x0c\n\x04\x64\x61ta\x18\x03 \x01(\x0c\"\xa5\x01\n\x0cInputRequest\x12\x14\n\x0c\x66ramework_id\x18\x01 \x01(\t\x12\x10\n\x08\x61gent_id\x18\x02 \x01(\t\x12\x0f\n\x07task_id\x18\x03 \x01(\t\x12\x0e\n\x06offset\x18\x04 \x01(\x04\x12\x0c\n\x04\x64\x61ta\x18\x05 \x01(\x0c\x12\x0b\n\x03\x65nd\x18\x06 \x01(\x08\x12\x0c\n\x04rows\x18\x07 \x01(\r\x12\x0f\n\x07\x63olumns\x18\x08 \x01(\r\x12\x12\n\nonly_users\x18\t \x03(\t\"1\n\rInputResponse\x12\x10\n\x08received\x18\x01 \x01(\x04\x12\x0e\n\x06\x63losed\x18\x02 \x01(\x08\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1amesos_py/v1/transfer.proto\x12\x14mesos_py.v1.transfer\"~\n\x10PutUploadRequest\x12\x0c\n\x04user\x18\x01 \x01(\t\x12\x0e\n\x06\x64igest\x18\x02 \x01(\t\x12\x0c\n\x04size\x18\x03 \x01(\x04\x12\x0e\n\x06offset\x18\x04 \x01(\x04\x12\x0c\n\x04\x64\x61ta\x18\x05 \x01(\x0c\x12\x0f\n\x07release\x18\x06 \x01(\x08\x12\x0f\n\x07\x64urable\x18\x07 \x01(\x08\"i\n\x11PutUploadResponse\x12\x10\n\x08received\x18\x01 \x01(\x04\x12\x11\n\tmax_bytes\x18\x02 \x01(\x04\x12\x0f\n\x07\x64urable\x18\x03 \x01(\x08\x12\x0f\n\x07\x65lected\x18\x04 \x01(\x08\x12\r\n\x05peers\x18\x05 \x03(\t\"@\n\x10GetUploadRequest\x12\x0c\n\x04user\x18\x01 \x01(\t\x12\x0e\n\x06\x64igest\x18\x02 \x01(\t\x12\x0e\n\x06offset\x18\x03 \x01(\x04\";\n\x0bUploadChunk\x12\x0c\n\x04size\x18\x01 \x01(\x04\x12\x10\n\x08received\x18\x02 \x01(\x04\x12\x0c\n\x04\x64\x61ta\x18\x03 \x01(\x0c\"\xa5\x01\n\x0cInputRequest\x12\x14\n\x0c\x66ramework_id\x18\x01 \x01(\t\x12\x10\n\x08\x61gent_id\x18\x02 \x01(\t\x12\x0f\n\x07task_id\x18\x03 \x01(\t\x12\x0e\n\x06offset\x18\x04 \x01(\x04\x12\x0c\n\x04\x64\x61ta\x18\x05 \x01(\x0c\x12\x0b\n\x03\x65nd\x18\x06 \x01(\x08\x12\x0c\n\x04rows\x18\x07 \x01(\r\x12\x0f\n\x07\x63olumns\x18\x08 \x01(\r\x12\x12\n\nonly_users\x18\t \x03(\t\"1\n\rInputResponse\x12\x10\n\x08received\x18\x01 \x01(\x04\x12\x0e\n\x06\x63losed\x18\x02 \x01(\x08\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -32,15 +32,15 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'mesos_py.v1.transfer_pb2', 
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_PUTUPLOADREQUEST']._serialized_start=52
-  _globals['_PUTUPLOADREQUEST']._serialized_end=161
-  _globals['_PUTUPLOADRESPONSE']._serialized_start=163
-  _globals['_PUTUPLOADRESPONSE']._serialized_end=219
-  _globals['_GETUPLOADREQUEST']._serialized_start=221
-  _globals['_GETUPLOADREQUEST']._serialized_end=285
-  _globals['_UPLOADCHUNK']._serialized_start=287
-  _globals['_UPLOADCHUNK']._serialized_end=346
-  _globals['_INPUTREQUEST']._serialized_start=349
-  _globals['_INPUTREQUEST']._serialized_end=514
-  _globals['_INPUTRESPONSE']._serialized_start=516
-  _globals['_INPUTRESPONSE']._serialized_end=565
+  _globals['_PUTUPLOADREQUEST']._serialized_end=178
+  _globals['_PUTUPLOADRESPONSE']._serialized_start=180
+  _globals['_PUTUPLOADRESPONSE']._serialized_end=285
+  _globals['_GETUPLOADREQUEST']._serialized_start=287
+  _globals['_GETUPLOADREQUEST']._serialized_end=351
+  _globals['_UPLOADCHUNK']._serialized_start=353
+  _globals['_UPLOADCHUNK']._serialized_end=412
+  _globals['_INPUTREQUEST']._serialized_start=415
+  _globals['_INPUTREQUEST']._serialized_end=580
+  _globals['_INPUTRESPONSE']._serialized_start=582
+  _globals['_INPUTRESPONSE']._serialized_end=631
 # @@protoc_insertion_point(module_scope)

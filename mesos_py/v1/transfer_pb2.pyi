@@ -30,6 +30,7 @@ class PutUploadRequest(_message.Message):
     OFFSET_FIELD_NUMBER: _builtins.int
     DATA_FIELD_NUMBER: _builtins.int
     RELEASE_FIELD_NUMBER: _builtins.int
+    DURABLE_FIELD_NUMBER: _builtins.int
     user: _builtins.str
     """The Unix user whose tasks may fetch it. The caller needs run_tasks for this user."""
     digest: _builtins.str
@@ -40,6 +41,10 @@ class PutUploadRequest(_message.Message):
     data: _builtins.bytes
     release: _builtins.bool
     """Ends the lease, so that the master may reuse the space."""
+    durable: _builtins.bool
+    """Keeps the upload across restarts, for a job that is submitted within three minutes. Standbys
+    accept such a request too.
+    """
     def __init__(
         self,
         *,
@@ -49,10 +54,11 @@ class PutUploadRequest(_message.Message):
         offset: _builtins.int = ...,
         data: _builtins.bytes = ...,
         release: _builtins.bool = ...,
+        durable: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["data", b"data", "digest", b"digest", "offset", b"offset", "release", b"release", "size", b"size", "user", b"user"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["data", b"data", "digest", b"digest", "durable", b"durable", "offset", b"offset", "release", b"release", "size", b"size", "user", b"user"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -64,18 +70,30 @@ class PutUploadResponse(_message.Message):
 
     RECEIVED_FIELD_NUMBER: _builtins.int
     MAX_BYTES_FIELD_NUMBER: _builtins.int
+    DURABLE_FIELD_NUMBER: _builtins.int
+    ELECTED_FIELD_NUMBER: _builtins.int
+    PEERS_FIELD_NUMBER: _builtins.int
     received: _builtins.int
     max_bytes: _builtins.int
     """The size limit of one upload."""
+    durable: _builtins.bool
+    """Whether this master honors `durable`, which needs a work directory."""
+    elected: _builtins.bool
+    """For a durable request without a digest: whether masters are elected, and the others' addresses."""
+    @_builtins.property
+    def peers(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
         self,
         *,
         received: _builtins.int = ...,
         max_bytes: _builtins.int = ...,
+        durable: _builtins.bool = ...,
+        elected: _builtins.bool = ...,
+        peers: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["max_bytes", b"max_bytes", "received", b"received"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["durable", b"durable", "elected", b"elected", "max_bytes", b"max_bytes", "peers", b"peers", "received", b"received"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -356,6 +356,23 @@ def test_max_transaction_size_is_well_below_the_zookeeper_limit():
     assert buckets.MAX_TRANSACTION < 0.8 * 1_048_575
 
 
+async def test_peek_keys_lists_a_prefix_unless_a_bucket_splits_during_the_read(world):
+    leader, standby = OnFake(world), OnFake(world)
+    await leader.claim()
+    await leader.write([{"jobs/upload/a": b"", "jobs/other": b""}])
+    read_bucket = standby._read_bucket
+
+    async def split_first(name):
+        standby._read_bucket = read_bucket
+        await leader.write([{"agent/1": random.Random(1).randbytes(100_000)}])
+        await standby._tree.catch_up()
+        return await read_bucket(name)
+
+    standby._read_bucket = split_first
+    assert await standby.peek_keys("jobs/upload/") is None
+    assert await standby.peek_keys("jobs/upload/") == ["jobs/upload/a"]
+
+
 async def test_standby_master_reads_a_registry_record_without_fencing_the_leader(world):
     leader, standby = OnFake(world), OnFake(world)
     assert await standby.peek(SECURITY_POLICY) is None

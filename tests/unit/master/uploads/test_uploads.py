@@ -25,7 +25,7 @@ def store(tmp_path, monkeypatch):
     monkeypatch.setattr(store_module, "MIN_FREE_BYTES", 0)
     made = UploadStore(tmp_path, UploadFlags(100, 200, 300))
     yield made
-    made.expire(math.inf)
+    made.close()
 
 
 def request(content, **fields):
