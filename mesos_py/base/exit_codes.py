@@ -37,11 +37,12 @@ MEANING: Final = {
     Exit.UNREACHABLE: "no master could be reached",
     Exit.NOT_RUN: "run: a task never ran, or was lost",
     Exit.INCOMPLETE: (
-        "run, logs, cp, tasks, usage: data is missing; security apply: an agent is behind; "
+        "run, logs, job logs, cp, tasks, usage: data is missing; "
+        "security apply: an agent is behind; "
         "doctor: a check could not run"
     ),
     Exit.INTERNAL: "internal error (set MESOS_PY_DEBUG=1 for a traceback)",
-    Exit.TIMED_OUT: "run: --timeout or --time-limit expired",
+    Exit.TIMED_OUT: "run: --timeout or --time-limit expired; job: --wait-timeout expired",
     Exit.INTERRUPTED: "interrupted (Ctrl-C)",
     Exit.NO_READER: "output pipe closed by its reader",
 }

@@ -122,14 +122,14 @@ def _load(name: str, found: list[EntryPoint]) -> click.Command:
         for each in found
         if len(found) == 1 or (each.dist is not None and each.dist.name == OWN_DISTRIBUTION)
     }
-    _import_own_package(own.get(name, "").partition(".")[0])
+    import_own_package(own.get(name, "").partition(".")[0])
     command: object = plugins.resolve(GROUP, own, name)
     if not isinstance(command, click.Command):
         raise InvalidValue(GROUP, name, "is not a click command")
     return command
 
 
-def _import_own_package(name: str) -> None:
+def import_own_package(name: str) -> None:
     """Import one of our top-level packages even if PYTHONPATH has a module of that name."""
     if name not in ("agent", "master", "frameworks") or name in sys.modules:
         return

@@ -14,6 +14,7 @@ SECTIONS: Final[dict[str, dict[str, str]]] = {
     },
     "Tasks": {
         "run": "Run a command on the cluster and stream its output.",
+        "job": "Manage services, batch jobs and schedules.",
         "logs": "Print the output of a task.",
         "cp": "Copy a file or folder from the sandbox of a task.",
         "exec": "Run a command in the container of a task.",

@@ -16,7 +16,7 @@ from mesos_py.telemetry.logs import FORMATS, LEVELS
 
 STATE_DIRECTORY: Final = old_or_new_state_directory("flow")
 # The options of `mesos-py run` that choose another way of scheduling.
-_NOT_FOR_FLOW: Final = ("scheduling", "gang", "precedence")
+_NOT_FOR_FLOW: Final = ("scheduling", "gang", "precedence", "detach")
 
 state_option = click.option(
     "--state-dir",

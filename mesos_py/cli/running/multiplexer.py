@@ -94,7 +94,7 @@ class Multiplexer:
         await asyncio.gather(*self._workers, return_exceptions=True)
 
     async def read(
-        self, framework_id: str, task_id: str, path: str, *, known: bool
+        self, framework_id: str, task_id: str, path: str, *, known: bool, offset: int = 0
     ) -> AsyncIterator[bytes | Gap]:
         """Yield a log until its task has ended.  Unless `known`, the log may not exist.
 
@@ -103,7 +103,7 @@ class Multiplexer:
         agent_id = self._tasks.agent_of(task_id)
         if agent_id not in self._agents:
             self._agents[agent_id] = _Agent(framework_id, agent_id)
-        offset, last = 0, False
+        last = False
         while not last:
             read = _Read(task_id, path, offset)
             self._enqueue(self._agents[agent_id], [read])

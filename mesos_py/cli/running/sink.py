@@ -41,7 +41,7 @@ class Sink:
         async with self._locks[name]:
             parts, _ = self._batches.pop(name)
             try:
-                await asyncio.to_thread(_write, _stream(name), b"".join(parts))
+                await asyncio.to_thread(write_all, _stream(name), b"".join(parts))
             except OSError as error:
                 return error
         return None
@@ -51,7 +51,7 @@ def _stream(name: str) -> BinaryIO:
     return sys.stdout.buffer if name == "stdout" else sys.stderr.buffer
 
 
-def _write(stream: BinaryIO, data: bytes) -> None:
+def write_all(stream: BinaryIO, data: bytes) -> None:
     # With PYTHONUNBUFFERED the stream is raw and may accept only a part.
     while data:
         data = data[stream.write(data) :]

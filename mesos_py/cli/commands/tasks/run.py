@@ -45,6 +45,12 @@ MAX_FAILOVER_S: Final = 365 * 86400.0
 )
 @master_option
 @click.option(
+    "-d",
+    "--detach",
+    is_flag=True,
+    help="Submit a batch job that outlives this command, and print its name for `mesos-py job`.",
+)
+@click.option(
     "-n",
     "--instances",
     type=click.IntRange(1, MAX_INSTANCES),
@@ -259,6 +265,13 @@ def command(master: str | None, **options: Any) -> int:
 
     Ctrl-C kills the tasks and waits for them to exit. A second Ctrl-C skips the wait.
     """
+    if options["detach"]:
+        from mesos_py.base import plugins
+        from mesos_py.cli.main import import_own_package
+
+        import_own_package("frameworks")
+        plugins.resolve("mesos_py.jobs", {}, "detach")(master, options)
+        return 0
     from mesos_py.cli.running.job import Job
     from mesos_py.security.defaults import default_master
 

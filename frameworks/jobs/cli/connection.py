@@ -1,0 +1,63 @@
+"""The commands' access to the jobs API."""
+
+from __future__ import annotations
+
+import contextlib
+import re
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, Any, Final, TypeAlias
+
+import click
+from click.core import ParameterSource
+from click.shell_completion import CompletionItem
+
+from mesos_py.cli.completers import WAIT_S
+from mesos_py.cli.options import naming_the_default
+from mesos_py.errors import InvalidValue
+
+if TYPE_CHECKING:
+    from frameworks.jobs.client import JobClient
+
+Json: TypeAlias = dict[str, Any]
+
+_NAME: Final = re.compile(r"[A-Za-z0-9._-]+(/[A-Za-z0-9._-]+)*")
+
+
+def job_path(name: str, action: str = "") -> str:
+    """Return the route of a job or one of its actions. Raises InvalidValue."""
+    if not _NAME.fullmatch(name):
+        raise InvalidValue("NAME", name, "must be letters, digits, '.', '_' and '-', joined by '/'")
+    return f"/jobs/{name}:{action}" if action else f"/jobs/{name}"
+
+
+@contextlib.contextmanager
+def connect(master: str | None, timeout_s: float, *, polls: bool = False) -> Iterator[JobClient]:
+    """Open a client. It waits out a leader election unless --timeout was given.
+
+    A caller that `polls` retries by itself, so that it can report an outage and be interrupted.
+    """
+    from frameworks.jobs.client import JobClient
+    from mesos_py.election import ELECTION_TIMEOUT_S
+
+    ctx = click.get_current_context(silent=True)
+    waits = ctx is not None and ctx.get_parameter_source("timeout_s") is ParameterSource.DEFAULT
+    election_s = ELECTION_TIMEOUT_S if waits and not polls else 0.0
+    with (
+        contextlib.nullcontext() if polls else naming_the_default(master),
+        JobClient(master or None, timeout_s=timeout_s, election_timeout_s=election_s) as client,
+    ):
+        yield client
+
+
+def complete_name(ctx: click.Context, _: click.Parameter, incomplete: str) -> list[CompletionItem]:
+    """Complete a job's name in a shell. Any error produces no candidates."""
+    try:
+        with connect(ctx.params.get("master"), WAIT_S, polls=True) as client:
+            jobs = client.request("GET", "/jobs")["jobs"]
+    except Exception:
+        return []
+    return [
+        CompletionItem(job["name"], help=f"{job['type']}, {job['state']}")
+        for job in jobs
+        if job["name"].startswith(incomplete)
+    ]

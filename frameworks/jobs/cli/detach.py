@@ -1,0 +1,185 @@
+"""The submission of `mesos-py run --detach` as a batch job."""
+
+from __future__ import annotations
+
+import base64
+import re
+import secrets
+from typing import TYPE_CHECKING, Any, Final
+
+import click
+
+from frameworks.jobs.cli.connection import Json, connect
+from frameworks.jobs.cli.job_file import defaults
+from frameworks.jobs.core.spec import parse_job
+from mesos_py.base.ids import check_role
+from mesos_py.cli.commands.tasks.run import spec_of
+from mesos_py.cli.output import printable
+from mesos_py.cli.running import local_files, stdio_options
+from mesos_py.cli.upload_option import uploaded
+from mesos_py.config.types import duration_text, resource_size
+from mesos_py.errors import InvalidValue, Unavailable
+
+if TYPE_CHECKING:
+    from mesos_py.cli.running.job import Spec
+    from mesos_py.v1.types_pb2 import CommandInfo
+
+PROGRAM: Final = "mesos-py run"
+DELETE_AFTER: Final = "7d"
+_TIMEOUT_S: Final = 10.0
+_MAX_STEM: Final = 80
+
+# Any other option is refused, including one that `run` gains later.
+_MAPPED: Final = frozenset(
+    {"command", "shell", "name", "instances", "cpus", "mem", "disk", "gpus", "role", "user"}
+    | {"env", "secret_env", "secret_files", "uris", "uploads", "upload_exclude", "chdir"}
+    | {"image", "volumes", "network", "pull", "own_network", "hosts", "retry", "time_limit_s"}
+    | {"master", "detach", "quiet"}
+)
+_ADVICE: Final = {
+    "ports": "run a service with `mesos-py job apply`",
+    "health_cmd": "run a service with `mesos-py job apply`",
+    "interactive": "send input with --upload",
+    "timeout_s": "use --time-limit",
+    "prefix": "pass it to `mesos-py job logs`",
+}
+_OPTION_OF_FIELD: Final = {
+    "retries": "--retry",
+    "timeout": "--time-limit",
+    "mounts": "--volume",
+    "uris": "--uri",
+    "require": "--host",
+    "secret_files": "--secret-file",
+    "command": "COMMAND",
+}
+
+
+def submit(master: str | None, options: dict[str, Any]) -> None:
+    """Submit the options of `run` as a new job and print its name. Raises MesosPyError."""
+    _refuse_unmapped(click.get_current_context())
+    request, files = _request_of(options), local_files.files_of(options)
+    job, quiet = request["job"], options["quiet"]
+    name = job["name"]
+    with connect(master, _TIMEOUT_S) as client:
+        # Find out before a long upload whether the job is allowed.
+        plan = client.request("POST", "/jobs", body=request | {"dry_run": True})
+        with uploaded(
+            files.paths,
+            files.exclude,
+            master,
+            user=job["user"],
+            program=PROGRAM,
+            quiet=quiet,
+            durable=True,
+        ) as uris:
+            if uris:
+                job["uris"] = [*job.get("uris", ()), *uris]
+            try:
+                change = client.request("POST", "/jobs", body=request)
+            except (Unavailable, KeyboardInterrupt):
+                _say(f"the job may have been stored; check with `mesos-py job status {name}`")
+                raise
+    click.echo(name)
+    for text in change["warnings"]:
+        _say(f"warning: {text}")
+    if stdio_options.has_data(0):
+        _say("warning: tasks do not get your stdin; use --upload, or </dev/null")
+    if quiet:
+        return
+    if files.hint:
+        _say(f"note: {files.hint}")
+    if plan["unplaced"] >= job["instances"]:
+        _say(f"waiting: {plan['unplaced_reason']}")
+    _say(f"see `mesos-py job status {name}` and `mesos-py job logs -f {name}`")
+
+
+def _say(text: str) -> None:
+    click.echo(f"{PROGRAM}: {printable(text)}", err=True)
+
+
+def _refuse_unmapped(ctx: click.Context) -> None:
+    for parameter in ctx.command.params:
+        key = parameter.name or ""
+        is_given = ctx.get_parameter_source(key) is click.core.ParameterSource.COMMANDLINE
+        if is_given and key not in _MAPPED:
+            value = ctx.params[key]
+            option = (parameter.secondary_opts if value is False else parameter.opts)[-1]
+            advice = f"; {_ADVICE[key]}" if key in _ADVICE else ""
+            raise click.UsageError(f"{option} cannot be used with --detach{advice}", ctx)
+
+
+def _request_of(options: dict[str, Any]) -> Json:
+    """Build the apply request, without the upload. Raises InvalidValue naming the option."""
+    spec = spec_of(options)
+    variables = spec.command.environment.variables
+    env = {
+        each.name: each.secret.value.data.decode() for each in variables if each.HasField("secret")
+    }
+    files = {
+        each.container_path: base64.b64encode(each.source.secret.value.data).decode()
+        for each in (spec.container.volumes if spec.container is not None else ())
+        if each.source.HasField("secret")
+    }
+    if "" in options["hosts"]:
+        raise InvalidValue("--host", "", "must not be empty")
+    stem = re.sub(r"[^A-Za-z0-9_.-]+", "_", spec.name).strip("_.-")[:_MAX_STEM] or "run"
+    job = {
+        "name": f"{stem}-{secrets.token_hex(4)}",
+        "type": "batch",
+        "command": _command_of(spec, in_image=options["image"] is not None),
+        "instances": spec.instances,
+        "cpus": options["cpus"],
+        "mem": resource_size.read_field("--mem", options["mem"]),
+        "role": check_role("--role", options["role"]),
+        "user": options["user"] or defaults()["user"],
+        "delete_after": DELETE_AFTER,
+    }
+    optional = {
+        "disk": resource_size.read_field("--disk", options["disk"]),
+        "gpus": options["gpus"],
+        "env": {each.name: each.value for each in variables if each.name not in env},
+        "secret_env": list(env),
+        "secret_files": dict(each.split("=", 1) for each in options["secret_files"]),
+        "uris": [_uri_of(each) for each in spec.command.uris],
+        "image": options["image"],
+        "docker": _docker_of(spec),
+        "mounts": list(options["volumes"]),
+        "network": "bridge" if options["own_network"] else options["network"],
+        "require": options["hosts"] and {"hostname": "|".join(map(re.escape, options["hosts"]))},
+        "retries": spec.retries,
+        "timeout": spec.time_limit_s and duration_text(spec.time_limit_s),
+        # As in an attached run, only --retry lets an instance run twice at once.
+        "replace_after": None if spec.retries else "never",
+    }
+    job |= {key: value for key, value in optional.items() if value}
+    try:
+        parse_job(job)
+    except InvalidValue as error:
+        field = re.split(r"[.\[]", error.field)[0]
+        option = f"--{field.replace('_', '-')}" if field in _MAPPED else error.field
+        raise InvalidValue(_OPTION_OF_FIELD.get(field, option), error.value, error.reason) from None
+    return {"job": job, "secrets": {"env": env, "files": files}, "if_version": 0}
+
+
+def _command_of(spec: Spec, *, in_image: bool) -> str | list[str]:
+    command = spec.command
+    if command.shell:
+        return command.value
+    # Only Docker's arguments lack the program's name.
+    return [command.value, *command.arguments[0 if in_image else 1 :]]
+
+
+def _docker_of(spec: Spec) -> Json:
+    if spec.container is None:
+        return {}
+    docker = spec.container.docker
+    parameters = [f"{each.key}={each.value}" for each in docker.parameters]
+    fields = {"force_pull": docker.force_pull_image, "parameters": parameters}
+    return {key: value for key, value in fields.items() if value}
+
+
+def _uri_of(uri: CommandInfo.URI) -> Json:
+    flags = {"extract": uri.extract, "executable": uri.executable, "cache": uri.cache}
+    return (
+        {"uri": uri.value} | flags | ({"output_file": uri.output_file} if uri.output_file else {})
+    )

@@ -1,0 +1,269 @@
+"""Text and JSON output of the `mesos-py job` commands."""
+
+from __future__ import annotations
+
+import json
+import time
+from collections.abc import Sequence
+from typing import Final
+
+import click
+
+from frameworks.jobs.cli.connection import Json
+from frameworks.jobs.cli.job_file import toml_value
+from mesos_py.base.human_units import format_duration
+from mesos_py.cli import output
+from mesos_py.cli.output import Column, Row, amount, printable
+
+_RECENT_RUNS: Final = 5
+_MAX_ORPHANS: Final = 20
+
+
+def say(text: str) -> None:
+    """Print a message on stderr."""
+    click.echo(f"mesos-py job: {printable(text)}", err=True)
+
+
+def echo(text: str) -> None:
+    """Print a line without its control characters."""
+    click.echo(printable(text))
+
+
+def show_json(reply: object) -> None:
+    click.echo(json.dumps(reply, indent=2))
+
+
+def counted(count: int, noun: str) -> str:
+    return f"{count} {noun}{'' if count == 1 else 's'}"
+
+
+def with_message(text: str, row: Row) -> str:
+    return f"{text}: {row['message']}" if row["message"] else text
+
+
+def run_progress(run: Row) -> str:
+    if run["state"] in ("missed", "skipped"):
+        return counted(run["times"], "time")
+    text = f"{run['succeeded']}/{run['instances']} succeeded"
+    return f"{text}, {run['failed']} failed ({run['failed_indices']})" if run["failed"] else text
+
+
+def wait_reason(wait: Row) -> str:
+    run = f"run {wait['run']}, " if wait["run"] else ""
+    noun = "instance" if wait["count"] == 1 else "instances"
+    which = f"{noun} {wait['indices']}" if wait["indices"] else f"{wait['count']} {noun}"
+    return f"{run}{which}: {wait['reason']}"
+
+
+def _moment(unix_s: float | None) -> str:
+    return "" if unix_s is None else time.strftime("%Y-%m-%d %H:%M:%S %Z", time.localtime(unix_s))
+
+
+def _column(key: str, title: str = "", *, right: bool = False) -> Column:
+    return Column(title or key.upper(), lambda row: amount(row[key]), right=right)
+
+
+def _age(title: str, key: str) -> Column:
+    return Column(title, lambda row: output.age(row[key], time.time()), right=True)
+
+
+def _table(rows: Sequence[Row], columns: Sequence[Column]) -> None:
+    # Laying out a thousand rows for a terminal takes rich about a second.
+    if output.on_terminal() and len(rows) <= 100:
+        output.show_table(rows, columns)
+    else:
+        click.echo("\n".join(output.aligned(rows, columns)))
+
+
+def _section(title: str, rows: Sequence[Row], columns: Sequence[Column]) -> None:
+    if rows:
+        click.echo(f"\n{title}:")
+        _table(rows, columns)
+
+
+def _ready(job: Row) -> str:
+    return "" if job["type"] == "batch" else f"{job['ready']}/{job['instances']}"
+
+
+def _detail(job: Row) -> str:
+    parts = []
+    if (update := job["update"]) and update["state"] != "complete":
+        parts.append(f"version {update['version']} {update['state'].replace('_', ' ')}")
+    if run := job["last_run"]:
+        outcome = run_progress(run) if run["state"] == "running" else run["state"]
+        parts.append(f"run {run['run']}: {outcome}")
+    if job["next_run_time"] is not None:
+        parts.append(f"next at {_moment(job['next_run_time'])}")
+    return "; ".join(parts)
+
+
+def _task_state(task: Row) -> str:
+    state = "ready" if task["ready"] and not task["run"] else str(task["state"])
+    return f"{state} (canary)" if task["canary"] else state
+
+
+def _duration(run: Row) -> str:
+    if run["start_time"] is None or run["state"] in ("missed", "skipped"):
+        return ""
+    return format_duration(max(0.0, (run["end_time"] or time.time()) - run["start_time"]))
+
+
+def _address(row: Row) -> str:
+    return (
+        f"[{row['host']}]:{row['port']}" if ":" in row["host"] else f"{row['host']}:{row['port']}"
+    )
+
+
+_VERSION: Final = _column("version", right=True)
+_INDEX: Final = _column("index", right=True)
+_RUN: Final = _column("run", right=True)
+_TIME: Final = Column("TIME", lambda row: _moment(row["time"]))
+_JOBS: Final = (
+    *map(_column, ("name", "type", "state")),
+    _VERSION,
+    Column("READY", _ready, right=True),
+    _column("running", right=True),
+    _column("waiting", right=True),
+    Column("DETAIL", _detail),
+)
+_TASKS: Final = (
+    _INDEX,
+    _VERSION,
+    Column("STATE", _task_state),
+    _column("host"),
+    Column("PORTS", lambda row: ",".join(f"{name}={port}" for name, port in row["ports"].items())),
+    _age("AGE", "start_time"),
+    _column("task_id", "TASK"),
+    _column("message"),
+)
+_ENDED: Final = (
+    _INDEX,
+    _VERSION,
+    *map(_column, ("state", "host")),
+    _column("exit_code", "EXIT", right=True),
+    _age("AGO", "end_time"),
+    _column("task_id", "TASK"),
+    _column("message"),
+)
+_RUNS: Final = (
+    _RUN,
+    _VERSION,
+    *map(_column, ("state", "cause")),
+    Column("TIME", lambda row: _moment(row["scheduled_time"] or row["start_time"])),
+    Column("DURATION", _duration, right=True),
+    Column("RESULT", lambda row: with_message(run_progress(row), row)),
+)
+_VERSIONS: Final = (
+    _VERSION,
+    _TIME,
+    *map(_column, ("author", "cause")),
+    Column("STABLE", lambda row: "yes" if row["stable"] else ""),
+    Column("CHANGED", lambda row: ", ".join(each["field"] for each in row["diff"] or ())),
+)
+_ENDPOINTS: Final = (
+    _column("job"),
+    _INDEX,
+    _VERSION,
+    _column("name", "PORT"),
+    _column("protocol"),
+    Column("ADDRESS", _address),
+)
+
+
+def show_jobs(reply: Json) -> None:
+    """Print the list of jobs, and warn of orphans."""
+    if reply["jobs"]:
+        _table(reply["jobs"], _JOBS)
+    else:
+        click.echo("no jobs", err=True)
+    if orphans := reply["orphans"]:
+        say(f"warning: no job owns {counted(len(orphans), 'task')}; use `mesos-py kill TASK`")
+        for each in orphans[:_MAX_ORPHANS]:
+            say(f"orphan: {each['task_id']} on agent {each['agent_id']}")
+        if len(orphans) > _MAX_ORPHANS:
+            say("--json lists the other orphans")
+
+
+def show_job(job: Json) -> None:
+    """Print a job's state, why its instances wait, and its tasks."""
+    is_batch, stable = job["type"] == "batch", job["stable_version"]
+    counts = f"{job['running']} running, {job['waiting']} waiting"
+    facts = [
+        ("Job", f"{job['name']} ({job['type']})"),
+        ("State", job["state"]),
+        ("Version", f"{job['version']}" + (f" (stable: {stable})" if stable else "")),
+        ("Owner", job["owner"]),
+        ("Runs as", f"user {job['user']}, role {job['role']}"),
+        ("Labels", ", ".join(f"{key}={value}" for key, value in job["labels"].items())),
+        ("Instances", counts if is_batch else f"{_ready(job)} ready, {counts}"),
+        ("Update", job["update"] and describe_update(job)),
+        ("Schedule", job["schedule"]),
+        ("Next run", _moment(job["next_run_time"])),
+        ("Succeeded", _moment(job["last_success_time"])),
+        *(("Waiting", wait_reason(each)) for each in job["waits"]),
+    ]
+    for title, text in facts:
+        if text:
+            echo(f"{title + ':':<11}{text}")
+    runs = [r for i, r in enumerate(job["runs"]) if i < _RECENT_RUNS or r["state"] == "running"]
+    _section("Runs", runs, _RUNS)
+    first = (_RUN,) if is_batch else ()
+    _section("Tasks", job["tasks"], (*first, *_TASKS))
+    _section("Recently ended", job["ended"], (*first, *_ENDED))
+
+
+def describe_update(job: Json) -> str:
+    """Describe the state of a job's update, and what the user must do next."""
+    update = job["update"]
+    text = f"version {update['version']} {update['state'].replace('_', ' ')}"
+    if update["state"] == "awaiting_promotion":
+        name = job["name"]
+        return f"{text}: run `mesos-py job promote {name}` or `mesos-py job rollback {name}`"
+    if update["state"] == "rolling":
+        text += f", {update['updated']}/{job['instances']} updated"
+    return with_message(text, update)
+
+
+def show_history(reply: Json, *, diff: bool) -> None:
+    click.echo("Versions:")
+    _table(reply["versions"], _VERSIONS)
+    for each in reply["versions"]:
+        if diff and each["diff"]:
+            click.echo(f"\nVersion {each['version']}:")
+            _show_diff(each["diff"])
+    _section("Runs", reply["runs"], _RUNS)
+    _section("Events", reply["events"], (_TIME, _column("message")))
+
+
+def show_endpoints(reply: Json) -> None:
+    if reply["endpoints"]:
+        _table(reply["endpoints"], _ENDPOINTS)
+    else:
+        click.echo("no ready endpoints", err=True)
+
+
+def show_applied(change: Json, *, dry_run: bool) -> None:
+    """Print what `apply` did or would do."""
+    verb = "create" if change["created"] else "update"
+    show_change(change, f"would {verb}" if dry_run else f"{verb}d")
+    if not change["created"]:
+        _show_diff(change["diff"])
+    if count := change["restarts"]:
+        echo(f"{counted(count, 'instance')} {'would' if dry_run else 'will'} restart")
+    if count := change.get("unplaced"):
+        echo(f"{counted(count, 'instance')} would not fit: {change['unplaced_reason']}")
+
+
+def show_change(change: Json, action: str) -> None:
+    run = f", run {change['run']}" if change["run"] and change["changed"] else ""
+    what = f"{action} job {change['name']}"
+    if not change["changed"]:
+        what = f"job {change['name']} is unchanged"
+    echo(f"{what} (version {change['version']}{run})")
+
+
+def _show_diff(diff: Sequence[Row]) -> None:
+    for each in diff:
+        for sign, value in (("-", each["old"]), ("+", each["new"])):
+            if value is not None:
+                echo(f"  {sign} {each['field']} = {toml_value(value)}")

@@ -1,0 +1,331 @@
+"""Click definitions of the `mesos-py job` subcommands."""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any, Final
+
+import click
+
+from frameworks.jobs.cli import display, job_file, waiting
+from frameworks.jobs.cli.connection import Json, complete_name, connect, job_path
+from mesos_py.base.exit_codes import Exit
+from mesos_py.cli.env_option import HELP as VARIABLES_HELP
+from mesos_py.cli.env_option import variables_of
+from mesos_py.cli.options import DURATION, master_option, open_master, timeout_option
+from mesos_py.cli.summaries import SUMMARIES
+from mesos_py.errors import InvalidValue, NotFound
+
+if TYPE_CHECKING:
+    from frameworks.jobs.client import JobClient
+
+_Command = Callable[..., int | None]
+
+name_argument: Final = click.argument("name", shell_complete=complete_name)
+optional_name_argument: Final = click.argument("name", required=False, shell_complete=complete_name)
+json_option: Final = click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
+if_version_option: Final = click.option(
+    "--if-version",
+    type=click.IntRange(0),
+    metavar="N",
+    help="Refuse unless the job is at this version. 0 means that it does not exist.",
+)
+
+
+@dataclass(frozen=True)
+class _Session:
+    """A client, and the options that several commands share."""
+
+    client: JobClient
+    poller: JobClient
+    as_json: bool
+    wait: bool
+    wait_timeout_s: float | None
+    if_version: int | None
+
+    def post(self, path: str, **body: object) -> Json:
+        body["if_version"] = self.if_version
+        given = {key: value for key, value in body.items() if value is not None}
+        return dict(self.client.request("POST", path, body=given))
+
+    def show(self, reply: Json, as_text: Callable[[Json], None]) -> None:
+        (display.show_json if self.as_json else as_text)(reply)
+
+    def finish(self, change: Json, action: str = "", goal: waiting.Goal | None = None) -> int:
+        """Report a change, wait for it if requested, and return the exit code."""
+        if action and not self.as_json:
+            display.show_change(change, action)
+        for text in change["warnings"]:
+            display.say(f"warning: {text}")
+        code = Exit.OK
+        if self.wait:
+            goal = goal or waiting.goal_of(change)
+            code, job = waiting.wait(self.poller, change["name"], goal, self.wait_timeout_s)
+            change = change | {"status": job}
+        if self.as_json:
+            display.show_json(change)
+        return code
+
+
+def with_session(function: _Command) -> _Command:
+    """Decorate a command to add --json, --master and --timeout and pass it a session."""
+
+    @json_option
+    @master_option
+    @timeout_option
+    @functools.wraps(function)
+    def run(master: str | None, timeout_s: float, as_json: bool, **options: Any) -> int | None:
+        limit_s, if_version = options.pop("wait_timeout_s", None), options.pop("if_version", None)
+        wait = options.pop("wait", False) or limit_s is not None
+        with connect(master, timeout_s) as client, connect(master, timeout_s, polls=True) as poller:
+            return function(_Session(client, poller, as_json, wait, limit_s, if_version), **options)
+
+    return run
+
+
+def wait_options(until: str = "the update or run ends") -> Callable[[_Command], _Command]:
+    flag = click.option("--wait", is_flag=True, help=f"Wait until {until}.")
+    limit = click.option(
+        "--wait-timeout",
+        "wait_timeout_s",
+        type=DURATION,
+        help="Like --wait, but exit with code 124 after this time. The job is not affected.",
+    )
+    return lambda function: flag(limit(function))
+
+
+@click.group(short_help=SUMMARIES["job"])
+def command() -> None:
+    """Run services, batch jobs and schedules that outlive this command.
+
+    \b
+    mesos-py job apply web.toml --wait
+    mesos-py job status web
+    mesos-py job logs -f web
+
+    With --wait, the exit code is 1 if the update or run fails, is rolled back or is superseded.
+    See docs/reference/job-file.md for the job file.
+    """
+
+
+@command.command()
+@click.argument("file", type=click.Path(readable=False, allow_dash=True))
+@click.option("--dry-run", is_flag=True, help="Only show what would change, restart or not fit.")
+@wait_options()
+@if_version_option
+@with_session
+def apply(session: _Session, file: str, dry_run: bool) -> int:
+    """Create or update a job from a TOML file.
+
+    FILE may be - for stdin. Secrets are read from the local environment and files. One that is
+    missing here keeps its stored value, with a warning.
+
+    \b
+    name = "web"
+    type = "service"
+    command = "exec python3 -m http.server $PORT"
+    ports = [{ name = "http" }]
+    health = { http = "/" }
+    """
+    if dry_run and session.wait:
+        raise InvalidValue("--dry-run", True, "cannot be used with --wait")
+    request, missing = job_file.read_request(file)
+    for text in missing:
+        display.say(f"warning: {text}; using the job's stored value, if it has one")
+    change = session.post("/jobs", **request, dry_run=dry_run)
+    if not session.as_json:
+        display.show_applied(change, dry_run=dry_run)
+    return session.finish(change)
+
+
+@command.command()
+@optional_name_argument
+@click.option(
+    "--limit", type=click.IntRange(0), metavar="N", help="Most tasks to list.  [default: 1000]"
+)
+@wait_options("the latest update or run ends, and exit with its result")
+@with_session
+def status(session: _Session, name: str | None, limit: int | None) -> int:
+    """List jobs, or show one and why its instances wait."""
+    client, code = session.client, Exit.OK
+    if name is None:
+        if session.wait or limit is not None:
+            raise click.UsageError(f"{'--wait' if session.wait else '--limit'} requires NAME")
+        session.show(client.request("GET", "/jobs"), display.show_jobs)
+        return code
+    query = {} if limit is None else {"limit": str(limit)}
+    job = client.request("GET", job_path(name), query)
+    if session.wait:
+        goal = waiting.current_goal(job)
+        code, last = waiting.wait(session.poller, name, goal, session.wait_timeout_s)
+        if last is None:
+            return code
+        job = client.request("GET", job_path(name), query)
+    session.show(job, display.show_job)
+    if limit is None and len(job["tasks"]) < job["task_count"]:
+        display.say(f"listed {len(job['tasks'])} of {job['task_count']} tasks; raise --limit")
+    return code
+
+
+@command.command()
+@name_argument
+@click.option("-i", "--index", type=click.IntRange(0), metavar="N", help="Only this instance.")
+@click.option(
+    "--run", type=click.IntRange(1), metavar="N", help="Run of a batch job.  [default: the latest]"
+)
+@click.option("-a", "--all", "earlier", is_flag=True, help="Include each instance's earlier tasks.")
+@click.option("-f", "--follow", is_flag=True, help="Stream until the run ends or the job stops.")
+@click.option("--stderr", "from_stderr", is_flag=True, help="Show stderr instead of stdout.")
+@click.option(
+    "--tail", "lines", type=click.IntRange(0), metavar="N", help="Only each task's last N lines."
+)
+@click.option(
+    "--prefix/--no-prefix",
+    default=None,
+    help="Prefix each line with its instance.  [default: with several instances or tasks]",
+)
+@master_option
+@timeout_option
+def logs(master: str | None, timeout_s: float, **options: Any) -> int:
+    """Print the output of a job's instances.
+
+    Shows each instance's current or last task. The output of an ended task is available until its
+    agent removes the sandbox. Exits with code 5 if some output is missing.
+    """
+    from frameworks.jobs.cli.log_tasks import MAX_TASKS
+    from frameworks.jobs.cli.logs import JobLogs, Options
+
+    with connect(master, timeout_s) as client:
+        job = client.request("GET", job_path(options["name"]), {"limit": str(MAX_TASKS)})
+    with (
+        connect(master, timeout_s, polls=True) as poller,
+        open_master(master, timeout_s) as operator,
+    ):
+        return JobLogs(job, poller, operator, Options(master, **options)).show()
+
+
+@command.command()
+@optional_name_argument
+@click.option("--port", metavar="NAME", help="Only the port with this name.")
+@with_session
+def endpoints(session: _Session, name: str | None, port: str | None) -> None:
+    """List the addresses of ready instances."""
+    query = {key: value for key, value in (("job", name), ("port", port)) if value is not None}
+    reply = session.client.request("GET", "/endpoints", query)
+    if name is not None and not reply["endpoints"]:
+        # A mistyped name must not look like an outage.
+        job = session.client.request("GET", job_path(name, "export"))["job"]
+        if port is not None and all(each["name"] != port for each in job.get("ports", ())):
+            raise NotFound("port", port, f"job {name} has no port of this name")
+    session.show(reply, display.show_endpoints)
+
+
+@command.command()
+@name_argument
+@click.option("--diff", is_flag=True, help="Also show the values that each version changed.")
+@with_session
+def history(session: _Session, name: str, diff: bool) -> None:
+    """List a job's versions, runs and events."""
+    reply = session.client.request("GET", job_path(name, "history"))
+    session.show(reply, functools.partial(display.show_history, diff=diff))
+
+
+@command.command()
+@name_argument
+@click.option(
+    "--version", type=click.IntRange(1), metavar="N", help="Version.  [default: the current one]"
+)
+@with_session
+def export(session: _Session, name: str, version: int | None) -> None:
+    """Print a job's file, without the values of secrets."""
+    query = {} if version is None else {"version": str(version)}
+    reply = session.client.request("GET", job_path(name, "export"), query)
+    # TOML is UTF-8 in every locale.
+    session.show(reply, lambda _: click.echo(job_file.as_toml(reply["job"]).encode(), nl=False))
+
+
+@command.command()
+@name_argument
+@click.argument("instances", type=click.IntRange(0))
+@wait_options("all instances are ready")
+@if_version_option
+@with_session
+def scale(session: _Session, name: str, instances: int) -> int:
+    """Change the number of instances.
+
+    The next `apply` sets the number to that of its file.
+    """
+    return session.finish(session.post(job_path(name, "scale"), instances=instances), "scaling")
+
+
+@command.command()
+@name_argument
+@wait_options("the update ends")
+@if_version_option
+@with_session
+def restart(session: _Session, name: str) -> int:
+    """Replace all instances in a rolling update."""
+    return session.finish(session.post(job_path(name, "restart")), "restarting")
+
+
+@command.command()
+@name_argument
+@wait_options("the update ends")
+@if_version_option
+@with_session
+def promote(session: _Session, name: str) -> int:
+    """Accept an update's canaries and replace the other instances."""
+    return session.finish(session.post(job_path(name, "promote")), "promoted")
+
+
+@command.command()
+@name_argument
+@click.option(
+    "--version",
+    type=click.IntRange(1),
+    metavar="N",
+    help="Version to return to, from `job history`.  [default: the previous stable one]",
+)
+@wait_options("the update ends")
+@if_version_option
+@with_session
+def rollback(session: _Session, name: str, version: int | None) -> int:
+    """Return to an earlier version."""
+    return session.finish(session.post(job_path(name, "rollback"), version=version), "rolling back")
+
+
+@command.command()
+@name_argument
+@click.option("-e", "--env", multiple=True, metavar="NAME[=VALUE]", help=VARIABLES_HELP)
+@wait_options()
+@if_version_option
+@with_session
+def start(session: _Session, name: str, env: tuple[str, ...]) -> int:
+    """Start a stopped job, or a run of a batch job.
+
+    --env is for batch jobs, and applies to this run only.
+    """
+    variables = {each.name: each.value for each in variables_of(env)}
+    return session.finish(session.post(job_path(name, "start"), env=variables or None), "started")
+
+
+@command.command()
+@name_argument
+@wait_options("its tasks have ended")
+@if_version_option
+@with_session
+def stop(session: _Session, name: str) -> int:
+    """Stop a job's tasks and schedule until `job start`."""
+    return session.finish(session.post(job_path(name, "stop")), "stopping", waiting.stopped)
+
+
+@command.command()
+@name_argument
+@wait_options("its tasks have ended")
+@with_session
+def delete(session: _Session, name: str) -> int:
+    """Stop a job and remove its versions and secrets."""
+    change = session.client.request("DELETE", job_path(name))
+    return session.finish(change, "deleting", waiting.deleted)

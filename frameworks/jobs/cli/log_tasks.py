@@ -1,0 +1,91 @@
+"""The search for the current and ended tasks whose output `job logs` shows."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from frameworks.jobs.cli.connection import Json
+from mesos_py.cli import history
+from mesos_py.model.task_states import is_terminal
+from mesos_py.v1.history_pb2 import TaskQuery
+
+if TYPE_CHECKING:
+    from mesos_py.operator import OperatorClient
+
+MAX_TASKS: Final = 200_000
+# A later search also covers this time before the last result, for ends that were reported late.
+_OVERLAP_S: Final = 60.0
+
+
+class LogTask(NamedTuple):
+    """A task of a job. Tasks sort by instance, then by age."""
+
+    instance: int
+    start_s: float
+    task_id: str
+    framework_id: str
+    agent_id: str
+    # A task state of the jobs API, or "ended".
+    state: str
+
+
+class TaskFinder:
+    """A reader of one run's tasks from the job's status and the task history.
+
+    `gaps` says why the last search may have missed ended tasks.
+    """
+
+    def __init__(self, client: OperatorClient, run_prefix: str, index: int | None) -> None:
+        self._client = client
+        self._run_prefix = run_prefix
+        self._prefix = run_prefix if index is None else f"{run_prefix}{index}."
+        self._since_s = 0.0
+        self._ended: list[Json] = []
+        self.gaps: list[str] = []
+
+    def find(self, job: Json) -> list[LogTask]:
+        """Return the job's tasks. Ended ones that an earlier call returned may be left out."""
+        found = {}
+        for key in ("tasks", "ended"):
+            for row in job[key]:
+                if row["task_id"].startswith(self._prefix):
+                    ids = row["task_id"], row["framework_id"], row["agent_id"]
+                    state = "ended" if key == "ended" else row["state"]
+                    found[ids[0]] = LogTask(row["index"], row["start_time"] or 0.0, *ids, state)
+        # The status lists the last few. If that list overlaps the previous one, none was missed.
+        if job["ended"] and not any(each in self._ended for each in job["ended"]):
+            found |= {each.task_id: each for each in self._search(job)}
+        self._ended = job["ended"]
+        return sorted(found.values())
+
+    def _search(self, job: Json) -> Iterable[LogTask]:
+        query = TaskQuery(search=self._prefix, since=self._since_s)
+        stored = history.read(self._client, query, MAX_TASKS)
+        self.gaps = list(stored.coverage.gaps)
+        if stored.next_page:
+            self.gaps.append(f"only the last {MAX_TASKS} tasks were searched")
+        tasks = [each.task for each in stored.records]
+        # The history may be disabled, or lack the latest tasks.
+        tasks += (task for each in job["framework_ids"] for task in self._client.tasks(each))
+        for task in tasks:
+            ids = task.task_id.value, task.framework_id.value, task.agent_id.value
+            # Any framework can choose a task ID with this prefix.
+            is_own = ids[0].startswith(self._prefix) and ids[1] in job["framework_ids"]
+            if is_own and is_terminal(task.state):
+                self._since_s = max(self._since_s, task.ended_time - _OVERLAP_S)
+                index = int(ids[0].removeprefix(self._run_prefix).partition(".")[0])
+                yield LogTask(index, task.launched_time, *ids, "ended")
+
+
+def current(tasks: list[LogTask], instances: int | None) -> list[LogTask]:
+    """Select the live tasks, and the last ended one of each instance that has no output yet.
+
+    Ended tasks beyond `instances`, which a service had before it was scaled down, are left out.
+    """
+    live = [each for each in tasks if each.state != "ended"]
+    last = {each.instance: each for each in tasks if each.state == "ended"}
+    for each in live:
+        if each.state != "starting":
+            last.pop(each.instance, None)
+    return sorted(live + [each for i, each in last.items() if not instances or i < instances])

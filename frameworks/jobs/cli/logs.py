@@ -1,0 +1,228 @@
+"""The `mesos-py job logs` command."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import sys
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from frameworks.jobs.cli import display, waiting
+from frameworks.jobs.cli.connection import Json
+from frameworks.jobs.cli.log_tasks import MAX_TASKS, LogTask, TaskFinder, current
+from mesos_py.base.exit_codes import Exit
+from mesos_py.cli.commands.tasks.logs import offset_of_last_lines
+from mesos_py.cli.running.copies import Gap
+from mesos_py.cli.running.multiplexer import Multiplexer
+from mesos_py.cli.running.relay import Relay
+from mesos_py.cli.running.sink import Prefixed, write_all
+from mesos_py.errors import (
+    InvalidValue,
+    MasterUnreachable,
+    MesosPyError,
+    NotFound,
+    NotLeader,
+    Unavailable,
+)
+from mesos_py.model.task_output import describe_gap
+from mesos_py.security.defaults import default_master
+from mesos_py.v1.types_pb2 import FrameworkID, Task, TaskID
+
+if TYPE_CHECKING:
+    from frameworks.jobs.client import JobClient
+    from mesos_py.operator import OperatorClient
+
+
+@dataclass(frozen=True)
+class Options:
+    """The options of `job logs`."""
+
+    master: str | None
+    name: str
+    index: int | None
+    run: int | None
+    earlier: bool
+    follow: bool
+    from_stderr: bool
+    lines: int | None
+    prefix: bool | None
+
+
+class JobLogs:
+    """A printer of the output of a service, or of one run of a batch job."""
+
+    def __init__(
+        self, job: Json, client: JobClient, operator: OperatorClient, options: Options
+    ) -> None:
+        """Choose a run from the status `job`. Raises MesosPyError."""
+        self._client, self._operator, self._options = client, operator, options
+        self._file = "stderr" if options.from_stderr else "stdout"
+        self._job = job
+        self._run = _choose_run(job, options.run)
+        self._finder = TaskFinder(operator, f"{job['task_prefix']}{self._run}.", options.index)
+        self._tasks: dict[str, LogTask] = {}
+        self._live: set[str] = set()
+        self._prefix = False
+        self._code = Exit.OK
+
+    def show(self) -> Exit:
+        """Print the output and return the exit code."""
+        options, job = self._options, self._job
+        tasks = self._find(job)
+        instances = (self._stored_run() or job)["instances"]
+        if not options.earlier:
+            is_scalable = job["type"] == "service" and options.index is None
+            tasks = current(tasks, instances if is_scalable else None)
+        if not tasks and options.index is not None and options.index >= instances:
+            reason = f"the job has {display.counted(instances, 'instance')}, numbered from 0"
+            raise InvalidValue("--index", options.index, reason)
+        follows = options.follow and self._is_active()
+        started = [each for each in tasks if each.state != "starting"]
+        if not started and not follows:
+            reason = f"no task is known to have started; see `mesos-py job status {options.name}`"
+            raise NotFound("job", options.name, "; ".join([reason, *self._finder.gaps[:1]]))
+        several = len(tasks) > 1 or (instances > 1 and options.index is None)
+        self._prefix = several if options.prefix is None else options.prefix
+        for task in started:
+            if task.state == "ended" or not follows:
+                self._copy(task)
+        if follows:
+            offsets = {e.task_id: self._offset(e) for e in started if e.state != "ended"}
+            asyncio.run(self._follow(offsets))
+        self._check_coverage()
+        return self._code
+
+    def agent_of(self, task_id: str) -> str:
+        return self._tasks[task_id].agent_id
+
+    def is_live(self, task_id: str) -> bool:
+        return task_id in self._live
+
+    def _find(self, job: Json) -> list[LogTask]:
+        tasks = self._finder.find(job)
+        self._job = job
+        self._tasks.update((each.task_id, each) for each in tasks)
+        self._live = {each.task_id for each in tasks if each.state != "ended"}
+        return tasks
+
+    def _stored_run(self) -> Json | None:
+        return next((each for each in self._job["runs"] if each["run"] == self._run), None)
+
+    def _is_active(self) -> bool:
+        if not self._run:
+            return bool(self._job["state"] != "stopped")
+        run = self._stored_run()
+        return bool(self._live) or (run is not None and run["state"] == "running")
+
+    def _check_coverage(self) -> None:
+        gaps = self._finder.gaps if self._options.earlier else []
+        if (run := self._stored_run()) and self._options.index is None:
+            found = {each.instance for each in self._tasks.values()}
+            if (count := run["succeeded"] + run["failed"] - len(found)) > 0:
+                missing = f"the task history lacks {display.counted(count, 'instance')}"
+                gaps = [missing, *self._finder.gaps]
+        for text in dict.fromkeys(gaps):
+            self._report(text)
+
+    def _report(self, text: str) -> None:
+        self._code = Exit.INCOMPLETE
+        display.say(f"incomplete: {text}")
+
+    def _offset(self, task: LogTask) -> int:
+        if (lines := self._options.lines) is not None:
+            framework_id = FrameworkID(value=task.framework_id)
+            ids = Task(task_id=TaskID(value=task.task_id), framework_id=framework_id)
+            # The read that follows reports the error.
+            with contextlib.suppress(NotFound, Unavailable):
+                return offset_of_last_lines(self._operator, ids, self._file, lines)
+        return 0
+
+    @contextlib.contextmanager
+    def _writer(self, task: LogTask) -> Iterator[Callable[[bytes | Gap], None]]:
+        """Yield a function that prints a task's output, and report errors in reading it."""
+        title = task.task_id.removeprefix(f"{self._job['task_prefix']}{self._run}.")
+        lines = Prefixed(f"{title} | ".encode())
+
+        def write(data: bytes | Gap) -> None:
+            if isinstance(data, Gap):
+                self._report(f"{task.task_id}: {data.reason}")
+            else:
+                _write(lines.lines(data) if self._prefix else data)
+
+        try:
+            yield write
+        except MasterUnreachable:
+            raise
+        except MesosPyError as error:
+            write(Gap(error.message))
+        _write(lines.end())
+
+    def _copy(self, task: LogTask) -> None:
+        with self._writer(task) as write:
+            ids, offset = (task.framework_id, task.task_id), self._offset(task)
+            for part in self._operator.read_log(*ids, self._file, offset=offset):
+                if part.offset != offset:
+                    write(Gap(describe_gap(offset, part.offset)))
+                offset = part.offset + len(part.data)
+                write(part.data)
+
+    async def _stream(self, reader: Multiplexer, task: LogTask, offset: int) -> None:
+        with self._writer(task) as write:
+            ids, known = (task.framework_id, task.task_id), task.state == "running"
+            async for data in reader.read(*ids, self._file, known=known, offset=offset):
+                write(data)
+
+    def _new_tasks(self) -> Iterator[list[LogTask]]:
+        """Yield the live tasks, then those that have started at each poll of an active job."""
+        seen = {each.task_id for each in self._tasks.values() if each.state != "starting"}
+        yield [self._tasks[each] for each in sorted(seen & self._live)]
+        # Ctrl-C waits for the current poll, so it must not last for a whole election.
+        self._operator.election_timeout_s = 0.0
+        for job in waiting.poll(self._client, self._options.name, limit=MAX_TASKS):
+            tasks = []
+            with contextlib.suppress(Unavailable, NotLeader):
+                tasks = self._find(job) if job else []
+            new = [each for each in tasks if each.state != "starting" and each.task_id not in seen]
+            seen.update(each.task_id for each in new)
+            yield new
+            if not self._is_active():
+                break
+        self._live = set()
+
+    async def _follow(self, offsets: dict[str, int]) -> None:
+        relay = Relay(self._options.master or default_master())
+        readers: dict[str, Multiplexer] = {}
+        batches = self._new_tasks()
+        try:
+            async with asyncio.TaskGroup() as group:
+                while (tasks := await asyncio.to_thread(next, batches, None)) is not None:
+                    for task in tasks:
+                        if task.framework_id not in readers:
+                            readers[task.framework_id] = Multiplexer(relay, self, display.say)
+                        reader, offset = readers[task.framework_id], offsets.get(task.task_id, 0)
+                        group.create_task(self._stream(reader, task, offset))
+        except ExceptionGroup as errors:
+            raise errors.exceptions[0] from None
+        finally:
+            for reader in readers.values():
+                await reader.close()
+            await relay.close()
+
+
+def _choose_run(job: Json, run: int | None) -> int:
+    """Return the run to show, which is 0 for a service."""
+    if job["type"] != "batch":
+        if run is not None:
+            raise InvalidValue("--run", run, "is only for batch jobs")
+        return 0
+    if (latest := waiting.latest_run(job)) is None:
+        raise NotFound("job", job["name"], "has not run yet")
+    if run is not None and run > latest:
+        raise NotFound("run", str(run), f"the job's latest run is {latest}")
+    return run or latest
+
+
+def _write(data: bytes) -> None:
+    write_all(sys.stdout.buffer, data)

@@ -1,0 +1,190 @@
+"""The `--wait` option, which polls a job until a change has succeeded or failed."""
+
+from __future__ import annotations
+
+import math
+import re
+import time
+from collections.abc import Callable, Iterator
+from functools import partial
+from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
+
+from frameworks.jobs.cli import display
+from frameworks.jobs.cli.connection import Json, job_path
+from mesos_py.base.exit_codes import Exit
+from mesos_py.errors import NotFound, NotLeader, Unavailable
+
+if TYPE_CHECKING:
+    from frameworks.jobs.client import JobClient
+
+# How long to tolerate an unreachable master. Jobs survive a failover.
+MASTER_TIMEOUT_S: Final = 120.0
+_FIRST_PAUSE_S: Final = 0.05
+_MAX_PAUSE_S: Final = 0.5
+# Most waits end by themselves within this time, and are not worth a message.
+_QUIET_S: Final = 1.0
+_FAILED_UPDATES: Final = ("rolled_back", "failed", "halted", "cancelled")
+
+
+class Progress(NamedTuple):
+    """The state of a change. `code` is None until the change has ended."""
+
+    text: str
+    code: Exit | None = None
+
+
+# Takes a job's status.
+Goal: TypeAlias = Callable[[Json], Progress]
+
+
+def goal_of(change: Json) -> Goal:
+    """Return the goal of a change that starts or updates a job."""
+    if change["type"] == "batch":
+        return partial(_run_ended, change["run"])
+    return partial(_deployed, change["version"])
+
+
+def current_goal(job: Json) -> Goal:
+    """Return the goal of a job's latest update or run."""
+    version = job["update"]["version"] if job["update"] else job["version"]
+    return goal_of({"type": job["type"], "run": latest_run(job), "version": version})
+
+
+def latest_run(job: Json) -> int | None:
+    """Return the number of the latest run that was neither missed nor skipped."""
+    runs = (each["run"] for each in job["runs"] if each["state"] not in ("missed", "skipped"))
+    return max(runs, default=None)
+
+
+def stopped(job: Json) -> Progress:
+    if job["state"] == "stopped":
+        return Progress("stopped", Exit.OK)
+    if job["state"] not in ("stopping", "deleting"):
+        return Progress("started again by another request", Exit.NEGATIVE)
+    return Progress(f"{display.counted(job['task_count'], 'task')} left")
+
+
+def deleted(job: Json) -> Progress:
+    if job["state"] != "deleting":
+        return Progress("created again by another request", Exit.NEGATIVE)
+    return stopped(job)
+
+
+def _run_ended(number: int | None, job: Json) -> Progress:
+    if number is None:
+        return Progress(f"{job['state']}, with no run to wait for", Exit.OK)
+    run = next((each for each in job["runs"] if each["run"] == number), None)
+    if run is None:
+        return Progress(f"the result of run {number} is no longer stored", Exit.NEGATIVE)
+    if run["state"] == "running":
+        return Progress(f"run {number}: {display.run_progress(run)}, {job['running']} running")
+    if run["state"] == "succeeded":
+        return Progress(f"run {number} succeeded", Exit.OK)
+    text = f"run {number} {run['state']}: {display.run_progress(run)}"
+    return Progress(display.with_message(text, run), Exit.NEGATIVE)
+
+
+def _deployed(version: int, job: Json) -> Progress:
+    update, ready = job["update"], f"{job['ready']}/{job['instances']} ready"
+    if job["state"] in ("stopping", "stopped", "deleting"):
+        return Progress(f"the job is {job['state']}", Exit.NEGATIVE)
+    if update and update["version"] > version:
+        text = f"version {version} was superseded by version {update['version']}"
+        return Progress(text, Exit.NEGATIVE)
+    if update and update["state"] in _FAILED_UPDATES:
+        # The version that an automatic rollback added is not the one that failed.
+        if update["version"] == version or job["version"] > version or update["state"] == "halted":
+            return Progress(display.describe_update(job), Exit.NEGATIVE)
+    elif update and update["state"] != "complete":
+        return Progress(f"{ready}; {display.describe_update(job)}")
+    if job["state"] == "running":
+        return Progress(f"version {version} is running, {ready}", Exit.OK)
+    return Progress(ready)
+
+
+def poll(client: JobClient, name: str, *, limit: int = 0) -> Iterator[Json | None]:
+    """Yield a job's status until it is deleted, or None while no master answers.
+
+    Raises Unavailable or NotLeader after MASTER_TIMEOUT_S without an answer.
+    """
+    pause_s, answered_s, prefix = _FIRST_PAUSE_S, time.monotonic(), None
+    while True:
+        try:
+            job = client.request("GET", job_path(name), {"limit": str(limit)})
+        except NotFound:
+            return
+        except (Unavailable, NotLeader):
+            if time.monotonic() - answered_s > MASTER_TIMEOUT_S:
+                raise
+            yield None
+        else:
+            # A new job of the same name has another prefix.
+            if (prefix := prefix or job["task_prefix"]) != job["task_prefix"]:
+                return
+            yield job
+            answered_s = time.monotonic()
+        time.sleep(pause_s)
+        pause_s = min(1.25 * pause_s, _MAX_PAUSE_S)
+
+
+def wait(
+    client: JobClient, name: str, goal: Goal, timeout_s: float | None
+) -> tuple[Exit, Json | None]:
+    """Report progress on stderr until `goal` ends. Return the exit code and the last status."""
+    until_s = time.monotonic() + (math.inf if timeout_s is None else timeout_s)
+    reporter = _Reporter(name)
+    for job in poll(client, name):
+        progress = (
+            Progress("the master or its job scheduler is unavailable") if job is None else goal(job)
+        )
+        if progress.code is None and time.monotonic() >= until_s:
+            text = f"--wait-timeout expired, and the job continues: {progress.text}"
+            progress = Progress(text, Exit.TIMED_OUT)
+        reporter.report(job, progress)
+        if progress.code is not None:
+            return progress.code, job
+    display.say(f"{name}: deleted")
+    return Exit.OK if goal in (deleted, stopped) else Exit.NEGATIVE, None
+
+
+class _Reporter:
+    """A printer of the progress, wait reasons and task failures that are new."""
+
+    def __init__(self, name: str) -> None:
+        self._name = name
+        self._began_s = time.monotonic()
+        self._text = ""
+        self._reasons: set[str] = set()
+        self._ended: set[str] = set()
+        self._failed_task = ""
+
+    def report(self, job: Json | None, progress: Progress) -> None:
+        if job is not None and progress.code != Exit.OK:
+            self._report_failures(job)
+            if progress.code or time.monotonic() - self._began_s >= _QUIET_S:
+                self._report_waits(job)
+        if progress.text != self._text:
+            self._text = progress.text
+            self._say(progress.text)
+        if progress.code and self._failed_task:
+            self._say(f"see `mesos-py logs --stderr {self._failed_task}`")
+
+    def _report_failures(self, job: Json) -> None:
+        since_s = job["update"]["start_time"] if job["update"] else 0.0
+        for task in sorted(job["ended"], key=lambda each: each["end_time"]):
+            is_current = task["end_time"] >= since_s and (task["run"] or None) == latest_run(job)
+            is_expected = task["state"] == "killed" or (task["state"] == "finished" and task["run"])
+            if is_current and not is_expected and task["task_id"] not in self._ended:
+                self._failed_task = task["task_id"]
+                self._say(display.with_message(f"instance {task['index']} {task['state']}", task))
+        self._ended = {task["task_id"] for task in job["ended"]}
+
+    def _report_waits(self, job: Json) -> None:
+        for each in job["waits"]:
+            # A countdown or a changing amount is not a new reason.
+            if (kind := re.sub(r"[\d.]+", "", each["reason"])) not in self._reasons:
+                self._reasons.add(kind)
+                self._say(f"waiting: {display.wait_reason(each)}")
+
+    def _say(self, text: str) -> None:
+        display.say(f"{self._name}: {text}")
