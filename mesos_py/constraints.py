@@ -226,11 +226,12 @@ def _parse_term(path: str, item: pb.AttributeConstraint) -> Term:
     operand = getattr(chosen, "value", getattr(chosen, "regex", ""))
     pattern = None
     if predicate in ("text_matches", "text_not_matches"):
-        pattern = _compile_pattern(path, operand)
+        pattern = compile_pattern(path, operand)
     return Term(pseudo, attribute, predicate, operand, pattern)
 
 
-def _compile_pattern(path: str, text: str) -> re2._Regexp:
+def compile_pattern(path: str, text: str) -> re2._Regexp:
+    """Compile an RE2 pattern of bounded size. Raises InvalidValue naming `path`."""
     if len(text) > MAX_PATTERN_CHARS:
         raise InvalidValue(
             path, text, f"a pattern must have at most {MAX_PATTERN_CHARS} characters"

@@ -2,21 +2,17 @@
 
 from __future__ import annotations
 
-import re
 import sys
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass, field
-from difflib import get_close_matches
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
+from frameworks.common import fields
 from mesos_py.base.local_hosts import agent_name
-from mesos_py.config.types import duration_s, megabytes, resource_size
+from mesos_py.config.types import duration_s, megabytes
 from mesos_py.errors import InvalidValue
 from mesos_py.resources import Resources
-from mesos_py.resources.scalars import NAME, to_milli
 from mesos_py.scheduler.needs import MIN_TIME_LIMIT_S
-
-T = TypeVar("T")
 
 MAX_NAME: Final = 100
 MAX_INSTANCES: Final = 100_000
@@ -32,12 +28,18 @@ MAX_TEXT_BYTES: Final = 64 * 1024
 # Tasks with their own inputs, times `hosts`.
 MAX_HOST_ARCS: Final = 1_000_000
 
-_VARIABLE: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
-_CONTROL: Final = re.compile("[\x00-\x1f\x7f-\x9f\ud800-\udfff]")
-_OWN_VARIABLES: Final = ("MESOS_PY_INSTANCE", "MESOS_PY_INSTANCES", "MESOS_PY_ATTEMPT")
-_AMOUNTS: Final = {"cpus": 1, "mem": 128, "disk": 0, "gpus": 0}
 _FIELDS: Final = (
-    *("name", "command", "instances", *_AMOUNTS, "resources", "env", "uris", "image", "hosts"),
+    *(
+        "name",
+        "command",
+        "instances",
+        *fields.AMOUNTS,
+        "resources",
+        "env",
+        "uris",
+        "image",
+        "hosts",
+    ),
     *("retries", "priority", "restartable", "inputs", "bandwidth", "labels", "tasks"),
     "time_limit",
 )
@@ -87,35 +89,33 @@ class JobSpec:
 
 def parse_job(document: object) -> JobSpec:
     """Validate a decoded job file. Raises InvalidValue naming the field."""
-    job = _table("job", document, _FIELDS, prefix="")
+    job = fields.table("job", document, _FIELDS, prefix="")
     inputs = _inputs("inputs", job.get("inputs", []))
-    tasks = _list("tasks", job.get("tasks", []), MAX_INSTANCES, _task)
+    tasks = fields.items("tasks", job.get("tasks", []), MAX_INSTANCES, _task)
     if "tasks" in job and not tasks:
         raise InvalidValue("tasks", [], "must not be empty")
-    instances = _integer("instances", job.get("instances", len(tasks) or 1), 1, MAX_INSTANCES)
+    instances = fields.integer("instances", job.get("instances", len(tasks) or 1), 1, MAX_INSTANCES)
     if tasks and instances != len(tasks):
         raise InvalidValue("instances", instances, f"must equal the number of tasks, {len(tasks)}")
-    restartable = job.get("restartable", False)
-    if not isinstance(restartable, bool):
-        raise InvalidValue("restartable", restartable, "must be true or false")
-    name = _name("name", job.get("name", "job"))
+    restartable = fields.boolean("restartable", job.get("restartable", False))
+    name = fields.name("name", job.get("name", "job"))
     if len(name) > MAX_NAME:
         raise InvalidValue("name", name, f"must have at most {MAX_NAME} characters")
     spec = JobSpec(
         name=name,
-        command=_command(job.get("command")),
-        needs=_needs(job),
+        command=fields.command("command", job.get("command")),
+        needs=fields.resources(job),
         instances=instances,
-        env=_env("env", job.get("env", {})),
-        uris=_list("uris", job.get("uris", []), 100, _name),
-        image=_name("image", job["image"]) if "image" in job else "",
+        env=fields.variables("env", job.get("env", {})),
+        uris=fields.items("uris", job.get("uris", []), 100, fields.name),
+        image=fields.name("image", job["image"]) if "image" in job else "",
         hosts=_hosts("hosts", job["hosts"]) if "hosts" in job else (),
-        retries=_integer("retries", job.get("retries", 0), 0, MAX_RETRIES),
-        priority=_integer("priority", job.get("priority", 0), 0, MAX_PRIORITY),
+        retries=fields.integer("retries", job.get("retries", 0), 0, MAX_RETRIES),
+        priority=fields.integer("priority", job.get("priority", 0), 0, MAX_PRIORITY),
         restartable=restartable,
         inputs=inputs,
         bandwidth_mbps=parse_bandwidth("bandwidth", job.get("bandwidth", 0)),
-        labels=_texts("labels", job.get("labels", {})),
+        labels=fields.texts("labels", job.get("labels", {})),
         tasks=tasks,
         time_limit_s=_time_limit(job["time_limit"]) if "time_limit" in job else None,
     )
@@ -137,10 +137,12 @@ def parse_input(where: str, value: object) -> Input:
     # Jobs have up to millions of inputs, most of them in the plainest form.
     if type(value) is dict and len(value) == 2:
         hosts, size = value.get("hosts"), value.get("size")
-        plain = type(hosts) is list and 0 < len(hosts) <= MAX_HOSTS and all(map(_is_name, hosts))
+        plain = (
+            type(hosts) is list and 0 < len(hosts) <= MAX_HOSTS and all(map(fields.is_name, hosts))
+        )
         if plain and type(size) is int and 0 < size <= MAX_INPUT_MB:
             return Input(tuple(dict.fromkeys(map(_host, value["hosts"]))), float(size))
-    entry = _table(where, value, ("hosts", "size"))
+    entry = fields.table(where, value, ("hosts", "size"))
     for key in ("hosts", "size"):
         if key not in entry:
             raise InvalidValue(where, value, f"must have {key!r}")
@@ -180,53 +182,20 @@ def _size(texts: list[str], *tables: Mapping[str, str]) -> int:
     return sum(len(text.encode()) + 8 for text in texts)
 
 
-def _command(value: object) -> str | tuple[str, ...]:
-    if value is None:
-        raise InvalidValue("command", None, "is required")
-    if not isinstance(value, str | list):
-        raise InvalidValue("command", value, "must be a string or a list of strings")
-    if isinstance(value, str):
-        command: str | tuple[str, ...] = _text("command", value)
-    else:
-        command = _list("command", value, MAX_TEXT_BYTES, _text)
-    if not command or not (command if isinstance(command, str) else command[0]).strip():
-        raise InvalidValue("command", value, "must not be empty")
-    return command
-
-
-def _needs(job: Mapping[str, Any]) -> Resources:
-    scalars = {}
-    for name, default in _AMOUNTS.items():
-        value = job.get(name, default)
-        if name in ("mem", "disk"):
-            value = resource_size.read_field(name, value)
-        if value != 0 or isinstance(value, bool):
-            scalars[name] = to_milli(name, value)
-    for name, value in _table("resources", job.get("resources", {})).items():
-        if not NAME.fullmatch(name) or name in (*_AMOUNTS, "ports"):
-            raise InvalidValue("resources", name, "is not a valid name for a custom resource")
-        scalars[name] = to_milli(f"resources.{name}", value)
-    if not scalars:
-        raise InvalidValue("cpus", 0, "at least one resource must be positive")
-    if len(scalars) > 16:
-        raise InvalidValue("resources", len(scalars), "a task may need at most 16 resources")
-    return Resources(scalars)
-
-
 def _task(where: str, value: object) -> TaskSpec:
-    task = _table(where, value, ("inputs", "env"))
-    env = _env(f"{where}.env", task["env"]) if "env" in task else {}
+    task = fields.table(where, value, ("inputs", "env"))
+    env = fields.variables(f"{where}.env", task["env"]) if "env" in task else {}
     if env and (size := _size([], env)) > MAX_TEXT_BYTES:
         raise InvalidValue(f"{where}.env", f"{size} bytes", f"must be at most {MAX_TEXT_BYTES}")
     return TaskSpec(_inputs(f"{where}.inputs", task.get("inputs", [])), tuple(env.items()))
 
 
 def _inputs(where: str, value: object) -> tuple[Input, ...]:
-    return _list(where, value, MAX_INPUTS, parse_input)
+    return fields.items(where, value, MAX_INPUTS, parse_input)
 
 
 def _hosts(where: str, value: object) -> tuple[str, ...]:
-    hosts = _list(where, value, MAX_HOSTS, _name)
+    hosts = fields.items(where, value, MAX_HOSTS, fields.name)
     if not hosts:
         raise InvalidValue(where, value, "must not be empty")
     return tuple(dict.fromkeys(map(_host, hosts)))
@@ -234,16 +203,6 @@ def _hosts(where: str, value: object) -> tuple[str, ...]:
 
 def _host(name: str) -> str:
     return sys.intern(agent_name(name))
-
-
-def _env(where: str, value: object) -> dict[str, str]:
-    env = _texts(where, value)
-    for name in env:
-        if not _VARIABLE.fullmatch(name):
-            raise InvalidValue(where, name, "is not a valid variable name")
-        if name in _OWN_VARIABLES:
-            raise InvalidValue(where, name, "is set by the scheduler")
-    return env
 
 
 def _time_limit(value: object) -> float:
@@ -254,59 +213,3 @@ def _time_limit(value: object) -> float:
     if limit_s < MIN_TIME_LIMIT_S:
         raise InvalidValue("time_limit", value, "must be at least 1ms")
     return limit_s
-
-
-def _integer(where: str, value: object, low: int, high: int) -> int:
-    if isinstance(value, float) and value.is_integer():
-        value = int(value)
-    if type(value) is not int or not low <= value <= high:
-        raise InvalidValue(where, value, f"must be an integer from {low} to {high}")
-    return value
-
-
-def _text(where: str, value: object) -> str:
-    if not isinstance(value, str):
-        raise InvalidValue(where, value, "must be a string")
-    if "\0" in value:
-        raise InvalidValue(where, value, "must not contain a NUL character")
-    if not value.isascii() and value != value.encode(errors="replace").decode():
-        raise InvalidValue(where, value, "must be UTF-8")
-    return value
-
-
-def _is_name(value: object) -> bool:
-    return type(value) is str and value.strip() == value != "" and not _CONTROL.search(value)
-
-
-def _name(where: str, value: object) -> str:
-    name = _text(where, value)
-    if not _is_name(name):
-        reason = "must not be empty, start or end with a space, or contain control characters"
-        raise InvalidValue(where, value, reason)
-    return name
-
-
-def _texts(where: str, value: object) -> dict[str, str]:
-    return {_name(where, k): _text(f"{where}.{k}", v) for k, v in _table(where, value).items()}
-
-
-def _list(where: str, value: object, limit: int, item: Callable[[str, object], T]) -> tuple[T, ...]:
-    if not isinstance(value, list):
-        raise InvalidValue(where, value, "must be a list")
-    if len(value) > limit:
-        raise InvalidValue(where, f"{len(value)} entries", f"must have at most {limit}")
-    return tuple(item(f"{where}[{index}]", each) for index, each in enumerate(value))
-
-
-def _table(
-    where: str, value: object, keys: tuple[str, ...] | None = None, prefix: str | None = None
-) -> dict[str, Any]:
-    if not isinstance(value, dict):
-        raise InvalidValue(where, value, "must be a table of keys and values")
-    for key in value if keys is not None else ():
-        if keys is not None and key not in keys:
-            close = get_close_matches(key.lower(), keys, 1, 0.7)
-            hint = f"did you mean {close[0]!r}?" if close else f"allowed: {', '.join(keys)}"
-            path = f"{where}.{key}" if prefix is None else f"{prefix}{key}"
-            raise InvalidValue(path, value[key], f"is not a known field; {hint}")
-    return value

@@ -13,6 +13,7 @@ from typing import Final
 
 import numpy as np
 
+from frameworks.common.open_commits import OpenCommits
 from frameworks.flow.core.arrays import Ints
 from frameworks.flow.core.claims import Launch, add_claims, template_of, use_reservations
 from frameworks.flow.core.jobs import JobSpec
@@ -23,6 +24,7 @@ from frameworks.flow.core.retries import Retries
 from frameworks.flow.core.rounds import Decisions
 from frameworks.flow.core.tasks import COMMITTING, RUNNING, STARTING, STOPPING, WAITING
 from mesos_py.base.exit_codes import Exit
+from mesos_py.cell.refusals import REFUSALS
 from mesos_py.cell.transaction import CONFLICTS, Transaction
 from mesos_py.cell.view import CellView
 from mesos_py.config.types import duration_text
@@ -32,7 +34,6 @@ from mesos_py.model.task_states import (
     TASK_RUNNING,
     TERMINAL,
 )
-from mesos_py.resources import Resources
 from mesos_py.scheduler.outcomes import code_of, describe_status, is_overdue
 from mesos_py.scheduler.retry import RetryPolicy
 from mesos_py.v1.cell_pb2 import CommitResult, Rejection
@@ -69,11 +70,8 @@ class Queue:
         self._table = planner.tasks
         self._retries = Retries(planner)
         self._of_row: dict[int, Task] = {}
-        self._prefix = prefix
-        self._commits = 0
-        self._open: dict[str, list[str]] = {}
-        # By open commit: what it claims on agents that have reservations.
-        self._reserved: dict[str, dict[str, Resources]] = {}
+        # Their claims are tracked only on agents that have reservations.
+        self._open = OpenCommits(prefix, MAX_OPEN_COMMITS)
         self._changed: dict[Task, None] = {}
         self._finished: list[Job] = []
         self._kills: list[tuple[str, str]] = []
@@ -122,7 +120,7 @@ class Queue:
         self._record(self.planner.plan(now_s, solve, pinned=pinned))
         rows = self.planner.launchable(now_s)
         transactions = []
-        while len(rows) and len(self._open) < MAX_OPEN_COMMITS:
+        while len(rows) and self._open.vacancies:
             batch = rows[: min(MAX_CLAIMS, view.max_claims)]
             sizes = np.cumsum([self._of_row[row].job.claim_bytes for row in batch.tolist()])
             count = max(1, int(np.searchsorted(sizes, MAX_COMMIT_BYTES)))
@@ -136,14 +134,12 @@ class Queue:
 
     def on_result(self, result: CommitResult, now_s: float) -> None:
         """Apply the result of a commit."""
-        if result.outcome == CommitResult.PENDING or result.transaction_id not in self._open:
+        if (commit := self._open.settle(result)) is None:
             return
         for rejection in result.rejections:
             if (task := self.launched.pop(rejection.task_id, None)) is not None:
                 self._on_rejected(task, rejection, now_s)
-        launched, state = self.launched, self._table.state
-        task_ids = self._open.pop(result.transaction_id)
-        del self._reserved[result.transaction_id]
+        launched, state, task_ids = self.launched, self._table.state, commit.task_ids
         rows = np.array([launched[each].row for each in task_ids if each in launched], np.int64)
         state[rows[state[rows] == COMMITTING]] = STARTING
 
@@ -196,10 +192,8 @@ class Queue:
                 self._stop(task)
 
     def _commit(self, view: CellView, rows: Ints, now_s: float) -> Transaction:
-        self._commits += 1
-        transaction_id = f"{self._prefix}-{self._commits}"
-        transaction = Transaction(view, job="flow", transaction_id=transaction_id)
-        task_ids = self._open[transaction_id] = []
+        transaction = self._open.begin(view, "flow")
+        task_ids = []
         self.planner.launch(rows, now_s)
         table, hostnames = self._table, self.planner.machines.labels
         launches: dict[Job, list[Launch]] = defaultdict(list)
@@ -213,8 +207,8 @@ class Queue:
         for job, own in launches.items():
             add_claims(transaction.message, job.template, job.spec, own)
         agent_ids = {table.agent_ids[row] for row in columns[0]}
-        taken = use_reservations(transaction, agent_ids, self._reserved.values())
-        self._reserved[transaction_id] = taken
+        taken = use_reservations(transaction, agent_ids, [each.claimed for each in self._open])
+        self._open.add(transaction, task_ids, taken)
         return transaction
 
     def _stop(self, task: Task) -> None:
@@ -231,7 +225,7 @@ class Queue:
         elif rejection.reason in CONFLICTS:
             self._requeue(task, now_s, task.note)
         else:
-            if rejection.reason in (Rejection.NOT_ALLOWED, Rejection.GUARANTEE):
+            if rejection.reason in REFUSALS:
                 self.planner.avoid(rejection.agent_id, now_s, self._table.limit_s[task.row])
             note = f"refused by the master on {task.hostname}: {rejection.message}"
             self._requeue(task, now_s, note, REJECTED_S)
