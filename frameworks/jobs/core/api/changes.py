@@ -1,0 +1,217 @@
+"""The requests that change a job. Each is checked completely before it changes anything."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
+from typing import Any, Final
+
+from frameworks.common import fields
+from frameworks.jobs.core.api import access, definitions
+from frameworks.jobs.core.control import jobs, runs, triggers, updates, versions
+from frameworks.jobs.core.spec.job import BATCH, SERVICE
+from frameworks.jobs.core.spec.task import parse_variables
+from frameworks.jobs.core.state.records import Job, Version
+from frameworks.jobs.core.state.state import State
+from frameworks.jobs.core.state.store import encode
+from mesos_py.errors import Conflict, InvalidValue, NotFound
+from mesos_py.security.caller import Caller
+
+MAX_RUN_ENV_BYTES: Final = 4096
+
+
+@dataclass(slots=True)
+class Outcome:
+    """What a request did."""
+
+    changed: bool = True
+    run: int | None = None
+    warnings: list[str] = field(default_factory=list)
+
+
+def is_current(job: Job, version: Version) -> bool:
+    """Return whether a version repeats the job's definition."""
+    return bool(job.versions) and (job.current.revision, job.spec) == (
+        version.revision,
+        version.spec,
+    )
+
+
+def install(s: State, caller: Caller, job: Job, version: Version, cause: str) -> Outcome:
+    """Make a checked version the current one. Only an apply resumes a stopped job."""
+    old = job.current if job.versions else None
+    resumes = job.stopped and cause == "apply"
+    if is_new := not is_current(job, version):
+        versions.add(s, job, version, cause, caller.principal)
+    if resumes:
+        _resume(s, caller, job)
+    outcome = Outcome(is_new or resumes)
+    if job.stopped:
+        outcome.warnings.append("the job is stopped; `job start` starts it")
+    if job.type == BATCH:
+        _install_batch(s, job, old, outcome, cause == "apply", resumes)
+    elif not job.stopped:
+        _install_service(s, job, old, outcome.changed, cause == "rollback")
+    return outcome
+
+
+def _install_service(
+    s: State, job: Job, old: Version | None, changed: bool, is_rollback: bool
+) -> None:
+    update = job.update
+    if update is None or old is None or old.revision != job.current.revision:
+        updates.begin(s, job, is_rollback=is_rollback)
+    elif update.active and update.state != "rolling_back":
+        update.version = job.current.number
+        s.save(job, update)
+    elif changed or update.state != "complete":
+        updates.begin(s, job, is_rollback=is_rollback or update.state == "rolling_back")
+
+
+def supersedes_runs(old: Version, new: Version) -> bool:
+    """Return whether applying `new` stops the active runs of a batch job."""
+    spec = new.spec
+    differs = (old.revision, old.spec.instances) != (new.revision, spec.instances)
+    return differs and not (spec.schedule or spec.after or spec.paused)
+
+
+def _install_batch(
+    s: State, job: Job, old: Version | None, outcome: Outcome, may_run: bool, resumes: bool
+) -> None:
+    new, spec = job.current, job.spec
+    if spec.schedule is not None:
+        before = old.spec.schedule if old is not None else None
+        if before is None or before.times != spec.schedule.times:
+            job.schedule_set_s = s.now.wall_s
+            _skip_past_times(s, job)
+        elif old is not None and old.spec.paused:
+            _skip_past_times(s, job)
+        if triggers.next_time_s(job) is None and not (spec.paused or job.stopped):
+            outcome.warnings.append("schedule: all its times have passed")
+    for run in job.active_runs:
+        running = job.versions[run.version]
+        if running.revision == new.revision and run.instances == spec.instances:
+            run.version = new.number
+            s.save(job, run)
+        elif may_run and supersedes_runs(running, new):
+            runs.end(s, job, run, "stopped", f"replaced by version {new.number}")
+            outcome.warnings.append(f"run {run.number} of the previous version was stopped")
+    if not may_run or spec.schedule or spec.after or spec.paused:
+        return
+    same = old and old.revision == new.revision and replace(old.spec, labels=spec.labels) == spec
+    if not job.active_runs and (resumes or not same or not job.runs):
+        runs.start(s, job, "apply")
+    outcome.run = (job.active_runs or list(job.runs.values()))[-1].number
+
+
+def _skip_past_times(s: State, job: Job) -> None:
+    job.scheduled_until_s = max(job.scheduled_until_s, s.now.wall_s)
+    s.save(job)
+
+
+def _resume(s: State, caller: Caller, job: Job) -> None:
+    job.stopped = False
+    _skip_past_times(s, job)
+    s.log(job, _by("started", caller))
+    s.wake(job)
+
+
+def _by(what: str, caller: Caller) -> str:
+    return what if caller.principal is None else f"{what} by {caller.principal}"
+
+
+def scale(s: State, caller: Caller, job: Job, body: Mapping[str, Any]) -> Outcome:
+    """Change the number of a service's instances."""
+    if job.type != SERVICE:
+        raise InvalidValue("type", job.type, "only a service can be scaled")
+    document = {**job.current.document, "instances": body.get("instances")}
+    version = replace(job.current, document=document)
+    if version.spec.instances > job.spec.instances:
+        access.require_launch(s, caller, version)
+        access.require_space(s, version)
+    return install(s, caller, job, version, "scale")
+
+
+def restart(s: State, caller: Caller, job: Job, body: Mapping[str, Any]) -> Outcome:
+    """Replace all instances, as an update does."""
+    if job.type == BATCH:
+        raise InvalidValue("type", job.type, "cannot be restarted; `job start` adds a run")
+    if job.stopped:
+        raise Conflict(f"job {job.name!r} is stopped; `job start` starts it")
+    access.require_launch(s, caller, job.current)
+    return install(s, caller, job, replace(job.current, revision=0), "restart")
+
+
+def rollback(s: State, caller: Caller, job: Job, body: Mapping[str, Any]) -> Outcome:
+    """Return to an earlier version, without canaries."""
+    if body.get("version") is not None:
+        target = stored_version(job, body["version"])
+    elif (previous := versions.previous(job)) is not None:
+        target = previous
+    else:
+        raise Conflict(f"job {job.name!r} has no earlier stable version; name one from its history")
+    version = versions.with_current_count(job, target)
+    if version.owner != job.current.owner:
+        version = replace(version, owner=job.current.owner, revision=0)
+    access.require_launch(s, caller, version)
+    warnings = definitions.check_after(s, version)
+    outcome = install(s, caller, job, version, "rollback")
+    outcome.warnings += warnings
+    return outcome
+
+
+def stored_version(job: Job, given: object) -> Version:
+    """Return a version by number. Raises InvalidValue or NotFound."""
+    number = fields.integer("version", given, 1, 2**53)
+    if number not in job.versions:
+        kept = ", ".join(map(str, job.versions))
+        raise NotFound("version", str(number), f"job {job.name!r} has versions {kept}")
+    return job.versions[number]
+
+
+def promote(s: State, caller: Caller, job: Job, body: Mapping[str, Any]) -> Outcome:
+    """Let an update replace the remaining instances."""
+    if job.update is None or job.update.state not in ("canary", "awaiting_promotion"):
+        raise Conflict(f"job {job.name!r} has no canaries to promote")
+    access.require_launch(s, caller, job.current)
+    updates.enter(s, job, "rolling", _by("promoted", caller))
+    return Outcome()
+
+
+def start(s: State, caller: Caller, job: Job, body: Mapping[str, Any]) -> Outcome:
+    """Resume a stopped job, and add a run to a batch job."""
+    env = parse_variables("env", body.get("env", {}))
+    access.require_launch(s, caller, job.current)
+    if job.type != BATCH:
+        if env:
+            raise InvalidValue("env", min(env), "applies only to a batch job")
+        return install(s, caller, job, job.current, "apply")
+    if (size := len(encode(env))) > MAX_RUN_ENV_BYTES:
+        raise InvalidValue("env", f"{size} bytes", f"must be at most {MAX_RUN_ENV_BYTES}")
+    if secret := env.keys() & job.current.secret_env.keys():
+        raise InvalidValue("env", min(secret), "is also in secret_env")
+    if len(job.active_runs) >= runs.MAX_ACTIVE_RUNS:
+        raise Conflict(f"job {job.name!r} already has {runs.MAX_ACTIVE_RUNS} active runs")
+    if job.stopped:
+        _resume(s, caller, job)
+    run = runs.start(s, job, "start")
+    run.env = env
+    return Outcome(run=run.number)
+
+
+def stop(s: State, caller: Caller, job: Job, body: Mapping[str, Any]) -> Outcome:
+    """Stop a job's instances and schedule, and keep its definition."""
+    if job.stopped:
+        return Outcome(changed=False)
+    jobs.stop(s, job, _by("stopped", caller))
+    return Outcome()
+
+
+def delete(s: State, caller: Caller, job: Job, body: Mapping[str, Any]) -> Outcome:
+    """Stop a job, and remove it once its tasks have ended."""
+    if job.deleting:
+        return Outcome(changed=False)
+    job.deleting = True
+    jobs.stop(s, job, _by("deleted", caller))
+    children = (each for each in access.visible_jobs(s, caller) if job.name in each.spec.after)
+    return Outcome(warnings=[f"job {each.name!r} names this job in after" for each in children])

@@ -1,0 +1,122 @@
+"""Turn a request into a version, and compare versions. No result or error contains a secret."""
+
+from __future__ import annotations
+
+from base64 import b64decode
+from collections.abc import Collection, Mapping
+from typing import Any, Final
+
+from frameworks.common import fields
+from frameworks.jobs.core.control.dependencies import find_parent
+from frameworks.jobs.core.spec import JobSpec
+from frameworks.jobs.core.spec.job import BATCH, parse_role
+from frameworks.jobs.core.state.records import Job, Version
+from frameworks.jobs.core.state.state import State
+from frameworks.jobs.core.state.store import encode
+from mesos_py.base.ids import check_id
+from mesos_py.builders.secrets import secret_variable
+from mesos_py.errors import InvalidValue, TooLarge
+
+MAX_DEFINITION_BYTES: Final = 64 * 1024
+
+
+def version_from(
+    body: Mapping[str, Any], spec: JobSpec, job: Job | None, author: str | None, default_user: str
+) -> Version:
+    """Build the version that an apply asks for. An anonymous job is adopted by its first editor."""
+    old = job.current if job is not None else None
+    defaults = fields.table("defaults", body.get("defaults", {}), ("role", "user"))
+    owner = old.owner if old is not None and old.owner is not None else author
+    if old is not None and (owner != author or not defaults):
+        defaults = {"role": old.role, "user": old.user}
+    role = spec.role or parse_role("defaults.role", defaults.get("role") or "*")
+    user = spec.task.user or fields.name("defaults.user", defaults.get("user") or default_user)
+    secrets = body.get("secrets", {})
+    if not isinstance(secrets, dict) or secrets.keys() - {"env", "files"}:
+        raise InvalidValue("secrets", "***", "must be a table with env and files")
+    version = Version(0, 0, body["job"], owner, role, check_id("user", user))
+    version.secret_env = _secrets("env", secrets, spec.task.secret_env, (old or version).secret_env)
+    version.secret_files = _secrets(
+        "files", secrets, spec.task.secret_files, (old or version).secret_files
+    )
+    _check_contents(version)
+    if job is not None:
+        same = (each for each in reversed(job.versions.values()) if each.runs_like(version))
+        version.revision = next((each.revision for each in same), 0)
+    return version
+
+
+def _secrets(
+    kind: str, secrets: Mapping[str, object], names: Collection[str], stored: dict[str, str]
+) -> dict[str, str]:
+    given = secrets.get(kind, {})
+    if not isinstance(given, dict) or not all(isinstance(each, str) for each in given.values()):
+        raise InvalidValue(f"secrets.{kind}", "***", "must be a table of strings")
+    if unknown := given.keys() - set(names):
+        raise InvalidValue(f"secrets.{kind}", min(unknown), f"is not in secret_{kind}")
+    values = {**stored, **given}
+    if missing := set(names) - values.keys():
+        raise InvalidValue(f"secret_{kind}", min(missing), "has no value, and none is stored")
+    return {name: values[name] for name in names}
+
+
+def _check_contents(version: Version) -> None:
+    for name, value in version.secret_env.items():
+        secret_variable(name, value)
+    for path, data in version.secret_files.items():
+        try:
+            b64decode(data, validate=True)
+        except ValueError:
+            raise InvalidValue(f"secrets.files.{path}", "***", "must be base64") from None
+    if (size := len(encode(version))) > (limit := MAX_DEFINITION_BYTES):
+        text = f"job: {size} bytes: a definition with its secrets may have at most {limit}"
+        raise TooLarge(text, field="job", value=size, limit=limit)
+
+
+def check_after(s: State, version: Version) -> list[str]:
+    """Refuse cycles and parents of the wrong type. Return warnings about missing parents."""
+    spec, warnings = version.spec, []
+    for name in spec.after:
+        parent = find_parent(s, version, name)
+        if parent is None:
+            warnings.append(f"after: job {name!r} does not exist, so this job waits for it")
+        elif (parent.type == BATCH) != (spec.type == BATCH):
+            raise InvalidValue(
+                "after", name, f"a {spec.type} job cannot follow a {parent.type} job"
+            )
+    origins = {name: name for name in spec.after}
+    pending = list(origins)
+    while pending:
+        name = pending.pop()
+        if name == spec.name:
+            raise InvalidValue("after", origins[name], f"forms a cycle with {spec.name!r}")
+        for each in s.jobs[name].spec.after if name in s.jobs else ():
+            if each not in origins:
+                origins[each] = origins[name]
+                pending.append(each)
+    return warnings
+
+
+def diff(old: Version | None, new: Version) -> list[dict[str, object]]:
+    """List the fields that differ."""
+    before, after = {} if old is None else _flatten(old), _flatten(new)
+    changes: list[dict[str, object]] = [
+        {"field": key, "old": before.get(key), "new": after.get(key)}
+        for key in after | before
+        if before.get(key) != after.get(key)
+    ]
+    for kind in ("secret_env", "secret_files") if old is not None else ():
+        for name, value in getattr(new, kind).items():
+            if getattr(old, kind).get(name, value) != value:
+                changes.append({"field": f"{kind}.{name}", "old": "***", "new": "*** (changed)"})
+    return changes
+
+
+def _flatten(version: Version) -> dict[str, object]:
+    flat: dict[str, object] = {}
+    for key, value in version.document.items():
+        if isinstance(value, dict):
+            flat |= {f"{key}.{inner}": each for inner, each in value.items()}
+        else:
+            flat[key] = value
+    return flat | {"role": version.role, "user": version.user, "owner": version.owner}

@@ -1,0 +1,81 @@
+"""Predict what an apply would restart, and what would not fit."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from frameworks.jobs.core.api.changes import supersedes_runs
+from frameworks.jobs.core.placement.placer import Placer
+from frameworks.jobs.core.spec.job import BATCH, SYSTEM
+from frameworks.jobs.core.state.records import Attempt, Job, Slot, Version
+from frameworks.jobs.core.state.room import Room
+from frameworks.jobs.core.state.state import State
+from mesos_py.builders.volumes import volumes_in
+from mesos_py.errors import Unavailable
+from mesos_py.resources import Resources
+from mesos_py.resources.vector import EMPTY
+
+# Bounds the time of a request. If this many fit, the rest are not tried.
+MAX_TRIED: Final = 10_000
+
+
+def replaced(job: Job, version: Version) -> list[Attempt]:
+    """Return the attempts that applying a version would replace."""
+    live = [each for each in job.attempts.values() if not each.stopping]
+    if job.type == BATCH:
+        return live if live and supersedes_runs(job.current, version) else []
+    return [each for each in live if each.revision != version.revision]
+
+
+def unplaced(s: State, job: Job, version: Version) -> tuple[int, str | None]:
+    """Count the instances without room once the replaced ones have ended, and give a reason.
+
+    Raises Unavailable until the cell state has arrived.
+    """
+    spec, watched = version.spec, s.watch(version, None)
+    if watched is None:
+        if problem := s.framework_for(version).problem:
+            return spec.instances, problem
+        raise Unavailable("the state of the agents is being loaded; try again")
+    ended = set(job.attempts.values() if job.type == BATCH else replaced(job, version))
+    room = Room(watched.view, version.role, (), watched)
+    for attempt in ended:
+        _release(room, job, attempt)
+    kept = [each for each in job.attempts.values() if each not in ended and not each.stopping]
+    if job.type == SYSTEM:
+        used, rules = {each.agent_id for each in kept}, spec.task.rules
+        agents = (a for a in room.view if a.roles and not a.inactive and a.id not in used)
+        slots = [Slot(0, a.id) for a in agents if not rules.mismatch(room.attributes(a))]
+    else:
+        filled = {each.index for each in kept}
+        slots = [Slot(i) for i in range(min(spec.instances, spec.parallel)) if i not in filled]
+    placer, left = Placer(s, job, version, room, ended), []
+    for slot in slots[:MAX_TRIED]:
+        if (agent := placer.choose(slot)) is None:
+            left.append(slot)
+        else:
+            placer.take(agent, slot, "")
+    if left:
+        return len(left) + len(slots[MAX_TRIED:]), placer.explain(left[0])
+    surges = job.type != BATCH and (spec.update.canary or not spec.update.unavailable)
+    if (
+        surges
+        and ended
+        and slots
+        and (reason := Placer(s, job, version, watched).explain(slots[0]))
+    ):
+        return 1, f"the update needs an additional instance: {reason}"
+    return 0, None
+
+
+def _release(room: Room, job: Job, attempt: Attempt) -> None:
+    if (agent := room.view.agents.get(attempt.agent_id)) is None:
+        return
+    task = job.version_of(attempt).spec.task
+    room.release(agent, task.size)
+    if attempt.ports:
+        room.release(agent, Resources.of(ports=[(port, port) for port in set(attempt.ports)]))
+    if task.volume is not None:
+        volume_id = task.volume.id_for(attempt.index)
+        if volume_id not in volumes_in(room.free(agent)):
+            room.release(agent, volumes_in(room.total(agent)).get(volume_id, EMPTY))

@@ -1,0 +1,221 @@
+"""Dispatch a request, and apply the checks that all changes share."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import Any, Final, TypeAlias
+
+from frameworks.common import fields
+from frameworks.jobs.core.api import access, changes, definitions, dry_run, endpoints, views
+from frameworks.jobs.core.api.changes import Outcome
+from frameworks.jobs.core.api.views import Json
+from frameworks.jobs.core.scheduler import JobScheduler
+from frameworks.jobs.core.spec import JobSpec, parse_job
+from frameworks.jobs.core.state import store
+from frameworks.jobs.core.state.records import Job
+from frameworks.jobs.core.state.state import State
+from mesos_py.errors import Conflict, InvalidValue, NotFound
+from mesos_py.security.authorization.actions import Action
+from mesos_py.security.caller import UNRESTRICTED, Caller
+
+MAX_REQUEST_IDS: Final = 8
+NOT_DURABLE: Final = "the master has no --work-dir or --zk, so it forgets its jobs when it stops"
+
+_Change: TypeAlias = Callable[[State, Caller, Job, Mapping[str, Any]], Outcome]
+# The handler and its own input fields, by method and action.
+_CHANGES: Final[dict[tuple[str, str], tuple[_Change, tuple[str, ...]]]] = {
+    ("POST", "scale"): (changes.scale, ("instances",)),
+    ("POST", "restart"): (changes.restart, ()),
+    ("POST", "promote"): (changes.promote, ()),
+    ("POST", "rollback"): (changes.rollback, ("version",)),
+    ("POST", "start"): (changes.start, ("env",)),
+    ("POST", "stop"): (changes.stop, ()),
+    ("DELETE", ""): (changes.delete, ()),
+}
+
+
+def handle(
+    scheduler: JobScheduler,
+    caller: Caller,
+    method: str,
+    path: str,
+    query: Mapping[str, str],
+    body: object,
+) -> Json | list[Json]:
+    """Answer a request for a path below /jobs/v1. Raises MesosPyError.
+
+    The reply must not be sent until the writes of the next round are durable.
+    """
+    s = scheduler.state
+    s.now = scheduler.clock.now()
+    if (method, path) == ("GET", "/endpoints"):
+        return _endpoints(s, caller, _query(query, "job", "port", "after", "format"))
+    name, _, action = path.removeprefix("/jobs/").partition(":")
+    is_job = path.startswith("/jobs/")
+    if is_job and method == "GET" and action in ("", "history", "export"):
+        return _read(s, caller, access.find(s, caller, name), action, query)
+    _query(query)
+    if (method, path) == ("GET", "/jobs"):
+        return _list(s, caller)
+    if (method, path) == ("POST", "/jobs"):
+        return _apply(scheduler, caller, _body(body, "job", "secrets", "defaults", "dry_run"))
+    if not is_job or (method, action) not in _CHANGES:
+        raise NotFound("route", f"{method} /jobs/v1{path}")
+    change, keys = _CHANGES[method, action]
+    given, job = _body(body, *keys), access.find(s, caller, name)
+    access.require_control(caller, job)
+    if repeated := _repeated(job, given):
+        return repeated
+    _check_state(job, given, allow_deleting=method == "DELETE")
+    return _finish(s, caller, job, action or "delete", given, change(s, caller, job, given))
+
+
+def _query(query: Mapping[str, str], *keys: str) -> Mapping[str, str]:
+    if not keys:
+        fields.refuse(query, query, "this route takes no parameters")
+    return fields.table("query", dict(query), keys, prefix="")
+
+
+def _body(body: object, *keys: str) -> Json:
+    body = {} if body is None else body
+    # Errors must not show the values, which may be misplaced secrets.
+    masked = dict.fromkeys(body, "...") if isinstance(body, dict) else "..."
+    fields.table("body", masked, (*keys, "if_version", "request_id"), prefix="")
+    given = {key: value for key, value in fields.table("body", body).items() if value is not None}
+    if "request_id" in given and len(fields.name("request_id", given["request_id"])) > 64:
+        raise InvalidValue("request_id", given["request_id"], "must have at most 64 characters")
+    return given
+
+
+def _number(text: str) -> object:
+    return int(text) if text.isdecimal() and len(text) < 20 else text
+
+
+def _list(s: State, caller: Caller) -> Json:
+    return {
+        "jobs": [views.summary(s, job) for job in access.visible_jobs(s, caller)],
+        "orphans": [
+            {"task_id": task_id, "framework_id": framework.id, "agent_id": agent_id}
+            for framework in s.frameworks.values()
+            if access.may_view(caller, framework.account.user)
+            for task_id, agent_id in framework.orphans.items()
+        ],
+        "storage": {"bytes": s.journal.total_bytes, "limit": store.MAX_BYTES},
+    }
+
+
+def _read(s: State, caller: Caller, job: Job, action: str, query: Mapping[str, str]) -> Json:
+    if not action:
+        limit = _number(_query(query, "limit").get("limit", "1000"))
+        return views.status(s, job, fields.integer("limit", limit, 0, 1_000_000))
+    # An earlier version may have run as another user.
+    visible = [each for each in job.versions.values() if access.may_view(caller, each.user)]
+    if action == "history":
+        _query(query)
+        return views.history(job, visible)
+    number = _query(query, "version").get("version", str(job.current.number))
+    if (version := changes.stored_version(job, _number(number))) not in visible:
+        raise NotFound("version", number)
+    return {"version": version.number, "job": version.document}
+
+
+def _endpoints(s: State, caller: Caller, query: Mapping[str, str]) -> Json | list[Json]:
+    name, port = query.get("job"), query.get("port")
+    if caller.may_all(Action.VIEW_CONTAINERS):
+        # A monitoring identity finds every service, without reading its definition.
+        caller = UNRESTRICTED
+    jobs = access.visible_jobs(s, caller) if name is None else [access.find(s, caller, name)]
+    if fields.choice("format", query.get("format", "json"), "json", "prometheus") == "json":
+        return endpoints.listing(jobs, port)
+    fields.refuse(query, ("after",), "does not apply to format=prometheus")
+    return endpoints.targets(jobs, port)
+
+
+def _apply(scheduler: JobScheduler, caller: Caller, body: Json) -> Json:
+    s, spec = scheduler.state, parse_job(body.get("job"))
+    is_dry = fields.boolean("dry_run", body.get("dry_run", False))
+    if (existing := s.jobs.get(spec.name)) is not None:
+        _require_editor(caller, existing, spec)
+        if not is_dry and (repeated := _repeated(existing, body)):
+            return repeated | {"created": repeated["version"] == 1, "diff": [], "restarts": 0}
+    job = existing or _new_job(s, spec)
+    _check_state(job, body)
+    version = definitions.version_from(
+        body, spec, existing, caller.principal, scheduler.default_user
+    )
+    access.require_launch(s, caller, version)
+    warnings = definitions.check_after(s, version) + [NOT_DURABLE] * (not scheduler.durable)
+    if is_new := not changes.is_current(job, version):
+        access.require_space(s, version)
+    details = {
+        "created": existing is None,
+        "diff": definitions.diff(job.current if existing else None, version) if is_new else [],
+        "restarts": len(dry_run.replaced(job, version)),
+    }
+    if is_dry:
+        count, reason = dry_run.unplaced(s, job, version)
+        outcome = Outcome(is_new or job.stopped, None, warnings)
+        reply = _reply(job, max(job.versions, default=0) + is_new, outcome)
+        return reply | details | {"unplaced": count, "unplaced_reason": reason}
+    s.jobs[job.name] = job
+    outcome = changes.install(s, caller, job, version, "apply")
+    outcome.warnings += warnings
+    return _finish(s, caller, job, "apply", body, outcome) | details
+
+
+def _new_job(s: State, spec: JobSpec) -> Job:
+    while (job_id := s.new_id()) in s.journal.job_bytes:
+        pass
+    return Job(job_id, spec.name, spec.type)
+
+
+def _require_editor(caller: Caller, job: Job, spec: JobSpec) -> None:
+    if not access.may_view(caller, job.current.user):
+        raise caller.denied(Action.TEARDOWN_FRAMEWORKS, job.name, "another owner uses this name")
+    access.require_control(caller, job)
+    if caller.principal != job.current.owner:
+        # The stored secrets could otherwise be moved to a user whose tasks the editor can read.
+        caller.require(Action.RUN_TASKS, job.current.user)
+    if spec.type != job.type:
+        raise InvalidValue(
+            "type", spec.type, f"cannot change from {job.type}; delete the job first"
+        )
+
+
+def _check_state(job: Job, body: Json, *, allow_deleting: bool = False) -> None:
+    if job.deleting and not allow_deleting:
+        raise Conflict(f"job {job.name!r} is being deleted; wait until its tasks have ended")
+    number = max(job.versions, default=0)
+    if (wanted := fields.integer("if_version", body.get("if_version", number), 0, 2**53)) != number:
+        state = f"is at version {number}" if number else "does not exist"
+        raise Conflict(f"if_version: {wanted}: job {job.name!r} {state}", version=number)
+
+
+def _repeated(job: Job, body: Json) -> Json | None:
+    if (known := job.requests.get(body.get("request_id", ""))) is None:
+        return None
+    return _reply(job, known[0], Outcome(run=known[1]))
+
+
+def _finish(s: State, caller: Caller, job: Job, action: str, body: Json, outcome: Outcome) -> Json:
+    number = job.current.number
+    if outcome.changed:
+        caller.record(f"job_{action}", job=job.name, owner=job.current.owner, version=number)
+        if "request_id" in body:
+            recent = [*job.requests.items(), (body["request_id"], [number, outcome.run])]
+            job.requests = dict(recent[-MAX_REQUEST_IDS:])
+            s.save(job)
+    s.pin_uploads(job)
+    s.journal.seal()
+    return _reply(job, number, outcome)
+
+
+def _reply(job: Job, version: int, outcome: Outcome) -> Json:
+    return {
+        "name": job.name,
+        "type": job.type,
+        "version": version,
+        "changed": outcome.changed,
+        "run": outcome.run,
+        "warnings": outcome.warnings,
+    }

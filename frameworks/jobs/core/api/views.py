@@ -1,0 +1,153 @@
+"""The JSON views of a job."""
+
+from __future__ import annotations
+
+import heapq
+from itertools import pairwise
+from typing import Any, TypeAlias
+
+from frameworks.jobs.core.api import definitions, waits
+from frameworks.jobs.core.control import attempts, triggers
+from frameworks.jobs.core.spec.job import BATCH
+from frameworks.jobs.core.state.records import Attempt, Job, Run, Update, Version
+from frameworks.jobs.core.state.state import State
+
+Json: TypeAlias = dict[str, Any]
+
+
+def summary(s: State, job: Job) -> Json:
+    """Return a job's row in the list."""
+    version, spec, stable, live = job.current, job.spec, job.stable, job.attempts.values()
+    ready = len({(each.run, each.index) for each in live if each.ready})
+    last_run = next((run for run in reversed(job.runs.values()) if not run.times), None)
+    next_s = triggers.next_time_s(job)
+    return {
+        "name": job.name,
+        "type": job.type,
+        "owner": version.owner,
+        "role": version.role,
+        "user": version.user,
+        "labels": spec.labels,
+        "version": version.number,
+        "stable_version": stable and stable.number,
+        "state": _state(job, ready, last_run, next_s),
+        "instances": job.instances,
+        "running": sum(each.ran and not each.lost_s for each in live),
+        "ready": ready,
+        "waiting": waits.count(s, job),
+        "update": job.update and _update(job, job.update),
+        "last_run": last_run and _run(last_run),
+        "last_result": job.last_result,
+        "after": list(spec.after),
+        "schedule": spec.schedule and str(spec.schedule.times),
+        "next_run_time": next_s,
+        "last_success_time": job.last_success_s,
+        "failures": job.totals.get("failures", 0),
+        **{f"{each}_runs": job.totals.get(each, 0) for each in ("failed", "missed", "skipped")},
+    }
+
+
+def status(s: State, job: Job, limit: int) -> Json:
+    """Return the summary with the first `limit` tasks, the runs and the reasons for waiting."""
+    live = job.attempts.values()
+    first = heapq.nsmallest(limit, live, key=lambda each: (each.run, each.index, each.start_s))
+    frameworks = {each.framework_id for each in live} | {each["framework_id"] for each in job.ended}
+    return summary(s, job) | {
+        "tasks": [_task(job, each) for each in first],
+        "task_count": len(live),
+        "ended": job.ended[::-1],
+        "runs": [_run(each) for each in reversed(job.runs.values())],
+        "waits": waits.describe(s, job),
+        "task_prefix": job.task_prefix,
+        "framework_ids": sorted(frameworks),
+    }
+
+
+def history(job: Job, versions: list[Version]) -> Json:
+    """Return the given versions, the runs and the events, newest first."""
+    diffs = {new: definitions.diff(old, new) for old, new in pairwise(versions)}
+    return {
+        "versions": [
+            {
+                "version": each.number,
+                "time": each.time_s,
+                "author": each.author,
+                "cause": each.cause,
+                "stable": each.stable,
+                "diff": diffs.get(each, []),
+            }
+            for each in reversed(versions)
+        ],
+        "runs": [_run(each) for each in reversed(job.runs.values())],
+        "events": job.events[::-1],
+    }
+
+
+def _state(job: Job, ready: int, last_run: Run | None, next_s: float | None) -> str:
+    if job.deleting:
+        return "deleting"
+    if job.stopped:
+        return "stopping" if job.attempts else "stopped"
+    if job.type != BATCH:
+        if job.update is not None and job.update.active:
+            return "updating"
+        return "running" if ready >= job.instances else "degraded"
+    if job.active_runs:
+        return "running" if job.attempts else "waiting"
+    if job.spec.paused:
+        return "paused"
+    if next_s is not None:
+        return "scheduled"
+    return "waiting" if last_run is None else last_run.state
+
+
+def _update(job: Job, update: Update) -> Json:
+    revision, live = job.current.revision, job.attempts.values()
+    return {
+        "version": update.version,
+        "state": update.state,
+        "message": update.message,
+        "updated": len({a.index for a in live if a.revision == revision and a.proven and a.ready}),
+        "failures": update.failures,
+        "start_time": update.start_s,
+        "end_time": update.end_s,
+    }
+
+
+def _run(run: Run) -> Json:
+    listed = sum(high - low + 1 for low, high in run.failed_indices)
+    return {
+        "run": run.number,
+        "version": run.version,
+        "state": run.state,
+        "cause": run.cause,
+        "scheduled_time": run.scheduled_s,
+        "start_time": run.start_s,
+        "end_time": run.end_s,
+        "instances": run.instances,
+        "succeeded": run.succeeded,
+        "failed": run.failed,
+        "failed_indices": waits.indices_text(run.failed_indices) + ",..." * (listed < run.failed),
+        "message": run.message,
+        "times": run.times or 1,
+    }
+
+
+def _task(job: Job, attempt: Attempt) -> Json:
+    if attempt.lost_s:
+        state = "unreachable"
+    elif attempt.stopping or attempt.dying:
+        state = "stopping"
+    elif attempt.healthy is False:
+        state = "unhealthy"
+    else:
+        state = "running" if attempt.ready else "starting"
+    version, update = job.version_of(attempt), job.update
+    trying = update is not None and not update.promoted and not attempt.stopping
+    names = (port.name for port in version.spec.task.ports)
+    return attempts.describe(attempt, state) | {
+        "version": version.number,
+        "ready": attempt.ready,
+        "canary": trying and version is job.current,
+        "ports": dict(zip(names, attempt.ports, strict=True)),
+    }

@@ -1,0 +1,90 @@
+"""Say why a job's instances wait."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable, Iterator
+from itertools import islice
+from typing import Any, Final
+
+from frameworks.jobs.core.placement.placer import Placer
+from frameworks.jobs.core.spec.job import SYSTEM
+from frameworks.jobs.core.state.records import Job, Slot, Wait, Want
+from frameworks.jobs.core.state.state import State
+from mesos_py.base.local_hosts import agent_name
+from mesos_py.config.types import duration_text
+from mesos_py.model.task_states import TASK_UNKNOWN
+from mesos_py.resources import ranges
+
+MAX_WAITS: Final = 50
+_OTHER: Final = "further reasons are not shown"
+
+
+def indices_text(pairs: Iterable[Iterable[int]]) -> str:
+    """Format inclusive ranges as `2-5,9`."""
+    return ",".join(str(low) if low == high else f"{low}-{high}" for low, high in pairs)
+
+
+def count(s: State, job: Job) -> int:
+    """Return the number of instances that wait to start."""
+    held = sum(high - low + 1 for wait in job.waits for low, high in wait.indices)
+    return held + sum(map(len, job.wants)) + sum(r.due_s > s.now_s for r in job.retries.values())
+
+
+def describe(s: State, job: Job) -> list[dict[str, Any]]:
+    """Group the waiting instances by reason."""
+    unplaced = (wait for want in job.wants for wait in _unplaced(s, job, want))
+    groups: dict[tuple[int, str], list[tuple[int, int]]] = {}
+    for run, indices, reason in (*unplaced, *job.waits, *_others(s, job)):
+        fits = len(groups) < MAX_WAITS or (run, reason) in groups
+        groups.setdefault((run, reason if fits else _OTHER), []).extend(indices)
+    merged = {key: ranges.normalised(pairs) for key, pairs in groups.items()}
+    return [
+        {
+            "run": run or None,
+            "count": ranges.count(own),
+            "indices": indices_text(own),
+            "reason": why,
+        }
+        for (run, why), own in merged.items()
+    ]
+
+
+def _unplaced(s: State, job: Job, want: Want) -> Iterator[Wait]:
+    kinds: dict[Slot, list[tuple[int, int]]] = {}
+    for slot in want.slots:
+        kind = slot if want.version.spec.task.volume else slot._replace(instance=0)
+        kinds.setdefault(kind, []).append((slot.instance, slot.instance))
+    if want.more:
+        kinds.setdefault(Slot(want.more[0]), []).append((want.more[0], want.more[-1]))
+    framework = s.find_framework(want.version)
+    if framework is None or framework.room is None:
+        reasons = dict.fromkeys(kinds, (framework and framework.problem) or "being placed")
+    else:
+        placer = Placer(s, job, want.version, framework.room)
+        otherwise = job.pace.limit or "being placed"
+        reasons = {kind: placer.explain(kind) or otherwise for kind in islice(kinds, MAX_WAITS)}
+    for kind, indices in kinds.items():
+        yield Wait(want.run.number if want.run else 0, indices, reasons.get(kind, _OTHER))
+
+
+def _others(s: State, job: Job) -> Iterator[Wait]:
+    if (framework := s.find_framework(job.current)) is not None and framework.problem:
+        yield Wait(0, [], framework.problem)
+    if job.type == SYSTEM and job.matching_agents == 0 and not job.stopped:
+        yield Wait(0, [], "no active agent matches the job's role, require and avoid")
+    for retry in job.retries.values():
+        if retry.due_s > s.now_s:
+            delay = f"backoff of {duration_text(retry.delay_s)} after failure {retry.failures}"
+            yield Wait(retry.run, [(retry.index, retry.index)], f"{delay}: {retry.message}")
+    for attempt in job.attempts.values():
+        if not attempt.lost_s:
+            continue
+        host, wait_s = agent_name(attempt.host), job.spec.replace_after_s
+        if wait_s < math.inf:
+            reason = f"{host} is unreachable, and replace_after is {duration_text(wait_s)}"
+        elif attempt.reported == TASK_UNKNOWN:
+            reason = f"the master does not know {host}; stop and start the job to give its task up"
+        else:
+            reason = f"{host} is unreachable; waits for its return or for `mesos-py gone`"
+        yield Wait(attempt.run, [(attempt.index, attempt.index)], reason)

@@ -1,0 +1,1 @@
+"""Decide which instances each job should start and stop."""

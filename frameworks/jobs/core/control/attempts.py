@@ -1,0 +1,147 @@
+"""Stop, give up and retry attempts, in the same way for every type of job."""
+
+from __future__ import annotations
+
+import math
+from typing import Any, Final
+
+from frameworks.jobs.core.state.framework import Framework
+from frameworks.jobs.core.state.records import Attempt, Job, Retry
+from frameworks.jobs.core.state.state import State
+from mesos_py.base.local_hosts import agent_name
+from mesos_py.model.task_states import TASK_UNKNOWN
+from mesos_py.v1.scheduler_pb2 import Call
+
+MAX_ENDED: Final = 10
+# Per framework. A forgotten task that returns is listed as an orphan.
+MAX_STALE: Final = 10_000
+# Timers that stand for a wall-clock time are checked at least this often, and never spin.
+_WALL_CHECK_S: Final = 30.0
+_MIN_SLEEP_S: Final = 0.001
+
+
+def is_due(s: State, job: Job, wall_s: float) -> bool:
+    """Return whether a wall-clock time has come. If not, wake the job when it may have."""
+    if (left_s := wall_s - s.now.wall_s) <= 0:
+        return True
+    if left_s < math.inf:
+        s.wake(job, s.now_s + min(max(left_s, _MIN_SLEEP_S), _WALL_CHECK_S))
+    return False
+
+
+def stop(s: State, job: Job, attempt: Attempt, reason: str) -> None:
+    """Withdraw an attempt from discovery. `tend` kills it after the drain time."""
+    if not attempt.stopping:
+        attempt.stopping, attempt.stopped_round = reason, s.round
+        s.save(job, attempt)
+        s.journal.seal()
+        s.wake(job)
+
+
+def tend(s: State, job: Job) -> None:
+    """Kill the attempts that have drained, and give up those that are lost for too long."""
+    for attempt in [each for each in job.attempts.values() if each.lost_s or each.stopping]:
+        if attempt.lost_s:
+            if _may_give_up(s, job, attempt):
+                _give_up(s, job, attempt)
+        elif attempt.stopped_round == s.round:
+            # The drain time starts when the withdrawal is stored, and so becomes visible.
+            s.wake(job)
+        elif not attempt.kill_sent:
+            _kill_when_drained(s, job, attempt)
+
+
+def _kill_when_drained(s: State, job: Job, attempt: Attempt) -> None:
+    spec = job.version_of(attempt).spec
+    if attempt.kill_s is None:
+        attempt.kill_s = s.now_s + (spec.drain_s if attempt.was_ready else 0.0)
+    if s.now_s < attempt.kill_s:
+        s.wake(job, attempt.kill_s)
+    elif attempt.confirmed:
+        attempt.kill_sent = True
+        framework = s.frameworks[attempt.framework_id]
+        kill(framework, attempt.task_id, attempt.agent_id, spec.kill_grace_s)
+
+
+def kill(framework: Framework, task_id: str, agent_id: str, grace_s: float | None = None) -> None:
+    """Queue a kill on a subscribed framework."""
+    assert framework.link is not None
+    call = Call.Kill()
+    call.task_id.value, call.agent_id.value = task_id, agent_id
+    if grace_s is not None:
+        call.kill_policy.grace_period.nanoseconds = int(grace_s * 1e9)
+    framework.link.session.kill(call)
+
+
+def _may_give_up(s: State, job: Job, attempt: Attempt) -> bool:
+    if job.deleting:
+        return True
+    if (wait_s := job.spec.replace_after_s) == math.inf:
+        # An agent that the master has forgotten cannot be marked gone.
+        return attempt.reported == TASK_UNKNOWN and (job.stopped or job.type == "system")
+    return bool(attempt.stopping) or (attempt.confirmed and is_due(s, job, attempt.lost_s + wait_s))
+
+
+def _give_up(s: State, job: Job, attempt: Attempt) -> None:
+    framework = s.frameworks[attempt.framework_id]
+    s.set_stale(framework, attempt.task_id, attempt.agent_id)
+    if len(framework.stale) > MAX_STALE:
+        s.set_stale(framework, next(iter(framework.stale)), None)
+    attempt.message = f"{agent_name(attempt.host)} is unreachable"
+    remove(s, job, attempt)
+    record_end(s, job, attempt, "lost", None)
+    retry(s, job, attempt, attempt.failures)
+    s.journal.seal()
+
+
+def remove(s: State, job: Job, attempt: Attempt) -> None:
+    """Forget an attempt."""
+    framework = s.frameworks[attempt.framework_id]
+    del job.attempts[attempt.task_id], framework.tasks[attempt.task_id]
+    s.erase(job, attempt)
+    s.demand_changed(framework)
+    s.wake(job)
+
+
+def describe(attempt: Attempt, state: str) -> dict[str, Any]:
+    """Return what the API shows of both live and ended tasks."""
+    return {
+        "task_id": attempt.task_id,
+        "framework_id": attempt.framework_id,
+        "agent_id": attempt.agent_id,
+        "host": attempt.host,
+        "index": attempt.index,
+        "run": attempt.run or None,
+        "version": attempt.version,
+        "state": state,
+        "start_time": attempt.start_s,
+        "message": attempt.stopping or attempt.message,
+    }
+
+
+def record_end(s: State, job: Job, attempt: Attempt, state: str, code: int | None) -> None:
+    """Add an attempt to the job's recently ended tasks."""
+    job.ended.append(describe(attempt, state) | {"end_time": s.now.wall_s, "exit_code": code})
+    del job.ended[:-MAX_ENDED]
+    s.save(job)
+
+
+def retry(s: State, job: Job, attempt: Attempt, failures: int, delay_s: float = 0.0) -> None:
+    """Let the index of a removed attempt run again. A service needs a record only for failures."""
+    if attempt.stopping or not (attempt.run or failures):
+        return
+    record = Retry(
+        attempt.run, attempt.revision, attempt.index, failures, agent_id=attempt.agent_id
+    )
+    if delay_s:
+        record.not_before_s, record.due_s = s.now.wall_s + delay_s, s.now_s + delay_s
+        record.delay_s, record.message = delay_s, attempt.message
+    job.retries[record.slot] = record
+    s.save(job, record)
+
+
+def drop_retries(s: State, job: Job, retries: list[Retry]) -> None:
+    """Delete retries that are no longer wanted."""
+    for each in retries:
+        s.erase(job, job.retries.pop(each.slot))
+        s.journal.seal()

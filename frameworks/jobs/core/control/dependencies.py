@@ -1,0 +1,52 @@
+"""The conditions that `after` sets."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from frameworks.jobs.core.spec.job import BATCH
+from frameworks.jobs.core.state.records import Job, Version
+from frameworks.jobs.core.state.state import State
+from mesos_py.security.authorization.actions import Action
+
+# A change of the ACLs can reveal a parent.
+_RECHECK_S: Final = 60.0
+
+
+def find_parent(s: State, version: Version, name: str) -> Job | None:
+    """Return a job that the version's owner may view."""
+    parent = s.jobs.get(name)
+    if parent is None or not s.owner_of(version).may(Action.VIEW_FRAMEWORKS, parent.current.user):
+        return None
+    return parent
+
+
+def obstacle(s: State, job: Job) -> str:
+    """Return what a job still waits for, and wake it when that job changes."""
+    for name in job.spec.after:
+        if problem := _problem(job, find_parent(s, job.current, name)):
+            s.dependents.setdefault(name, {})[job] = None
+            s.wake(job, s.now_s + _RECHECK_S)
+            return f"after: job {name!r} {problem}"
+    return ""
+
+
+def _problem(job: Job, parent: Job | None) -> str:
+    if parent is None:
+        return "does not exist"
+    if (parent.type == BATCH) != (job.type == BATCH):
+        return f"is a {parent.type} job"
+    if job.type == BATCH:
+        if parent.totals.get("succeeded", 0) > job.seen.get(parent.id, 0):
+            return ""
+        return "has not succeeded since the last run" if job.runs else "has not succeeded yet"
+    ready = {each.index for each in parent.attempts.values() if each.ready}
+    if parent.stopped or len(ready) < max(1, parent.instances):
+        return "is not ready"
+    return "is updating" if parent.update is not None and parent.update.active else ""
+
+
+def successes(s: State, job: Job) -> dict[str, int]:
+    """Return how often each parent has succeeded, by job ID."""
+    parents = (find_parent(s, job.current, name) for name in job.spec.after)
+    return {each.id: each.totals.get("succeeded", 0) for each in parents if each is not None}

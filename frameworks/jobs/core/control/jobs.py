@@ -1,0 +1,68 @@
+"""One round of one job, whatever its type, and the end of a job."""
+
+from __future__ import annotations
+
+from frameworks.jobs.core.control import attempts, runs, services, triggers, updates, versions
+from frameworks.jobs.core.control.rollout import HasRoom
+from frameworks.jobs.core.spec.job import BATCH
+from frameworks.jobs.core.state.records import Job
+from frameworks.jobs.core.state.state import State
+from frameworks.jobs.core.state.store import Part
+
+
+def reconcile(s: State, job: Job, has_room: HasRoom) -> None:
+    """Stop the attempts that the job should not have, and set `job.wants` to those it lacks."""
+    attempts.tend(s, job)
+    if job.stopped:
+        job.wants, job.waits = [], []
+        clear(s, job)
+    elif job.type == BATCH:
+        job.wants, job.waits = [], []
+        triggers.fire(s, job)
+        runs.reconcile(s, job)
+    else:
+        services.reconcile(s, job, has_room)
+    versions.prune(s, job)
+    if not job.deleting and _has_expired(s, job):
+        job.deleting = True
+        stop(s, job, "expired")
+    s.pin_uploads(job)
+    if job.deleting and not job.attempts:
+        _delete(s, job)
+
+
+def stop(s: State, job: Job, reason: str) -> None:
+    """Mark a job as stopped, and end its update or runs."""
+    job.stopped = True
+    for run in job.active_runs:
+        runs.end(s, job, run, "stopped", reason)
+    if job.update is not None and job.update.active:
+        updates.enter(s, job, "cancelled", reason)
+    s.log(job, reason)
+    s.wake(job)
+    clear(s, job)
+
+
+def clear(s: State, job: Job) -> None:
+    """Stop all attempts of a stopped job."""
+    for attempt in job.attempts.values():
+        attempts.stop(s, job, attempt, "the job was stopped")
+    attempts.drop_retries(s, job, list(job.retries.values()))
+
+
+def _has_expired(s: State, job: Job) -> bool:
+    if job.spec.delete_after_s is None or not job.runs or job.active_runs:
+        return False
+    end_s = max(run.end_s or 0.0 for run in job.runs.values())
+    return attempts.is_due(s, job, end_s + job.spec.delete_after_s)
+
+
+def _delete(s: State, job: Job) -> None:
+    parts: list[Part | None] = [*job.versions.values(), *job.runs.values(), job.update, None]
+    for part in parts:
+        s.erase(job, part)
+    del s.jobs[job.name]
+    s.dirty.pop(job, None)
+    s.timers.cancel(("job", job.name))
+    for name in [name for name, waiting in s.dependents.items() if job in waiting]:
+        s.dirty.update({each: None for each in s.dependents.pop(name) if each is not job})

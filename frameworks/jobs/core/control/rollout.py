@@ -1,0 +1,148 @@
+"""Compare a service's instances with a version, and stop or want instances within its limits."""
+
+from __future__ import annotations
+
+import math
+from collections import Counter, defaultdict
+from collections.abc import Callable, Mapping
+from typing import TypeAlias
+
+from frameworks.jobs.core.control import attempts
+from frameworks.jobs.core.spec.job import SERVICE
+from frameworks.jobs.core.state.records import Attempt, Job, Slot, Version, Wait, Want
+from frameworks.jobs.core.state.room import Room, down_s
+from frameworks.jobs.core.state.state import State
+from mesos_py.base.local_hosts import agent_name
+
+# Returns whether an instance could be placed now, if the given attempt had ended.
+HasRoom: TypeAlias = Callable[[State, Job, Version, Slot, Attempt], bool]
+
+
+class Rollout:
+    """One round of one service. `indices` maps each wanted index to its agent, if it has one."""
+
+    def __init__(self, s: State, job: Job, indices: Mapping[int, str], has_room: HasRoom) -> None:
+        self._s, self._job, self._indices, self._has_room = s, job, indices, has_room
+        self._policy = job.spec.update
+        self._live = [each for each in job.attempts.values() if each.index in indices]
+        # Attempts that are stopping still hold resources, so they count against `surge`.
+        self._tasks = Counter(each.index for each in self._live)
+        self._extra = len(self._live) - len(self._tasks)
+        self._room: Room | None = None
+
+    def canaries(self) -> None:
+        """Keep the canaries running beside the stable instances."""
+        version, policy = self._job.current, self._policy
+        have = {a.index for a in self._live if a.revision == version.revision and not a.stopping}
+        missing = [index for index in self._indices if index not in have]
+        for index in missing[: max(0, policy.canary - len(have))]:
+            self._want(version, self._slot(index), policy.surge + policy.canary)
+
+    def converge(self, version: Version, *, replace: bool) -> None:
+        """Fill every index with `version`. With `replace`, also those that run another one."""
+        job, groups = self._job, defaultdict(list)
+        canary = job.current.revision if version.revision != job.current.revision else None
+        for each in self._live:
+            if not each.stopping and each.revision != canary:
+                groups[each.index].append(each)
+        limit = self._policy.surge + len({a.index for a in self._live if a.revision == canary})
+        for index in self._indices:
+            if index not in groups:
+                self._want(version, self._slot(index), limit)
+        outdated = replace and any(g[0].revision != version.revision for g in groups.values())
+        if not (outdated or job.vacating or any(len(group) > 1 for group in groups.values())):
+            return
+        # Nothing is stopped unless the framework is in a position to launch.
+        self._room = self._s.watch(version, job, always=job.vacating)
+        if self._room is None:
+            return
+        job.vacating = any(self._down_s(each) < math.inf for each in self._live)
+        known = (group for group in groups.values() if all(each.confirmed for each in group))
+        sole = [last for group in known if (last := self._thin(group, version)) is not None]
+        old = [each for each in sole if replace and each.revision != version.revision]
+        moving = [each for each in sole if not replace or each.revision == version.revision]
+        self._replace(version, old, [a for a in moving if self._down_s(a) < math.inf], limit)
+
+    def _thin(self, group: list[Attempt], version: Version) -> Attempt | None:
+        """Stop an index's redundant attempts. Return the last one, unless it has a successor."""
+        if len(group) == 1:
+            return group[0]
+
+        def merit(each: Attempt) -> tuple[bool, bool, float, bool, bool, float]:
+            fit = not (each.lost_s or each.dying), each.revision == version.revision
+            return *fit, self._down_s(each), each.counts, each.ready, -each.start_s
+
+        best = max(group, key=merit)
+        serving = max(group, key=lambda each: (each.counts, each.ready, each is not best))
+        if best.counts or not serving.ready or merit(serving)[:3] == merit(best)[:3]:
+            serving = best
+        for each in group:
+            if each not in (best, serving):
+                self._stop(each, version)
+        return best if serving is best else None
+
+    def _replace(
+        self, version: Version, old: list[Attempt], moving: list[Attempt], limit: int
+    ) -> None:
+        ready = (each for each in self._live if each.ready and each.confirmed)
+        available = {a.index for a in ready if a.proven or a.revision != version.revision}
+        spare = len(available) - (len(self._indices) - self._policy.unavailable)
+        for each in sorted(old, key=lambda each: (each.ready, each.index)):
+            if not each.ready or spare > 0:
+                spare -= each.ready
+                self._stop(each, version)
+            elif self._extra < limit:
+                self._want(version, self._slot(each.index), limit)
+        for each in sorted(moving, key=self._down_s):
+            slot = Slot(each.index, up_until_s=self._down_s(each))
+            # Unlike an update, a move gains nothing from a stop until another agent has room.
+            if spare > 0 and self._has_room(self._s, self._job, version, slot, each):
+                self._stop(each, version)
+                return
+            spare = 0
+            if self._extra < limit:
+                self._want(version, slot, limit)
+            else:
+                host = agent_name(each.host)
+                self._wait(each.index, f"waits for its turn and for room to leave {host}")
+
+    def _want(self, version: Version, slot: Slot, max_extra: int) -> None:
+        job, index = self._job, slot.instance
+        if self._tasks[index]:
+            if self._extra >= max_extra:
+                self._wait(index, "waits for an earlier task to end (update.surge)")
+                return
+            self._extra += 1
+        self._tasks[index] += 1
+        retry = job.retries.get((0, version.revision, index))
+        if retry is not None and self._s.now_s < retry.due_s:
+            self._s.wake(job, retry.due_s)
+            # Have the cell state ready when the backoff ends.
+            self._s.watch(version, job)
+        elif job.wants and job.wants[-1].version is version:
+            job.wants[-1].slots.append(slot)
+        else:
+            job.wants.append(Want(version, None, [slot]))
+
+    def _stop(self, attempt: Attempt, version: Version) -> None:
+        if attempt.revision != version.revision:
+            reason = f"replaced by version {version.number}"
+        else:
+            reason = "moved for maintenance" if self._down_s(attempt) < math.inf else "redundant"
+        attempts.stop(self._s, self._job, attempt, reason)
+
+    def _wait(self, index: int, reason: str) -> None:
+        self._job.waits.append(Wait(0, [(index, index)], reason))
+
+    def _slot(self, index: int) -> Slot:
+        return Slot(index, self._indices[index])
+
+    def _down_s(self, attempt: Attempt) -> float:
+        if self._room is None or not is_movable(self._job):
+            return math.inf
+        return down_s(self._room.view.agents.get(attempt.agent_id))
+
+
+def is_movable(job: Job) -> bool:
+    """Return whether the job's instances leave an agent before its maintenance."""
+    return job.type == SERVICE and job.spec.task.volume is None

@@ -1,0 +1,128 @@
+"""The runs of a batch job: each index executes until it succeeds or has no retries left."""
+
+from __future__ import annotations
+
+import math
+from collections import Counter
+from typing import Final
+
+from frameworks.jobs.core.control import attempts, dependencies
+from frameworks.jobs.core.state.pace import MAX_CLAIMS
+from frameworks.jobs.core.state.records import Attempt, Job, Run, Slot, Wait, Want
+from frameworks.jobs.core.state.state import State
+from mesos_py.model.task_states import TASK_FINISHED
+from mesos_py.resources import ranges
+from mesos_py.scheduler.outcomes import is_maintenance
+from mesos_py.scheduler.retry import RetryPolicy
+from mesos_py.v1.types_pb2 import TaskStatus
+
+MAX_RUNS: Final = 20
+MAX_ACTIVE_RUNS: Final = 10
+# No further index starts while this many wait for a retry, which bounds their records.
+MAX_RETRYING: Final = 1000
+MAX_FAILED_RANGES: Final = 1000
+
+
+def add(s: State, job: Job, state: str, cause: str) -> Run:
+    """Add a run to the history, and drop the oldest ended one if necessary."""
+    run = Run(max(job.runs, default=0) + 1, job.current.number, state, cause, s.now.wall_s)
+    if len(job.runs) >= MAX_RUNS:
+        oldest = next(each for each in job.runs.values() if each.end_s is not None)
+        s.erase(job, job.runs.pop(oldest.number))
+    job.runs[run.number] = run
+    s.save(job, run)
+    return run
+
+
+def start(s: State, job: Job, cause: str) -> Run:
+    """Start a run of the current version."""
+    run = add(s, job, "running", cause)
+    run.instances = job.spec.instances
+    job.seen = dependencies.successes(s, job)
+    s.save(job)
+    s.wake(job)
+    return run
+
+
+def end(s: State, job: Job, run: Run, state: str, message: str = "") -> None:
+    """End a run. The next round stops its remaining attempts."""
+    run.state, run.end_s, run.message = state, s.now.wall_s, message or run.message
+    if state == "succeeded":
+        job.last_success_s = s.now.wall_s
+        if not (version := job.versions[run.version]).stable:
+            version.stable = True
+            s.save(job, version)
+    s.count(job, state)
+    s.save(job, run)
+    s.wake(job)
+
+
+def reconcile(s: State, job: Job) -> None:
+    """Stop what is left of ended runs, and add the wants and waits of the others."""
+    active = {run.number: run for run in job.active_runs}
+    leftovers = [each for each in job.attempts.values() if each.run not in active]
+    for attempt in leftovers:
+        attempts.stop(s, job, attempt, "its run was stopped")
+    attempts.drop_retries(s, job, [r for r in job.retries.values() if r.run not in active])
+    live = Counter(each.run for each in job.attempts.values())
+    for run in active.values():
+        if leftovers and not run.next_index:
+            reason = "waits for the tasks of a stopped run to end"
+            job.waits.append(Wait(run.number, [(0, run.instances - 1)], reason))
+        else:
+            _plan(s, job, run, live[run.number])
+
+
+def _plan(s: State, job: Job, run: Run, live: int) -> None:
+    version = job.versions[run.version]
+    retries = [each for each in job.retries.values() if each.run == run.number]
+    due = sorted(each.index for each in retries if each.due_s <= s.now_s)
+    if len(due) < len(retries):
+        s.wake(job, min(each.due_s for each in retries if each.due_s > s.now_s))
+    allowed = max(0, version.spec.parallel - live)
+    reason = f"parallel = {version.spec.parallel} is reached"
+    if len(retries) >= MAX_RETRYING and allowed > len(due):
+        allowed, reason = len(due), f"{len(retries)} indices are waiting for a retry"
+    fresh = range(run.next_index, run.instances)[: max(0, allowed - len(due))]
+    held = [(index, index) for index in due[allowed:]]
+    if (first_held := run.next_index + len(fresh)) < run.instances:
+        held.append((first_held, run.instances - 1))
+    if held:
+        job.waits.append(Wait(run.number, held, reason))
+    if slots := [Slot(index) for index in (*due[:allowed], *fresh[:MAX_CLAIMS])]:
+        job.wants.append(Want(version, run, slots, fresh[MAX_CLAIMS:]))
+
+
+def on_end(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> None:
+    """Handle the end of an attempt that the scheduler was not stopping."""
+    run = job.runs.get(attempt.run)
+    if run is None or run.end_s is not None:
+        return
+    spec = job.versions[run.version].spec
+    policy = RetryPolicy(spec.retries, restartable=spec.replace_after_s < math.inf)
+    ran = attempt.ran or status.HasField("exit_status")
+    if status.state == TASK_FINISHED:
+        run.succeeded += 1
+        run.avoidance.succeeded(attempt.index, attempt.agent_id)
+    elif again := policy.after(status, attempt.failures, ran=ran):
+        if again.failures > attempt.failures:
+            s.count(job, "failures")
+            run.avoidance.failed(attempt.index, attempt.agent_id, s.now_s + again.delay_s)
+        attempts.retry(s, job, attempt, again.failures, again.delay_s)
+        return
+    else:
+        _fail_index(run, attempt)
+        s.count(job, "failures", not is_maintenance(status))
+    s.save(job, run)
+    if run.succeeded + run.failed == run.instances:
+        job.last_result = "failed" if run.failed else "succeeded"
+        end(s, job, run, job.last_result)
+
+
+def _fail_index(run: Run, attempt: Attempt) -> None:
+    run.failed += 1
+    run.message = run.message or f"index {attempt.index}: {attempt.message}"
+    if len(run.failed_indices) < MAX_FAILED_RANGES:
+        pairs = [(low, high) for low, high in run.failed_indices]
+        merged = ranges.normalised([*pairs, (attempt.index, attempt.index)])
+        run.failed_indices = [list(pair) for pair in merged]

@@ -1,0 +1,114 @@
+"""Keep the instances of services and system jobs running."""
+
+from __future__ import annotations
+
+import itertools
+from typing import Final
+
+from frameworks.jobs.core.control import attempts, dependencies, updates
+from frameworks.jobs.core.control.rollout import HasRoom, Rollout
+from frameworks.jobs.core.spec.job import SYSTEM
+from frameworks.jobs.core.state.records import Attempt, Job, Wait
+from frameworks.jobs.core.state.state import State
+from mesos_py.scheduler.outcomes import is_fault, is_maintenance
+from mesos_py.scheduler.retry import backoff_s
+from mesos_py.v1.types_pb2 import TaskStatus
+
+FIRST_BACKOFF_S: Final = 1.0
+MAX_BACKOFF_S: Final = 300.0
+# An instance that has been ready for this long starts again with the first backoff.
+RESET_BACKOFF_S: Final = 60.0
+
+
+def reconcile(s: State, job: Job, has_room: HasRoom) -> None:
+    """Advance the update, stop instances, and set `job.wants` and `job.waits`."""
+    indices = _system_indices(s, job) if job.type == SYSTEM else _service_indices(s, job)
+    if indices is not None:
+        _credit_readiness(s, job)
+        updates.advance(s, job, indices)
+    job.wants, job.waits = [], []
+    if indices is None:
+        return
+    unwanted = [r for r in job.retries.values() if r.index not in indices and r.due_s <= s.now_s]
+    attempts.drop_retries(s, job, unwanted)
+    update, rollout = job.update, Rollout(s, job, indices, has_room)
+    assert update is not None
+    if update.promoted:
+        rollout.converge(job.current, replace=update.state != "halted")
+        return
+    if job.stable is not None and not update.fresh:
+        rollout.converge(job.stable, replace=False)
+    if update.state == "waiting":
+        job.waits.append(Wait(0, [(i, i) for i in indices], dependencies.obstacle(s, job)))
+    else:
+        rollout.canaries()
+
+
+def _service_indices(s: State, job: Job) -> dict[int, str]:
+    count = job.spec.instances
+    for attempt in job.attempts.values():
+        if attempt.index >= count:
+            attempts.stop(s, job, attempt, "scaled down")
+    return dict.fromkeys(range(count), "")
+
+
+def _system_indices(s: State, job: Job) -> dict[int, str] | None:
+    """Give each matching agent an index. Instances on inactive agents are left as they are."""
+    assert job.update is not None
+    version = job.current if job.update.promoted else job.stable or job.current
+    if (room := s.watch(version, job, always=True)) is None:
+        return None
+    rules, agents = version.spec.task.rules, room.view.agents
+    excluded = {agent.id for agent in room.view if rules.mismatch(room.attributes(agent))}
+    for attempt in job.attempts.values():
+        if attempt.agent_id in excluded and job.update.promoted:
+            attempts.stop(s, job, attempt, "its agent no longer matches")
+    known = {each.agent_id: each.index for each in job.retries.values()}
+    known |= {each.agent_id: each.index for each in job.attempts.values()}
+    unused = itertools.filterfalse(set(known.values()).__contains__, itertools.count())
+    indices = {
+        known[agent_id] if agent_id in known else next(unused): agent_id
+        for agent_id, agent in agents.items()
+        if agent.roles and not agent.inactive and agent_id not in excluded
+    }
+    job.matching_agents = len(indices)
+    return indices
+
+
+def _credit_readiness(s: State, job: Job) -> None:
+    stable_s = job.spec.update.stable_s
+    for attempt in job.attempts.values():
+        if (attempt.proven and not attempt.failures) or not (attempt.ready and attempt.confirmed):
+            continue
+        due_s = attempt.ready_since_s + (RESET_BACKOFF_S if attempt.proven else stable_s)
+        if s.now_s < due_s:
+            s.wake(job, due_s)
+            continue
+        if attempt.proven:
+            attempt.failures = 0
+        elif attempt.failures:
+            s.wake(job, attempt.ready_since_s + RESET_BACKOFF_S)
+        attempt.proven = True
+        job.suspects.pop(attempt.agent_id, None)
+        s.save(job, attempt)
+        s.journal.seal()
+
+
+def on_end(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> None:
+    """Handle the end of an attempt that the scheduler was not stopping."""
+    if not is_fault(status) or is_maintenance(status):
+        attempts.retry(s, job, attempt, attempt.failures)
+        return
+    s.count(job, "failures")
+    if not attempt.proven:
+        job.suspects[attempt.agent_id] = s.now_s
+    delay_s = backoff_s(attempt.failures, FIRST_BACKOFF_S, MAX_BACKOFF_S)
+    if attempt.revision in (job.current.revision, job.stable and job.stable.revision):
+        attempts.retry(s, job, attempt, attempt.failures + 1, delay_s)
+    update = job.update
+    if update is not None and update.active and attempt.revision == job.current.revision:
+        update.failures += 1
+        # A rollback keeps the reason that led to it, until it fails itself.
+        if update.state != "rolling_back" or update.failures >= job.spec.update.failures:
+            update.message = attempt.message
+        s.save(job, update)

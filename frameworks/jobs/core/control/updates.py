@@ -1,0 +1,121 @@
+"""The phases of an update: waiting, canaries, rolling, and its outcome or rollback."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+from frameworks.jobs.core.control import attempts, dependencies, versions
+from frameworks.jobs.core.spec.job import SYSTEM
+from frameworks.jobs.core.state.records import Job, Update
+from frameworks.jobs.core.state.state import State
+from mesos_py.config.types import duration_text
+
+
+def begin(s: State, job: Job, *, is_rollback: bool = False) -> None:
+    """Supersede any update with one to the current version."""
+    running = [each for each in job.attempts.values() if not each.stopping]
+    fresh = not running and (job.update is None or not job.retries)
+    update = Update(job.current.number, "waiting", s.now.wall_s, fresh=fresh)
+    stable = job.stable
+    if is_rollback or (not fresh and stable and stable.revision == job.current.revision):
+        update.state, update.promoted, update.is_rollback = "rolling", True, is_rollback
+    _replace(s, job, update)
+
+
+def _replace(s: State, job: Job, update: Update) -> None:
+    job.update = update
+    job.suspects.clear()
+    s.save(job, update)
+    s.wake(job)
+    attempts.drop_retries(s, job, list(job.retries.values()))
+
+
+def enter(s: State, job: Job, state: str, message: str | None = None) -> None:
+    """Move the update to another state."""
+    update = job.update
+    assert update is not None
+    update.state, update.best = state, -1
+    update.promoted |= state == "rolling"
+    update.end_s = None if update.active else s.now.wall_s
+    if message is not None:
+        update.message = message
+    s.save(job, update)
+    s.wake(job)
+    details = f": {message}" if message else ""
+    s.log(job, f"update to version {update.version}: {state.replace('_', ' ')}{details}")
+
+
+def advance(s: State, job: Job, indices: Collection[int]) -> None:
+    """Move the update on if its instances allow it, or fail it."""
+    update, policy = job.update, job.spec.update
+    assert update is not None
+    if update.state in ("complete", "rolled_back", "halted"):
+        return
+    if update.state == "waiting":
+        if not dependencies.obstacle(s, job):
+            tries_first = policy.canary and job.stable is not None and not update.fresh
+            enter(s, job, "canary" if tries_first else "rolling")
+        return
+    revision, live = job.current.revision, job.attempts.values()
+    done = len(
+        {a.index for a in live if a.revision == revision and a.counts and a.index in indices}
+    )
+    goal = len(indices) if update.promoted else min(policy.canary, len(indices))
+    known = all(each.confirmed for each in live)
+    if done > update.best or not known or done >= goal > 0:
+        update.best, update.progress_s = max(done, update.best), s.now_s
+    if update.active and update.failures >= policy.failures:
+        _fail(s, job, f"{update.failures} of the new tasks failed; the last: {update.message}")
+    elif not known:
+        update.best = -1
+    elif done >= goal and (indices or job.type != SYSTEM):
+        _succeed(s, job, update, indices)
+    elif update.state == "awaiting_promotion":
+        enter(s, job, "canary")
+    elif update.active:
+        _check_deadline(s, job, update, f"{done} of {goal} instances are updated")
+
+
+def _check_deadline(s: State, job: Job, update: Update, progress: str) -> None:
+    deadline_s = job.spec.update.deadline_s
+    if s.now_s < update.progress_s + deadline_s:
+        s.wake(job, update.progress_s + deadline_s)
+        return
+    cause = update.message if update.failures else "the others are not ready"
+    cause = "the others found no room" if job.wants else cause
+    _fail(s, job, f"no progress for {duration_text(deadline_s)}: {progress}; {cause}")
+
+
+def _succeed(s: State, job: Job, update: Update, indices: Collection[int]) -> None:
+    if not update.promoted:
+        state = "awaiting_promotion" if job.spec.update.manual else "rolling"
+        if update.state == "failed":
+            update.failures = 0
+        if update.state != state:
+            enter(s, job, state, "")
+        return
+    version = job.current
+    if indices and not version.stable:
+        version.stable = True
+        s.save(job, version)
+    live = (each for each in job.attempts.values() if not each.lost_s)
+    if any(a.stopping or (a.revision != version.revision and a.index in indices) for a in live):
+        return
+    if update.state == "rolling_back":
+        enter(s, job, "rolled_back")
+    else:
+        enter(s, job, "complete", "")
+
+
+def _fail(s: State, job: Job, reason: str) -> None:
+    update, stable = job.update, job.stable
+    assert update is not None
+    if update.is_rollback:
+        enter(s, job, "halted", f"the rollback failed: {reason}")
+    elif stable is None or stable.revision == job.current.revision or not job.spec.update.rollback:
+        enter(s, job, "failed", reason)
+    else:
+        update.promoted, update.is_rollback, update.failures = True, True, 0
+        enter(s, job, "rolling_back", reason)
+        versions.add(s, job, versions.with_current_count(job, stable), "automatic rollback", None)
+        _replace(s, job, update)

@@ -1,0 +1,51 @@
+"""Add and prune the versions of a job."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Final
+
+from frameworks.jobs.core.spec.job import SERVICE
+from frameworks.jobs.core.state.records import Job, Version
+from frameworks.jobs.core.state.state import State
+
+MAX_VERSIONS: Final = 10
+
+
+def add(s: State, job: Job, version: Version, cause: str, author: str | None) -> None:
+    """Make a new object the job's current version. Revision 0 stands for a new revision."""
+    version.number = job.current.number + 1 if job.versions else 1
+    version.revision = version.revision or version.number
+    version.time_s, version.cause, version.author = s.now.wall_s, cause, author
+    version.stable, version.uploads = False, version.spec.task.uploads
+    job.versions[version.number] = version
+    s.save(job, version)
+    s.log(job, f"version {version.number}: {cause}" + (f" by {author}" if author else ""))
+    prune(s, job)
+    s.wake(job)
+
+
+def with_current_count(job: Job, version: Version) -> Version:
+    """Copy an earlier version for a rollback, which does not undo scaling."""
+    count, volume = job.spec.instances, version.spec.task.volume
+    single = volume is not None and volume.id_for(0) == volume.pattern
+    if job.type != SERVICE or count == version.spec.instances or (single and count > 1):
+        return replace(version)
+    return replace(version, document={**version.document, "instances": count})
+
+
+def previous(job: Job) -> Version | None:
+    """Return the default target of a rollback: the newest other task that has worked."""
+    others = (v for v in reversed(job.versions.values()) if v.revision != job.current.revision)
+    return next((each for each in others if each.stable), None)
+
+
+def prune(s: State, job: Job) -> None:
+    """Delete the oldest versions beyond the limit, except those in use or needed to roll back."""
+    if (excess := len(job.versions) - MAX_VERSIONS) <= 0:
+        return
+    kept = {job.current, job.stable, previous(job)}
+    kept.update(job.versions[run.version] for run in job.active_runs)
+    kept.update(map(job.version_of, job.attempts.values()))
+    for version in [each for each in job.versions.values() if each not in kept][:excess]:
+        s.erase(job, job.versions.pop(version.number))

@@ -1,0 +1,148 @@
+"""Apply the master's events to the jobs of one framework."""
+
+from __future__ import annotations
+
+import math
+from typing import Final
+
+from frameworks.jobs.core.control import attempts, runs, services
+from frameworks.jobs.core.control.rollout import is_movable
+from frameworks.jobs.core.spec.job import BATCH
+from frameworks.jobs.core.state.framework import Framework, Link
+from frameworks.jobs.core.state.records import Attempt, Job
+from frameworks.jobs.core.state.state import MAX_MESSAGE, State
+from mesos_py.base.local_hosts import agent_name
+from mesos_py.cell.refusals import ELSEWHERE_S
+from mesos_py.errors import shortened
+from mesos_py.model import task_states as states
+from mesos_py.scheduler import outcomes
+from mesos_py.v1.cell_pb2 import CommitResult, Rejection
+from mesos_py.v1.scheduler_pb2 import Event
+from mesos_py.v1.types_pb2 import TaskStatus
+
+_ENDINGS: Final = {
+    states.TASK_FINISHED: "finished",
+    states.TASK_FAILED: "failed",
+    states.TASK_ERROR: "failed",
+    states.TASK_KILLED: "killed",
+}
+
+
+def on_status(s: State, framework: Framework, link: Link, status: TaskStatus) -> None:
+    """Apply a status update. Its acknowledgement is sent after the round's writes."""
+    task_id = status.task_id.value
+    if (job := framework.tasks.get(task_id)) is None:
+        _on_unknown_task(s, framework, status)
+    elif status.state not in states.TERMINAL:
+        _on_progress(s, job, job.attempts[task_id], status)
+    elif _lacks_reason(attempt := job.attempts[task_id], status):
+        attempt.reported, attempt.dying = status.state, True
+        s.save(job, attempt)
+        link.session.reconcile_until_answered([(task_id, attempt.agent_id)])
+    else:
+        _on_end(s, job, attempt, status)
+        _resume_limited(s, framework)
+    link.session.acknowledge([status])
+
+
+def _lacks_reason(attempt: Attempt, status: TaskStatus) -> bool:
+    """Return whether a first answer of the master may have overtaken the agent's own update."""
+    return (
+        status.reason == TaskStatus.REASON_RECONCILIATION
+        and status.state in (states.TASK_FAILED, states.TASK_KILLED)
+        and not (status.uuid or attempt.stopping or attempt.reported == status.state)
+    )
+
+
+def _on_unknown_task(s: State, framework: Framework, status: TaskStatus) -> None:
+    task_id, agent_id = status.task_id.value, status.agent_id.value
+    if task_id not in framework.stale:
+        if status.state in states.TERMINAL or status.state == states.TASK_UNKNOWN:
+            framework.orphans.pop(task_id, None)
+        else:
+            framework.orphans[task_id] = agent_id
+    elif status.state in states.TERMINAL:
+        s.set_stale(framework, task_id, None)
+    elif not outcomes.has_ended(status) and status.state != states.TASK_KILLING:
+        attempts.kill(framework, task_id, agent_id)
+
+
+def _on_progress(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> None:
+    before = attempt.ran, attempt.healthy, attempt.dying, attempt.lost_s
+    if outcomes.has_ended(status):
+        attempt.lost_s, attempt.kill_sent = attempt.lost_s or s.now.wall_s, False
+    else:
+        attempt.lost_s = 0.0
+        attempt.ran |= status.state == states.TASK_RUNNING
+        attempt.dying |= status.state == states.TASK_KILLING
+        if status.HasField("healthy"):
+            attempt.healthy = status.healthy
+    if status.reason != TaskStatus.REASON_RECONCILIATION or attempt.ready:
+        attempt.message = "" if attempt.ready else shortened(status.message, MAX_MESSAGE)
+    attempt.ready_since_s = min(attempt.ready_since_s, s.now_s) if attempt.ready else math.inf
+    attempt.was_ready |= attempt.ready
+    if changed := before != (attempt.ran, attempt.healthy, attempt.dying, attempt.lost_s):
+        s.save(job, attempt)
+    if changed or not attempt.confirmed or attempt.reported != status.state:
+        s.wake(job)
+    if before[-1] != attempt.lost_s:
+        s.demand_changed(s.frameworks[attempt.framework_id])
+    attempt.confirmed, attempt.reported = True, status.state
+
+
+def _on_end(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> None:
+    attempts.remove(s, job, attempt)
+    text = shortened(outcomes.describe_status(status), MAX_MESSAGE)
+    attempt.message = f"{text} (on {agent_name(attempt.host)})"
+    exited = status.HasField("exit_status") or status.state == states.TASK_FINISHED
+    code = int(outcomes.code_of(status)) if exited else None
+    attempts.record_end(s, job, attempt, _ENDINGS.get(status.state, "lost"), code)
+    if outcomes.is_handed_back(status):
+        # Give the view time to show that the agent takes no tasks.
+        job.pace.not_before_s = s.now_s + ELSEWHERE_S
+    if not attempt.stopping:
+        (runs if job.type == BATCH else services).on_end(s, job, attempt, status)
+
+
+def _resume_limited(s: State, framework: Framework) -> None:
+    """Let one job try for the quota that an ended task has freed."""
+    paused = (j for j in framework.watchers if j.pace.limit and j.pace.not_before_s > s.now_s)
+    if (job := min(paused, key=lambda job: job.pace.not_before_s, default=None)) is not None:
+        job.pace.not_before_s = s.now_s
+        s.wake(job)
+
+
+def on_result(s: State, framework: Framework, link: Link, result: CommitResult) -> None:
+    """Apply the result of a commit."""
+    if (commit := link.commits.settle(result)) is None or (job := s.jobs.get(commit.job)) is None:
+        return
+    waiting = sum(bool(each.wants) for each in framework.watchers) if result.rejections else 0
+    job.pace.on_result(result, link.session.cell(), waiting, s.now_s)
+    s.wake(job)
+    for rejection in result.rejections:
+        if (attempt := job.attempts.get(rejection.task_id)) is None:
+            continue
+        if rejection.reason == Rejection.INVALID:
+            _on_end(s, job, attempt, TaskStatus(state=states.TASK_ERROR, message=rejection.message))
+        else:
+            attempts.remove(s, job, attempt)
+            attempts.retry(s, job, attempt, attempt.failures)
+        s.journal.seal()
+
+
+def on_inverse_offers(s: State, framework: Framework, link: Link, event: Event) -> None:
+    """Start moving services off agents with scheduled maintenance, and say whether all can."""
+    offers = [
+        each for each in event.inverse_offers.inverse_offers if not each.HasField("revocation")
+    ]
+    can_leave = {offer.agent_id.value: True for offer in offers}
+    for task_id, job in framework.tasks.items() if offers else ():
+        if (agent_id := job.attempts[task_id].agent_id) not in can_leave:
+            continue
+        if is_movable(job):
+            job.vacating = True
+            s.wake(job)
+        elif job.type == BATCH or job.spec.task.volume:
+            can_leave[agent_id] = False
+    for offer in offers:
+        link.session.answer_inverse([offer.id.value], can_leave[offer.agent_id.value], None)

@@ -1,0 +1,1 @@
+"""Find agents for waiting instances, claim them, and declare the remaining demand."""

@@ -1,0 +1,135 @@
+"""Declare a framework's needs, and share what it gets among its own jobs."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator
+from dataclasses import replace
+from itertools import islice
+from typing import Final
+
+from frameworks.jobs.core.placement.placer import Placer
+from frameworks.jobs.core.spec.job import BATCH, SYSTEM
+from frameworks.jobs.core.state.framework import Framework
+from frameworks.jobs.core.state.records import Job, Slot, Want
+from frameworks.jobs.core.state.room import Room
+from frameworks.jobs.core.state.state import State
+from mesos_py.cell.demand import Running, total_needs
+from mesos_py.resources import Resources
+from mesos_py.resources.usable import usable
+from mesos_py.resources.vector import EMPTY
+from mesos_py.scheduler.needs import MAX_BYTES, MAX_NEEDS, Need
+
+# Each change of needs costs the master an allocation, so changes are coalesced.
+RESTATE_S: Final = 0.25
+# Needs that name agents, and holds, are reviewed at least this often.
+REVIEW_S: Final = 5.0
+# How long a job waits before the framework's batch jobs make way for it.
+PATIENCE_S: Final = 5.0
+# A pause per examined task or agent, which bounds the share of time spent on reviews.
+PAUSE_PER_ITEM_S: Final = 2e-5
+_MAX_KINDS: Final = 20
+_MAX_SYSTEM_NEEDS: Final = 50
+
+
+def precedence(job: Job) -> tuple[bool, int, float]:
+    """Sort services before batch jobs, and then the jobs with the fewest tasks first."""
+    return job.type == BATCH, len(job.attempts), job.starved_s
+
+
+def declare(s: State, framework: Framework) -> None:
+    """Send the needs of the running and waiting instances, if they have changed."""
+    link, room = framework.link, framework.room
+    if link is None or not link.session.subscribed:
+        return
+    wants = [
+        (job, want)
+        for job in sorted(framework.watchers, key=precedence)
+        for want in job.wants
+        if want.version.account == framework.account
+    ]
+    needs: list[Need] = []
+    reported: list[Need] = []
+    items = len(framework.tasks)
+    if room is not None:
+        items += len(wants) * len(room.view.agents)
+        for job, want in wants:
+            # Nothing is revoked for a system job.
+            (reported if job.type == SYSTEM else needs).extend(_needs(s, job, want, room))
+        _review_hold(s, framework, wants, room)
+    limits = MAX_NEEDS - _MAX_SYSTEM_NEEDS, MAX_BYTES // 2
+    link.session.request(total_needs(_running(framework), needs, *limits))
+    link.session.wait_for(reported[:_MAX_SYSTEM_NEEDS])
+    framework.declare_s = s.now_s + max(RESTATE_S, items * PAUSE_PER_ITEM_S)
+    if wants:
+        s.remind("declare", framework.id, max(framework.declare_s, s.now_s + REVIEW_S))
+
+
+def _running(framework: Framework) -> Counter[Running]:
+    running: Counter[Running] = Counter()
+    for task_id, job in framework.tasks.items():
+        if not (attempt := job.attempts[task_id]).lost_s:
+            task = job.version_of(attempt).spec.task
+            tied = task.rules or task.volume or job.type == SYSTEM
+            running[Running(task.size, agent_id=attempt.agent_id if tied else "")] += 1
+    return running
+
+
+def _needs(s: State, job: Job, want: Want, room: Room) -> Iterator[Need]:
+    spec, task = want.version.spec, want.version.spec.task
+    kinds = Counter(slot if task.volume else slot._replace(instance=0) for slot in want.slots)
+    if want.more and not task.volume:
+        kinds[Slot(0)] += len(want.more)
+    placer = Placer(s, job, want.version, room)
+    for slot, count in islice(kinds.items(), _MAX_KINDS):
+        need = Need(job.name, task.size, count, max_task_s=spec.timeout_s)
+        if slot == Slot(0) and not (task.rules or task.ports or task.volume):
+            yield need
+            continue
+        if task.rules.max_per or task.fixed_ports:
+            # A need cannot state these limits, so room for a second instance might be useless.
+            need = replace(need, count=1)
+        agents = {
+            a.id: a.hostname for a in placer.agents_for(slot) if not placer.unsuitable(a, slot)
+        }
+        if len(agents) == 1:
+            yield replace(need, agent_id=next(iter(agents)))
+        elif agents:
+            hosts = set(agents.values()) if 2 * len(agents) < len(room.view.agents) else set()
+            others = (each for each in room.view if each.id not in agents)
+            avoid = [each.id for each in others if not hosts or each.hostname in hosts]
+            yield replace(need, hosts=hosts, avoid=avoid)
+
+
+def _review_hold(s: State, framework: Framework, wants: list[tuple[Job, Want]], room: Room) -> None:
+    """Keep an agent for a job whose place the framework's smaller batch tasks keep taking."""
+    hold = None
+    arrays = {job for job, _ in wants if job.type == BATCH}
+    for job, want in wants:
+        if arrays <= {job} or not want.slots or s.now_s < job.starved_s + PATIENCE_S:
+            continue
+        if agent_id := _agent_to_hold(s, framework, job, want, room):
+            hold = job, agent_id
+            break
+    if hold != framework.hold:
+        framework.hold = hold
+        s.remind("wake", framework.id, s.now_s)
+
+
+def _agent_to_hold(s: State, framework: Framework, job: Job, want: Want, room: Room) -> str:
+    size, slot = want.version.spec.task.size, want.slots[0]
+    ending: dict[str, Resources] = {}
+    for task_id, other in framework.tasks.items():
+        if other.type == BATCH and other is not job:
+            attempt = other.attempts[task_id]
+            if not (held := other.version_of(attempt).spec.task.size).contains(size):
+                ending[attempt.agent_id] = ending.get(attempt.agent_id, EMPTY) + held
+    placer = Placer(s, job, want.version, room)
+    found = [
+        agent.id
+        for agent in placer.agents_for(slot)
+        if agent.id in ending
+        and (usable(room.free(agent)) + ending[agent.id]).contains(size)
+        and not placer.unsuitable(agent, slot)
+    ]
+    return max(found, key=lambda agent_id: (job, agent_id) == framework.hold, default="")

@@ -1,0 +1,204 @@
+"""Choose agents greedily, and say why none will do."""
+
+from __future__ import annotations
+
+import heapq
+import math
+import zlib
+from collections import Counter
+from collections.abc import Collection, Iterable
+from itertools import chain, islice
+from typing import Final, NamedTuple
+
+from frameworks.jobs.core.spec.job import BATCH
+from frameworks.jobs.core.state.records import Attempt, Job, Slot, Version
+from frameworks.jobs.core.state.room import Room, down_s
+from frameworks.jobs.core.state.state import State
+from mesos_py.base.local_hosts import agent_name
+from mesos_py.builders.volumes import volume_at, volumes_in
+from mesos_py.cell.view import CellAgent
+from mesos_py.resources import Resources, ranges
+from mesos_py.resources.usable import take_any, usable
+
+# How long a service prefers other agents after an instance failed there before it was stable.
+SUSPECT_S: Final = 600.0
+_MAX_REASONS: Final = 4
+
+
+class Claim(NamedTuple):
+    """What an instance takes from an agent, and the same with the task's path for its volume."""
+
+    taken: Resources
+    resources: Resources
+    ports: list[int]
+
+
+class Placer:
+    """The placement of one version's instances, as if the attempts in `ended` did not exist."""
+
+    def __init__(
+        self, s: State, job: Job, version: Version, room: Room, ended: Collection[Attempt] = ()
+    ) -> None:
+        self._s, self._job, self._room = s, job, room
+        self._task, self._spread = version.spec.task, version.spec.spread
+        self._fixed = ranges.normalised((port, port) for port in self._task.fixed_ports)
+        self._dynamic = sum(not port.host for port in self._task.ports)
+        hold = s.framework_for(version).hold
+        self._hold = hold if hold and hold[0] is not job and job.type == BATCH else None
+        # Instances by attribute and value: all of them, and those that are not being replaced.
+        self._present: Counter[tuple[str, str | None]] = Counter()
+        self._staying: Counter[tuple[str, str | None]] = Counter()
+        self._heap: list[tuple[tuple[float, ...], str]] | None = None
+        others = (each for each in job.attempts.values() if each not in ended)
+        kinds = Counter(
+            (a.agent_id, a.revision == version.revision and not a.stopping) for a in others
+        )
+        for (agent_id, stays), count in kinds.items():
+            if (agent := room.view.agents.get(agent_id)) is not None:
+                self._count(agent, count, stays)
+
+    def choose(self, slot: Slot) -> CellAgent | None:
+        """Return the best agent that can take an instance now."""
+        if slot.agent_id or self._task.volume:
+            return next((a for a in self.agents_for(slot) if not self._obstacle(a, slot)), None)
+        if self._heap is None:
+            self._heap = [(self._rank(a), a.id) for a in self._room.fitting(self._task.size)]
+            heapq.heapify(self._heap)
+        heap, passed, found = self._heap, [], None
+        while heap and found is None:
+            rank, agent_id = heap[0]
+            agent = self._room.view.agents[agent_id]
+            if (current := self._rank(agent)) > rank:
+                heapq.heapreplace(heap, (current, agent_id))
+            elif self._obstacle(agent, Slot(slot.instance)):
+                heapq.heappop(heap)
+            elif _excluded(agent, slot):
+                passed.append(heapq.heappop(heap))
+            else:
+                found = agent
+        for each in passed:
+            heapq.heappush(heap, each)
+        return found
+
+    def take(self, agent: CellAgent, slot: Slot, seed: str) -> Claim:
+        """Deduct an instance from the chosen agent. `seed` selects its ports."""
+        task, free = self._task, self._room.free(agent)
+        ports = self._pick_ports(usable(free), seed) if task.ports else []
+        wanted = (
+            task.size + Resources.of(ports=[(p, p) for p in set(ports)]) if ports else task.size
+        )
+        taken = resources = take_any(free, wanted)
+        assert taken is not None
+        assert resources is not None
+        if task.volume is not None:
+            volume = volumes_in(free)[task.volume.id_for(slot.instance)]
+            taken += volume
+            resources += volume_at(volume, task.volume.path) if task.volume.path else volume
+        self._room.take(agent, taken)
+        self._count(agent, 1, True)
+        return Claim(taken, resources, ports)
+
+    def agents_for(self, slot: Slot) -> Iterable[CellAgent]:
+        """Return the agent that an instance is pinned to, if it is known, or else all agents."""
+        agents = self._room.view.agents
+        if slot.agent_id:
+            return [agents[slot.agent_id]] if slot.agent_id in agents else []
+        if self._task.volume is not None:
+            found = self._room.volumes.get(self._task.volume.id_for(slot.instance), [])
+            return found if len(found) == 1 else []
+        return agents.values()
+
+    def unsuitable(self, agent: CellAgent, slot: Slot) -> str:
+        """Return why more free CPUs or memory would not make an agent usable, if that is so."""
+        if agent.inactive:
+            return agent.inactive
+        if not agent.roles:
+            return f"not available to role {self._room.role!r}"
+        if rules := self._task.rules:
+            attributes = self._room.attributes(agent)
+            if reason := rules.mismatch(attributes):
+                return reason
+            for key, limit in rules.max_per.items():
+                if self._present[key, attributes[key]] >= limit:
+                    return f"max_per.{key} = {limit} is reached"
+        return _excluded(agent, slot) or self._lacks_port_or_volume(agent, slot)
+
+    def explain(self, slot: Slot) -> str:
+        """Return what keeps an instance from every agent, or an empty string if one would do."""
+        hosts: dict[str, list[str]] = {}
+        for agent in self.agents_for(slot):
+            refusal = self._job.pace.refusal(agent, -math.inf)
+            if not (reason := self._obstacle(agent, slot) or refusal):
+                return ""
+            hosts.setdefault(reason, []).append(agent_name(agent.hostname))
+        if not hosts and (volume := self._task.volume) is not None:
+            volume_id = volume.id_for(slot.instance)
+            who = "more than one" if volume_id in self._room.volumes else "no reachable"
+            return f"{who} agent has volume {volume_id!r} for role {self._room.role!r}"
+        common = sorted(hosts.items(), key=lambda pair: -len(pair[1]))[:_MAX_REASONS]
+        parts = (f"{f'{len(on)} agents' if len(on) > 1 else on[0]}: {why}" for why, on in common)
+        return "; ".join(parts) or "the cluster has no agents"
+
+    def _obstacle(self, agent: CellAgent, slot: Slot) -> str:
+        if reason := self.unsuitable(agent, slot):
+            return reason
+        size, free = self._task.size, usable(self._room.free(agent))
+        if not free.contains(size):
+            too_small = usable(self._room.total(agent)).shortfalls(size)
+            name, wanted, _ = (too_small or free.shortfalls(size))[0]
+            amount = f"{wanted} MB of {name}" if name in ("mem", "disk") else f"{wanted} {name}"
+            return f"less than {amount} {'in total' if too_small else 'free'}"
+        if self._hold is not None and self._hold[1] == agent.id:
+            return f"kept for job {self._hold[0].name!r}, which has waited longer"
+        return self._job.pace.refusal(agent, self._s.now_s)
+
+    def _lacks_port_or_volume(self, agent: CellAgent, slot: Slot) -> str:
+        task, room = self._task, self._room
+        if task.ports:
+            free = usable(room.free(agent)).ranges.get("ports", ())
+            if missing := ranges.difference(self._fixed, free):
+                total = usable(room.total(agent)).ranges.get("ports", ())
+                if foreign := ranges.difference(missing, total):
+                    return f"port {foreign[0][0]} is not among the ports {ranges.text(total)}"
+                return f"port {missing[0][0]} is in use"
+            if ranges.count(free) < ranges.count(self._fixed) + self._dynamic:
+                return "too few free ports"
+        if task.volume is not None:
+            volume_id = task.volume.id_for(slot.instance)
+            if volume_id not in volumes_in(room.free(agent)):
+                exists = volume_id in volumes_in(room.total(agent))
+                return f"volume {volume_id!r} {'is in use' if exists else 'does not exist'}"
+        return ""
+
+    def _rank(self, agent: CellAgent) -> tuple[float, ...]:
+        attributes, free = self._room.attributes(agent), self._room.free(agent)
+        suspect = self._s.now_s < self._job.suspects.get(agent.id, -math.inf) + SUSPECT_S
+        counts = [self._staying[key, attributes.get(key)] for key in self._spread]
+        cpus = free.plain.scalars.get("cpus", 0)
+        return -down_s(agent), suspect, *counts, not free.has_reserved, -cpus if counts else cpus
+
+    def _count(self, agent: CellAgent, count: int, stays: bool) -> None:
+        attributes = self._room.attributes(agent)
+        for key in self._task.rules.max_per:
+            self._present[key, attributes.get(key)] += count
+        for key in self._spread if stays else ():
+            self._staying[key, attributes.get(key)] += count
+
+    def _pick_ports(self, free: Resources, seed: str) -> list[int]:
+        """Start at a pseudo-random port, so that a stale route rarely leads to another service."""
+        spans = ranges.difference(free.ranges["ports"], self._fixed)
+        skipped = zlib.crc32(seed.encode()) % max(1, ranges.count(spans))
+        numbers = islice(chain(*(range(a, b + 1) for a, b in spans * 2)), skipped, None)
+        return [port.host or next(numbers) for port in self._task.ports]
+
+
+def _excluded(agent: CellAgent, slot: Slot) -> str:
+    if agent.id in slot.avoid:
+        return "earlier attempts failed there"
+    return "maintenance is scheduled" if down_s(agent) <= slot.up_until_s else ""
+
+
+def has_room(s: State, job: Job, version: Version, slot: Slot, leaving: Attempt) -> bool:
+    """Return whether an instance could move to another agent now."""
+    room = s.watch(version, job, always=True)
+    return room is not None and Placer(s, job, version, room, [leaving]).choose(slot) is not None

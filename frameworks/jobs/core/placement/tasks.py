@@ -1,0 +1,91 @@
+"""Build the `TaskInfo` of an attempt."""
+
+from __future__ import annotations
+
+from base64 import b64decode
+from datetime import UTC, datetime
+from typing import Final
+
+from frameworks.jobs.core.spec.task import TaskSpec
+from frameworks.jobs.core.state.records import Attempt, Run, Version
+from mesos_py.builders.tasks import command_task
+from mesos_py.model.task_output import PIPED_LABEL, needs_pipes
+from mesos_py.resources import Resources
+from mesos_py.v1.types_pb2 import TaskInfo
+
+JOB_LABEL: Final = "mesos_py.job"
+
+
+def template_of(version: Version) -> TaskInfo:
+    """Build what all tasks of a version share, except plain variables. Raises InvalidValue."""
+    spec, task = version.spec, version.spec.task
+    info = command_task(
+        spec.name,
+        "template",
+        None,
+        task.command or "unused",
+        resources=task.size,
+        user=task.user,
+        kill_grace_s=spec.kill_grace_s,
+        labels={**spec.labels, JOB_LABEL: spec.name},
+        uris=task.uris,
+        container=task.container,
+        health=task.health.check if task.health else None,
+        secret_env=version.secret_env,
+        secret_files={path: b64decode(data) for path, data in version.secret_files.items()},
+        max_completion_s=spec.timeout_s,
+    )
+    if task.command is None:
+        info.command.ClearField("value")
+        info.command.shell = False
+    elif needs_pipes(task.command):
+        info.labels.labels.add(key=PIPED_LABEL, value="true")
+    return info
+
+
+def fill_in(
+    info: TaskInfo, version: Version, run: Run | None, attempt: Attempt, resources: Resources
+) -> None:
+    """Turn a copy of the template into the task of an attempt."""
+    info.task_id.value, info.agent_id.value = attempt.task_id, attempt.agent_id
+    del info.resources[:]
+    info.resources.extend(resources.to_proto())
+    for name, value in _variables(version, run, attempt).items():
+        if name not in version.secret_env:
+            info.command.environment.variables.add(name=name, value=value)
+    _add_ports(info, version.spec.task, attempt.ports)
+
+
+def _variables(version: Version, run: Run | None, attempt: Attempt) -> dict[str, str]:
+    task, numbers = version.spec.task, list(map(str, attempt.ports))
+    env = {
+        "MESOS_PY_JOB": version.spec.name,
+        "MESOS_PY_INSTANCE": str(attempt.index),
+        "HOST": attempt.host,
+    }
+    if numbers:
+        env |= {"PORT": numbers[0], "PORTS": ",".join(numbers)}
+    for position, (port, number) in enumerate(zip(task.ports, numbers, strict=True)):
+        env[f"PORT{position}"] = env[port.variable] = number
+    env.update(task.env)
+    if run is not None:
+        env |= run.env
+        env["MESOS_PY_INSTANCES"], env["MESOS_PY_RUN"] = str(run.instances), str(run.number)
+        env["MESOS_PY_ATTEMPT"] = str(attempt.failures)
+        if run.scheduled_s is not None:
+            time = datetime.fromtimestamp(run.scheduled_s, UTC)
+            env["MESOS_PY_SCHEDULED_TIME"] = f"{time:%Y-%m-%dT%H:%M:%SZ}"
+    return env
+
+
+def _add_ports(info: TaskInfo, task: TaskSpec, numbers: list[int]) -> None:
+    for position, (port, number) in enumerate(zip(task.ports, numbers, strict=True)):
+        inside = port.container or number
+        if task.bridged:
+            container = info.container
+            owner = container.docker if container.HasField("docker") else container.network_infos[0]
+            owner.port_mappings.add(host_port=number, container_port=inside, protocol=port.protocol)
+        # The agent probes from inside the task's network.
+        if task.health is not None and task.health.port == position:
+            check = info.health_check
+            (check.http if check.HasField("http") else check.tcp).port = inside

@@ -1,0 +1,292 @@
+"""The job scheduler: its rounds, and the subscriptions of its frameworks.
+
+The caller must make all writes of a round durable before it sends the round's calls or any reply,
+and before it passes in more input. A restart then knows every task that may exist.
+"""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass, field
+from typing import Final
+
+from frameworks.jobs.core import events
+from frameworks.jobs.core.control import attempts, jobs
+from frameworks.jobs.core.placement import claims, demand
+from frameworks.jobs.core.placement.placer import has_room
+from frameworks.jobs.core.state.framework import Framework, Link
+from frameworks.jobs.core.state.records import Job
+from frameworks.jobs.core.state.room import Room
+from frameworks.jobs.core.state.state import State
+from frameworks.jobs.core.state.store import Write
+from mesos_py.base.clock import Clock
+from mesos_py.scheduler.outcomes import is_framework_removed
+from mesos_py.security.caller import Policy
+from mesos_py.v1.cell_pb2 import Watch
+from mesos_py.v1.scheduler_pb2 import Call, Calls, Event
+
+# Requests are answered between rounds, so rounds must be short.
+JOBS_PER_ROUND: Final = 50
+RECONNECT_S: Final = 5.0
+SWEEP_S: Final = 10.0
+# Every so many sweeps, all tasks are reconciled to find orphans and returned tasks.
+_FULL_SWEEPS: Final = 6
+_RECONCILE_POLL_S: Final = 0.25
+_MAX_WAKE_PAUSE_S: Final = 2.0
+_AFTER_ERROR_S: Final = 10.0
+
+
+@dataclass(slots=True)
+class Effects:
+    """The output of a round, to be applied in the order of its fields.
+
+    Attributes:
+        writes: Changes to the registry, each of which is atomic.
+        opens: New scheduler streams, and the principal of each.
+    """
+
+    writes: list[Write] = field(default_factory=list)
+    opens: list[tuple[int, str | None]] = field(default_factory=list)
+    calls: list[tuple[int, Calls]] = field(default_factory=list)
+    closes: list[int] = field(default_factory=list)
+
+
+def _reraise(name: str, error: Exception) -> None:
+    raise error
+
+
+class JobScheduler:
+    """All jobs of a cluster.
+
+    Attributes:
+        on_error: Receives a job's name and an unexpected exception from its round. If it returns,
+            the other jobs continue.
+    """
+
+    def __init__(
+        self,
+        records: Mapping[str, bytes],
+        *,
+        policy: Policy,
+        clock: Clock,
+        new_id: Callable[[], str],
+        durable: bool = True,
+        default_user: str = "root",
+    ) -> None:
+        """Continue from the stored records. Raises InvalidValue if they cannot be read."""
+        self.state = State(records, policy, new_id, clock.now())
+        self.clock, self.durable, self.default_user = clock, durable, default_user
+        self.on_error: Callable[[str, Exception], None] = _reraise
+        self._streams: dict[int, tuple[Framework, Link]] = {}
+        self._numbers = itertools.count(1)
+        self._effects = Effects()
+        self._received = False
+        self._timer_handlers: dict[str, Callable[[Framework, Link], None]] = {
+            "declare": lambda framework, _: demand.declare(self.state, framework),
+            "reconcile": lambda _, link: link.session.repeat_reconciliation(),
+            "sweep": self._sweep,
+            "wake": self._wake_watchers,
+            "watch": self._update_watch,
+        }
+
+    @property
+    def changes(self) -> int:
+        """A number that grows whenever stored state changes."""
+        return self.state.journal.changes
+
+    def next_s(self) -> float | None:
+        """Return the monotonic time at which `step` has work to do."""
+        s = self.state
+        return s.now_s if s.dirty or s.journal or self._received else s.timers.next_s()
+
+    def receive(self, stream: int, batch: Iterable[Event]) -> None:
+        """Apply events from the master."""
+        if stream not in self._streams:
+            return
+        s, (framework, link) = self.state, self._streams[stream]
+        s.now, self._received = self.clock.now(), True
+        link.session.receive(batch)
+        items = [each for each in link.session.take_items() if isinstance(each, Event)]
+        for event in items:
+            self._on_event(framework, link, event)
+            s.journal.seal()
+        if (error := link.session.fatal) is not None:
+            self._effects.closes.append(stream)
+            self.closed(stream, error.message)
+            if is_framework_removed(error):
+                self._on_teardown(framework)
+        elif any(each.type in (Event.CELL, Event.COMMIT_RESULT) for each in items):
+            self._refresh_room(framework, link)
+
+    def closed(self, stream: int, reason: str) -> None:
+        """Handle the end of a stream. The framework subscribes again."""
+        if stream not in self._streams:
+            return
+        s, (framework, link) = self.state, self._streams.pop(stream)
+        s.now = self.clock.now()
+        framework.link, framework.problem = None, reason
+        for task_id, job in framework.tasks.items():
+            job.attempts[task_id].confirmed = job.attempts[task_id].kill_sent = False
+        pause_s = 1.0 if link.session.subscribed else RECONNECT_S
+        s.remind("connect", framework.id, link.opened_s + pause_s)
+
+    def step(self) -> Effects:
+        """Run one round."""
+        s = self.state
+        s.now, self._received = self.clock.now(), False
+        self._run_timers(skip="declare")
+        for job in sorted(itertools.islice(s.dirty, JOBS_PER_ROUND), key=demand.precedence):
+            del s.dirty[job]
+            self._run_job(job)
+        self._run_timers()
+        for framework, link in self._streams.values():
+            self._flush(link)
+            if link.session.reconciling:
+                s.remind("reconcile", framework.id, s.now_s + _RECONCILE_POLL_S)
+            for job in list(itertools.islice(framework.queued, link.commits.vacancies)):
+                s.wake(job)
+        s.round += 1
+        effects, self._effects = self._effects, Effects()
+        effects.writes = s.journal.take()
+        return effects
+
+    def _run_timers(self, skip: str = "") -> None:
+        s = self.state
+        for kind, name in list(s.timers.due(s.now_s)):
+            if kind == skip:
+                s.remind(kind, name, s.now_s)
+            elif kind == "job":
+                s.wake(s.jobs[name])
+            elif (framework := s.frameworks.get(name)) is None:
+                continue
+            elif kind == "connect":
+                self._connect(framework)
+            elif framework.link is not None and framework.link.session.subscribed:
+                self._timer_handlers[kind](framework, framework.link)
+
+    def _run_job(self, job: Job) -> None:
+        s = self.state
+        for framework in s.frameworks.values():
+            framework.queued.pop(job, None)
+            if framework.watchers.pop(job, None) is not None and job.wants:
+                s.demand_changed(framework)
+        try:
+            jobs.reconcile(s, job, has_room)
+            claims.place(s, job)
+        except Exception as error:
+            self.on_error(job.name, error)
+            job.wants = []
+            s.dirty.pop(job, None)
+            s.wake(job, s.now_s + _AFTER_ERROR_S)
+        s.journal.seal()
+        # A job that waits itself has no news, and a rollback can close a cycle of such jobs.
+        if job.update is None or job.update.state != "waiting":
+            s.dirty.update(s.dependents.pop(job.name, {}))
+
+    def _flush(self, link: Link) -> None:
+        while (calls := link.session.take_calls()) is not None:
+            self._effects.calls.append((link.stream, calls))
+
+    def _connect(self, framework: Framework) -> None:
+        s = self.state
+        if framework.problem and self._is_unused(framework):
+            s.remove_framework(framework)
+            return
+        link = framework.connect(next(self._numbers), s.new_id() + s.new_id(), self.clock)
+        self._streams[link.stream] = framework, link
+        self._effects.opens.append((link.stream, framework.account.owner))
+        self._effects.calls.append((link.stream, link.session.opening()))
+
+    def _on_event(self, framework: Framework, link: Link, event: Event) -> None:
+        s = self.state
+        if event.type == Event.UPDATE:
+            events.on_status(s, framework, link, event.update.status)
+        elif event.type == Event.COMMIT_RESULT:
+            events.on_result(s, framework, link, event.commit_result)
+        elif event.type == Event.INVERSE_OFFERS:
+            events.on_inverse_offers(s, framework, link, event)
+        elif event.type == Event.OFFERS:
+            link.session.decline([offer.id.value for offer in event.offers.offers], None)
+        elif event.type == Event.SUBSCRIBED:
+            framework.problem = ""
+            known = [(task, job.attempts[task].agent_id) for task, job in framework.tasks.items()]
+            link.session.reconcile_until_answered([*known, *framework.stale.items()])
+            s.timers.set(("sweep", framework.id), s.now_s + SWEEP_S)
+            s.demand_changed(framework)
+            self._update_watch(framework, link)
+        elif event.type == Event.REFUSED and event.refused.call == Call.WATCH_CELL:
+            # The next sweep asks again.
+            framework.problem, link.room = event.refused.message, None
+            link.session.watch_cell(None)
+
+    def _update_watch(self, framework: Framework, link: Link) -> None:
+        wanted = framework.watchers or self.state.now_s < framework.watch_until_s
+        link.session.watch_cell(Watch() if wanted else None)
+        if not wanted:
+            link.room, framework.problem = None, ""
+
+    def _refresh_room(self, framework: Framework, link: Link) -> None:
+        s, view, previous = self.state, link.session.cell(), link.room
+        if view is None:
+            link.room = None
+            return
+        framework.problem = ""
+        link.room = Room(view, framework.account.role, link.commits, previous)
+        if previous is None:
+            s.dirty.update(dict.fromkeys(framework.watchers))
+        elif framework.watchers:
+            s.remind("wake", framework.id, max(s.now_s, framework.wake_s))
+
+    def _wake_watchers(self, framework: Framework, link: Link) -> None:
+        s, room, items = self.state, link.room, 0
+        if room is None:
+            return
+        for job, always in framework.watchers.items():
+            fits = any(room.fitting(want.version.spec.task.size) for want in job.wants)
+            if (always or fits) and job not in framework.queued:
+                items += len(room.view.agents) + len(job.attempts)
+                s.wake(job)
+        framework.wake_s = s.now_s + min(_MAX_WAKE_PAUSE_S, items * demand.PAUSE_PER_ITEM_S)
+
+    def _sweep(self, framework: Framework, link: Link) -> None:
+        """Ask about tasks whose end may never be reported, and remove an unused framework."""
+        s = self.state
+        # Orphans must have had time to appear, because a teardown would kill them.
+        if link.sweeps > _FULL_SWEEPS and self._is_unused(framework):
+            link.session.close(teardown=True)
+            self._flush(link)
+            self._effects.closes.append(link.stream)
+            del self._streams[link.stream]
+            s.remove_framework(framework)
+            return
+        claimed = {task_id for commit in link.commits for task_id in commit.task_ids}
+        live = (job.attempts[task] for task, job in framework.tasks.items() if task not in claimed)
+        doubtful = [(a.task_id, a.agent_id) for a in live if a.lost_s or not a.ran]
+        if link.sweeps % _FULL_SWEEPS == 0:
+            link.session.reconcile([])
+            doubtful += [*framework.stale.items(), *framework.orphans.items()]
+        if doubtful:
+            link.session.reconcile(doubtful)
+        link.sweeps += 1
+        self._update_watch(framework, link)
+        s.remind("sweep", framework.id, s.now_s + SWEEP_S)
+
+    def _is_unused(self, framework: Framework) -> bool:
+        busy = framework.tasks or framework.stale or framework.orphans or framework.watchers
+        if busy or self.state.now_s < framework.watch_until_s:
+            return False
+        return all(job.current.account != framework.account for job in self.state.jobs.values())
+
+    def _on_teardown(self, framework: Framework) -> None:
+        s, running = self.state, set(framework.tasks.values())
+        for job in s.jobs.values():
+            if not job.stopped and (job in running or job.current.account == framework.account):
+                jobs.stop(s, job, f"stopped because framework {framework.id} was torn down")
+                s.journal.seal()
+        for task_id, job in list(framework.tasks.items()):
+            attempts.record_end(s, job, job.attempts[task_id], "killed", None)
+            attempts.remove(s, job, job.attempts[task_id])
+            s.journal.seal()
+        s.dirty.update(dict.fromkeys(framework.watchers))
+        s.remove_framework(framework)

@@ -1,0 +1,207 @@
+"""A whole job definition: its task, its count and its policies."""
+
+from __future__ import annotations
+
+import math
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Any, Final
+
+from frameworks.common import fields
+from frameworks.jobs.core.spec.rules import MAX_RULES
+from frameworks.jobs.core.spec.schedule import Schedule, parse_schedule
+from frameworks.jobs.core.spec.task import INDEX, TaskSpec, parse_task
+from mesos_py.base.ids import check_role
+from mesos_py.errors import InvalidValue
+from mesos_py.scheduler.needs import MIN_TIME_LIMIT_S
+
+SERVICE: Final = "service"
+SYSTEM: Final = "system"
+BATCH: Final = "batch"
+MAX_NAME: Final = 100
+MAX_SERVICE_INSTANCES: Final = 10_000
+MAX_BATCH_INSTANCES: Final = 100_000
+MAX_PARENTS: Final = 32
+
+_NAME_PART: Final = re.compile(r"[A-Za-z0-9_][A-Za-z0-9._-]*")
+_SERVICE_FIELDS: Final = ("ports", "health", "drain", "update")
+_BATCH_FIELDS: Final = ("parallel", "retries", "timeout", "schedule", "paused", "delete_after")
+_COUNTED_FIELDS: Final = ("instances", "max_per", "spread", "replace_after")
+_FIELDS: Final = (
+    *("name", "type", "command", *fields.AMOUNTS, "resources", "role", "user", "env", "labels"),
+    *("uris", "image", "docker", "network", "mounts", "volume", "secret_env", "secret_files"),
+    *("kill_grace", "after", "require", "avoid"),
+    *(*_COUNTED_FIELDS, *_SERVICE_FIELDS, *_BATCH_FIELDS),
+)
+_INAPPLICABLE: Final = {
+    SERVICE: _BATCH_FIELDS,
+    SYSTEM: (*_BATCH_FIELDS, *_COUNTED_FIELDS),
+    BATCH: _SERVICE_FIELDS,
+}
+_UPDATE_FIELDS: Final = (
+    *("surge", "unavailable", "canary", "promote", "stable_for", "failures", "deadline"),
+    "rollback",
+)
+
+
+@dataclass(frozen=True, slots=True)
+class UpdatePolicy:
+    """The `update` table."""
+
+    surge: int
+    unavailable: int
+    canary: int
+    manual: bool
+    stable_s: float
+    failures: int
+    deadline_s: float
+    rollback: bool
+
+
+@dataclass(frozen=True, slots=True)
+class JobSpec:
+    """A valid job. `replace_after_s` is infinite for "never"."""
+
+    name: str
+    type: str
+    task: TaskSpec
+    role: str | None
+    instances: int
+    labels: Mapping[str, str]
+    kill_grace_s: float
+    after: tuple[str, ...]
+    replace_after_s: float
+    spread: tuple[str, ...]
+    drain_s: float
+    update: UpdatePolicy
+    parallel: int
+    retries: int
+    timeout_s: float | None
+    schedule: Schedule | None
+    paused: bool
+    delete_after_s: float | None
+
+
+def parse_job(document: object) -> JobSpec:
+    """Validate a decoded job file. Raises InvalidValue naming the field."""
+    job = fields.table("job", document, _FIELDS, prefix="")
+    name = check_name("name", job.get("name"))
+    kind = fields.choice("type", job.get("type"), SERVICE, SYSTEM, BATCH)
+    fields.refuse(job, _INAPPLICABLE[kind], f"does not apply to a {kind} job")
+    task = parse_task(job)
+    low, high = (1, MAX_BATCH_INSTANCES) if kind == BATCH else (0, MAX_SERVICE_INSTANCES)
+    spec = JobSpec(
+        name=name,
+        type=kind,
+        task=task,
+        role=parse_role("role", job["role"]) if "role" in job else None,
+        instances=fields.integer("instances", job.get("instances", 1), low, high),
+        labels=_labels(job.get("labels", {})),
+        kill_grace_s=fields.duration("kill_grace", job.get("kill_grace", "10s")),
+        after=fields.items("after", _listed(job.get("after", [])), MAX_PARENTS, check_name),
+        replace_after_s=_replace_after(job, task),
+        spread=fields.items(
+            "spread", _listed(job.get("spread", "hostname")), MAX_RULES, fields.name
+        ),
+        drain_s=fields.duration("drain", job.get("drain", "5s" if task.ports else "0s")),
+        update=_update(job.get("update", {}), kind, task),
+        parallel=fields.integer("parallel", job.get("parallel", high), 1, high),
+        retries=fields.integer("retries", job.get("retries", 0), 0, 1000),
+        timeout_s=_optional_duration(job, "timeout", MIN_TIME_LIMIT_S),
+        schedule=parse_schedule(job["schedule"]) if "schedule" in job else None,
+        paused=fields.boolean("paused", job.get("paused", False)),
+        delete_after_s=_optional_duration(job, "delete_after", 1),
+    )
+    _check_combinations(job, spec)
+    return spec
+
+
+def check_name(where: str, value: object) -> str:
+    """Validate the name of a job."""
+    if value is None:
+        raise InvalidValue(where, None, "is required")
+    name = fields.text(where, value)
+    if len(name) > MAX_NAME or not all(map(_NAME_PART.fullmatch, name.split("/"))):
+        reason = (
+            f"must be 1 to {MAX_NAME} letters, digits, '.', '_' and '-', with '/' between parts"
+        )
+        raise InvalidValue(where, name, f"{reason}, and no part may start with '.' or '-'")
+    return name
+
+
+def parse_role(where: str, value: object) -> str:
+    """Validate the name of a role."""
+    return check_role(where, fields.text(where, value))
+
+
+def _check_combinations(job: Mapping[str, Any], spec: JobSpec) -> None:
+    if spec.after:
+        fields.refuse(job, ("schedule", "delete_after"), "cannot be combined with after")
+    if spec.schedule:
+        fields.refuse(job, ("delete_after",), "cannot be combined with schedule")
+    if (volume := spec.task.volume) is None:
+        return
+    if spec.instances > 1 and INDEX not in volume.pattern:
+        raise InvalidValue("volume", volume.pattern, f"needs {INDEX} for more than one instance")
+    if spec.type == SYSTEM and INDEX in volume.pattern:
+        raise InvalidValue("volume", volume.pattern, "a system job needs the same ID on each agent")
+
+
+def _listed(value: object) -> object:
+    return [value] if isinstance(value, str) else value
+
+
+def _optional_duration(job: Mapping[str, Any], key: str, min_s: float) -> float | None:
+    return fields.duration(key, job[key], min_s) if key in job else None
+
+
+def _labels(value: object) -> dict[str, str]:
+    labels = fields.texts("labels", value)
+    for key in labels:
+        if key.startswith("mesos_py."):
+            raise InvalidValue("labels", key, "the prefix mesos_py. is reserved")
+    return labels
+
+
+def _replace_after(job: Mapping[str, Any], task: TaskSpec) -> float:
+    given = job.get("replace_after", "never" if task.volume or job["type"] == SYSTEM else "0s")
+    if given == "never":
+        return math.inf
+    if task.volume:
+        raise InvalidValue("replace_after", given, 'must be "never" with a volume')
+    return fields.duration("replace_after", given)
+
+
+def _update(value: object, kind: str, task: TaskSpec) -> UpdatePolicy:
+    given = fields.table("update", value, _UPDATE_FIELDS)
+
+    def count(key: str, default: int, low: int = 0) -> int:
+        return fields.integer(f"update.{key}", given.get(key, default), low, MAX_SERVICE_INSTANCES)
+
+    in_place = bool(task.rules.max_per or task.fixed_ports or task.volume or kind == SYSTEM)
+    promote = fields.choice("update.promote", given.get("promote", "auto"), "auto", "manual")
+    policy = UpdatePolicy(
+        surge=count("surge", int(not in_place)),
+        unavailable=count("unavailable", int(in_place)),
+        canary=count("canary", 0),
+        manual=promote == "manual",
+        stable_s=fields.duration("update.stable_for", given.get("stable_for", "10s")),
+        failures=count("failures", 3, 1),
+        deadline_s=fields.duration("update.deadline", given.get("deadline", "10m"), 1),
+        rollback=fields.boolean("update.rollback", given.get("rollback", True)),
+    )
+    if not policy.surge and not policy.unavailable:
+        key, other = ("surge", "unavailable") if "surge" in given else ("unavailable", "surge")
+        raise InvalidValue(f"update.{key}", 0, f"needs a positive update.{other}")
+    if policy.manual and not policy.canary:
+        raise InvalidValue("update.promote", promote, "needs a positive update.canary")
+    if policy.deadline_s <= policy.stable_s:
+        reason = f"must be longer than update.stable_for ({given.get('stable_for', '10s')})"
+        raise InvalidValue("update.deadline", given.get("deadline", "10m"), reason)
+    if task.volume or (kind == SYSTEM and task.fixed_ports):
+        reason = (
+            f"must be 0, because two tasks cannot share a {'volume' if task.volume else 'port'}"
+        )
+        fields.refuse(given, filter(given.get, ("surge", "canary")), reason, "update.")
+    return policy

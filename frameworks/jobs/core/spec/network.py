@@ -1,0 +1,100 @@
+"""Ports and health checks."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any, Final, NamedTuple
+
+from frameworks.common import fields
+from mesos_py.builders.tasks import health_command, health_http, health_tcp
+from mesos_py.errors import InvalidValue
+from mesos_py.v1.types_pb2 import HealthCheck
+
+MAX_PORTS: Final = 16
+_PORT_NAME: Final = re.compile(r"[A-Za-z0-9_-]{1,63}")
+_PORT_FIELDS: Final = ("name", "host", "container", "protocol", "service", "labels")
+_PROBES: Final = ("http", "tcp", "command")
+_TIMING: Final = {"delay": "1s", "interval": "5s", "timeout": "5s", "grace": "30s"}
+
+
+@dataclass(frozen=True, slots=True)
+class Port:
+    """One entry of `ports`. A number is 0 if it is not set."""
+
+    name: str
+    host: int
+    container: int
+    protocol: str
+    # Only discovery reads these, so changing them restarts nothing.
+    service: int = field(compare=False)
+    labels: Mapping[str, str] = field(compare=False)
+
+    @property
+    def variable(self) -> str:
+        """The environment variable that holds the host port."""
+        return "PORT_" + self.name.replace("-", "_")
+
+
+class Health(NamedTuple):
+    """A health check, and the position in `ports` of the port to fill in, if it uses one."""
+
+    check: HealthCheck
+    port: int | None
+
+
+def parse_ports(value: object) -> tuple[Port, ...]:
+    """Validate the `ports` list."""
+    ports = fields.items("ports", value, MAX_PORTS, _port)
+    for position, port in enumerate(ports):
+        for other in ports[:position]:
+            if other.variable == port.variable:
+                raise InvalidValue(f"ports[{position}].name", port.name, "is used twice")
+            if port.host and (other.host, other.protocol) == (port.host, port.protocol):
+                raise InvalidValue(f"ports[{position}].host", port.host, "is used twice")
+    return ports
+
+
+def _port(where: str, value: object) -> Port:
+    given = fields.table(where, value, _PORT_FIELDS)
+    name = given.get("name")
+    if not isinstance(name, str) or not _PORT_NAME.fullmatch(name):
+        raise InvalidValue(f"{where}.name", name, "must be 1 to 63 letters, digits, _ and -")
+    host, container, service = (
+        fields.integer(f"{where}.{key}", given.get(key, 0), 0, 65535)
+        for key in ("host", "container", "service")
+    )
+    protocol = fields.choice(f"{where}.protocol", given.get("protocol", "tcp"), "tcp", "udp")
+    labels = fields.texts(f"{where}.labels", given.get("labels", {}))
+    return Port(name, host, container, protocol, service, labels)
+
+
+def parse_health(value: object, ports: Sequence[Port]) -> Health:
+    """Validate the `health` table."""
+    given = fields.table("health", value, (*_PROBES, "port", "scheme", *_TIMING, "failures"))
+    if sum(probe in given for probe in _PROBES) != 1:
+        raise InvalidValue("health", value, "must have exactly one of http, tcp and command")
+    timing: dict[str, Any] = {
+        f"{key}_s": fields.duration(f"health.{key}", given.get(key, default))
+        for key, default in _TIMING.items()
+    }
+    timing["failures"] = fields.integer("health.failures", given.get("failures", 3), 1, 10**9)
+    if "http" not in given:
+        fields.refuse(given, ("scheme",), "applies only with http", "health.")
+    if "command" in given:
+        fields.refuse(given, ("port",), "applies only with http or tcp", "health.")
+        command = fields.command("health.command", given["command"])
+        return Health(health_command(command, **timing), None)
+    names = [port.name for port in ports]
+    if not (usable := [port.name for port in ports if port.protocol == "tcp"]):
+        raise InvalidValue("health", value, "needs a TCP port in ports")
+    position = names.index(fields.choice("health.port", given.get("port", usable[0]), *usable))
+    if "tcp" in given:
+        if given["tcp"] is not True:
+            raise InvalidValue("health.tcp", given["tcp"], "must be true; set health.port by name")
+        return Health(health_tcp(1, **timing), position)
+    if not (path := fields.name("health.http", given["http"])).startswith("/"):
+        raise InvalidValue("health.http", path, "must be a path that starts with /")
+    scheme = fields.choice("health.scheme", given.get("scheme", "http"), "http", "https")
+    return Health(health_http(1, path, scheme=scheme, **timing), position)

@@ -1,0 +1,192 @@
+"""The part of a job that only a new task can change."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any, Final, NamedTuple
+
+from frameworks.common import fields
+from frameworks.jobs.core.spec.network import Health, Port, parse_health, parse_ports
+from frameworks.jobs.core.spec.rules import Rules, parse_rules
+from mesos_py.base.ids import check_id
+from mesos_py.builders import containers, tasks
+from mesos_py.errors import InvalidValue
+from mesos_py.model.task_input import DIGEST, UPLOAD_PREFIX
+from mesos_py.resources import Resources
+from mesos_py.v1.types_pb2 import CommandInfo, ContainerInfo
+
+INDEX: Final = "{index}"
+_MAX_ENTRIES: Final = 100
+_URI_FLAGS: Final = ("extract", "executable", "cache")
+_OWN_VARIABLES: Final = ("MESOS_PY_JOB", "MESOS_PY_RUN", "MESOS_PY_SCHEDULED_TIME")
+
+
+class Volume(NamedTuple):
+    """A persistent volume. An empty `path` means the one that it was created with."""
+
+    pattern: str
+    path: str
+
+    def id_for(self, index: int) -> str:
+        """Return the ID of an instance's volume."""
+        return self.pattern.replace(INDEX, str(index))
+
+
+@dataclass(frozen=True, slots=True)
+class TaskSpec:
+    """What an instance runs, and where it may run. Do not modify its messages."""
+
+    command: str | tuple[str, ...] | None
+    size: Resources
+    user: str | None
+    env: Mapping[str, str]
+    uris: tuple[CommandInfo.URI, ...]
+    container: ContainerInfo | None
+    bridged: bool
+    volume: Volume | None
+    secret_env: tuple[str, ...]
+    secret_files: tuple[str, ...]
+    ports: tuple[Port, ...]
+    health: Health | None
+    rules: Rules
+
+    @property
+    def fixed_ports(self) -> set[int]:
+        """The host ports that the job names."""
+        return {port.host for port in self.ports if port.host}
+
+    @property
+    def uploads(self) -> list[str]:
+        """The digests of the uploads among the URIs."""
+        values = (each.value for each in self.uris if each.value.startswith(UPLOAD_PREFIX))
+        return [value.removeprefix(UPLOAD_PREFIX) for value in values]
+
+
+def parse_task(job: Mapping[str, Any]) -> TaskSpec:
+    """Read the task's fields from a job's table."""
+    ports = parse_ports(job.get("ports", []))
+    network = _network(job, ports)
+    env = parse_variables("env", job.get("env", {}), ports)
+    has_command = "command" in job or "image" not in job
+    return TaskSpec(
+        command=fields.command("command", job.get("command")) if has_command else None,
+        size=fields.resources(job),
+        user=check_id("user", fields.name("user", job["user"])) if "user" in job else None,
+        env=env,
+        uris=fields.items("uris", job.get("uris", []), _MAX_ENTRIES, _uri),
+        container=_docker(job, network) if "image" in job else _plain(job, network),
+        bridged=network not in ("host", "none"),
+        volume=_volume(job) if "volume" in job else None,
+        secret_env=_secret_env(job.get("secret_env", []), env, ports),
+        secret_files=tuple(
+            _path("secret_files", path, job)
+            for path in sorted(fields.texts("secret_files", job.get("secret_files", {})))
+        ),
+        ports=ports,
+        health=parse_health(job["health"], ports) if "health" in job else None,
+        rules=parse_rules(job),
+    )
+
+
+def parse_variables(where: str, value: object, ports: Sequence[Port] = ()) -> dict[str, str]:
+    """Validate variables, and refuse those that the scheduler would overwrite."""
+    env = fields.variables(where, value)
+    for name in (*_OWN_VARIABLES, *(port.variable for port in ports)):
+        if name in env:
+            raise InvalidValue(where, name, "is set by the scheduler")
+    return env
+
+
+def _secret_env(value: object, env: Mapping[str, str], ports: Sequence[Port]) -> tuple[str, ...]:
+    # A mistaken entry may hold the secret itself.
+    if not isinstance(value, list) or not all(isinstance(e, str) and "=" not in e for e in value):
+        raise InvalidValue("secret_env", "***", "must be a list of variable names, without values")
+    names = sorted(parse_variables("secret_env", dict.fromkeys(value, ""), ports))
+    for name in names:
+        if name in env:
+            raise InvalidValue("secret_env", name, "is also in env")
+    return tuple(names)
+
+
+def _network(job: Mapping[str, Any], ports: Sequence[Port]) -> str:
+    mapped = any(port.container for port in ports)
+    network = fields.name("network", job.get("network", "bridge" if mapped else "host"))
+    if network == "host" and mapped:
+        raise InvalidValue("network", network, "cannot map ports; remove ports.container")
+    if network == "none" and ports:
+        raise InvalidValue("network", network, "cannot have ports")
+    return network
+
+
+def _plain(job: Mapping[str, Any], network: str) -> ContainerInfo | None:
+    fields.refuse(job, ("docker", "mounts"), "applies only with image")
+    if fields.choice("network", network, "host", "bridge", "none") == "host":
+        return None
+    return containers.plain_container(network="mesos-py" if network == "bridge" else network)
+
+
+def _docker(job: Mapping[str, Any], network: str) -> ContainerInfo:
+    given = fields.table(
+        "docker", job.get("docker", {}), ("force_pull", "privileged", "parameters")
+    )
+    parameters = given.get("parameters", [])
+    return containers.docker_container(
+        fields.name("image", job["image"]),
+        network=network,
+        volumes=fields.items("mounts", job.get("mounts", []), _MAX_ENTRIES, _mount),
+        parameters=fields.items("docker.parameters", parameters, _MAX_ENTRIES, _parameter),
+        privileged=fields.boolean("docker.privileged", given.get("privileged", False)),
+        force_pull=fields.boolean("docker.force_pull", given.get("force_pull", False)),
+    )
+
+
+def _mount(where: str, value: object) -> str:
+    mount = fields.name(where, value)
+    try:
+        containers.volume(mount)
+    except InvalidValue as error:
+        raise InvalidValue(where, value, error.reason) from None
+    return mount
+
+
+def _parameter(where: str, value: object) -> tuple[str, str]:
+    key, equals, setting = fields.text(where, value).partition("=")
+    if not key or not equals:
+        raise InvalidValue(where, value, "must be OPTION=VALUE")
+    return key, setting
+
+
+def _uri(where: str, value: object) -> CommandInfo.URI:
+    given = {"uri": fields.name(where, value)} if isinstance(value, str) else value
+    given = fields.table(where, given, ("uri", "output_file", *_URI_FLAGS))
+    uri = fields.name(f"{where}.uri", given.get("uri"))
+    is_upload = uri.startswith(UPLOAD_PREFIX)
+    if is_upload and not DIGEST.fullmatch(uri.removeprefix(UPLOAD_PREFIX)):
+        raise InvalidValue(where, uri, "must name an upload by its SHA-256")
+    options: dict[str, Any] = {"cache": is_upload}
+    options |= {k: fields.boolean(f"{where}.{k}", given[k]) for k in _URI_FLAGS if k in given}
+    if "output_file" in given:
+        options["output_file"] = _path(f"{where}.output_file", given["output_file"], {})
+    return tasks.uri(uri, **options)
+
+
+def _volume(job: Mapping[str, Any]) -> Volume:
+    value = job["volume"]
+    given = fields.table(
+        "volume", {"id": value} if isinstance(value, str) else value, ("id", "path")
+    )
+    pattern = check_id("volume", fields.name("volume.id", given.get("id")))
+    if set("{}") & set(pattern.replace(INDEX, "")):
+        raise InvalidValue("volume", pattern, f"the only placeholder is {INDEX}")
+    return Volume(pattern, _path("volume.path", given["path"], job) if "path" in given else "")
+
+
+def _path(where: str, value: object, job: Mapping[str, Any]) -> str:
+    path = fields.name(where, value)
+    parts = set(path.split("/"))
+    if ".." in parts or parts <= {"", "."} or len(path.encode()) > 255:
+        raise InvalidValue(where, path, "must name a file in at most 255 bytes, without '..'")
+    if path.startswith("/") and "image" not in job:
+        raise InvalidValue(where, path, "must be relative to the sandbox")
+    return path

@@ -1,0 +1,1 @@
+"""The stored records of jobs, and the connections of their frameworks."""

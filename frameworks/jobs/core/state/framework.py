@@ -1,0 +1,95 @@
+"""The framework of one account, and its subscription."""
+
+from __future__ import annotations
+
+import math
+from dataclasses import dataclass, field
+from typing import Final
+
+from frameworks.common.open_commits import OpenCommits
+from frameworks.jobs.core.state.records import Account, Job
+from frameworks.jobs.core.state.room import Room
+from mesos_py.base.clock import Clock
+from mesos_py.scheduler.session import SchedulerSession
+from mesos_py.v1.types_pb2 import FrameworkInfo
+from mesos_py.version import VERSION
+
+FAILOVER_S: Final = 3650 * 86400.0
+MAX_OPEN_COMMITS: Final = 100
+_Capability: Final = FrameworkInfo.Capability
+_CAPABILITIES: Final = (
+    _Capability.MULTI_ROLE,
+    _Capability.PARTITION_AWARE,
+    _Capability.RESERVATION_REFINEMENT,
+    _Capability.TASK_KILLING_STATE,
+)
+
+
+@dataclass(eq=False)
+class Link:
+    """One subscription. Losing it is handled like a restart, so nothing here outlives it."""
+
+    stream: int
+    session: SchedulerSession
+    commits: OpenCommits
+    opened_s: float
+    sweeps: int = 0
+    # None unless the cell is watched and its snapshot has arrived.
+    room: Room | None = None
+
+
+@dataclass(eq=False)
+class Framework:
+    """The framework that runs the jobs of one account."""
+
+    id: str
+    account: Account
+    link: Link | None = None
+    # Why the master refuses the subscription or the watch.
+    problem: str = ""
+    # The job of each attempt, by task ID.
+    tasks: dict[str, Job] = field(default_factory=dict)
+    # Agent IDs by task ID: tasks to kill if they return, and tasks that no record mentions.
+    stale: dict[str, str] = field(default_factory=dict)
+    orphans: dict[str, str] = field(default_factory=dict)
+    # Jobs that need the cell state, and whether any change matters to them or only free room.
+    watchers: dict[Job, bool] = field(default_factory=dict)
+    # Jobs that wait for a vacancy among the open commits.
+    queued: dict[Job, None] = field(default_factory=dict)
+    # The job for which the framework's other batch jobs leave an agent alone, and that agent.
+    hold: tuple[Job, str] | None = None
+    watch_until_s: float = -math.inf
+    # The earliest times at which to wake the watchers and to declare needs again.
+    wake_s: float = -math.inf
+    declare_s: float = -math.inf
+
+    @property
+    def room(self) -> Room | None:
+        """The current state of the agents, if it is known."""
+        return None if self.link is None else self.link.room
+
+    def connect(self, stream: int, instance: str, clock: Clock) -> Link:
+        """Start a subscription without offers."""
+        owner, role, user, gpus = self.account
+        info = FrameworkInfo(
+            name=f"jobs of {owner or user}" + (" with GPUs" if gpus else ""),
+            user=user,
+            roles=[role],
+            principal=owner,
+            checkpoint=True,
+            failover_timeout=FAILOVER_S,
+        )
+        info.id.value = self.id
+        for each in (*_CAPABILITIES, *([_Capability.GPU_RESOURCES] if gpus else [])):
+            info.capabilities.add(type=each)
+        session = SchedulerSession(
+            info,
+            clock=clock,
+            client=f"mesos-py {VERSION}",
+            instance=instance,
+            implicit_acknowledgements=False,
+        )
+        session.set_needs_offers(False, None)
+        commits = OpenCommits(instance, MAX_OPEN_COMMITS)
+        self.link = Link(stream, session, commits, clock.now().monotonic_s)
+        return self.link

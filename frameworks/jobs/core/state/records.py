@@ -1,0 +1,297 @@
+"""The records of a job.
+
+Constructor arguments are stored, and their times are Unix seconds. Fields with `init=False` start
+afresh after a restart, and their times are monotonic.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from functools import cached_property
+from typing import Any, Final, NamedTuple
+
+from frameworks.jobs.core.spec import JobSpec, parse_job
+from frameworks.jobs.core.state.pace import Pace
+from mesos_py.scheduler.avoidance import NO_AGENTS, Avoidance
+
+ACTIVE_UPDATES: Final = ("waiting", "canary", "awaiting_promotion", "rolling", "rolling_back")
+
+
+class Account(NamedTuple):
+    """What the jobs of one framework have in common."""
+
+    owner: str | None
+    role: str
+    user: str
+    # The GPU capability applies to a whole framework, and lets all its tasks fill GPU agents.
+    gpus: bool
+
+
+@dataclass(eq=False)
+class Version:
+    """One definition of a job. Versions that run the same task share a `revision`."""
+
+    number: int
+    revision: int
+    document: dict[str, Any]
+    owner: str | None
+    role: str
+    user: str
+    secret_env: dict[str, str] = field(default_factory=dict, repr=False)
+    # Base64 by path.
+    secret_files: dict[str, str] = field(default_factory=dict, repr=False)
+    uploads: list[str] = field(default_factory=list)
+    time_s: float = 0.0
+    author: str | None = None
+    cause: str = ""
+    stable: bool = False
+
+    @cached_property
+    def spec(self) -> JobSpec:
+        """The parsed document."""
+        return parse_job(self.document)
+
+    @cached_property
+    def account(self) -> Account:
+        """The key of the framework that runs this version."""
+        return Account(self.owner, self.role, self.user, "gpus" in self.spec.task.size.scalars)
+
+    def runs_like(self, other: Version) -> bool:
+        """Return whether a task of one version can stand for a task of the other."""
+        return (
+            (self.spec.task, self.account) == (other.spec.task, other.account)
+            and self.secret_env == other.secret_env
+            and self.secret_files == other.secret_files
+        )
+
+
+@dataclass(eq=False, slots=True)
+class Attempt:
+    """A task that may exist on an agent."""
+
+    task_id: str
+    framework_id: str
+    agent_id: str
+    host: str
+    version: int
+    revision: int
+    start_s: float
+    run: int = 0
+    index: int = 0
+    # Of earlier attempts at this index.
+    failures: int = 0
+    ports: list[int] = field(default_factory=list)
+    ran: bool = False
+    # None until the first result. True from the start without a health check.
+    healthy: bool | None = None
+    was_ready: bool = False
+    # Whether it has been ready for `stable_for`.
+    proven: bool = False
+    # Why the scheduler is stopping it.
+    stopping: str = ""
+    # Whether the agent has begun to kill it.
+    dying: bool = False
+    lost_s: float = 0.0
+    message: str = field(default="", init=False)
+    # Whether the master has reported it, or it was launched, on the current stream.
+    confirmed: bool = field(default=False, init=False)
+    # The latest TaskState that the master or agent reported.
+    reported: int | None = field(default=None, init=False)
+    ready_since_s: float = field(default=math.inf, init=False)
+    # The round in which it was withdrawn, and the end of its drain time.
+    stopped_round: int = field(default=-1, init=False)
+    kill_s: float | None = field(default=None, init=False)
+    kill_sent: bool = field(default=False, init=False)
+
+    @property
+    def ready(self) -> bool:
+        """Whether discovery lists it."""
+        return self.ran and bool(self.healthy) and not (self.stopping or self.dying or self.lost_s)
+
+    @property
+    def counts(self) -> bool:
+        """Whether it can take the place of an older instance."""
+        return self.proven and self.confirmed and self.ready
+
+
+@dataclass(eq=False, slots=True)
+class Retry:
+    """An index that waits for another attempt."""
+
+    run: int
+    revision: int
+    index: int
+    failures: int = 0
+    not_before_s: float = 0.0
+    delay_s: float = 0.0
+    agent_id: str = ""
+    message: str = ""
+    due_s: float = field(default=-math.inf, init=False)
+
+    @property
+    def slot(self) -> tuple[int, int, int]:
+        """The key in `Job.retries`."""
+        return self.run, self.revision, self.index
+
+
+@dataclass(eq=False, slots=True)
+class Run:
+    """A run of a batch job. An index below `next_index` without an attempt or retry is finished."""
+
+    number: int
+    version: int
+    state: str
+    cause: str
+    start_s: float
+    instances: int = 0
+    scheduled_s: float | None = None
+    end_s: float | None = None
+    env: dict[str, str] = field(default_factory=dict)
+    next_index: int = 0
+    succeeded: int = 0
+    failed: int = 0
+    # Inclusive ranges, which are incomplete if there are many.
+    failed_indices: list[list[int]] = field(default_factory=list)
+    message: str = ""
+    # The number of missed or skipped times that this record stands for.
+    times: int = 0
+    avoidance: Avoidance = field(default_factory=Avoidance, init=False)
+
+
+@dataclass(eq=False, slots=True)
+class Update:
+    """The progress of a service towards its newest version."""
+
+    version: int
+    state: str
+    start_s: float
+    end_s: float | None = None
+    # Whether the job had no instances when the update began.
+    fresh: bool = False
+    # Whether the new version may replace old instances.
+    promoted: bool = False
+    is_rollback: bool = False
+    failures: int = 0
+    message: str = ""
+    # The most instances that have counted, and when that number last grew.
+    best: int = field(default=-1, init=False)
+    progress_s: float = field(default=math.inf, init=False)
+
+    @property
+    def active(self) -> bool:
+        """Whether the update has no outcome yet."""
+        return self.state in ACTIVE_UPDATES
+
+
+class Slot(NamedTuple):
+    """An instance to place, and what limits its agents beyond the job's rules."""
+
+    instance: int
+    agent_id: str = ""
+    avoid: frozenset[str] = NO_AGENTS
+    # Only agents whose maintenance starts later than this will do.
+    up_until_s: float = -math.inf
+
+
+@dataclass(slots=True)
+class Want:
+    """Instances that may start now: `slots`, and then the indices in `more`."""
+
+    version: Version
+    run: Run | None
+    slots: list[Slot]
+    more: range = range(0)
+
+    def __len__(self) -> int:
+        return len(self.slots) + len(self.more)
+
+
+class Wait(NamedTuple):
+    """Instances that may not start yet, as inclusive ranges of indices."""
+
+    run: int
+    indices: Sequence[tuple[int, int]]
+    reason: str
+
+
+@dataclass(eq=False, slots=True)
+class Job:
+    """A job. Its versions, runs, attempts, retries and update are stored separately."""
+
+    id: str
+    name: str
+    type: str
+    stopped: bool = False
+    deleting: bool = False
+    # When the schedule was set, and up to when its times have been handled.
+    schedule_set_s: float = 0.0
+    scheduled_until_s: float = 0.0
+    last_success_s: float | None = None
+    # Of the latest run that succeeded or failed.
+    last_result: str | None = None
+    # Totals of failed attempts and of runs by outcome.
+    totals: dict[str, int] = field(default_factory=dict)
+    # The successes of each parent, by job ID, when the last run started.
+    seen: dict[str, int] = field(default_factory=dict)
+    # The version and run that recent request IDs led to.
+    requests: dict[str, list[Any]] = field(default_factory=dict)
+    events: list[dict[str, Any]] = field(default_factory=list)
+    ended: list[dict[str, Any]] = field(default_factory=list)
+    # Versions and runs are in ascending order.
+    versions: dict[int, Version] = field(default_factory=dict, init=False)
+    runs: dict[int, Run] = field(default_factory=dict, init=False)
+    attempts: dict[str, Attempt] = field(default_factory=dict, init=False)
+    retries: dict[tuple[int, int, int], Retry] = field(default_factory=dict, init=False)
+    update: Update | None = field(default=None, init=False)
+    # The outcome of the latest round.
+    wants: list[Want] = field(default_factory=list, init=False)
+    waits: list[Wait] = field(default_factory=list, init=False)
+    matching_agents: int | None = field(default=None, init=False)
+    # Since when it has had wants without launching anything.
+    starved_s: float = field(default=math.inf, init=False)
+    # Whether an instance may be on an agent with scheduled maintenance.
+    vacating: bool = field(default=False, init=False)
+    # When a service's instance last failed early on each agent.
+    suspects: dict[str, float] = field(default_factory=dict, init=False)
+    pace: Pace = field(default_factory=Pace, init=False)
+    pins: frozenset[str] = field(default=frozenset(), init=False)
+    # The cached digest and list of endpoints.
+    endpoints: tuple[bytes, list[dict[str, Any]]] | None = field(default=None, init=False)
+
+    @property
+    def current(self) -> Version:
+        """The newest version."""
+        return next(reversed(self.versions.values()))
+
+    @property
+    def spec(self) -> JobSpec:
+        """The newest definition."""
+        return self.current.spec
+
+    @property
+    def stable(self) -> Version | None:
+        """The newest version whose update completed."""
+        return next((each for each in reversed(self.versions.values()) if each.stable), None)
+
+    @property
+    def instances(self) -> int:
+        """The number of instances that the job should have."""
+        if self.type != "system":
+            return self.spec.instances
+        return len(self.attempts) if self.matching_agents is None else self.matching_agents
+
+    @property
+    def active_runs(self) -> list[Run]:
+        """The runs that have not ended."""
+        return [run for run in self.runs.values() if run.end_s is None]
+
+    @property
+    def task_prefix(self) -> str:
+        """The start of the job's task IDs."""
+        return f"{self.name.replace('/', '_')}.{self.id}."
+
+    def version_of(self, attempt: Attempt) -> Version:
+        """Return the newest version that describes an attempt."""
+        return next(v for v in reversed(self.versions.values()) if v.revision == attempt.revision)

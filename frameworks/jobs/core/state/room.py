@@ -1,0 +1,85 @@
+"""One framework's view of the agents, less what its unanswered commits claim."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable, Mapping
+from functools import cached_property
+
+from frameworks.common.open_commits import OpenCommit
+from frameworks.jobs.core.spec.rules import attributes_of
+from mesos_py.builders.volumes import volumes_in
+from mesos_py.cell.view import CellAgent, CellView
+from mesos_py.resources import Resources
+from mesos_py.resources.overlap import without
+from mesos_py.resources.usable import for_role, usable
+from mesos_py.v1.types_pb2 import AgentInfo
+
+
+def down_s(agent: CellAgent | None) -> float:
+    """Return the start of an agent's scheduled maintenance, or infinity."""
+    if agent is None or agent.unavailability is None:
+        return math.inf
+    return agent.unavailability.start.nanoseconds / 1e9
+
+
+class Room:
+    """What a role can claim in one `CellView`."""
+
+    def __init__(
+        self, view: CellView, role: str, commits: Iterable[OpenCommit], previous: Room | None
+    ) -> None:
+        self.view, self.role = view, role
+        self._free: dict[str, Resources] = {}
+        self._fitting: dict[Resources, list[CellAgent]] = {}
+        self._attributes: dict[str, tuple[AgentInfo, Mapping[str, str]]] = {}
+        if previous is not None and len(previous._attributes) <= len(view.agents):
+            self._attributes = previous._attributes
+        for commit in commits:
+            for agent_id, claimed in commit.claimed.items():
+                if agent_id in view.agents:
+                    self.take(view.agents[agent_id], claimed)
+
+    def attributes(self, agent: CellAgent) -> Mapping[str, str]:
+        """Return the values that placement rules compare."""
+        found = self._attributes.get(agent.id)
+        if found is None or found[0] is not agent.info:
+            found = self._attributes[agent.id] = agent.info, attributes_of(agent.info)
+        return found[1]
+
+    def total(self, agent: CellAgent) -> Resources:
+        """Return what the role could use on an agent if it were idle."""
+        return for_role(agent.total, self.role, refines=True)
+
+    def free(self, agent: CellAgent) -> Resources:
+        """Return what the role can use on an agent now."""
+        found = self._free.get(agent.id)
+        if found is None:
+            found = self._free[agent.id] = for_role(agent.free, self.role, refines=True)
+        return found
+
+    def take(self, agent: CellAgent, resources: Resources) -> None:
+        """Deduct a claim."""
+        self._free[agent.id] = without(self.free(agent), resources)
+
+    def release(self, agent: CellAgent, resources: Resources) -> None:
+        """Count resources as free, for a dry run. Call this before `fitting`."""
+        self._free[agent.id] = (
+            without(self.free(agent), Resources({}, resources.ranges)) + resources
+        )
+
+    def fitting(self, size: Resources) -> list[CellAgent]:
+        """Return the usable agents that had room for a size when it was first asked about."""
+        if size not in self._fitting:
+            active = (agent for agent in self.view if agent.roles and not agent.inactive)
+            self._fitting[size] = [a for a in active if usable(self.free(a)).contains(size)]
+        return self._fitting[size]
+
+    @cached_property
+    def volumes(self) -> Mapping[str, list[CellAgent]]:
+        """The agents that have each of the role's volumes."""
+        found: dict[str, list[CellAgent]] = {}
+        for agent in self.view:
+            for volume_id in volumes_in(self.total(agent)) if agent.total.has_volumes else ():
+                found.setdefault(volume_id, []).append(agent)
+        return found

@@ -1,0 +1,181 @@
+"""All jobs and frameworks, with the journal and timers that every part of the core uses."""
+
+from __future__ import annotations
+
+import json
+from collections import Counter
+from collections.abc import Callable, Mapping
+from typing import Final
+
+from frameworks.jobs.core.state import store
+from frameworks.jobs.core.state.framework import Framework
+from frameworks.jobs.core.state.records import Account, Job, Version
+from frameworks.jobs.core.state.room import Room
+from mesos_py.base.clock import Now
+from mesos_py.base.timers import Timers
+from mesos_py.errors import shortened
+from mesos_py.security.caller import Caller, Login, Policy
+
+MAX_EVENTS: Final = 20
+MAX_MESSAGE: Final = 400
+# How long the cell stays watched after its last use.
+WATCH_LINGER_S: Final = 10.0
+
+
+class State:
+    """The scheduler's state.
+
+    Attributes:
+        jobs: The jobs by name.
+        frameworks: The frameworks by ID.
+        dirty: The jobs to look at in the next rounds, in order.
+        dependents: The jobs that wait for a change of each job, by its name.
+        round: The number of completed rounds, whose writes are all durable.
+    """
+
+    def __init__(
+        self, records: Mapping[str, bytes], policy: Policy, new_id: Callable[[], str], now: Now
+    ) -> None:
+        self.policy, self.new_id, self.now = policy, new_id, now
+        self.jobs = {job.name: job for job in store.load_jobs(records)}
+        self.journal = store.Journal(records)
+        self.frameworks: dict[str, Framework] = {}
+        self.timers: Timers[tuple[str, str]] = Timers()
+        self.dirty = dict.fromkeys(self.jobs.values())
+        self.dependents: dict[str, dict[Job, None]] = {}
+        self.round = 0
+        self.started_s = now.monotonic_s
+        self._of_account: dict[Account, Framework] = {}
+        self._pins: Counter[str] = Counter()
+        # Distinguishes task IDs from those of any other process, even after a restore.
+        self._nonce, self._launches = new_id(), 0
+        self._restore(records)
+
+    def _restore(self, records: Mapping[str, bytes]) -> None:
+        for key in sorted(records):
+            if key.startswith(store.FRAMEWORK):
+                account = Account(**json.loads(records[key]))
+                self._add_framework(key.removeprefix(store.FRAMEWORK), account)
+            elif key.startswith(store.STALE):
+                framework_id, task_id = key.removeprefix(store.STALE).split("/")
+                self.frameworks[framework_id].stale[task_id] = json.loads(records[key])
+        for job in self.jobs.values():
+            for attempt in job.attempts.values():
+                self.frameworks[attempt.framework_id].tasks[attempt.task_id] = job
+            for retry in job.retries.values():
+                retry.due_s = self.now_s + min(retry.delay_s, retry.not_before_s - self.now.wall_s)
+            self.pin_uploads(job)
+        for key in records:
+            if key.startswith(store.UPLOAD) and key not in self._pins:
+                self.journal.put(key, None)
+
+    @property
+    def now_s(self) -> float:
+        """The monotonic time."""
+        return self.now.monotonic_s
+
+    def save(self, job: Job, part: store.Part | None = None) -> None:
+        """Store a job's own record, or one of its parts."""
+        self.journal.put(store.key_of(job, part), part or job)
+        job.endpoints = None
+
+    def erase(self, job: Job, part: store.Part | None = None) -> None:
+        """Delete a job's own record, or one of its parts."""
+        self.journal.put(store.key_of(job, part), None)
+        job.endpoints = None
+
+    def log(self, job: Job, message: str) -> None:
+        """Add an event to a job's history, and store the job."""
+        job.events.append({"time": self.now.wall_s, "message": shortened(message, MAX_MESSAGE)})
+        del job.events[:-MAX_EVENTS]
+        self.save(job)
+
+    def count(self, job: Job, total: str, by: int = 1) -> None:
+        """Add to one of a job's totals, and store the job."""
+        job.totals[total] = job.totals.get(total, 0) + by
+        self.save(job)
+
+    def wake(self, job: Job, at_s: float | None = None) -> None:
+        """Look at a job in the next round, or no later than `at_s`."""
+        if at_s is None:
+            self.dirty[job] = None
+        else:
+            self.remind("job", job.name, at_s)
+
+    def remind(self, kind: str, name: str, at_s: float) -> None:
+        """Set a timer, unless it is already set to an earlier time."""
+        current_s = self.timers.at_s((kind, name))
+        if current_s is None or at_s < current_s:
+            self.timers.set((kind, name), at_s)
+
+    def new_task_id(self, job: Job, run: int, index: int) -> str:
+        """Return an ID that no task has had."""
+        self._launches += 1
+        return f"{job.task_prefix}{run}.{index}.{self._nonce}{self._launches:x}"
+
+    def owner_of(self, version: Version) -> Caller:
+        """Return the owner's current rights."""
+        return Caller(self.policy, Login(version.owner), "jobs")
+
+    def find_framework(self, version: Version) -> Framework | None:
+        """Return the framework that runs a version, if it exists."""
+        return self._of_account.get(version.account)
+
+    def framework_for(self, version: Version) -> Framework:
+        """Return the framework that runs a version, and create it if necessary."""
+        if (found := self.find_framework(version)) is None:
+            found = self._add_framework(f"jobs-{self.new_id()}{self.new_id()}", version.account)
+            self.journal.put(store.FRAMEWORK + found.id, version.account._asdict())
+        return found
+
+    def _add_framework(self, framework_id: str, account: Account) -> Framework:
+        framework = Framework(framework_id, account)
+        self.frameworks[framework_id] = self._of_account[account] = framework
+        self.remind("connect", framework_id, self.now_s)
+        return framework
+
+    def remove_framework(self, framework: Framework) -> None:
+        """Forget a framework that has no attempts."""
+        for task_id in list(framework.stale):
+            self.set_stale(framework, task_id, None)
+            self.journal.seal()
+        del self.frameworks[framework.id], self._of_account[framework.account]
+        self.journal.put(store.FRAMEWORK + framework.id, None)
+
+    def set_stale(self, framework: Framework, task_id: str, agent_id: str | None) -> None:
+        """Record that a task must be killed if it returns, or with None forget it."""
+        if agent_id is None:
+            del framework.stale[task_id]
+        else:
+            framework.stale[task_id] = agent_id
+        self.journal.put(f"{store.STALE}{framework.id}/{task_id}", agent_id)
+
+    def watch(self, version: Version, job: Job | None, *, always: bool = False) -> Room | None:
+        """Return the state of the agents if it is known, and wake `job` when it changes.
+
+        Without `always`, only changes that may leave room for the job's wants count.
+        """
+        framework = self.framework_for(version)
+        framework.watch_until_s = self.now_s + WATCH_LINGER_S
+        if job is not None:
+            always = always or framework.room is None or framework.watchers.get(job, False)
+            framework.watchers[job] = always
+        if framework.room is None and not framework.problem:
+            self.remind("watch", framework.id, self.now_s)
+        return framework.room
+
+    def demand_changed(self, framework: Framework) -> None:
+        """Declare a framework's needs again soon."""
+        self.remind("declare", framework.id, max(self.now_s, framework.declare_s))
+
+    def pin_uploads(self, job: Job) -> None:
+        """Keep the records that stop the master from deleting the job's uploads."""
+        done = job.deleting or ("delete_after" in job.current.document and not job.active_runs)
+        versions = () if done else job.versions.values()
+        pins = frozenset(f"{store.UPLOAD}{each}/{v.user}" for v in versions for each in v.uploads)
+        for key in sorted(pins ^ job.pins):
+            self._pins[key] += 1 if key in pins else -1
+            self.journal.put(key, b"" if self._pins[key] else None)
+            if not self._pins[key]:
+                del self._pins[key]
+        job.pins = pins

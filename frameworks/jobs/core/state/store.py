@@ -1,0 +1,164 @@
+"""The registry records under `jobs/`: their keys, their JSON encoding and batches of changes."""
+
+from __future__ import annotations
+
+import dataclasses
+import json
+from collections import Counter
+from collections.abc import Mapping
+from functools import cache
+from typing import Any, Final, TypeAlias
+
+from frameworks.jobs.core.state.records import Attempt, Job, Retry, Run, Update, Version
+from mesos_py.errors import InvalidValue
+
+FORMAT: Final = 1
+FORMAT_KEY: Final = "jobs/format"
+JOB: Final = "jobs/job/"
+FRAMEWORK: Final = "jobs/framework/"
+STALE: Final = "jobs/stale/"
+UPLOAD: Final = "jobs/upload/"
+
+MAX_BYTES: Final = 32 * 1024 * 1024
+MAX_OWNER_BYTES: Final = 8 * 1024 * 1024
+# Changes are merged into one write up to this size, which is well within the registry's limit.
+_WRITE_BYTES: Final = 256 * 1024
+# ZooKeeper may rewrite a whole bucket for each key.
+_WRITE_KEYS: Final = 32
+
+Part: TypeAlias = Version | Run | Attempt | Retry | Update
+Write: TypeAlias = dict[str, bytes | None]
+
+
+def key_of(job: Job, part: Part | None = None) -> str:
+    """Return the key of a job or of one of its parts. Versions and runs sort by number."""
+    match part:
+        case Attempt():
+            suffix = f"/attempt/{part.task_id.removeprefix(job.task_prefix)}"
+        case Retry():
+            suffix = f"/retry/{part.run}.{part.revision}.{part.index}"
+        case Run():
+            suffix = f"/run/{part.number:012}"
+        case Version():
+            suffix = f"/version/{part.number:012}"
+        case Update():
+            suffix = "/update"
+        case None:
+            suffix = ""
+    return f"{JOB}{job.id}{suffix}"
+
+
+@cache
+def _defaults(kind: Any) -> dict[str, object]:
+    return {each.name: each.default for each in dataclasses.fields(kind) if each.init}
+
+
+def encode(record: object) -> bytes:
+    """Encode a record as JSON, without the fields that have their defaults."""
+    if isinstance(record, bytes):
+        return record
+    kind: type = type(record)
+    if dataclasses.is_dataclass(record):
+        defaults = _defaults(kind).items()
+        record = {k: value for k, default in defaults if (value := getattr(record, k)) != default}
+    return json.dumps(record, ensure_ascii=False, separators=(",", ":")).encode()
+
+
+def load_jobs(records: Mapping[str, bytes]) -> list[Job]:
+    """Decode all jobs. Raises InvalidValue for another format or a corrupt record."""
+    if (found := records.get(FORMAT_KEY, encode(FORMAT))) != encode(FORMAT):
+        reason = f"this release reads only format {FORMAT}; upgrade the master"
+        raise InvalidValue(FORMAT_KEY, found.decode(errors="replace"), reason)
+    jobs: dict[str, Job] = {}
+    for key in sorted(key for key in records if key.startswith(JOB)):
+        job_id, *path = key.removeprefix(JOB).split("/")
+        try:
+            values = json.loads(records[key])
+            if path:
+                _add_part(jobs[job_id], path[0], values)
+            else:
+                jobs[job_id] = Job(**values)
+        except (KeyError, TypeError, ValueError):
+            raise InvalidValue("registry", key, "is not a valid job record") from None
+    return list(jobs.values())
+
+
+def _add_part(job: Job, kind: str, values: dict[str, Any]) -> None:
+    match kind:
+        case "attempt":
+            job.attempts[values["task_id"]] = Attempt(**values)
+        case "retry":
+            retry = Retry(**values)
+            job.retries[retry.slot] = retry
+        case "run":
+            job.runs[values["number"]] = Run(**values)
+        case "version":
+            job.versions[values["number"]] = Version(**values)
+        case _:
+            job.update = Update(**values)
+
+
+class Journal:
+    """Changes that have not been written yet, and the size of what is stored.
+
+    The changes between two calls of `seal` are written atomically. A record is encoded by `seal`,
+    so it may be modified after `put`.
+
+    Attributes:
+        changes: The number of sealed groups.
+        job_bytes: The stored size of each job, by ID.
+    """
+
+    def __init__(self, records: Mapping[str, bytes]) -> None:
+        self.changes = self.total_bytes = 0
+        self.job_bytes: Counter[str] = Counter()
+        self._sizes: dict[str, int] = {}
+        self._group: dict[str, object] = {}
+        self._writes: list[Write] = []
+        self._last_bytes = 0
+        for key, value in records.items():
+            self._resize(key, value)
+
+    def __bool__(self) -> bool:
+        return bool(self._group or self._writes)
+
+    def put(self, key: str, record: object) -> None:
+        """Store a record, or delete the key if it is None."""
+        self._group[key] = record
+
+    def seal(self) -> None:
+        """Mark the current state as one from which a restart can continue."""
+        if not self._group:
+            return
+        if FORMAT_KEY not in self._sizes:
+            self.put(FORMAT_KEY, FORMAT)
+        group = {key: None if each is None else encode(each) for key, each in self._group.items()}
+        self._group.clear()
+        self.changes += 1
+        size = sum(self._resize(key, value) for key, value in group.items())
+        full = self._last_bytes + size > _WRITE_BYTES
+        if not self._writes or full or len(self._writes[-1] | group) > _WRITE_KEYS:
+            self._writes.append({})
+            self._last_bytes = 0
+        last = self._writes[-1]
+        self._last_bytes += size - sum(len(last.get(key) or b"") for key in group)
+        last.update(group)
+
+    def take(self) -> list[Write]:
+        """Seal, and return the writes since the last call."""
+        self.seal()
+        writes, self._writes = self._writes, []
+        return writes
+
+    def _resize(self, key: str, value: bytes | None) -> int:
+        size = 0 if value is None else len(key) + len(value)
+        growth = size - self._sizes.pop(key, 0)
+        if size:
+            self._sizes[key] = size
+        self.total_bytes += growth
+        if key.startswith(JOB):
+            job_id = key.split("/")[2]
+            self.job_bytes[job_id] += growth
+            if not self.job_bytes[job_id]:
+                del self.job_bytes[job_id]
+        return size
