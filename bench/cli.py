@@ -39,6 +39,7 @@ BENCHES: Final = {
     "console": "bench.console",
     "revocation": "bench.revocation",
     "sharing": "bench.sharing",
+    "jobs": "bench.jobs",
     "mapreduce": "bench.mapreduce",
     "torque": "bench.torque",
     "webfarm": "bench.webfarm",

@@ -48,6 +48,9 @@ class ZooKeeperMasters(Servers):
         self._running.kill(killed)
         return killed_s
 
+    def pid_of(self, address: str) -> int:
+        return self._masters[parse_address(address, "master").port].pid
+
     def leader_cpu_s(self, leader: str) -> float:
         port = parse_address(leader, "leader").port
         if port not in self._used_s:

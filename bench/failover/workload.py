@@ -211,7 +211,9 @@ class _Task:
 
 
 class FailoverAgent(Agent):
-    """An agent whose tasks run for TASK_S and whose updates survive a reconnection."""
+    """An agent whose tasks run for `task_s` and whose updates survive a reconnection."""
+
+    task_s = TASK_S
 
     def __init__(self, world: FailoverWorld, number: int, slots: int) -> None:
         super().__init__(world, number, slots)
@@ -268,7 +270,7 @@ class FailoverAgent(Agent):
             task_id=task.task_id,
             framework_id=framework.id,
             resources=task.resources,
-            allocation_role=framework.role,
+            allocation_role=framework.roles[0] if framework.roles else framework.role,
             launched_time=time.time(),
         )
         record.agent_id.value = self.id
@@ -285,10 +287,10 @@ class FailoverAgent(Agent):
         task.unacknowledged = None
         if task.record.state == TASK_STARTING:
             self.world.running += 1
-            duration_s = TASK_S
+            duration_s = self.task_s
             if self._to_shorten:
                 self._to_shorten -= 1
-                duration_s = self.world.rng.uniform(0, TASK_S)
+                duration_s = self.world.rng.uniform(0, self.task_s)
             asyncio.get_running_loop().call_later(duration_s, self._on_exit, task)
             replies.append(self._transition(task, TASK_RUNNING))
         elif task.record.state == TASK_FINISHED:

@@ -12,6 +12,7 @@ import pytest
 
 from bench import scale
 from bench.cli import BENCHES
+from tests.kit import zookeeper
 from tests.kit.local import LIMIT_S
 
 APART = (
@@ -21,6 +22,7 @@ APART = (
     "flow_figures",
     "http",
     "isolation",
+    "jobs",
     "mapreduce",
     "mpi",
     "rdd",
@@ -86,6 +88,14 @@ def test_sharing_benchmark_runs_and_saves_its_plots(tmp_path):
     run_and_check(tmp_path, ["sharing"])
     for part in ("real", "simulated"):
         assert (tmp_path / f"sharing-{part}.png").read_bytes().startswith(b"\x89PNG")
+
+
+@pytest.mark.needs("haproxy", *zookeeper.NEEDS)
+@pytest.mark.extended
+def test_jobs_benchmark_loses_no_request_and_restarts_no_instance(tmp_path):
+    run_and_check(tmp_path, ["jobs"])
+    details = json.loads((tmp_path / "jobs.json").read_text())["details"]
+    assert details == {"failed_requests": 0, "restarted": 0}
 
 
 @pytest.mark.needs("chromium")
