@@ -26,7 +26,7 @@ from agent.isolation.network import namespaces
 from mesos_py.security.authority import Authority
 from mesos_py.security.authorization import grants
 from mesos_py.security.authorization.actions import Action
-from tests.kit.chaos import checker, jobs, leaders, ledger, marks, probe, writer
+from tests.kit.chaos import checker, jobs, leaders, ledger, marks, probe, service, writer
 from tests.kit.chaos.checker import View
 from tests.kit.chaos.daemons import (
     AnyDaemon,
@@ -35,6 +35,7 @@ from tests.kit.chaos.daemons import (
     HostDaemon,
     JobsDaemon,
     SchedulerDaemon,
+    ServiceDaemon,
     WriterDaemon,
     ZooKeeperDaemon,
 )
@@ -109,8 +110,9 @@ class ChaosCluster:
         self.shared_plan = replace(self.plan, directory=own, long=1, shared=True)
         self.shared = SchedulerDaemon(self.network.host("scheduler1"), directory, self.shared_plan)
         self._writer = WriterDaemon(self.network.host("operator"), directory, self._addresses)
-        # These two run only if a test starts them.
+        # These run only if a test starts them.
         self.jobs = JobsDaemon(self.network.host("jobs"), self.plan, self.agents[-1])
+        self.service = ServiceDaemon(self.network.host("service"), self.plan)
         self.clone = CloneDaemon("agent", self.network.host("clone"), directory, {})
         if secure:
             self._secure()
@@ -129,7 +131,7 @@ class ChaosCluster:
                 identity = authority.issue_daemon("agent", daemon.name, hosts)
                 authority.grant(daemon.name, grants.AGENT)
             daemon.flags |= {"security_dir": str(identity), "audit_log": "audit.log"}
-        for scheduler in (self.scheduler, self.shared, self.jobs):
+        for scheduler in (self.scheduler, self.shared, self.jobs, self.service):
             scheduler.identity = authority.issue_certificate(scheduler.name)
             allowed = grants.user_grants(scheduler.name, ["*"], [getpass.getuser()])
             authority.grant(scheduler.name, {**allowed, Action.USE_PRECEDENCE: ["*"]})
@@ -226,7 +228,7 @@ class ChaosCluster:
 
     def _kill_all(self) -> None:
         """Kill every process that was started, including tasks."""
-        clients = self._writer, self.jobs, self.scheduler, self.shared
+        clients = self._writer, self.jobs, self.service, self.scheduler, self.shared
         for daemon in (*clients, self.clone, *self.agents, *self.masters):
             if daemon.alive:
                 daemon.kill()
@@ -342,10 +344,12 @@ class ChaosCluster:
         """Return the violations after all faults are healed; see `checker`."""
         self.finish(limit_s)
         self._writer.stop()
-        self._supervise_until(lambda: not self.jobs.alive, limit_s)
+        self._supervise_until(lambda: not (self.jobs.alive or self.service.alive), limit_s)
         view, found = self._at_rest()
         if self.jobs.started:
             found += jobs.findings(self.jobs.results)
+        if self.service.started:
+            found += service.findings(self.service.results)
         if self.clone.started and leaders.epochs_obeyed(self.clone.log):
             found.append("the clone was registered")
         found += self._leader_findings(view)

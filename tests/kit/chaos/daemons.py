@@ -91,6 +91,18 @@ class JobsDaemon(HostDaemon):
         return self.module("jobs", *self._arguments)
 
 
+class ServiceDaemon(HostDaemon):
+    """A user who keeps updating a service, beside a scheduled job."""
+
+    def __init__(self, host: Host, plan: Plan) -> None:
+        super().__init__("service", host, Path(plan.directory), {})
+        self.results = plan.path("service-results")
+        self._arguments = [plan.master, str(self.results), str(plan.enough)]
+
+    def argv(self) -> list[str]:
+        return self.module("service", *self._arguments)
+
+
 class CloneDaemon(HostDaemon):
     """An agent on another machine with the name, identity and checkpoint of a running one."""
 

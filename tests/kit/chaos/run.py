@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from tests.kit.chaos import jobs
+from tests.kit.chaos import jobs, service
 from tests.kit.chaos.cluster import ChaosCluster
 from tests.kit.chaos.faults import FAULTS, LEADER, Names, Roster, Step, schedule
 from tests.kit.chaos.workload import Plan
@@ -52,11 +52,13 @@ def round_of_faults(
             emit(str(step))
         cluster.wait_for("update", 1, state="FINISHED")
         cluster.jobs.launch()
+        cluster.service.launch()
         start_clone(cluster, seed)
         perform(cluster, steps)
         found = cluster.findings()
         emit(f"ledger: {cluster.summary()}")
         emit(jobs.summary(cluster.jobs.results))
+        emit(service.summary(cluster.service.results))
         return found
 
 
