@@ -79,6 +79,7 @@ nav:
       - tasks/volumes.md
       - tasks/gpus.md
       - tasks/services.md
+      - tasks/batch.md
   - Frameworks:
       - frameworks/spark.md
       - frameworks/dask.md
