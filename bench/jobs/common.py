@@ -36,4 +36,5 @@ def status(client: JobClient, name: str) -> Any:
 def leader_of(url: str) -> str:
     """Return the address of the leading master."""
     with OperatorClient(url) as operator:
-        return f"{LOOPBACK}:{operator.execute(Call(type=Call.GET_MASTER)).get_master.master_info.grpc_port}"
+        info = operator.execute(Call(type=Call.GET_MASTER)).get_master.master_info
+    return f"{LOOPBACK}:{info.grpc_port}"
