@@ -74,6 +74,9 @@ class Buckets:
     def __len__(self) -> int:
         return len(self._buckets)
 
+    def __contains__(self, key: str) -> bool:
+        return bool(self._names) and key in self._buckets[self._name_of(key)].records
+
     @property
     def sizes(self) -> dict[str, int]:
         """The compressed size of each node, in bytes."""
@@ -160,6 +163,8 @@ class Buckets:
                 continue
             parts = _split(begin, dict(sorted(records.items())))
             for part, (bucket, data) in zip(_names(name, free), parts, strict=False):
+                if bucket == known:
+                    continue  # A large record need not be rewritten for a new neighbour.
                 (replaced if part in self._buckets else created)[part] = data
                 buckets[part] = bucket
         return Plan(created, replaced, frozenset(removed), buckets)

@@ -19,6 +19,9 @@ from master.core.state.registry import format_for
 from master.registry.base import Claimed, Operation, Storage, check, coalesce, next_epoch
 from mesos_py.base.full_disk import is_disk_full
 from mesos_py.errors import InternalError, InvalidValue, Superseded, Unavailable, shown
+from mesos_py.telemetry import logs
+
+log = logs.get("master.registry")
 
 NAME: Final = "registry.sqlite"
 # Schema version. Adding fields to records does not require a new one.
@@ -75,6 +78,16 @@ class SqliteStorage(Storage):
         self._thread.shutdown()
 
 
+def _make_private(path: Path) -> None:
+    """Restrict the files to their owner. They hold secrets, and a restore may have widened them."""
+    for file in (path, Path(f"{path}-wal")):
+        if file.is_file() and (mode := file.stat().st_mode) & 0o077:
+            try:
+                file.chmod(mode & 0o700)
+            except OSError as error:
+                log.warning("other users can access the registry", path=str(file), error=error)
+
+
 class _File:
     """The blocking implementation of SqliteStorage. Use from a single thread."""
 
@@ -83,6 +96,7 @@ class _File:
         self._epoch = 0
         try:
             path.touch(mode=0o600)
+            _make_private(path)
             self._db = sqlite3.connect(path, isolation_level=None, timeout=_BUSY_TIMEOUT_S)
         except (sqlite3.Error, OSError) as error:
             self._require_space(error)

@@ -24,7 +24,7 @@ from typing import Final, TypeVar
 
 from google.protobuf.message import DecodeError
 
-from master.core.state.registry import format_for
+from master.core.state.registry import JOBS, SECURITY_POLICY, format_for
 from master.registry import buckets
 from master.registry.base import Claimed, Operation, Storage, check, next_epoch
 from master.registry.buckets import Buckets, Plan
@@ -51,6 +51,7 @@ FORMAT: Final = 5
 # The registry is a sibling of the election path, whose children must all be candidates.
 SUFFIX: Final = "-registry"
 _CLAIM_BYTES: Final = 16
+_READS_PER_BATCH: Final = 200
 _FIRST_RETRY_S: Final = 0.05
 _MAX_RETRY_S: Final = 1.0
 
@@ -58,7 +59,7 @@ T = TypeVar("T")
 
 
 class ZooKeeperStorage(Storage):
-    """A registry backend under `path`. Each claim and transaction times out after `limit_s`."""
+    """A registry backend under `path`. Each request or transaction times out after `limit_s`."""
 
     def __init__(
         self,
@@ -85,11 +86,12 @@ class ZooKeeperStorage(Storage):
         self._head = None
         async with self._with_timeout():
             head, version = await self._claim_head(at_least)
-            try:
-                nodes = await self._read_all()
+        try:
+            nodes = await self._read_all()
+            async with self._with_timeout():
                 now, _ = await self._read_head()
-            except NotFound:
-                raise self._removed_error() from None
+        except NotFound:
+            raise self._removed_error() from None
         if now.claim != head.claim:
             raise Superseded(head.epoch, now.epoch)
         if len(nodes) != head.buckets:
@@ -106,13 +108,18 @@ class ZooKeeperStorage(Storage):
     async def write(self, operations: Sequence[Operation]) -> None:
         self._require_head()
         check(operations)
-        needed = format_for(key for each in operations for key in each)
+        keys = {key for each in operations for key in each}
+        needed = format_for(keys)
+        has_policy = SECURITY_POLICY in self._buckets or SECURITY_POLICY in keys
         done = 0
         while done < len(operations):
             # Commit even an empty plan, to confirm that this master still leads.
             count, plan = await asyncio.to_thread(self._buckets.next_plan, operations[done:])
             await self._commit(
-                self._steps(plan), buckets=self._buckets.after(plan), min_format=needed
+                self._steps(plan),
+                buckets=self._buckets.after(plan),
+                min_format=needed,
+                has_policy=has_policy,
             )
             self._buckets.adopt(plan)
             done += count
@@ -136,12 +143,14 @@ class ZooKeeperStorage(Storage):
             last, name = self._peeked
             if head == last or head.format < format_for([key]):
                 return None
+            if key == SECURITY_POLICY and head.lacks_policy:
+                return None
             value = None
             if name:
                 with suppress(NotFound):
                     value = buckets.find(name, await self._read_bucket(name), key)
-            if value is None:
-                name, value = await asyncio.to_thread(_find, await self._read_all(), key)
+        if value is None:
+            name, value = await asyncio.to_thread(_find, await self._read_all(), key)
         # A concurrent write may have moved the record, so a miss is tried again.
         self._peeked = (None if value is None else head, name)
         return value
@@ -153,7 +162,8 @@ class ZooKeeperStorage(Storage):
         """
         async with self._with_timeout():
             await self._read_head()
-            nodes = await self._read_all()
+        nodes = await self._read_all()
+        async with self._with_timeout():
             names = await self._with_retries(lambda: self._tree.children(self._records_path))
         if set(names) != {name for name, _ in nodes}:
             return None
@@ -182,7 +192,13 @@ class ZooKeeperStorage(Storage):
             # A matching claim means that an earlier attempt succeeded but lost its response.
             if head.claim != claim:
                 epoch = next_epoch(head.epoch, at_least)
-                head = Head(format=head.format, epoch=epoch, claim=claim, buckets=head.buckets)
+                head = Head(
+                    format=head.format,
+                    epoch=epoch,
+                    claim=claim,
+                    buckets=head.buckets,
+                    lacks_policy=head.lacks_policy,
+                )
                 put = Put(self._head_path, head.SerializeToString(), version)
                 try:
                     await self._tree.commit([put])
@@ -233,6 +249,7 @@ class ZooKeeperStorage(Storage):
         epoch: int | None = None,
         buckets: int | None = None,
         min_format: int = 1,
+        has_policy: bool | None = None,
     ) -> None:
         """Atomically apply the steps and advance the head, retrying until the timeout."""
         before = self._require_head()
@@ -240,6 +257,8 @@ class ZooKeeperStorage(Storage):
         head.CopyFrom(before)
         head.transaction += 1
         head.format = max(min_format, before.format)
+        if has_policy is not None and head.format >= format_for([JOBS]):
+            head.lacks_policy = not has_policy
         head.epoch = before.epoch if epoch is None else epoch
         head.buckets = before.buckets if buckets is None else buckets
         put = Put(self._head_path, head.SerializeToString(), self._version)
@@ -289,9 +308,15 @@ class ZooKeeperStorage(Storage):
 
     async def _read_all(self) -> list[tuple[str, bytes]]:
         """Read all buckets, skipping any that are deleted concurrently."""
-        names = await self._with_retries(lambda: self._tree.children(self._records_path))
-        # Read concurrently, because round trips dominate.
-        found = await asyncio.gather(*map(self._read_bucket, names), return_exceptions=True)
+        async with self._with_timeout():
+            names = await self._with_retries(lambda: self._tree.children(self._records_path))
+        found: list[bytes | BaseException] = []
+        # Read concurrently, because round trips dominate. Each batch has its own timeout, or no
+        # master could claim a registry that has grown large.
+        for start in range(0, len(names), _READS_PER_BATCH):
+            async with self._with_timeout():
+                reads = map(self._read_bucket, names[start : start + _READS_PER_BATCH])
+                found += await asyncio.gather(*reads, return_exceptions=True)
         nodes: list[tuple[str, bytes]] = []
         for name, data in zip(names, found, strict=True):
             if isinstance(data, NotFound):

@@ -195,6 +195,7 @@ class Head(_message.Message):
     CLAIM_FIELD_NUMBER: _builtins.int
     TRANSACTION_FIELD_NUMBER: _builtins.int
     BUCKETS_FIELD_NUMBER: _builtins.int
+    LACKS_POLICY_FIELD_NUMBER: _builtins.int
     format: _builtins.int
     """Version of the node layout. Adding record fields does not change it."""
     epoch: _builtins.int
@@ -204,6 +205,8 @@ class Head(_message.Message):
     """Transaction number within this leader term."""
     buckets: _builtins.int
     """Number of buckets."""
+    lacks_policy: _builtins.bool
+    """From format 5: there is no security policy, so standbys need not search the buckets for it."""
     def __init__(
         self,
         *,
@@ -212,10 +215,11 @@ class Head(_message.Message):
         claim: _builtins.bytes = ...,
         transaction: _builtins.int = ...,
         buckets: _builtins.int = ...,
+        lacks_policy: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["buckets", b"buckets", "claim", b"claim", "epoch", b"epoch", "format", b"format", "transaction", b"transaction"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["buckets", b"buckets", "claim", b"claim", "epoch", b"epoch", "format", b"format", "lacks_policy", b"lacks_policy", "transaction", b"transaction"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

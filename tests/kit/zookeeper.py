@@ -44,8 +44,8 @@ TLS_CLASSPATH: Final = ":".join(_JARS + _TLS_JARS)
 _LOG_LINES: Final = 30
 _START_TRIES: Final = 3
 _JAVA: Final = (
-    # Use a small heap, and start in one second instead of three.
-    *("-Xms16m", "-Xmx96m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"),
+    # Begin with a small heap, and start in one second instead of three.
+    *("-Xms16m", "-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"),
     # Data must survive only a process crash, not a machine crash.
     *("-Dzookeeper.forceSync=no", "-Dorg.slf4j.simpleLogger.showDateTime=true"),
 )

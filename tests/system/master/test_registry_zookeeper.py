@@ -318,3 +318,16 @@ async def test_superseded_leader_cannot_write_after_its_partition_heals(zk, path
                 await late
     assert claimed.records["agent/1"] in (b"old", b"late")
     assert await stored(zk.url(path)) == claimed.records | {"agent/2": b"new"}
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("size", [1024, 64 * 1024])
+async def test_32_mb_of_incompressible_job_records_are_written_and_loaded(zk, path, size) -> None:
+    rng, url = random.Random(size), zk.url(f"{path}{size}")
+    records = {f"jobs/{n:05}": rng.randbytes(size) for n in range((32 << 20) // size)}
+    scattered = {key: rng.randbytes(size) for key in rng.sample(sorted(records), 500)}
+    async with opened(url) as storage:
+        await storage.claim()
+        for changes in (records, scattered):
+            await storage.write([{key: value} for key, value in changes.items()])
+    assert await stored(url) == records | scattered

@@ -113,7 +113,7 @@ def test_registry_refuses_a_foreign_sqlite_database(tmp_path):
 async def test_newer_registry_format_is_refused_naming_its_version(tmp_path):
     await filled(tmp_path, {})
     damage(tmp_path, "PRAGMA user_version = 99")
-    refused(tmp_path, "has format 99, and this version supports up to 4")
+    refused(tmp_path, "has format 99, and this version supports up to 5")
 
 
 @pytest.mark.parametrize("text", [b"rubbish " * 1000, b"SQLite format 3\0" + b"\xff" * 5000])
@@ -222,6 +222,7 @@ async def test_a_registry_of_each_format_is_readable(tmp_path, format):
         **({OWNERS: b"", "owner/F1": b"\n\x03ann"} if format > 1 else {}),
         **({"plan/1": REVISION.SerializeToString()} if format > 2 else {}),
         **({SECURITY_POLICY: POLICY} if format > 3 else {}),
+        **({f"jobs/upload/{'0' * 64}/ann": b""} if format > 4 else {}),
     }
 
 
@@ -263,3 +264,20 @@ async def test_failed_plan_write_does_not_upgrade_the_registry_format(storage, t
     with pytest.raises(Unavailable, match="disk is full"):
         await storage.write([{f"{PLAN}1": b"x" * 100_000}])
     assert format_of(tmp_path) == 1
+
+
+async def test_first_job_record_upgrades_the_registry_format_to_5(tmp_path):
+    shutil.copy(FIXTURES / "registry-format-4.sqlite", tmp_path / NAME)
+    for key, expected in (("role/jobs/a", 4), ("jobs/a", 5), (OWNERS, 5)):
+        await filled(tmp_path, {key: b""})
+        assert format_of(tmp_path) == expected, key
+
+
+async def test_restored_registry_becomes_private_to_its_owner(tmp_path):
+    shutil.copy(FIXTURES / "registry-format-5.sqlite", tmp_path / NAME)
+    (tmp_path / NAME).chmod(0o644)
+    storage = SqliteStorage(tmp_path)
+    await storage.claim()
+    modes = {each.stat().st_mode & 0o777 for each in tmp_path.glob(f"{NAME}*")}
+    await storage.close()
+    assert modes == {0o600}

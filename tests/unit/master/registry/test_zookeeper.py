@@ -89,6 +89,34 @@ async def test_first_plan_record_upgrades_the_registry_format_to_3(world, first,
     assert (await stored(world)).keys() == {key for key, _ in steps}
 
 
+async def test_first_job_record_upgrades_the_registry_format_to_5(world):
+    storage = OnFake(world)
+    await storage.claim()
+    await storage.write([{"jobs/a": b""}])
+    assert Head.FromString(world.nodes[f"{PATH}/head"][0]).format == 5
+
+
+async def test_standby_searches_a_registry_with_jobs_only_once_it_has_a_policy(world, monkeypatch):
+    leader, standby = OnFake(world), OnFake(world)
+    await leader.claim()
+    await leader.write([{"jobs/a": b""}])
+    await leader.claim()
+    with monkeypatch.context() as patch:
+        patch.setattr(standby, "_read_all", lambda: pytest.fail("searched the buckets"))
+        assert await standby.peek(SECURITY_POLICY) is None
+    for key in (SECURITY_POLICY, "jobs/b"):
+        await leader.write([{key: b"policy"}])
+        assert await standby.peek(SECURITY_POLICY) == b"policy"
+
+
+async def test_small_records_beside_large_ones_fit_in_one_transaction(world):
+    storage = OnFake(world)
+    await storage.claim()
+    await storage.write([{f"jobs/{n:02}/a": random.Random(n).randbytes(65_000)} for n in range(20)])
+    await storage.write([{f"jobs/{n:02}/b": b"x" for n in range(20)}])
+    assert len(await stored(world)) == 40
+
+
 async def test_thousand_small_operations_are_written_in_one_transaction(world):
     storage = OnFake(world)
     await storage.claim()
