@@ -177,6 +177,10 @@ class SecurityPolicyCalls:
         ]
         for part in edited:
             if part != "crl" and not keeper.is_based_on_revision(part):
+                if "crl" in edited:
+                    # `security revoke` edits other files too, which must not hold up the list.
+                    edited = ["crl"]
+                    break
                 raise Conflict(
                     f"{part} was already out of date, and would undo other changes; "
                     "run `mesos-py security apply`"

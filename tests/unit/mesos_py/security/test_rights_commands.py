@@ -159,3 +159,20 @@ def test_identity_reissue_adds_a_user_or_role_without_granting_the_default_role(
 
 def test_revoking_the_last_certificate_of_the_masters_warns(security):
     assert "agents will refuse" in security("revoke", "master")[1]
+
+
+def test_only_revoking_the_last_credential_withdraws_the_principals_roles(security, tmp_path):
+    for name in ("ann", "ann", "bea"):
+        security("issue", "user", name, "--run-as=web", "--role=eng")
+    first = next(each for each in Authority(tmp_path / "s").issued() if each.principal == "ann")
+    security("revoke", "ann", "--id", first.id)
+    assert allowed(security, "ann register_frameworks eng")
+    assert "warning" not in security("revoke", "ann")[1]
+    assert not allowed(security, "ann register_frameworks eng")
+    assert allowed(security, "bea register_frameworks eng")
+
+
+def test_revoking_the_last_administrator_keeps_its_rights_and_warns_of_its_jobs(security):
+    code, output = security("revoke", "admin")
+    assert (code, "jobs of admin can still launch" in output) == (0, True)
+    assert allowed(security, "admin register_frameworks eng")

@@ -278,3 +278,15 @@ def test_security_policy_cache_of_format_1_is_enforced_only_by_a_daemon_with_acl
     secured, unsecured = Guard(SecurityFlags(acls="{}")), Guard()
     assert [PolicyKeeper(each, tmp_path).status.version for each in (secured, unsecured)] == [3, 0]
     assert not secured.policy.authorizer.decide("ann", Action.VIEW_FLAGS).allowed
+
+
+async def test_revocation_list_is_applied_beside_an_outdated_acl_file(leader):
+    leader.grant("bin")
+    await leader.apply()
+    path = leader.own / "policy" / "acls.json"
+    path.write_text(path.read_text().replace("  ", " "))
+    leader.authority.revoke("ann")
+    leader.copy("crl")
+    await leader.settle()
+    assert leader.guard.revocations.entries
+    assert "acls was already out of date" in leader.keeper.status.problem
