@@ -176,13 +176,13 @@ class Master:
         """Withdraw the roles and agent registrations that the ACLs no longer allow."""
         c = self.cluster
         self.recheck_roles(now)
-        watch.reauthorize(c, now)
         registration.disconnect_unauthorized(c, now)
 
     def recheck_roles(self, now: Now) -> None:
         """Withdraw or restore the frameworks' roles after a change of the ACLs or the plan."""
         for framework in self.cluster.frameworks.values():
             rights.recheck_roles(self.cluster, framework, now)
+        watch.reauthorize(self.cluster, now)
 
     def stored(self, number: int, now: Now) -> None:
         """Run the callbacks of all registry writes up to `number`, which are now durable."""

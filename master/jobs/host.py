@@ -177,7 +177,7 @@ class JobHost:
         except Exception as cause:
             if not isinstance(cause, MesosPyError | OSError):
                 log.exception("hosting the job scheduler failed")
-            error = Unavailable(f"the job scheduler failed: {cause}; see the master's log")
+            error = Unavailable(f"the job scheduler failed: {cause}")
         finally:
             self.is_up = False
             status = None if child is None else child.close()

@@ -10,6 +10,7 @@ from collections.abc import Iterable, Mapping
 from itertools import islice
 from typing import Final, TypeAlias
 
+from master.core.roles.access import role_refusal
 from master.core.state.cluster import Cluster
 from master.core.state.disclosure import Disclosure
 from master.core.state.records import Framework
@@ -18,7 +19,7 @@ from master.core.validation.permissions import authorize_roles
 from mesos_py.allocation import ClaimGate, Tenant
 from mesos_py.base.clock import Now
 from mesos_py.cell.tables import fill_table
-from mesos_py.errors import Forbidden, InvalidValue, MesosPyError
+from mesos_py.errors import InvalidValue, MesosPyError
 from mesos_py.security.authorization.actions import Action
 from mesos_py.security.authorization.launches import effective_user
 from mesos_py.v1 import cell_pb2 as cell
@@ -48,7 +49,7 @@ def watch(c: Cluster, framework: Framework, call: cell.Watch, now: Now) -> None:
         stop(c, framework)
     else:
         try:
-            authorize_roles(framework.caller, Action.WATCH_CELL_STATE, framework.roles)
+            _authorize(c, framework)
             for role in framework.allowed_roles:
                 gate_for(c, framework, role, now)
         except MesosPyError as error:
@@ -114,11 +115,19 @@ def reauthorize(c: Cluster, now: Now) -> None:
         _is_still_allowed(c, c.frameworks[framework_id], now)
 
 
+def _authorize(c: Cluster, framework: Framework) -> None:
+    authorize_roles(framework.caller, Action.WATCH_CELL_STATE, framework.roles)
+    # Without a view, jobs wait with this reason instead of failing their launches.
+    for role in framework.withdrawn_roles if framework.caller.is_job else ():
+        if (refusal := role_refusal(c, framework.caller, role)) is not None:
+            raise refusal
+
+
 def _is_still_allowed(c: Cluster, framework: Framework, now: Now) -> bool:
     """Return whether the framework may watch, and end its watch otherwise."""
     try:
-        authorize_roles(framework.caller, Action.WATCH_CELL_STATE, framework.roles)
-    except Forbidden as error:
+        _authorize(c, framework)
+    except MesosPyError as error:
         stop(c, framework)
         c.publish_framework(framework, now)
         c.refuse_call(framework, sched.Call.WATCH_CELL, error, now)

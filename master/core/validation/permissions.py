@@ -18,7 +18,7 @@ from mesos_py.v1 import types_pb2 as pb
 
 Operation = pb.Offer.Operation
 
-_JOB_FRAMEWORK: Final = re.compile(r"jobs-[0-9a-f]{8,}")
+_JOB_FRAMEWORK: Final = re.compile(r"jobs-[0-9a-f]{16}")
 
 
 def set_principal(field: str, info: pb.FrameworkInfo, caller: Caller) -> None:
