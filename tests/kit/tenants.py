@@ -192,7 +192,8 @@ class Node(AgentWorld):
     def _check_launch(self, event):
         for task in event.tasks:
             roles = self.cluster.oracle.launches[task.name].roles
-            assert event.framework_info.role in roles, f"{task.name} uses a withdrawn role"
+            (role,) = event.framework_info.roles or [event.framework_info.role]
+            assert role in roles, f"{task.name} uses a withdrawn role"
 
     def _run(self, effect):
         oracle = self.cluster.oracle

@@ -19,6 +19,7 @@ from mesos_py.http.log_file import OwnLog
 from mesos_py.http.server import Limits
 from tests.kit.http.raw_http import Connection, Head, connected, request
 from tests.kit.master.core import World
+from tests.kit.master.job_host import job_host
 
 JSON = {"Content-Type": "application/json"}
 
@@ -40,6 +41,7 @@ class HttpMaster:
         )
         self.leading = LeaderState()
         self.leading.operator = self.operator
+        self.jobs = self.leading.jobs = job_host(self.shell, self.world.clock)
         http_server = MasterHttpServer(self.leading, Limits())
         self.routes, self.server = http_server.routes, http_server.server
         flags = {"port": "5050"}
@@ -49,7 +51,7 @@ class HttpMaster:
 
     def elsewhere(self) -> None:
         """Make another master, at //head:5050, the leader."""
-        self.leading.operator = None
+        self.leading.operator = self.leading.jobs = None
         other = self.leading.detected = MasterAddress("10.0.0.2", 5060)
         other.http = Address("head", 5050)
 
@@ -94,6 +96,8 @@ async def http_master(log: OwnLog | None = None) -> AsyncIterator[HttpMaster]:
     finally:
         await master.server.close()
         await master.channels.close()
+        master.jobs.end()
+        await master.jobs.wait_ended()
         master.operator.end()
         master.shell.stop()
     master.world.check()

@@ -16,11 +16,12 @@ from agent.core.state.agent_state import AgentState
 from master.core import security_policy
 from master.core.agents import ownership
 from master.core.state import owners
-from mesos_py.errors import Forbidden, NotFound
+from mesos_py.errors import Conflict, Forbidden, NotFound
 from mesos_py.resources import Resources
 from mesos_py.v1 import types_pb2 as pb
 from mesos_py.v1.scheduler_pb2 import Call
-from tests.kit.tenants import ADMIN, ROLES, TENANTS, USERS, Scheduler, TenantCluster
+from tests.kit.tenant_jobs import SECRET, JobCluster
+from tests.kit.tenants import ADMIN, ROLES, TENANTS, USERS, Scheduler, TenantCluster, require_own
 
 SEEDS = {"fast": 5, "full": 400, "long": 2000}.get(os.environ.get("HYPOTHESIS_PROFILE"), 30)
 STEPS = 120
@@ -30,11 +31,12 @@ ALL_USERS = ("", *(user for users in USERS.values() for user in users))
 class Run:
     """A sequence of random steps, each of which is a method."""
 
-    def __init__(self, seed):
+    def __init__(self, seed, cluster=None):
         self.rng = random.Random(seed)
-        self.cluster = TenantCluster()
+        self.cluster = cluster or TenantCluster()
         self.oracle = self.cluster.oracle
         self.ids = ["f1", "f2"]
+        self.torn_down = set()
         self.steps = {
             self.subscribe: 10,
             self.launch: 20,
@@ -174,6 +176,7 @@ class Run:
         with contextlib.suppress(Forbidden, NotFound):
             world.core.teardown(framework_id, world.clock.now(), self.cluster.caller(principal))
             assert principal in (ADMIN, known.info.principal)
+            self.torn_down.add(framework_id)
 
     def kill(self):
         if scheduler := self.scheduler():
@@ -198,6 +201,54 @@ class Run:
             node.exit(self.rng.choice(sorted(node.state.containers)))
 
 
+class JobRun(Run):
+    """A run in which the principals also create jobs, and try to use each other's."""
+
+    def __init__(self, seed):
+        super().__init__(seed, JobCluster())
+        self.steps |= {
+            self.launch: 4,
+            self.subscribe: 4,
+            self.tear_down: 1,
+            self.apply_job: 12,
+            self.use_job: 12,
+            self.cluster.restart_scheduler: 2,
+        }
+
+    def job_names(self, principal=ADMIN):
+        names = [each["name"] for each in self.cluster.request(principal, "GET", "/jobs")["jobs"]]
+        for name in names:
+            require_own(principal, name, "the job")
+        return names
+
+    def apply_job(self):
+        principal = self.principal()
+        name = self.rng.choice([*self.job_names(), *(f"{principal}-{n}" for n in range(3))])
+        owner = name.partition("-")[0]
+        info = self.info(self.rng.choice((principal, owner)) if owner != ADMIN else ADMIN)
+        job = {"name": name, "type": "service", "command": "true", "cpus": 0.1, "mem": "32MB"}
+        job |= {"user": info.user or "root", "role": info.role, "secret_env": ["KEY"]}
+        body = {"job": job, "secrets": {"env": {"KEY": SECRET}}}
+        with contextlib.suppress(Conflict, Forbidden):
+            self.cluster.request(principal, "POST", "/jobs", body)
+            require_own(principal, name, "the definition of")
+            assert job["user"] in self.oracle.users[owner]
+            assert job["role"] in self.oracle.roles[owner]
+        # Let the other steps try to take over the jobs' frameworks.
+        self.ids += [each for each in self.cluster.world.cluster.frameworks if each not in self.ids]
+
+    def use_job(self):
+        principal, name = self.principal(), self.rng.choice(self.job_names() or ["none"])
+        self.job_names(principal)
+        reads = [("GET", each) for each in ("", ":history", ":export")]
+        changes = [("POST", each) for each in (":stop", ":start", ":restart", ":rollback")]
+        method, suffix = self.rng.choice([*reads, *changes, ("DELETE", "")])
+        with contextlib.suppress(NotFound):
+            with contextlib.suppress(Conflict, Forbidden):
+                self.cluster.request(principal, method, f"/jobs/{name}{suffix}")
+            require_own(principal, name, "the job")
+
+
 def amount(**scalars):
     return Resources.of(**scalars).to_proto()
 
@@ -218,6 +269,32 @@ def test_tenants_stay_isolated_and_agents_end_with_the_latest_security_policy(se
     cluster.check()
     latest = security_policy.stored(cluster.world.cluster).version
     assert {node.keeper.status.version for node in cluster.nodes} == {latest}
+
+
+@pytest.mark.parametrize("seed", range(SEEDS // 5))
+def test_jobs_stay_isolated_and_the_administrator_can_always_delete_them(seed, caplog):
+    run = JobRun(seed).run()
+    cluster = run.cluster
+    for tenant in TENANTS:
+        cluster.oracle.roles[tenant] = set()
+    cluster.apply_policy()
+    cluster.fail_over()
+    for node in cluster.nodes:
+        node.connect()
+    for name in run.job_names():
+        cluster.request(ADMIN, "DELETE", f"/jobs/{name}")
+    for _ in range(10):
+        cluster.advance(11)
+        for node in cluster.nodes:
+            for id in [id for id, each in node.state.containers.items() if each.terminating]:
+                node.exit(id)
+    cluster.check()
+    assert not run.job_names()
+    frameworks = cluster.world.cluster.frameworks
+    # A new leader does not know of a teardown that an agent has missed.
+    kept = frameworks.keys() - run.torn_down
+    assert not any(frameworks[id].tasks for id in kept if id.startswith("jobs-"))
+    assert "Traceback" not in caplog.text
 
 
 def let_subscriptions_replace_the_user(monkeypatch):

@@ -143,6 +143,7 @@ def endpoints(master: HttpMaster, rng: random.Random) -> dict[str, Endpoint]:
         return Endpoint(("POST",), form(slaveId=lambda: rng.choice(ids), **{field: text}), FORM)
 
     posted = ("POST",)
+    job = {"name": "web", "type": "service", "command": "true", "ports": [{"name": "http"}]}
     return {
         **dict.fromkeys(PAGES, Endpoint(values=tuple(ids))),
         **dict.fromkeys(FILES, Endpoint(values=("/master/log", "/master/log/x", "/master", "/"))),
@@ -151,6 +152,11 @@ def endpoints(master: HttpMaster, rng: random.Random) -> dict[str, Endpoint]:
         "/create-volumes": about(VOLUME, "volumes"),
         "/destroy-volumes": about(VOLUME, "volumes"),
         "/help": Endpoint(values=("json",)),
+        "/jobs/v1": Endpoint(),
+        "/jobs/v1/endpoints": Endpoint(values=("web", "prometheus")),
+        "/jobs/v1/jobs": Endpoint(("GET", "POST"), lambda _: json.dumps({"job": job}).encode()),
+        "/jobs/v1/jobs/web:scale": Endpoint(posted, lambda _: b'{"instances": 2}'),
+        "/jobs/v1/jobs/web": Endpoint(("GET", "DELETE")),
         "/logging/toggle": Endpoint(values=("0", "1", "5secs")),
         "/machine/down": Endpoint(posted, listed(MACHINES)),
         "/machine/up": Endpoint(posted, listed(MACHINES)),
@@ -181,7 +187,8 @@ async def test_fuzzed_master_requests_cause_no_crash_and_rejected_ones_change_no
 ) -> None:
     rng = random.Random(seed)
     known = endpoints(master, rng)
-    assert sorted([*known, SCHEDULER]) == master.routes.paths()
+    routes = [path for path in known if not path.startswith("/jobs/v1/")]
+    assert sorted([*routes, SCHEDULER]) == master.routes.paths()
     seen = set()
     async with Client(master.server.port) as client:
         for path, endpoint in known.items():

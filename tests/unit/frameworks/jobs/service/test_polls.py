@@ -1,0 +1,71 @@
+"""Long polls under a manual clock."""
+
+from frameworks.jobs.service.polls import INTERVAL_S, LongPolls
+from mesos_py.base.clock import Now
+from mesos_py.model.job_requests import LONG_POLL_S, content_of, make_request
+from mesos_py.v1.jobs_pb2 import Input
+
+
+class Scene:
+    def __init__(self):
+        self.now_s = self.cost_s = 0.0
+        self.changes = self.computed = 0
+        self.revision = "a"
+        self.polls = LongPolls(self.handle, lambda: self.changes, self)
+
+    def now(self):
+        return Now(self.now_s, self.now_s)
+
+    def handle(self, _):
+        self.computed += 1
+        self.now_s += self.cost_s
+        return {"revision": self.revision}
+
+    def poll(self, number, principal="ann", **query):
+        request = make_request("GET", "/endpoints", {"after": "a", **query})
+        forwarded = Input.Forwarded(id=number, request=request, principal=principal)
+        return self.polls.join(forwarded) or self.polls.hold(forwarded, self.handle(forwarded))
+
+    def change(self, revision):
+        self.changes, self.revision = self.changes + 1, revision
+        return [list(each.ids) for each in self.polls.finished()]
+
+
+def test_poll_with_an_old_revision_does_not_wait():
+    assert not Scene().poll(1, after="old")
+
+
+def test_equal_polls_share_a_reply_only_within_a_principal():
+    scene = Scene()
+    for number, principal in enumerate(("ann", "ann", "bob", "ann")):
+        assert scene.poll(number, principal)
+    scene.polls.cancel([3])
+    assert scene.change("b") == [[0, 1], [2]]
+    assert scene.polls.next_s() is None
+
+
+def test_poll_is_recomputed_at_most_20_times_a_second():
+    scene = Scene()
+    scene.poll(1)
+    for _ in range(1000):
+        scene.now_s += 0.001
+        assert scene.change("a") == []
+    assert scene.computed <= 21
+    assert scene.polls.next_s() <= scene.now_s + INTERVAL_S
+
+
+def test_poll_times_out_with_the_same_revision():
+    scene = Scene()
+    scene.poll(1)
+    scene.now_s = scene.polls.next_s()
+    (reply,) = scene.polls.finished()
+    assert (scene.now_s, content_of(reply.response)) == (LONG_POLL_S, {"revision": "a"})
+
+
+def test_expensive_polls_of_one_principal_do_not_hold_up_another():
+    scene = Scene()
+    for number in range(100):
+        scene.poll(number, port=str(number))
+    scene.poll(100, "bob")
+    scene.cost_s = 0.1
+    assert scene.change("b") == [[0], [100]]
