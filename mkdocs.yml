@@ -141,6 +141,7 @@ nav:
           - internals/decisions/0012-security.md
           - internals/decisions/0013-plan-allocator.md
           - internals/decisions/0014-console.md
+          - internals/decisions/0015-jobs.md
   - Benchmarks:
       - benchmarks/index.md
       - benchmarks/published.md
