@@ -57,7 +57,7 @@ class Rollout:
         if self._room is None:
             return
         job.vacating = any(self._down_s(each) < math.inf for each in self._live)
-        known = (group for group in groups.values() if all(each.confirmed for each in group))
+        known = (group for group in groups.values() if all(map(_is_settled, group)))
         sole = [last for group in known if (last := self._thin(group, version)) is not None]
         old = [each for each in sole if replace and each.revision != version.revision]
         moving = [each for each in sole if not replace or each.revision == version.revision]
@@ -69,7 +69,7 @@ class Rollout:
             return group[0]
 
         def merit(each: Attempt) -> tuple[bool, bool, float, bool, bool, float]:
-            fit = not (each.lost_s or each.dying), each.revision == version.revision
+            fit = not each.lost_s, each.revision == version.revision
             return *fit, self._down_s(each), each.counts, each.ready, -each.start_s
 
         best = max(group, key=merit)
@@ -141,6 +141,11 @@ class Rollout:
         if self._room is None or not is_movable(self._job):
             return math.inf
         return down_s(self._room.view.agents.get(attempt.agent_id))
+
+
+def _is_settled(attempt: Attempt) -> bool:
+    # Stopping an attempt that its agent is already killing would hide its failure.
+    return attempt.confirmed and (not attempt.dying or bool(attempt.lost_s))
 
 
 def is_movable(job: Job) -> bool:
