@@ -64,7 +64,7 @@ class Route(NamedTuple):
     answer: Answer
     exact: bool
     access: Access
-    refuse: Refuse
+    refuse: Refuse | None = None
 
 
 class Routes:
@@ -90,7 +90,7 @@ class Routes:
         formats its errors, which are plain text by default.
         """
         access = access or http_access.endpoint(path, Realm.OPERATOR)
-        self._handlers[_parts(path)] = Route(answer, exact, access, refuse or refusal)
+        self._handlers[_parts(path)] = Route(answer, exact, access, refuse)
 
     def paths(self) -> list[str]:
         """Return all registered paths, sorted."""
@@ -283,7 +283,7 @@ class HttpServer:
             finally:
                 untrack()
         except MesosPyError as error:
-            return route.refuse(error)
+            return (route.refuse or refusal)(error)
         except web.HTTPException as error:
             return text(error.status, f"{error.reason}\n")
         except ConnectionError:

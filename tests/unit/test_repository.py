@@ -25,6 +25,7 @@ CORES = (
     "agent/core/",
     "frameworks/common/",
     "frameworks/flow/core/",
+    "frameworks/jobs/core/",
     "frameworks/mapreduce/core/",
     "frameworks/mpi/core/",
     "frameworks/rdd/core/",
