@@ -26,6 +26,11 @@ _ENDINGS: Final = {
     states.TASK_ERROR: "failed",
     states.TASK_KILLED: "killed",
 }
+_TIMED_OUT: Final = TaskStatus(
+    state=states.TASK_FAILED,
+    reason=TaskStatus.REASON_MAX_COMPLETION_TIME_REACHED,
+    message="Reached its timeout",
+)
 
 
 def on_status(s: State, framework: Framework, link: Link, status: TaskStatus) -> None:
@@ -73,7 +78,8 @@ def _on_progress(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> No
         attempt.lost_s, attempt.kill_sent = attempt.lost_s or s.now.wall_s, False
     else:
         attempt.lost_s = 0.0
-        attempt.ran |= status.state == states.TASK_RUNNING
+        if status.state == states.TASK_RUNNING and not attempt.ran:
+            attempt.ran, attempt.deadline_s = True, runs.deadline_s(s, job, attempt)
         attempt.dying |= status.state == states.TASK_KILLING
         if status.HasField("healthy"):
             attempt.healthy = status.healthy
@@ -92,10 +98,14 @@ def _on_progress(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> No
 
 def _on_end(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> None:
     attempts.remove(s, job, attempt)
-    text = shortened(outcomes.describe_status(status), MAX_MESSAGE)
-    attempt.message = f"{text} (on {agent_name(attempt.host)})"
+    is_late = attempt.deadline_s is not None and attempt.deadline_s <= s.now.wall_s
+    was_killed = status.state == states.TASK_KILLED and outcomes.is_fault(status)
+    if outcomes.is_overdue(status) or (is_late and was_killed and not attempt.stopping):
+        status = _TIMED_OUT
+    text = " ".join(status.message.split()) or outcomes.describe_status(status)
+    attempt.message = f"{shortened(text, MAX_MESSAGE)} (on {agent_name(attempt.host)})"
     exited = status.HasField("exit_status") or status.state == states.TASK_FINISHED
-    code = int(outcomes.code_of(status)) if exited else None
+    code = int(outcomes.code_of(status)) if exited or status is _TIMED_OUT else None
     attempts.record_end(s, job, attempt, _ENDINGS.get(status.state, "lost"), code)
     if outcomes.is_handed_back(status):
         # Give the view time to show that the agent takes no tasks.
@@ -122,7 +132,8 @@ def on_result(s: State, framework: Framework, link: Link, result: CommitResult) 
     for rejection in result.rejections:
         if (attempt := job.attempts.get(rejection.task_id)) is None:
             continue
-        if rejection.reason == Rejection.INVALID:
+        # A commit that is refused as a whole says nothing about its tasks.
+        if rejection.reason == Rejection.INVALID and not result.reason:
             _on_end(s, job, attempt, TaskStatus(state=states.TASK_ERROR, message=rejection.message))
         else:
             attempts.remove(s, job, attempt)

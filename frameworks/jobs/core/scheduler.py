@@ -30,6 +30,7 @@ from mesos_py.v1.scheduler_pb2 import Call, Calls, Event
 JOBS_PER_ROUND: Final = 50
 RECONNECT_S: Final = 5.0
 SWEEP_S: Final = 10.0
+MAX_TORN_DOWN: Final = 10
 # Every so many sweeps, all tasks are reconciled to find orphans and returned tasks.
 _FULL_SWEEPS: Final = 6
 _RECONCILE_POLL_S: Final = 0.25
@@ -114,7 +115,7 @@ class JobScheduler:
         if (error := link.session.fatal) is not None:
             self._effects.closes.append(stream)
             self.closed(stream, error.message)
-            if is_framework_removed(error):
+            if is_framework_removed(error) and framework.id in s.frameworks:
                 self._on_teardown(framework)
         elif any(each.type in (Event.CELL, Event.COMMIT_RESULT) for each in items):
             self._refresh_room(framework, link)
@@ -128,8 +129,12 @@ class JobScheduler:
         framework.link, framework.problem = None, reason
         for task_id, job in framework.tasks.items():
             job.attempts[task_id].confirmed = job.attempts[task_id].kill_sent = False
-        pause_s = 1.0 if link.session.subscribed else RECONNECT_S
-        s.remind("connect", framework.id, link.opened_s + pause_s)
+        session = link.session
+        if session.tearing_down or (session.fatal and self._is_unused(framework)):
+            s.remove_framework(framework)
+        else:
+            pause_s = 1.0 if session.subscribed else RECONNECT_S
+            s.remind("connect", framework.id, link.opened_s + pause_s)
 
     def step(self) -> Effects:
         """Run one round."""
@@ -190,9 +195,6 @@ class JobScheduler:
 
     def _connect(self, framework: Framework) -> None:
         s = self.state
-        if framework.problem and self._is_unused(framework):
-            s.remove_framework(framework)
-            return
         link = framework.connect(next(self._numbers), s.new_id() + s.new_id(), self.clock)
         self._streams[link.stream] = framework, link
         self._effects.opens.append((link.stream, framework.account.owner))
@@ -254,11 +256,9 @@ class JobScheduler:
         s = self.state
         # Orphans must have had time to appear, because a teardown would kill them.
         if link.sweeps > _FULL_SWEEPS and self._is_unused(framework):
+            # The record stays until the master closes the stream, in case the call is lost.
+            s.retire_framework(framework)
             link.session.close(teardown=True)
-            self._flush(link)
-            self._effects.closes.append(link.stream)
-            del self._streams[link.stream]
-            s.remove_framework(framework)
             return
         claimed = {task_id for commit in link.commits for task_id in commit.task_ids}
         live = (job.attempts[task] for task, job in framework.tasks.items() if task not in claimed)
@@ -276,17 +276,30 @@ class JobScheduler:
         busy = framework.tasks or framework.stale or framework.orphans or framework.watchers
         if busy or self.state.now_s < framework.watch_until_s:
             return False
-        return all(job.current.account != framework.account for job in self.state.jobs.values())
+        return not self._jobs_of(framework)
+
+    def _jobs_of(self, framework: Framework) -> list[Job]:
+        s = self.state
+        return [job for job in s.jobs.values() if s.find_framework(job.current) is framework]
 
     def _on_teardown(self, framework: Framework) -> None:
-        s, running = self.state, set(framework.tasks.values())
-        for job in s.jobs.values():
-            if not job.stopped and (job in running or job.current.account == framework.account):
+        """Stop the framework's jobs, and keep the IDs of its tasks until the next restart.
+
+        If an agent has missed the teardown, the next leader takes its tasks back.
+        """
+        s = self.state
+        for job in (*self._jobs_of(framework), *framework.tasks.values()):
+            if not job.stopped:
                 jobs.stop(s, job, f"stopped because framework {framework.id} was torn down")
                 s.journal.seal()
         for task_id, job in list(framework.tasks.items()):
+            s.set_stale(framework, task_id, job.attempts[task_id].agent_id)
             attempts.record_end(s, job, job.attempts[task_id], "killed", None)
             attempts.remove(s, job, job.attempts[task_id])
             s.journal.seal()
         s.dirty.update(dict.fromkeys(framework.watchers))
-        s.remove_framework(framework)
+        s.retire_framework(framework)
+        s.timers.cancel(("connect", framework.id))
+        kept = [each for each in s.frameworks.values() if each.retired and each.link is None]
+        for each in kept[:-MAX_TORN_DOWN] if framework.stale else [framework]:
+            s.remove_framework(each)

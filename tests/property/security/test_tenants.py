@@ -36,7 +36,6 @@ class Run:
         self.cluster = cluster or TenantCluster()
         self.oracle = self.cluster.oracle
         self.ids = ["f1", "f2"]
-        self.torn_down = set()
         self.steps = {
             self.subscribe: 10,
             self.launch: 20,
@@ -176,7 +175,6 @@ class Run:
         with contextlib.suppress(Forbidden, NotFound):
             world.core.teardown(framework_id, world.clock.now(), self.cluster.caller(principal))
             assert principal in (ADMIN, known.info.principal)
-            self.torn_down.add(framework_id)
 
     def kill(self):
         if scheduler := self.scheduler():
@@ -291,9 +289,7 @@ def test_jobs_stay_isolated_and_the_administrator_can_always_delete_them(seed, c
     cluster.check()
     assert not run.job_names()
     frameworks = cluster.world.cluster.frameworks
-    # A new leader does not know of a teardown that an agent has missed.
-    kept = frameworks.keys() - run.torn_down
-    assert not any(frameworks[id].tasks for id in kept if id.startswith("jobs-"))
+    assert not any(frameworks[id].tasks for id in frameworks if id.startswith("jobs-"))
     assert "Traceback" not in caplog.text
 
 

@@ -4,14 +4,13 @@ from __future__ import annotations
 
 from typing import Final
 
-from frameworks.jobs.core.placement.tasks import template_of
+from frameworks.jobs.core.control import rights
 from frameworks.jobs.core.state import store
 from frameworks.jobs.core.state.records import Job, Version
 from frameworks.jobs.core.state.state import State
 from mesos_py.base.human_units import format_size
 from mesos_py.errors import NotFound, TooLarge
 from mesos_py.security.authorization.actions import Action
-from mesos_py.security.authorization.launches import authorize_task
 from mesos_py.security.caller import Caller
 
 MAX_FRAMEWORKS_PER_OWNER: Final = 100
@@ -44,11 +43,8 @@ def require_control(caller: Caller, job: Job) -> None:
 
 def require_launch(s: State, caller: Caller, version: Version) -> None:
     """Require that both the caller and the owner may launch a version."""
-    template = template_of(version)
     for each in (caller, s.owner_of(version)):
-        each.require(Action.REGISTER_FRAMEWORKS, version.role)
-        each.require(Action.WATCH_CELL_STATE, version.role)
-        authorize_task(each, template, version.user)
+        rights.require_launch(each, version)
 
 
 def require_space(s: State, version: Version) -> None:

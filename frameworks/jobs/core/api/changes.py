@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import astuple, dataclass, field, replace
 from typing import Any, Final
 
 from frameworks.common import fields
@@ -31,10 +31,12 @@ class Outcome:
 
 def is_current(job: Job, version: Version) -> bool:
     """Return whether a version repeats the job's definition."""
-    return bool(job.versions) and (job.current.revision, job.spec) == (
-        version.revision,
-        version.spec,
-    )
+
+    def content(each: Version) -> object:
+        # Ports compare equal even if what discovery shows of them differs.
+        return each.revision, each.spec, [astuple(port) for port in each.spec.task.ports]
+
+    return bool(job.versions) and content(job.current) == content(version)
 
 
 def install(s: State, caller: Caller, job: Job, version: Version, cause: str) -> Outcome:
@@ -51,21 +53,23 @@ def install(s: State, caller: Caller, job: Job, version: Version, cause: str) ->
     if job.type == BATCH:
         _install_batch(s, job, old, outcome, cause == "apply", resumes)
     elif not job.stopped:
-        _install_service(s, job, old, outcome.changed, cause == "rollback")
+        _install_service(s, job, old, outcome.changed, cause == "rollback", resumes)
     return outcome
 
 
 def _install_service(
-    s: State, job: Job, old: Version | None, changed: bool, is_rollback: bool
+    s: State, job: Job, old: Version | None, changed: bool, is_rollback: bool, resumes: bool
 ) -> None:
-    update = job.update
+    update, fresh = job.update, resumes or old is None or not old.spec.instances
     if update is None or old is None or old.revision != job.current.revision:
-        updates.begin(s, job, is_rollback=is_rollback)
+        updates.begin(s, job, fresh=fresh, is_rollback=is_rollback)
     elif update.active and update.state != "rolling_back":
         update.version = job.current.number
         s.save(job, update)
     elif changed or update.state != "complete":
-        updates.begin(s, job, is_rollback=is_rollback or update.state == "rolling_back")
+        updates.begin(
+            s, job, fresh=fresh, is_rollback=is_rollback or update.state == "rolling_back"
+        )
 
 
 def supersedes_runs(old: Version, new: Version) -> bool:
@@ -171,9 +175,9 @@ def stored_version(job: Job, given: object) -> Version:
 
 def promote(s: State, caller: Caller, job: Job, body: Mapping[str, Any]) -> Outcome:
     """Let an update replace the remaining instances."""
+    access.require_launch(s, caller, job.current)
     if job.update is None or job.update.state not in ("canary", "awaiting_promotion"):
         raise Conflict(f"job {job.name!r} has no canaries to promote")
-    access.require_launch(s, caller, job.current)
     updates.enter(s, job, "rolling", _by("promoted", caller))
     return Outcome()
 

@@ -58,7 +58,9 @@ def _unplaced(s: State, job: Job, want: Want) -> Iterator[Wait]:
     if want.more:
         kinds.setdefault(Slot(want.more[0]), []).append((want.more[0], want.more[-1]))
     framework = s.find_framework(want.version)
-    if framework is None or framework.room is None:
+    if want.version.denial:
+        reasons = dict.fromkeys(kinds, want.version.denial)
+    elif framework is None or framework.room is None:
         reasons = dict.fromkeys(kinds, (framework and framework.problem) or "being placed")
     else:
         placer = Placer(s, job, want.version, framework.room)
@@ -69,8 +71,9 @@ def _unplaced(s: State, job: Job, want: Want) -> Iterator[Wait]:
 
 
 def _others(s: State, job: Job) -> Iterator[Wait]:
-    if (framework := s.find_framework(job.current)) is not None and framework.problem:
-        yield Wait(0, [], framework.problem)
+    framework = s.find_framework(job.current)
+    if problem := job.current.denial or (framework and framework.problem):
+        yield Wait(0, [], problem)
     if job.type == SYSTEM and job.matching_agents == 0 and not job.stopped:
         yield Wait(0, [], "no active agent matches the job's role, require and avoid")
     for retry in job.retries.values():

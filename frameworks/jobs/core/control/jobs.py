@@ -58,8 +58,12 @@ def _has_expired(s: State, job: Job) -> bool:
 
 
 def _delete(s: State, job: Job) -> None:
-    parts: list[Part | None] = [*job.versions.values(), *job.runs.values(), job.update, None]
-    for part in parts:
+    *older, current = job.versions.values()
+    history: list[Part] = [*job.runs.values(), *older]
+    for each in history:
+        s.erase(job, each)
+        s.journal.seal()
+    for part in (current, job.update, None):
         s.erase(job, part)
     del s.jobs[job.name]
     s.dirty.pop(job, None)

@@ -7,7 +7,7 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Mapping
 from typing import TypeAlias
 
-from frameworks.jobs.core.control import attempts
+from frameworks.jobs.core.control import attempts, rights
 from frameworks.jobs.core.spec.job import SERVICE
 from frameworks.jobs.core.state.records import Attempt, Job, Slot, Version, Wait, Want
 from frameworks.jobs.core.state.room import Room, down_s
@@ -54,7 +54,7 @@ class Rollout:
             return
         # Nothing is stopped unless the framework is in a position to launch.
         self._room = self._s.watch(version, job, always=job.vacating)
-        if self._room is None:
+        if not rights.may_launch(self._s, job, version) or self._room is None:
             return
         job.vacating = any(self._down_s(each) < math.inf for each in self._live)
         known = (group for group in groups.values() if all(map(_is_settled, group)))

@@ -64,6 +64,7 @@ def reconcile(s: State, job: Job) -> None:
     for attempt in leftovers:
         attempts.stop(s, job, attempt, "its run was stopped")
     attempts.drop_retries(s, job, [r for r in job.retries.values() if r.run not in active])
+    _enforce_timeouts(s, job)
     live = Counter(each.run for each in job.attempts.values())
     for run in active.values():
         if leftovers and not run.next_index:
@@ -71,6 +72,21 @@ def reconcile(s: State, job: Job) -> None:
             job.waits.append(Wait(run.number, [(0, run.instances - 1)], reason))
         else:
             _plan(s, job, run, live[run.number])
+
+
+def deadline_s(s: State, job: Job, attempt: Attempt) -> float | None:
+    """Return when the `timeout` of an attempt that has just started ends."""
+    timeout_s = job.versions.get(attempt.version, job.current).spec.timeout_s
+    return None if timeout_s is None else s.now.wall_s + timeout_s
+
+
+def _enforce_timeouts(s: State, job: Job) -> None:
+    for each in job.attempts.values():
+        if each.deadline_s is None or each.kill_sent or each.lost_s or not each.confirmed:
+            continue
+        if attempts.is_due(s, job, each.deadline_s):
+            each.kill_sent = True
+            attempts.kill(s.frameworks[each.framework_id], each.task_id, each.agent_id)
 
 
 def _plan(s: State, job: Job, run: Run, live: int) -> None:

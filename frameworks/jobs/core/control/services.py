@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import itertools
+from collections.abc import Collection
 from typing import Final
 
 from frameworks.jobs.core.control import attempts, dependencies, updates
 from frameworks.jobs.core.control.rollout import HasRoom, Rollout
 from frameworks.jobs.core.spec.job import SYSTEM
-from frameworks.jobs.core.state.records import Attempt, Job, Wait
+from frameworks.jobs.core.state.records import Attempt, Job, Update, Wait
 from frameworks.jobs.core.state.state import State
 from mesos_py.scheduler.outcomes import is_fault, is_maintenance
 from mesos_py.scheduler.retry import backoff_s
@@ -29,10 +30,9 @@ def reconcile(s: State, job: Job, has_room: HasRoom) -> None:
     job.wants, job.waits = [], []
     if indices is None:
         return
-    unwanted = [r for r in job.retries.values() if r.index not in indices and r.due_s <= s.now_s]
-    attempts.drop_retries(s, job, unwanted)
     update, rollout = job.update, Rollout(s, job, indices, has_room)
     assert update is not None
+    _prune_retries(s, job, update, indices)
     if update.promoted:
         rollout.converge(job.current, replace=update.state != "halted")
         return
@@ -42,6 +42,18 @@ def reconcile(s: State, job: Job, has_room: HasRoom) -> None:
         job.waits.append(Wait(0, [(i, i) for i in indices], dependencies.obstacle(s, job)))
     else:
         rollout.canaries()
+
+
+def _prune_retries(s: State, job: Job, update: Update, indices: Collection[int]) -> None:
+    unwanted = [
+        each
+        for each in job.retries.values()
+        if update.resets_backoff
+        or (update.promoted and each.revision != job.current.revision)
+        or (each.index not in indices and each.due_s <= s.now_s)
+    ]
+    attempts.drop_retries(s, job, unwanted)
+    update.resets_backoff = False
 
 
 def _service_indices(s: State, job: Job) -> dict[int, str]:

@@ -26,7 +26,8 @@ def fire(s: State, job: Job) -> None:
     spec = job.spec
     if spec.schedule is not None:
         next_s = next_time_s(job)
-        if next_s is not None and attempts.is_due(s, job, next_s) and not _is_in_doubt(s, job):
+        is_due = next_s is not None and attempts.is_due(s, job, next_s)
+        if is_due and (spec.schedule.overlap == "allow" or not _is_in_doubt(s, job)):
             _on_schedule(s, job, spec.schedule)
     elif spec.after and not spec.paused and not job.active_runs:
         if reason := dependencies.obstacle(s, job):

@@ -4,17 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from frameworks.jobs.core.control import attempts, dependencies, versions
+from frameworks.jobs.core.control import dependencies, versions
 from frameworks.jobs.core.spec.job import SYSTEM
 from frameworks.jobs.core.state.records import Job, Update
 from frameworks.jobs.core.state.state import State
 from mesos_py.config.types import duration_text
 
 
-def begin(s: State, job: Job, *, is_rollback: bool = False) -> None:
+def begin(s: State, job: Job, *, fresh: bool, is_rollback: bool) -> None:
     """Supersede any update with one to the current version."""
-    running = [each for each in job.attempts.values() if not each.stopping]
-    fresh = not running and (job.update is None or not job.retries)
+    fresh |= job.update is None or (job.update.fresh and not job.update.promoted)
     update = Update(job.current.number, "waiting", s.now.wall_s, fresh=fresh)
     stable = job.stable
     if is_rollback or (not fresh and stable and stable.revision == job.current.revision):
@@ -23,11 +22,10 @@ def begin(s: State, job: Job, *, is_rollback: bool = False) -> None:
 
 
 def _replace(s: State, job: Job, update: Update) -> None:
-    job.update = update
+    job.update, update.resets_backoff = update, True
     job.suspects.clear()
     s.save(job, update)
     s.wake(job)
-    attempts.drop_retries(s, job, list(job.retries.values()))
 
 
 def enter(s: State, job: Job, state: str, message: str | None = None) -> None:
@@ -82,7 +80,9 @@ def _check_deadline(s: State, job: Job, update: Update, progress: str) -> None:
         s.wake(job, update.progress_s + deadline_s)
         return
     cause = update.message if update.failures else "the others are not ready"
-    cause = "the others found no room" if job.wants else cause
+    if job.wants or job.pace.limit or job.pace.refusals:
+        cause = job.pace.limit or "the others found no room"
+    cause = job.current.denial or cause
     _fail(s, job, f"no progress for {duration_text(deadline_s)}: {progress}; {cause}")
 
 

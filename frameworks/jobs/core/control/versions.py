@@ -47,5 +47,8 @@ def prune(s: State, job: Job) -> None:
     kept = {job.current, job.stable, previous(job)}
     kept.update(job.versions[run.version] for run in job.active_runs)
     kept.update(map(job.version_of, job.attempts.values()))
-    for version in [each for each in job.versions.values() if each not in kept][:excess]:
+    # The cap keeps the write small.
+    for version in [each for each in job.versions.values() if each not in kept][
+        : min(excess, MAX_VERSIONS)
+    ]:
         s.erase(job, job.versions.pop(version.number))

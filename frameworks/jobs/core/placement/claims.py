@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from typing import Final
 
-from frameworks.jobs.core.placement import tasks
+from frameworks.jobs.core.control import rights, tasks
 from frameworks.jobs.core.placement.placer import Placer
 from frameworks.jobs.core.state.framework import Framework
 from frameworks.jobs.core.state.pace import MAX_CLAIMS, Pace
@@ -35,7 +35,7 @@ def place(s: State, job: Job) -> None:
     for want in job.wants:
         room, framework = s.watch(want.version, job), s.framework_for(want.version)
         s.demand_changed(framework)
-        if room is None:
+        if not rights.may_launch(s, job, want.version) or room is None:
             continue
         placer = Placer(s, job, want.version, room)
         if want.run is not None:
@@ -135,14 +135,15 @@ def _add_attempt(
     if (retry := job.retries.pop((attempt.run, version.revision, index), None)) is not None:
         attempt.failures = retry.failures
         s.erase(job, retry)
-    if run is not None and index >= run.next_index:
-        # An index whose volume is busy can be overtaken, and must not count as finished.
-        for passed in range(run.next_index, index):
+    while run is not None and run.next_index <= index:
+        passed, run.next_index = run.next_index, run.next_index + 1
+        s.save(job, run)
+        if passed < index:
+            # An index whose volume is busy can be overtaken, and must not count as finished.
             retry = Retry(run.number, version.revision, passed)
             job.retries[retry.slot] = retry
             s.save(job, retry)
-        run.next_index = index + 1
-        s.save(job, run)
+            s.journal.seal()
     job.attempts[task_id], framework.tasks[task_id] = attempt, job
     s.save(job, attempt)
     return attempt

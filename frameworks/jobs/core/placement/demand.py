@@ -46,7 +46,7 @@ def declare(s: State, framework: Framework) -> None:
         (job, want)
         for job in sorted(framework.watchers, key=precedence)
         for want in job.wants
-        if want.version.account == framework.account
+        if want.version.account == framework.account and not want.version.denial
     ]
     needs: list[Need] = []
     reported: list[Need] = []
@@ -82,7 +82,7 @@ def _needs(s: State, job: Job, want: Want, room: Room) -> Iterator[Need]:
         kinds[Slot(0)] += len(want.more)
     placer = Placer(s, job, want.version, room)
     for slot, count in islice(kinds.items(), _MAX_KINDS):
-        need = Need(job.name, task.size, count, max_task_s=spec.timeout_s)
+        need = Need(job.name, task.size, count, max_task_s=spec.hard_limit_s)
         if slot == Slot(0) and not (task.rules or task.ports or task.volume):
             yield need
             continue

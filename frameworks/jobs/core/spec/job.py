@@ -82,6 +82,11 @@ class JobSpec:
     paused: bool
     delete_after_s: float | None
 
+    @property
+    def hard_limit_s(self) -> float | None:
+        """When the agent sends SIGKILL, even if the scheduler could not act on `timeout`."""
+        return None if self.timeout_s is None else self.timeout_s + self.kill_grace_s
+
 
 def parse_job(document: object) -> JobSpec:
     """Validate a decoded job file. Raises InvalidValue naming the field."""

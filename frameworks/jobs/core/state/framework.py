@@ -44,6 +44,8 @@ class Framework:
 
     id: str
     account: Account
+    # Whether it takes no more jobs, and is kept only until it is surely gone from the cluster.
+    retired: bool = False
     link: Link | None = None
     # Why the master refuses the subscription or the watch.
     problem: str = ""

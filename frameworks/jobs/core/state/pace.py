@@ -53,7 +53,7 @@ class Pace:
             elif each.reason in REFUSALS and agent is not None:
                 self.refusals[agent.id] = _Refusal(now_s, agent.free, each.message)
                 pause_s, denied = max(pause_s, ELSEWHERE_S, _PER_JOB_S * jobs), True
-            elif each.reason not in _OWN_FAULTS:
+            elif result.reason or each.reason not in _OWN_FAULTS:
                 self.limit = each.message
                 pause_s, denied = max(AGAIN_S, _PER_JOB_S * jobs), True
         self.not_before_s = now_s + pause_s

@@ -15,6 +15,7 @@ from typing import Any, Final, NamedTuple
 from frameworks.jobs.core.spec import JobSpec, parse_job
 from frameworks.jobs.core.state.pace import Pace
 from mesos_py.scheduler.avoidance import NO_AGENTS, Avoidance
+from mesos_py.security.authorization.authorizer import Authorizer
 
 ACTIVE_UPDATES: Final = ("waiting", "canary", "awaiting_promotion", "rolling", "rolling_back")
 
@@ -47,6 +48,9 @@ class Version:
     author: str | None = None
     cause: str = ""
     stable: bool = False
+    # The ACLs against which the owner's rights were last checked, and what they denied.
+    checked_by: Authorizer | None = field(default=None, init=False)
+    denial: str = field(default="", init=False)
 
     @cached_property
     def spec(self) -> JobSpec:
@@ -94,6 +98,8 @@ class Attempt:
     # Whether the agent has begun to kill it.
     dying: bool = False
     lost_s: float = 0.0
+    # When its `timeout` ends.
+    deadline_s: float | None = None
     message: str = field(default="", init=False)
     # Whether the master has reported it, or it was launched, on the current stream.
     confirmed: bool = field(default=False, init=False)
@@ -168,7 +174,7 @@ class Update:
     state: str
     start_s: float
     end_s: float | None = None
-    # Whether the job had no instances when the update began.
+    # Whether the job was new, stopped or scaled to zero, so that no earlier version should run.
     fresh: bool = False
     # Whether the new version may replace old instances.
     promoted: bool = False
@@ -178,6 +184,8 @@ class Update:
     # The most instances that have counted, and when that number last grew.
     best: int = field(default=-1, init=False)
     progress_s: float = field(default=math.inf, init=False)
+    # Whether the next round should drop the job's retries.
+    resets_backoff: bool = field(default=False, init=False)
 
     @property
     def active(self) -> bool:

@@ -54,8 +54,9 @@ class State:
     def _restore(self, records: Mapping[str, bytes]) -> None:
         for key in sorted(records):
             if key.startswith(store.FRAMEWORK):
-                account = Account(**json.loads(records[key]))
-                self._add_framework(key.removeprefix(store.FRAMEWORK), account)
+                framework_id, values = key.removeprefix(store.FRAMEWORK), json.loads(records[key])
+                retired = values.pop("retired", False)
+                self._add_framework(Framework(framework_id, Account(**values), retired))
             elif key.startswith(store.STALE):
                 framework_id, task_id = key.removeprefix(store.STALE).split("/")
                 self.frameworks[framework_id].stale[task_id] = json.loads(records[key])
@@ -68,6 +69,7 @@ class State:
         for key in records:
             if key.startswith(store.UPLOAD) and key not in self._pins:
                 self.journal.put(key, None)
+                self.journal.seal()
 
     @property
     def now_s(self) -> float:
@@ -124,23 +126,35 @@ class State:
     def framework_for(self, version: Version) -> Framework:
         """Return the framework that runs a version, and create it if necessary."""
         if (found := self.find_framework(version)) is None:
-            found = self._add_framework(f"jobs-{self.new_id()}{self.new_id()}", version.account)
+            found = Framework(f"jobs-{self.new_id()}{self.new_id()}", version.account)
+            self._add_framework(found)
             self.journal.put(store.FRAMEWORK + found.id, version.account._asdict())
         return found
 
-    def _add_framework(self, framework_id: str, account: Account) -> Framework:
-        framework = Framework(framework_id, account)
-        self.frameworks[framework_id] = self._of_account[account] = framework
-        self.remind("connect", framework_id, self.now_s)
-        return framework
+    def _add_framework(self, framework: Framework) -> None:
+        self.frameworks[framework.id] = framework
+        if not framework.retired:
+            self._of_account[framework.account] = framework
+        self.remind("connect", framework.id, self.now_s)
+
+    def retire_framework(self, framework: Framework) -> None:
+        """Make the account's later jobs use a new framework."""
+        if not framework.retired:
+            framework.retired = True
+            del self._of_account[framework.account]
+            record = framework.account._asdict() | {"retired": True}
+            self.journal.put(store.FRAMEWORK + framework.id, record)
+            self.journal.seal()
 
     def remove_framework(self, framework: Framework) -> None:
         """Forget a framework that has no attempts."""
+        self.retire_framework(framework)
         for task_id in list(framework.stale):
             self.set_stale(framework, task_id, None)
             self.journal.seal()
-        del self.frameworks[framework.id], self._of_account[framework.account]
+        del self.frameworks[framework.id]
         self.journal.put(store.FRAMEWORK + framework.id, None)
+        self.journal.seal()
 
     def set_stale(self, framework: Framework, task_id: str, agent_id: str | None) -> None:
         """Record that a task must be killed if it returns, or with None forget it."""
@@ -176,6 +190,7 @@ class State:
         for key in sorted(pins ^ job.pins):
             self._pins[key] += 1 if key in pins else -1
             self.journal.put(key, b"" if self._pins[key] else None)
+            self.journal.seal()
             if not self._pins[key]:
                 del self._pins[key]
         job.pins = pins

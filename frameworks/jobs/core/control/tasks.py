@@ -33,13 +33,13 @@ def template_of(version: Version) -> TaskInfo:
         health=task.health.check if task.health else None,
         secret_env=version.secret_env,
         secret_files={path: b64decode(data) for path, data in version.secret_files.items()},
-        max_completion_s=spec.timeout_s,
+        max_completion_s=spec.hard_limit_s,
     )
     if task.command is None:
         info.command.ClearField("value")
         info.command.shell = False
-    elif needs_pipes(task.command):
-        info.labels.labels.add(key=PIPED_LABEL, value="true")
+    elif needs_pipes([task.command] if isinstance(task.command, str) else task.command):
+        info.labels.labels.add(key=PIPED_LABEL)
     return info
 
 

@@ -1,0 +1,38 @@
+"""The permissions that launching a version takes."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from frameworks.jobs.core.control.tasks import template_of
+from frameworks.jobs.core.state.records import Job, Version
+from frameworks.jobs.core.state.state import State
+from mesos_py.errors import Forbidden
+from mesos_py.security.authorization.actions import Action
+from mesos_py.security.authorization.launches import authorize_task
+from mesos_py.security.caller import Caller
+
+_RECHECK_S: Final = 5.0
+
+
+def require_launch(caller: Caller, version: Version) -> None:
+    """Raise Forbidden unless the caller may launch a version."""
+    caller.require(Action.REGISTER_FRAMEWORKS, version.role)
+    caller.require(Action.WATCH_CELL_STATE, version.role)
+    authorize_task(caller, template_of(version), version.user)
+
+
+def may_launch(s: State, job: Job, version: Version) -> bool:
+    """Return whether the owner still may launch a version. If not, look at the job again later.
+
+    The master would reject the claims as invalid, which fails every index of a batch job.
+    """
+    if version.checked_by is not s.policy.authorizer:
+        version.checked_by, version.denial = s.policy.authorizer, ""
+        try:
+            require_launch(s.owner_of(version), version)
+        except Forbidden as error:
+            version.denial = error.message
+    if version.denial:
+        s.wake(job, s.now_s + _RECHECK_S)
+    return not version.denial
