@@ -68,11 +68,11 @@ class ModelAgent:
             for task in [each for each in self._running if each.task_id == kill.task_id.value]:
                 if kill.reason == _PREEMPTED and not task.dying:
                     self.books.revoked(task, kill.message)
-                self._kill(task)
+                self._kill(task, kill.reason or None)
         elif event.type == Event.DRAIN:
             self.draining = True
             for task in self._running:
-                self._kill(task)
+                self._kill(task, pb.TaskStatus.REASON_AGENT_DRAINING)
         elif event.type == Event.SHUTDOWN_FRAMEWORK:
             for task, (_, framework) in list(self._running.items()):
                 if framework.id == event.shutdown_framework.framework_id:
@@ -85,24 +85,36 @@ class ModelAgent:
         self._running[task] = info, framework
         shared, _ = sizes.split(Resources.from_proto("resources", info.resources))
         self.books.launched(task, self.host, shared)
+        if task.work.framework.kind == "jobs":
+            # The model schedulers need only terminal updates.
+            self._update(info, framework, pb.TASK_RUNNING)
         if task.run_s < math.inf:
             self.cluster.after(task.run_s, lambda: self.end(task, pb.TASK_FINISHED))
 
-    def _kill(self, task):
+    def _kill(self, task, reason):
         task.dying = True
-        self.cluster.after(self.books.scenario.exit_s, lambda: self.end(task, pb.TASK_KILLED))
+        self.cluster.after(
+            self.books.scenario.exit_s, lambda: self.end(task, pb.TASK_KILLED, reason)
+        )
 
-    def end(self, task, state):
+    def end(self, task, state, reason=None):
         """End a task and report it, as soon as the agent is connected."""
         if task not in self._running:
             return
         if self.link is None:
-            self.cluster.after(0.5, lambda: self.end(task, state))
+            self.cluster.after(0.5, lambda: self.end(task, state, reason))
             return
         info, framework = self._running.pop(task)
         self.books.ended(task)
+        self._update(info, framework, state, reason)
+
+    def _update(self, info, framework, state, reason=None):
         status = pb.TaskStatus(
-            task_id=info.task_id, agent_id=info.agent_id, state=state, uuid=self.cluster.uuid()
+            task_id=info.task_id,
+            agent_id=info.agent_id,
+            state=state,
+            reason=reason,
+            uuid=self.cluster.uuid(),
         )
         update = Call.Update(framework_id=framework.id, status=status, latest_state=state)
         self.cluster.agent_call(self.link, Call(type=Call.UPDATE, update=update))

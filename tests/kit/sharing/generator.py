@@ -9,6 +9,8 @@ from tests.kit.sharing.scenario import Agent, Event, Framework, Job, Plan, Polic
 
 # "plan" applies a plan, and "no-plan" runs the plan allocator without one.
 ALLOCATORS = ("drf", "plan", "priority", "drf", "plan", "lottery", "drf", "plan", "no-plan")
+# From this seed on, the real job scheduler replaces most of the models that it can.
+FIRST_JOBS_SEED = 1_000_000
 MISSING_HOST = "typo"
 _RACKS = ("r1", "r2")
 _SLOT = "cpus:1;mem:2048"
@@ -29,6 +31,16 @@ def allocator_of(seed):
 def generate(seed):
     """Return the scenario of a seed."""
     return _Generator(seed).scenario()
+
+
+def _as_jobs(framework):
+    """Hand a framework to the job scheduler, which has no gangs and runs GPU jobs separately."""
+    uses_gpus = {job.size[2] > 0 for job in framework.jobs}
+    if len(uses_gpus) > 1 or any(
+        job.gang or (job.rack and framework.rack) for job in framework.jobs
+    ):
+        return framework
+    return replace(framework, kind="jobs", gpu_capable=uses_gpus.pop())
 
 
 class _Generator:
@@ -52,6 +64,8 @@ class _Generator:
 
     def scenario(self):
         frameworks = self._frameworks()
+        if self.seed >= FIRST_JOBS_SEED:
+            frameworks = tuple(_as_jobs(each) if self.chance(0.7) else each for each in frameworks)
         roles = sorted({each.role for each in frameworks})
         if self.chance(0.15):
             index = self.random.randrange(len(self.agents))

@@ -20,6 +20,17 @@ def _resources(unreserved, reserved=sizes.NOTHING, role=""):
     return Resources.parse_reserved(";".join(filter(None, parts))).to_proto()
 
 
+def record_notices(books, tasks, event):
+    """Record which of the tasks an event's inverse offers revoke."""
+    for revocation in (each.revocation for each in event.inverse_offers.inverse_offers):
+        for task_id in revocation.task_ids:
+            # A reduced revocation repeats the notice, perhaps for a task that has ended.
+            task = tasks.get(task_id.value)
+            if task is not None and task.deadline != revocation.deadline.nanoseconds:
+                task.deadline = revocation.deadline.nanoseconds
+                books.noticed(task, revocation.reason)
+
+
 class ModelScheduler:
     """An honest scheduler. Subclasses implement `schedule` and handle their own events."""
 
@@ -105,13 +116,7 @@ class ModelScheduler:
         elif event.type == Event.UPDATE:
             self._ended(event.update.status)
         elif event.type == Event.INVERSE_OFFERS:
-            for revocation in (each.revocation for each in event.inverse_offers.inverse_offers):
-                for task_id in revocation.task_ids:
-                    # A reduced revocation repeats the notice, perhaps for a task that has ended.
-                    task = self.tasks.get(task_id.value)
-                    if task is not None and task.deadline != revocation.deadline.nanoseconds:
-                        task.deadline = revocation.deadline.nanoseconds
-                        self.books.noticed(task, revocation.reason)
+            record_notices(self.books, self.tasks, event)
         elif event.type == Event.REFUSED:
             raise AssertionError(f"the master refused a call: {event.refused}")
         else:

@@ -1,0 +1,247 @@
+"""The real agent core in virtual time, with modelled processes and a link that has latency."""
+
+import math
+from dataclasses import dataclass
+
+from agent.core.agent import AgentCore
+from agent.core.recovery import Record
+from agent.core.state import effects
+from agent.core.state.agent_state import Settings
+from agent.core.state.check_state import Outcome
+from agent.core.state.records import Exit
+from mesos_py.resources import Resources
+from mesos_py.v1 import types_pb2 as pb
+from mesos_py.v1.agent_pb2 import Event
+
+_START_S = 0.05
+
+
+@dataclass(frozen=True)
+class Program:
+    """The behaviour of a command such as "work run_s=5 code=1". Other words are ignored.
+
+    Attributes:
+        healthy_s: When health checks start to pass.
+        stop_s: How long it takes to exit after SIGTERM.
+    """
+
+    run_s: float = math.inf
+    code: float = 0
+    healthy_s: float = 0.0
+    stop_s: float = 0.1
+
+    @classmethod
+    def parse(cls, command):
+        pairs = (word.split("=") for word in command.split() if "=" in word)
+        return cls(**{name: float(value) for name, value in pairs})
+
+
+class Process:
+    """A task's container. Set `sick` to fail its health checks."""
+
+    def __init__(self, host, spec):
+        self.host, self.spec, self.info = host, spec, spec.holders[0]
+        self.task_id, self.command = self.info.task_id.value, self.info.command.value
+        self.env = spec.command_environment
+        self.job, self.index = self.env["MESOS_PY_JOB"], int(self.env["MESOS_PY_INSTANCE"])
+        self.run = int(self.env.get("MESOS_PY_RUN", 0))
+        self.program = Program.parse(self.command)
+        self.launched_s = host.cluster.loop.now_s
+        self.started_s = self.signalled_s = self.ended_s = self.wait_status = None
+        self.signals = []
+        self.sick = self.passed_check = False
+
+    def __repr__(self):
+        return f"<{self.task_id} {self.command!r} on {self.host.name}>"
+
+    @property
+    def alive(self):
+        return self.ended_s is None
+
+    @property
+    def serving(self):
+        """Whether it would answer a request now."""
+        if self.started_s is None or not self.alive or self.signals or self.sick:
+            return False
+        return self.host.cluster.loop.now_s - self.started_s >= self.program.healthy_s
+
+    def exit(self, code):
+        self.host.end(self, int(code) << 8)
+
+
+class _Volumes:
+    def create(self, volumes):
+        pass
+
+    def destroy(self, volumes, generation):
+        pass
+
+
+class Host:
+    """A machine with an agent. Set `broken` to make every new process exit with an error."""
+
+    def __init__(self, cluster, name, resources, attributes):
+        self.cluster, self.name = cluster, name
+        self.attributes = {"hostname": name} | {k: str(v) for k, v in attributes.items()}
+        self.link = None
+        self.partitioned = self.broken = False
+        self._info = _agent_info(name, resources, attributes)
+        self._checkpoint, self._processes = {}, {}
+        self._timer_s = math.inf
+        self._boot()
+
+    @property
+    def id(self):
+        return self._core.state.agent_id
+
+    def uuid(self):
+        return self.cluster.uuid()
+
+    def container_id(self):
+        return self.uuid().hex()
+
+    def _boot(self):
+        provided = frozenset({"docker", "networks"})
+        settings = Settings("/agent", "", boot_id=self.container_id(), provided=provided)
+        self._core = AgentCore(settings, self._info, self, _Volumes())
+        records = [Record(kind, key, data) for (kind, key), data in self._checkpoint.items()]
+        self._core.restore(sorted(records, key=lambda each: each.key), self.cluster.now())
+        self._input(self._core.on_rebooted)
+
+    # --- Faults ----------------------------------------------------------------------------------
+
+    def partition(self):
+        """Cut the agent off. Its processes keep running, and messages in flight are lost."""
+        self.cluster.log(f"{self.name} is cut off")
+        self.partitioned = True
+        if self.link is not None:
+            self.cluster.disconnect_agent(self.link)
+            self.closed("partition")
+
+    def heal(self):
+        self.partitioned = False
+        self.register()
+
+    def reboot(self, down_s=5):
+        self.partition()
+        self.cluster.log(f"{self.name} reboots")
+        while self._processes:
+            self._processes.popitem()[1].ended_s = self.cluster.loop.now_s
+        self._boot()
+        self.cluster.after(down_s, self.heal)
+
+    # --- The link to the master ------------------------------------------------------------------
+
+    def register(self):
+        if self.link is None and not self.partitioned:
+            self.cluster.log(f"{self.name} registers")
+            self.link = self.cluster.connect(self)
+            self._send(self._core.register_call("0.3.0", 1))
+
+    def closed(self, reason):
+        self.link = None
+        self._core.on_disconnected()
+        self.cluster.after(self.cluster.random.uniform(0.1, 3), self.register)
+
+    def receive(self, event):
+        if event.type in (Event.REFUSED, Event.SHUTDOWN):
+            self.partitioned = True
+            self._input(self._core.on_master_shutdown, "removed")
+        else:
+            self._transmit(lambda: self._input(self._core.on_master_event, event))
+
+    def _send(self, call):
+        # The two cores must not share a mutable message.
+        copy = type(call).FromString(call.SerializeToString())
+        self._transmit(lambda: self.cluster.agent_call(self.link, copy))
+
+    def _transmit(self, deliver):
+        if (link := self.link) is not None:
+            self.cluster.after(self.cluster.latency_s, lambda: self.link == link and deliver())
+
+    # --- The agent's shell -----------------------------------------------------------------------
+
+    def _input(self, method, *arguments):
+        method(*arguments, self.cluster.now())
+        for kind, key, data in self._core.take_changes():
+            if data is None:
+                self._checkpoint.pop((kind, key), None)
+            else:
+                self._checkpoint[kind, key] = data
+        for effect in self._core.take_effects():
+            self._run(effect)
+        due_s = self._core.next_deadline_s()
+        if due_s is not None and due_s < self._timer_s:
+            self._timer_s = max(due_s, self.cluster.loop.now_s)
+            self.cluster.loop.at(self._timer_s, self._on_timer, self._timer_s)
+
+    def _on_timer(self, at_s):
+        if at_s == self._timer_s:
+            self._timer_s = math.inf
+            self._input(self._core.on_time)
+
+    def _run(self, effect):
+        match effect:
+            case effects.SendMaster(call):
+                self._send(call)
+            case effects.LaunchContainer(spec):
+                process = self._processes[spec.container_id] = Process(self, spec)
+                self.cluster.launched(process)
+                self._later(_START_S, self._start, process)
+            case effects.KillContainer(container_id, signal) if container_id in self._processes:
+                self._signal(self._processes[container_id], signal)
+            case effects.StartProbe(container_id) if container_id in self._processes:
+                self._later(0, self._probe, self._processes[container_id], effect)
+
+    def _later(self, delay_s, action, process, *arguments):
+        if delay_s < math.inf:
+            self.cluster.after(delay_s, lambda: process.alive and action(process, *arguments))
+
+    def _start(self, process):
+        container_id = process.spec.container_id
+        missing = self.cluster.missing_uris & {each.value for each in process.info.command.uris}
+        if process.signals or missing:
+            self._remove(process, "does not start")
+            self._input(self._core.on_container_failed, container_id, "failed to fetch")
+            return
+        process.started_s = self.cluster.loop.now_s
+        self._input(self._core.on_container_started, container_id, 100)
+        program = Program(run_s=0.1, code=1) if self.broken else process.program
+        self._later(program.run_s, Process.exit, process, program.code)
+
+    def _signal(self, process, signal):
+        self.cluster.log(f"{process} gets {signal.name}")
+        if not process.signals:
+            process.signalled_s = self.cluster.loop.now_s
+        process.signals.append(signal.name)
+        if process.started_s is not None:
+            delay_s = process.program.stop_s if signal == effects.Signal.TERM else 0
+            self._later(delay_s, self.end, process, int(signal))
+
+    def _probe(self, process, probe):
+        process.passed_check |= process.serving
+        outcome = Outcome(process.serving, None, "probed")
+        self._input(
+            self._core.on_probe_ended, probe.container_id, probe.kind, probe.number, outcome
+        )
+
+    def end(self, process, wait_status):
+        process.wait_status = wait_status
+        self._remove(process, Exit(wait_status).text("has"))
+        self._input(self._core.on_container_ended, process.spec.container_id, Exit(wait_status))
+
+    def _remove(self, process, how):
+        self.cluster.log(f"{process} {how}")
+        process.ended_s = self.cluster.loop.now_s
+        del self._processes[process.spec.container_id]
+
+
+def _agent_info(name, resources, attributes):
+    info = pb.AgentInfo(hostname=name, port=5051)
+    info.resources.extend(Resources.parse_reserved(resources).to_proto())
+    for key, value in attributes.items():
+        if isinstance(value, str):
+            info.attributes.add(name=key, type=pb.Value.TEXT).text.value = value
+        else:
+            info.attributes.add(name=key, type=pb.Value.SCALAR).scalar.value = value
+    return info
