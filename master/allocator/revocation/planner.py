@@ -34,6 +34,7 @@ from master.allocator.roles import Contender
 from mesos_py.allocation import AgentRow, Tenant
 from mesos_py.policy import is_under
 from mesos_py.resources import Resources
+from mesos_py.resources.overlap import without
 from mesos_py.resources.usable import for_role, take_any
 from mesos_py.resources.vector import EMPTY
 
@@ -647,7 +648,9 @@ class Round:
                 reserved += offer.reserved
             for hold in self._holds.on(agent_id):
                 for one in hold.in_progress:
-                    available = available + one.resources
+                    # The ports of victims that have already exited are free.
+                    items = Resources({}, one.resources.ranges, one.resources.sets)
+                    available = without(available, items) + one.resources
         except Exception as error:
             self._on_failure(agent_id, error)
             return None
