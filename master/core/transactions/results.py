@@ -23,7 +23,8 @@ _MAX_CONTENDED: Final = 1000
 _SKIP_REASONS: Final = {
     "limit": Rejection.LIMIT,
     "quota": Rejection.GUARANTEE,
-    "plan": Rejection.LIMIT,
+    # Not LIMIT: an agent of another group, or one with reclaimed units, may accept the claim.
+    "plan": Rejection.GUARANTEE,
     "held": Rejection.GUARANTEE,
     "short-only": Rejection.GUARANTEE,
 }
