@@ -128,6 +128,9 @@ def on_result(s: State, framework: Framework, link: Link, result: CommitResult) 
         return
     waiting = sum(bool(each.wants) for each in framework.watchers) if result.rejections else 0
     job.pace.on_result(result, link.session.cell(), waiting, s.now_s)
+    if job.type != BATCH and not result.rejections:
+        # Otherwise all instances would go to the first agent whose refusal expires.
+        job.pace.on_accepted(commit.claimed)
     s.wake(job)
     for rejection in result.rejections:
         if (attempt := job.attempts.get(rejection.task_id)) is None:

@@ -1,6 +1,7 @@
 """The real agent core in virtual time, with modelled processes and a link that has latency."""
 
 import math
+import re
 from dataclasses import dataclass
 
 from agent.core.agent import AgentCore
@@ -32,7 +33,7 @@ class Program:
 
     @classmethod
     def parse(cls, command):
-        pairs = (word.split("=") for word in command.split() if "=" in word)
+        pairs = re.findall(r"\b(\w+_s|code)=(\S+)", command)
         return cls(**{name: float(value) for name, value in pairs})
 
 

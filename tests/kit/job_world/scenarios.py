@@ -43,6 +43,8 @@ class Scenario:
                 self._pick(self._request, self._fault)()
             self.world.run_for(self._pick(0, 0.004, 0.06, 0.5, 2, 5, 12, 30))
         self._end_faults()
+        _wait(self.world, _unfinished_update)
+        self._replace_bad_versions()
         check_convergence(self.world)
         check_quiet_restart(self.world)
         check_deletion(self.world)
@@ -142,12 +144,24 @@ class Scenario:
             world.drain(host)
             world.after(pick(15, 40), lambda: self._reactivate(host))
 
+        def limit():
+            world.set_role("other", limits={"cpus": 0.5})
+            world.after(pick(5, 30), lambda: world.set_role("other"))
+
+        def crowd():
+            # The array fills the cluster, and its guarantee revokes the other jobs' tasks.
+            world.set_role("crowd", guarantees={"cpus": 8 * len(world.hosts)})
+            world.after(20, lambda: world.set_role("crowd"))
+            world.apply(batch("crowd", "run_s=15", role="crowd", cpus=8, instances=3, paused=True))
+            world.post("crowd", "start")
+
         def crash_soon():
             world.shell.crash_at = world.shell.effects + self._random.randrange(12)
 
         pick(
             *(partition, crash_soon) * 2,
             drain,
+            pick(limit, crowd),
             world.shell.break_streams,
             lambda: world.fail_over(pick(0.1, 1, 5, 70)),
             lambda: world.shell.crash(pick(0.1, 30)),
@@ -165,6 +179,8 @@ class Scenario:
         world = self.world
         world.log("the faults end")
         world.shell.crash_at = math.inf
+        with contextlib.suppress(NotFound):
+            world.delete("crowd")
         world.schedule_maintenance()
         for host in world.hosts.values():
             host.heal()
@@ -175,18 +191,16 @@ class Scenario:
         world.run_for(45)
         for host in world.hosts.values():
             self._reactivate(host)
-        _wait(world, _unfinished_update)
+
+    def _replace_bad_versions(self):
+        world = self.world
         for name in world.names():
             status = world.status(name)
             if status["type"] != "batch" and status["state"] not in ("stopped", "deleting"):
                 job = world.definition(name)
-                is_bad = any("bad" in each for each in [job["command"], *world.commands(name)])
-                if is_bad or status["update"]["state"] not in ("complete", "rolled_back"):
-                    update = (
-                        job["update"] | {"promote": "auto"}
-                        if "promote" in job["update"]
-                        else job["update"]
-                    )
+                waits = status["update"]["state"] == "halted" or "promote" in job["update"]
+                if waits or "bad" in job["command"]:
+                    update = job["update"] | {"promote": "auto"}
                     self._apply(name, job | {"command": "fixed", "update": update})
 
 
@@ -242,7 +256,9 @@ def check_quiet_restart(world):
 def check_deletion(world):
     """Check that deleted jobs leave no process, record or framework."""
     for name in world.names():
-        world.delete(name)
+        # A crash may have lost only the reply.
+        with contextlib.suppress(NotFound):
+            world.delete(name)
     _wait(world, lambda _, name: f"{name} is not deleted")
     world.run_for(600)
     left = [*world.alive(), *world.shell.records, *world.core.cluster.frameworks]

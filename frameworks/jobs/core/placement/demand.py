@@ -29,7 +29,9 @@ PATIENCE_S: Final = 5.0
 # A pause per examined task or agent, which bounds the share of time spent on reviews.
 PAUSE_PER_ITEM_S: Final = 2e-5
 _MAX_KINDS: Final = 20
-_MAX_SYSTEM_NEEDS: Final = 50
+_MAX_REPORTED: Final = 50
+# Makes `explain` say that no agent matches, for rules that a need cannot state.
+_NO_AGENT: Final = {"placement": "see `mesos-py job status`"}
 
 
 def precedence(job: Job) -> tuple[bool, int, float]:
@@ -54,12 +56,16 @@ def declare(s: State, framework: Framework) -> None:
     if room is not None:
         items += len(wants) * len(room.view.agents)
         for job, want in wants:
+            own = list(_needs(s, job, want, room))
             # Nothing is revoked for a system job.
-            (reported if job.type == SYSTEM else needs).extend(_needs(s, job, want, room))
+            (reported if job.type == SYSTEM else needs).extend(own)
+            if not own:
+                size = want.version.spec.task.size
+                reported.append(Need(job.name, size, len(want), attributes=_NO_AGENT))
         _review_hold(s, framework, wants, room)
-    limits = MAX_NEEDS - _MAX_SYSTEM_NEEDS, MAX_BYTES // 2
+    limits = MAX_NEEDS - _MAX_REPORTED, MAX_BYTES // 2
     link.session.request(total_needs(_running(framework), needs, *limits))
-    link.session.wait_for(reported[:_MAX_SYSTEM_NEEDS])
+    link.session.wait_for(reported[:_MAX_REPORTED])
     framework.declare_s = s.now_s + max(RESTATE_S, items * PAUSE_PER_ITEM_S)
     if wants:
         s.remind("declare", framework.id, max(framework.declare_s, s.now_s + REVIEW_S))
@@ -89,9 +95,7 @@ def _needs(s: State, job: Job, want: Want, room: Room) -> Iterator[Need]:
         if task.rules.max_per or task.fixed_ports:
             # A need cannot state these limits, so room for a second instance might be useless.
             need = replace(need, count=1)
-        agents = {
-            a.id: a.hostname for a in placer.agents_for(slot) if not placer.unsuitable(a, slot)
-        }
+        agents = {a.id: a.hostname for a in placer.agents_for(slot) if not placer.mismatch(a, slot)}
         if len(agents) == 1:
             yield replace(need, agent_id=next(iter(agents)))
         elif agents:

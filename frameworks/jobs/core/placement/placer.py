@@ -114,6 +114,10 @@ class Placer:
             return agent.inactive
         if not agent.roles:
             return f"not available to role {self._room.role!r}"
+        return self.mismatch(agent, slot)
+
+    def mismatch(self, agent: CellAgent, slot: Slot) -> str:
+        """Return the part of `unsuitable` that the master cannot know."""
         if rules := self._task.rules:
             attributes = self._room.attributes(agent)
             if reason := rules.mismatch(attributes):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
@@ -58,6 +59,11 @@ class Pace:
                 pause_s, denied = max(AGAIN_S, _PER_JOB_S * jobs), True
         self.not_before_s = now_s + pause_s
         self.window = max(1, result.launched) if denied else min(MAX_CLAIMS, 2 * self.window)
+
+    def on_accepted(self, agent_ids: Iterable[str]) -> None:
+        """Forget the refusals whose reason these agents no longer give."""
+        lifted = {self.refusals[each].message for each in agent_ids if each in self.refusals}
+        self.refusals = {k: each for k, each in self.refusals.items() if each.message not in lifted}
 
     def refusal(self, agent: CellAgent, now_s: float) -> str:
         """Return why an agent refused a claim, unless that was long ago or it has more room now."""

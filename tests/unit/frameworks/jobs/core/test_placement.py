@@ -4,7 +4,7 @@ from collections import Counter
 
 import pytest
 
-from tests.kit.job_world.world import World, batch, service
+from tests.kit.job_world.world import HTTP, World, batch, service
 
 pytestmark = pytest.mark.long
 
@@ -191,3 +191,42 @@ def test_instance_that_can_never_fit_does_not_block_other_jobs():
     world.apply(batch(instances=3))
 
     world.until(lambda: len(world.launches("work")) == 3, within_s=5)
+
+
+def test_job_at_its_limit_in_one_group_of_a_plan_fills_the_other():
+    world = World(2, allocator="plan", checked=False)
+    small = world.add_host(2)
+    groups = f'group = [{{ name = "small", hosts = ["{small.name}"], slot = "cpus:1" }}, '
+    world.apply_plan(PLAN.replace("group = [", groups).replace("lend = true", "lend = false"))
+
+    world.apply(service(role="guest", instances=4))
+
+    world.until(lambda: len(world.alive()) == 4, within_s=3)
+
+
+def test_instances_spread_once_a_guarantee_stops_blocking_them():
+    world = World(8, checked=False)
+    world.set_role("other", guarantees={"cpus": 32})
+    world.apply(service(instances=8))
+    world.run_for(30)
+    assert "guarantee" in world.wait_reason()
+
+    world.set_role("other")
+    world.run_for(5)
+
+    assert world.placement() == list(world.hosts)
+
+
+@pytest.mark.parametrize("allocator", ["drf", "plan"])
+def test_victims_with_ports_may_exit_at_different_times(allocator):
+    world = World(1, cpus=6, allocator=allocator, checked=False)
+    for name, stop_s in (("quick", 0), ("slow", 8)):
+        world.deploy(service(name, f"stop_s={stop_s}", role="guest", cpus=3, **HTTP))
+    if allocator == "plan":
+        world.apply_plan(PLAN)
+    else:
+        world.set_role("owner", guarantees={"cpus": 6})
+
+    world.apply(service(role="owner", cpus=6, instances=2))
+
+    world.until(lambda: world.alive("web"), within_s=40)
