@@ -4,12 +4,14 @@ import os
 import re
 import subprocess
 import sys
+import tomllib
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from tests.kit.local import LIMIT_S, Local, environment
+from tests.kit.wheels import wheelhouse
 
 ROOT = Path(__file__).parents[3]
 README = (ROOT / "README.md").read_text()
@@ -22,12 +24,13 @@ def blocks(language: str, page: str = "docs/quickstart.md") -> list[str]:
     return re.findall(rf"^```{language}\n(.*?)^```$", text, re.MULTILINE | re.DOTALL)
 
 
-def session() -> tuple[str, str]:
-    """Return the console blocks as one script, and its expected output with `...` wildcards."""
+def session(*, jobs: bool = False) -> tuple[str, str]:
+    """Return the console blocks about jobs, or the others, as a script and its expected output."""
+    chosen = [each for each in blocks("console") if ("mesos-py job " in each) == jobs]
     script: list[str] = []
     wanted: list[str] = []
     skipped = False
-    for line in "".join(blocks("console")).splitlines():
+    for line in "".join(chosen).splitlines():
         if line.startswith("$ "):
             command = line.removeprefix("$ ")
             skipped = command in NOT_RUN
@@ -80,6 +83,27 @@ def test_quickstart_commands_print_the_documented_output(cluster, env, tmp_path)
         timeout=2 * LIMIT_S,
     )
     assert matches(wanted, ended.stdout), ended.stdout
+
+
+@pytest.mark.extended
+@pytest.mark.needs("curl")
+def test_quickstart_jobs_print_the_documented_output_from_a_wheel_without_extras(tmp_path):
+    wheelhouse(wheels := tmp_path / "wheels")
+    subprocess.run([sys.executable, "-m", "venv", "--without-pip", tmp_path / "venv"], check=True)
+    programs = tmp_path / "venv/bin"
+    pip = [sys.executable, "-m", "pip", "--python", programs / "python", "install", "--quiet"]
+    subprocess.run([*pip, "--no-index", "-f", wheels, "mesos-py"], cwd=tmp_path, check=True)
+    for text in blocks("toml"):
+        (tmp_path / f"{tomllib.loads(text)['name']}.toml").write_text(text)
+    script, wanted = session(jobs=True)
+    output = subprocess.check_output(
+        ["mesos-py", "local", "--agents", "3", "--", "bash", "-c", f"exec 2>&1\n{script}\ntrue"],
+        cwd=tmp_path,
+        env={**environment(), "PATH": f"{programs}:{os.environ['PATH']}", "no_proxy": "*"},
+        text=True,
+        timeout=4 * LIMIT_S,
+    )
+    assert matches(wanted, output), output
 
 
 def test_quickstart_framework_example_runs_to_completion(cluster, env, tmp_path):
