@@ -14,6 +14,7 @@ from frameworks.jobs.cli.job_file import toml_value
 from mesos_py.base.human_units import format_duration
 from mesos_py.cli import output
 from mesos_py.cli.output import Column, Row, amount, printable
+from mesos_py.errors import shortened
 
 _RECENT_RUNS: Final = 5
 _MAX_ORPHANS: Final = 20
@@ -45,14 +46,18 @@ def run_progress(run: Row) -> str:
     if run["state"] in ("missed", "skipped"):
         return counted(run["times"], "time")
     text = f"{run['succeeded']}/{run['instances']} succeeded"
-    return f"{text}, {run['failed']} failed ({run['failed_indices']})" if run["failed"] else text
+    if not run["failed"]:
+        return text
+    noun = "index" if run["failed"] == 1 else "indices"
+    return f"{text}, {run['failed']} failed ({noun} {shortened(run['failed_indices'], 60)})"
 
 
 def wait_reason(wait: Row) -> str:
+    if not wait["count"]:
+        return str(wait["reason"])
     run = f"run {wait['run']}, " if wait["run"] else ""
     noun = "instance" if wait["count"] == 1 else "instances"
-    which = f"{noun} {wait['indices']}" if wait["indices"] else f"{wait['count']} {noun}"
-    return f"{run}{which}: {wait['reason']}"
+    return f"{run}{noun} {shortened(wait['indices'], 60)}: {wait['reason']}"
 
 
 def _moment(unix_s: float | None) -> str:
@@ -198,6 +203,7 @@ def show_job(job: Json) -> None:
         ("Instances", counts if is_batch else f"{_ready(job)} ready, {counts}"),
         ("Update", job["update"] and describe_update(job)),
         ("Schedule", job["schedule"]),
+        ("After", ", ".join(job["after"])),
         ("Next run", _moment(job["next_run_time"])),
         ("Succeeded", _moment(job["last_success_time"])),
         *(("Waiting", wait_reason(each)) for each in job["waits"]),
@@ -220,7 +226,7 @@ def describe_update(job: Json) -> str:
         name = job["name"]
         return f"{text}: run `mesos-py job promote {name}` or `mesos-py job rollback {name}`"
     if update["state"] == "rolling":
-        text += f", {update['updated']}/{job['instances']} updated"
+        return f"{text}, {update['updated']}/{job['instances']} updated"
     return with_message(text, update)
 
 

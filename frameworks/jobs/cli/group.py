@@ -253,7 +253,7 @@ def export(session: _Session, name: str, version: int | None) -> None:
 @if_version_option
 @with_session
 def scale(session: _Session, name: str, instances: int) -> int:
-    """Change the number of instances.
+    """Change the number of a service's instances.
 
     The next `apply` sets the number to that of its file.
     """

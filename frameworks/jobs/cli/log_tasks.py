@@ -2,20 +2,24 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from frameworks.jobs.cli.connection import Json
 from mesos_py.cli import history
-from mesos_py.model.task_states import is_terminal
+from mesos_py.model.task_states import TASK_RUNNING, is_terminal
 from mesos_py.v1.history_pb2 import TaskQuery
 
 if TYPE_CHECKING:
     from mesos_py.operator import OperatorClient
 
 MAX_TASKS: Final = 200_000
+_FRAMEWORK_ID: Final = re.compile(r"jobs-[0-9a-f]{16}")
 # A later search also covers this time before the last result, for ends that were reported late.
 _OVERLAP_S: Final = 60.0
+# For more tasks than this, listing their framework is cheaper.
+_MAX_LOOKUPS: Final = 50
 
 
 class LogTask(NamedTuple):
@@ -26,7 +30,7 @@ class LogTask(NamedTuple):
     task_id: str
     framework_id: str
     agent_id: str
-    # A task state of the jobs API, or "ended".
+    # A live state of the jobs API, or "ended". A "starting" task has no process yet.
     state: str
 
 
@@ -38,7 +42,7 @@ class TaskFinder:
 
     def __init__(self, client: OperatorClient, run_prefix: str, index: int | None) -> None:
         self._client = client
-        self._run_prefix = run_prefix
+        self._task_id = re.compile(rf"{re.escape(run_prefix)}([0-9]+)\.[^.]+")
         self._prefix = run_prefix if index is None else f"{run_prefix}{index}."
         self._since_s = 0.0
         self._ended: list[Json] = []
@@ -53,11 +57,22 @@ class TaskFinder:
                     ids = row["task_id"], row["framework_id"], row["agent_id"]
                     state = "ended" if key == "ended" else row["state"]
                     found[ids[0]] = LogTask(row["index"], row["start_time"] or 0.0, *ids, state)
+        if job["type"] != "batch":
+            for task_id in self._running([e for e in found.values() if e.state == "starting"]):
+                found[task_id] = found[task_id]._replace(state="running")
         # The status lists the last few. If that list overlaps the previous one, none was missed.
         if job["ended"] and not any(each in self._ended for each in job["ended"]):
             found |= {each.task_id: each for each in self._search(job)}
         self._ended = job["ended"]
         return sorted(found.values())
+
+    def _running(self, starting: list[LogTask]) -> set[str]:
+        """Return the IDs of the tasks that already run, and only await their health check."""
+        few = len(starting) <= _MAX_LOOKUPS
+        queries = {(each.framework_id, each.task_id if few else None) for each in starting}
+        tasks = (task for query in queries for task in self._client.tasks(*query))
+        running = {task.task_id.value for task in tasks if task.state == TASK_RUNNING}
+        return running & {each.task_id for each in starting}
 
     def _search(self, job: Json) -> Iterable[LogTask]:
         query = TaskQuery(search=self._prefix, since=self._since_s)
@@ -70,12 +85,11 @@ class TaskFinder:
         tasks += (task for each in job["framework_ids"] for task in self._client.tasks(each))
         for task in tasks:
             ids = task.task_id.value, task.framework_id.value, task.agent_id.value
-            # Any framework can choose a task ID with this prefix.
-            is_own = ids[0].startswith(self._prefix) and ids[1] in job["framework_ids"]
-            if is_own and is_terminal(task.state):
+            # Other tasks can have this prefix, but not also this form and a job's framework.
+            match = self._task_id.fullmatch(ids[0]) if _FRAMEWORK_ID.fullmatch(ids[1]) else None
+            if match and ids[0].startswith(self._prefix) and is_terminal(task.state):
                 self._since_s = max(self._since_s, task.ended_time - _OVERLAP_S)
-                index = int(ids[0].removeprefix(self._run_prefix).partition(".")[0])
-                yield LogTask(index, task.launched_time, *ids, "ended")
+                yield LogTask(int(match[1]), task.launched_time, *ids, "ended")
 
 
 def current(tasks: list[LogTask], instances: int | None) -> list[LogTask]:

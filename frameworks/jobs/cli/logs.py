@@ -89,9 +89,13 @@ class JobLogs:
             if task.state == "ended" or not follows:
                 self._copy(task)
         if follows:
+            for each in job["waits"][:1] if not tasks else ():
+                display.say(f"waiting: {display.wait_reason(each)}")
             offsets = {e.task_id: self._offset(e) for e in started if e.state != "ended"}
             asyncio.run(self._follow(offsets))
         self._check_coverage()
+        if (run := self._stored_run()) and run["state"] in ("failed", "stopped"):
+            display.say(display.with_message(f"note: run {self._run} {run['state']}", run))
         return self._code
 
     def agent_of(self, task_id: str) -> str:

@@ -88,14 +88,12 @@ def _deployed(version: int, job: Json) -> Progress:
     update, ready = job["update"], f"{job['ready']}/{job['instances']} ready"
     if job["state"] in ("stopping", "stopped", "deleting"):
         return Progress(f"the job is {job['state']}", Exit.NEGATIVE)
-    if update and update["version"] > version:
+    if update["version"] > version:
         text = f"version {version} was superseded by version {update['version']}"
         return Progress(text, Exit.NEGATIVE)
-    if update and update["state"] in _FAILED_UPDATES:
-        # The version that an automatic rollback added is not the one that failed.
-        if update["version"] == version or job["version"] > version or update["state"] == "halted":
-            return Progress(display.describe_update(job), Exit.NEGATIVE)
-    elif update and update["state"] != "complete":
+    if update["state"] in _FAILED_UPDATES:
+        return Progress(display.describe_update(job), Exit.NEGATIVE)
+    if update["state"] != "complete":
         return Progress(f"{ready}; {display.describe_update(job)}")
     if job["state"] == "running":
         return Progress(f"version {version} is running, {ready}", Exit.OK)
