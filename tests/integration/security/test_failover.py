@@ -6,9 +6,13 @@ import shutil
 
 import pytest
 
+from mesos_py.errors import Forbidden
 from mesos_py.model.task_states import TASK_FINISHED
+from mesos_py.operator import OperatorClient
 from mesos_py.security.authorization import grants
 from mesos_py.security.tls import certificates
+from mesos_py.uploads import Upload
+from mesos_py.v1.transfer_pb2 import PutUploadRequest
 from tests.kit.cluster import LOOPBACK, Daemon
 from tests.kit.framework import Framework, pid_of
 from tests.kit.security import SecureCluster
@@ -100,6 +104,22 @@ def test_tasks_and_framework_owners_survive_a_failover(cluster):
             assert not any(gone(pid_of(each)) for each in running)
             assert present.states("t1")[-1] == "RUNNING"
     assert "check the configuration" not in cluster.standby.log
+
+
+@pytest.mark.extended
+def test_standby_stores_a_durable_upload_only_for_a_permitted_user(cluster):
+    carol = cluster.identity("carol")
+
+    def copies():
+        with Upload([__file__], cluster.address, identity=carol, durable=True) as upload:
+            return upload.copies
+
+    until(lambda: copies() == 2)
+    with (
+        OperatorClient(f"localhost:{cluster.standby.port}", identity=carol) as standby,
+        pytest.raises(Forbidden, match="run_tasks"),
+    ):
+        standby.put_upload(PutUploadRequest(user="daemon", digest="0" * 64, size=1, durable=True))
 
 
 def test_secure_master_warns_when_the_zookeeper_url_has_no_password(tmp_path):

@@ -61,6 +61,17 @@ def test_task_of_another_user_cannot_fetch_a_cached_upload_by_its_uri(cluster, u
     assert "does not have it for user 'daemon'" in ended.err
 
 
+def test_only_its_tenant_reads_the_output_of_a_detached_run(tmp_path):
+    (tmp_path / "data").write_text("private")
+    with SecureCluster(tmp_path) as cluster:
+        cluster.start_agent(no_switch_user=ON)
+        words = "--detach", "--user", "nobody", "--upload", "data", "cat data"
+        name = cluster.cli("run", *words, principal="alice").out.decode().strip()
+        for principal, wanted in (("alice", (0, b"private")), ("bob", (1, b""))):
+            ended = cluster.cli("job", "logs", "-f", name, principal=principal)
+            assert (ended.code, ended.out) == wanted, ended
+
+
 def test_tenant_cannot_write_to_the_stdin_of_another_users_task(cluster):
     with framework_of(cluster, "alice", "nobody") as framework:
         framework.launch("sleep 600", task_id="t")

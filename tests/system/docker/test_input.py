@@ -34,6 +34,13 @@ def test_docker_task_starts_beside_its_uploads_and_reads_all_of_stdin(cluster, t
     assert (ended.code, ended.out[:64].decode()) == (0, hashlib.sha256(b"head" + data).hexdigest())
 
 
+@pytest.mark.extended
+def test_detached_docker_task_starts_beside_its_uploads(cluster, tmp_path):
+    (tmp_path / "data").write_text("content")
+    ended = cluster.cli("run", "--detach", "--image", IMAGE, "--upload", "data", "cat", "data")
+    assert cluster.cli("job", "logs", "-f", ended.out.decode().strip()).out == b"content"
+
+
 def test_docker_task_with_a_terminal_gives_an_interactive_shell(cluster):
     assert_interactive_shell(cluster.address, "--image", IMAGE)
 

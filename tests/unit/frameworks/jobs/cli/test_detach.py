@@ -1,0 +1,71 @@
+"""The jobs that `run --detach` submits."""
+
+import shlex
+from unittest import mock
+
+import pytest
+
+from frameworks.jobs.cli import detach
+from frameworks.jobs.core.control.tasks import template_of
+from mesos_py.cli.commands.tasks import run
+from mesos_py.model.task_output import PIPED_LABEL
+
+
+@pytest.fixture
+def submit(cli, scheduler):
+    def version(line):
+        ended = cli("run", "--detach", *shlex.split(line))
+        assert ended.code == 0, ended.err
+        return scheduler.state.jobs[ended.out.strip()].current
+
+    return version
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "'echo x > /dev/stderr'",
+        "--cpus 0.5 --mem 1.5GB --disk 10 --gpus 1 -- echo '' 'a b'",
+        "--cpus 0 --chdir /tmp --uri 'http://h/a.tgz keep cache as=b' --uri '/c executable' true",
+        "--mem 0 --own-network --secret-env HOME --secret-file k=/dev/null true",
+        "--image i --pull --volume /a:/b:ro --network none --chdir w -- echo echo",
+        "--image i --secret-file /k=/dev/null true",
+    ],
+)
+def test_detached_task_equals_the_attached_one(submit, line):
+    attached = run.spec_of(run.command.make_context("run", shlex.split(line)).params)
+    task = template_of(version := submit(line))
+    assert version.spec.task.size == attached.each
+    if attached.command.arguments[:1] == ["sh"]:
+        attached.command.arguments[0] = "/bin/sh"  # a job cannot set argv[0]
+    for field in ("shell", "value", "arguments", "uris", "environment"):
+        assert getattr(task.command, field) == getattr(attached.command, field)
+    assert (task.container if task.HasField("container") else None) == attached.container
+    assert any(each.key == PIPED_LABEL for each in task.labels.labels) == attached.piped
+
+
+def test_scheduling_options_become_job_fields(submit):
+    line = "-n 3 --retry 2 --time-limit 1m --host a.b --host c --role r --user u -e A=b true"
+    wanted = {"instances": 3, "retries": 2, "timeout": "1m", "require": {"hostname": r"a\.b|c"}}
+    wanted |= {"role": "r", "user": "u", "env": {"A": "b"}, "delete_after": "7d"}
+    assert wanted.items() <= submit(line).document.items()
+    assert submit("true").document["replace_after"] == "never"
+
+
+@pytest.mark.parametrize("name", ["日本", "..", "a b/c", "x" * 100])
+def test_any_run_name_gives_distinct_job_names(submit, name):
+    assert len({submit(f"--name '{name}' true").spec.name for _ in range(2)}) == 2
+
+
+def test_name_collision_does_not_overwrite_a_job(cli, monkeypatch):
+    monkeypatch.setattr(detach, "secrets", mock.Mock(token_hex=lambda _: "0"))
+    assert [cli("run", "-d", "echo", word).code for word in "ab"] == [0, 1]
+
+
+@pytest.mark.parametrize(
+    "option", ["--tty", "--no-pipe", "--precedence=0", "--timeout=1s", "--ports=1", "--retry=9999"]
+)
+def test_unsupported_option_is_refused_by_name(cli, scheduler, option):
+    ended = cli("run", "-d", option, "true")
+    assert (ended.code, scheduler.state.jobs) == (2, {})
+    assert f"error: {option.partition('=')[0]}" in ended.err

@@ -1,0 +1,61 @@
+"""The messages and exit codes of `--wait`."""
+
+from unittest import mock
+
+import pytest
+
+from frameworks.jobs.cli import waiting
+from mesos_py.errors import MasterUnreachable, NotFound
+
+OUTAGE = MasterUnreachable("down")
+
+
+def wait(job, *replies):
+    client = mock.Mock(**{"request.side_effect": [job, *replies]})
+    return waiting.wait(client, "a", waiting.current_goal(job), None)[0]
+
+
+@pytest.fixture
+def job(apply, cli):
+    apply()
+    return cli("job", "status", "a", "--json").json
+
+
+@pytest.mark.parametrize(
+    ("update", "code", "message"),
+    [
+        ({"state": "complete"}, 0, "version 1 is running"),
+        ({"state": "complete", "version": 2}, 1, "superseded by version 2"),
+        ({"state": "rolled_back", "message": "why"}, 1, "version 1 rolled back: why"),
+        ({"state": "failed"}, 1, "version 1 failed"),
+        ({"state": "halted"}, 1, "version 1 halted"),
+    ],
+)
+def test_wait_reports_an_updates_result_after_an_outage(job, capfdbinary, update, code, message):
+    assert wait(job, OUTAGE, job | {"state": "running", "update": job["update"] | update}) == code
+    assert message in capfdbinary.readouterr().err.decode()
+
+
+def test_wait_fails_if_the_job_is_stopped_deleted_or_replaced(job):
+    for reply in (job | {"state": "stopped"}, NotFound("job", "a"), job | {"task_prefix": "new"}):
+        assert wait(job, reply) == 1
+
+
+def test_wait_gives_up_after_a_long_outage(job, monkeypatch):
+    monkeypatch.setattr(waiting, "MASTER_TIMEOUT_S", -1)
+    with pytest.raises(MasterUnreachable):
+        wait(job, OUTAGE)
+
+
+def test_wait_timeout_exits_with_124_and_says_why_instances_wait(apply):
+    ended = apply("after = ['db']", "--wait-timeout", "0s")
+    assert ended.code == 124
+    assert "db" in ended.err.partition("waiting: ")[2]
+
+
+@pytest.mark.parametrize(("state", "code"), [("succeeded", 0), ("failed", 1), ("stopped", 1)])
+def test_wait_returns_the_result_of_its_own_run(apply, cli, state, code):
+    apply(kind="batch")
+    job = cli("job", "status", "a", "--json").json
+    (run,) = job["runs"]
+    assert wait(job, job | {"runs": [run | {"run": 2}, run | {"state": state}]}) == code
