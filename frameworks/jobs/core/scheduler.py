@@ -57,6 +57,10 @@ def _reraise(name: str, error: Exception) -> None:
     raise error
 
 
+def _may_fit(job: Job, room: Room | None) -> bool:
+    return room is not None and any(room.fits(want.version.spec.task.size) for want in job.wants)
+
+
 class JobScheduler:
     """All jobs of a cluster.
 
@@ -142,8 +146,9 @@ class JobScheduler:
         s.now, self._received = self.clock.now(), False
         self._run_timers(skip="declare")
         for job in sorted(itertools.islice(s.dirty, JOBS_PER_ROUND), key=demand.precedence):
-            del s.dirty[job]
-            self._run_job(job)
+            # An earlier job may have taken the room for which this one was woken.
+            if (waker := s.dirty.pop(job)) is None or _may_fit(job, waker.room):
+                self._run_job(job)
         self._run_timers()
         for framework, link in self._streams.values():
             self._flush(link)
@@ -236,7 +241,7 @@ class JobScheduler:
         framework.problem = ""
         link.room = Room(view, framework.account.role, link.commits, previous)
         if previous is None:
-            s.dirty.update(dict.fromkeys(framework.watchers))
+            s.dirty.update(dict.fromkeys(sorted(framework.watchers, key=demand.precedence)))
         elif framework.watchers:
             s.remind("wake", framework.id, max(s.now_s, framework.wake_s))
 
@@ -244,11 +249,13 @@ class JobScheduler:
         s, room, items = self.state, link.room, 0
         if room is None:
             return
-        for job, always in framework.watchers.items():
-            fits = any(room.fitting(want.version.spec.task.size) for want in job.wants)
-            if (always or fits) and job not in framework.queued:
+        watchers = framework.watchers
+        woken = (job for job, always in watchers.items() if always or _may_fit(job, room))
+        for job in sorted(woken, key=demand.precedence):
+            if job not in framework.queued:
                 items += len(room.view.agents) + len(job.attempts)
-                s.wake(job)
+                only_room = not watchers[job] and s.dirty.get(job, framework) is framework
+                s.dirty[job] = framework if only_room else None
         framework.wake_s = s.now_s + min(_MAX_WAKE_PAUSE_S, items * demand.PAUSE_PER_ITEM_S)
 
     def _sweep(self, framework: Framework, link: Link) -> None:

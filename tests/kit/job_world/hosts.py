@@ -50,7 +50,7 @@ class Process:
         self.launched_s = host.cluster.loop.now_s
         self.started_s = self.signalled_s = self.ended_s = self.wait_status = None
         self.signals = []
-        self.sick = self.passed_check = False
+        self.sick = self.passed_check = self.failed = False
 
     def __repr__(self):
         return f"<{self.task_id} {self.command!r} on {self.host.name}>"
@@ -66,7 +66,19 @@ class Process:
             return False
         return self.host.cluster.loop.now_s - self.started_s >= self.program.healthy_s
 
+    @property
+    def at_fault(self):
+        """Whether it has given the scheduler a reason to count a failure."""
+        if self.failed or self.sick or self.program.healthy_s == math.inf:
+            return True
+        info = self.info
+        timeout_ns = (
+            info.max_completion_time.nanoseconds - info.kill_policy.grace_period.nanoseconds
+        )
+        return 0 < timeout_ns / 1e9 <= (self.ended_s or 0) - self.launched_s
+
     def exit(self, code):
+        self.failed = bool(code) or not self.run
         self.host.end(self, int(code) << 8)
 
 
@@ -202,6 +214,7 @@ class Host:
         container_id = process.spec.container_id
         missing = self.cluster.missing_uris & {each.value for each in process.info.command.uris}
         if process.signals or missing:
+            process.failed = bool(missing)
             self._remove(process, "does not start")
             self._input(self._core.on_container_failed, container_id, "failed to fetch")
             return

@@ -133,6 +133,7 @@ class Invariants(Unchecked):
                 self._check_runs(job)
                 self._check_availability(job)
                 self._check_surge(job)
+                self._check_failures(job)
         self._jobs = jobs
         self._tasks = {t["task_id"]: (job, t) for job in jobs.values() for t in job["tasks"]}
         self._check_endpoints({each["task_id"] for each in endpoints["endpoints"]})
@@ -169,6 +170,16 @@ class Invariants(Unchecked):
                 key = job["task_prefix"], run["scheduled_time"]
                 first = self._run_of_time.setdefault(key, run["run"])
                 self._check(first == run["run"], "one-run-per-time", run)
+
+    def _check_failures(self, job):
+        """Check that revocations, drains and lost agents do not count as failures."""
+        if job["failures"] > self._jobs.get(job["name"], job)["failures"]:
+            own = [p for p in self._world.launches() if p.task_id.startswith(job["task_prefix"])]
+            # An index that must not run twice fails if its agent is lost.
+            rules = [each for key, each in self._rules.items() if key[0] == job["task_prefix"]]
+            if job["type"] != "batch" or not any(each.at_most_once for each in rules):
+                faults = sum(each.at_fault for each in own)
+                self._check(job["failures"] <= faults, "failures", job["ended"][0]["message"])
 
     def _is_voluntary(self, task):
         process = self._world.processes.get(task["task_id"])

@@ -7,7 +7,7 @@ import pytest
 
 from frameworks.jobs.core import events
 from frameworks.jobs.core.api import definitions
-from frameworks.jobs.core.control import attempts, runs, triggers
+from frameworks.jobs.core.control import attempts, runs, services, triggers
 from frameworks.jobs.core.control.rollout import Rollout
 from frameworks.jobs.core.spec.rules import Rules
 from frameworks.jobs.core.state.records import Attempt, Run
@@ -19,6 +19,7 @@ CHUNK = 100
 CHECKS = {
     *("stored-first", "unique-id", "durable", "availability", "surge", "at-most-once", "placement"),
     *("parallel", "no-rerun", "one-run-per-time", "endpoints", "drain", "bounded", "secret"),
+    "failures",
 }
 
 
@@ -85,6 +86,7 @@ MUTATIONS = [
         lambda _, s, job, attempt, status: attempts.retry(s, job, attempt, 0),
     ),
     ("one-run-per-time", triggers, "_on_schedule", run_twice),
+    ("failures", services, "is_fault", lambda *_: True),
     ("drain", attempts, "_kill_when_drained", kill_early),
     ("converges", events, "_on_unknown_task", lambda *_: None),
     ("bounded", State, "remove_framework", lambda *_: None),

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from frameworks.jobs.core.control import rights
+from frameworks.jobs.core.spec.job import SERVICE, check_label_size
 from frameworks.jobs.core.state import store
 from frameworks.jobs.core.state.records import Job, Version
 from frameworks.jobs.core.state.state import State
@@ -14,6 +15,7 @@ from mesos_py.security.authorization.actions import Action
 from mesos_py.security.caller import Caller
 
 MAX_FRAMEWORKS_PER_OWNER: Final = 100
+INSTANCE_BYTES: Final = 300
 
 
 def may_view(caller: Caller, user: str) -> bool:
@@ -47,12 +49,32 @@ def require_launch(s: State, caller: Caller, version: Version) -> None:
         rights.require_launch(each, version)
 
 
-def require_space(s: State, version: Version) -> None:
-    """Require room for another version, and for its framework."""
-    size, owner, journal = len(store.encode(version)), version.owner, s.journal
-    limits = [("all jobs", journal.total_bytes, store.MAX_BYTES)]
+def _reserved_bytes(job: Job, version: Version) -> int:
+    """Return what a service's missing instances will store. Until then, they cost memory."""
+    if job.type != SERVICE:
+        return 0
+    return INSTANCE_BYTES * max(0, version.spec.instances - len(job.attempts))
+
+
+def _only_scales_down(old: Version, new: Version) -> bool:
+    before, after = ((each.revision, each.document | {"instances": 0}) for each in (old, new))
+    return before == after and new.spec.instances < old.spec.instances
+
+
+def require_space(s: State, job: Job, version: Version) -> None:
+    """Require room for another version, its instances and its framework."""
+    if job.versions and _only_scales_down(job.current, version):
+        return
+    if (stable := job.stable) is not None:
+        # It fills new indices until the update is promoted.
+        check_label_size(stable.spec, version.spec.instances, f"version {stable.number}'s")
+    owner, journal = version.owner, s.journal
+    size = len(store.encode(version)) + _reserved_bytes(job, version)
+    reserved = {j: 0 if j is job else _reserved_bytes(j, j.current) for j in s.jobs.values()}
+    limits = [("all jobs", journal.total_bytes + sum(reserved.values()), store.MAX_BYTES)]
     if owner is not None:
-        used = sum(journal.job_bytes[j.id] for j in s.jobs.values() if j.current.owner == owner)
+        own = (each for each in reserved if each.current.owner == owner)
+        used = sum(journal.job_bytes[each.id] + reserved[each] for each in own)
         limits.append((f"the jobs of {owner!r}", used, store.MAX_OWNER_BYTES))
     for whose, used, limit in limits:
         if used + size > limit:

@@ -132,7 +132,7 @@ def scale(s: State, caller: Caller, job: Job, body: Mapping[str, Any]) -> Outcom
     version = replace(job.current, document=document)
     if version.spec.instances > job.spec.instances:
         access.require_launch(s, caller, version)
-        access.require_space(s, version)
+        access.require_space(s, job, version)
     return install(s, caller, job, version, "scale")
 
 

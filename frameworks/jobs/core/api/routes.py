@@ -146,7 +146,7 @@ def _apply(scheduler: JobScheduler, caller: Caller, body: Json) -> Json:
     access.require_launch(s, caller, version)
     warnings = definitions.check_after(s, version) + [NOT_DURABLE] * (not scheduler.durable)
     if is_new := not changes.is_current(job, version):
-        access.require_space(s, version)
+        access.require_space(s, job, version)
     details = {
         "created": existing is None,
         "diff": definitions.diff(job.current if existing else None, version) if is_new else [],

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import contextlib
 from dataclasses import replace
 from typing import Final
 
+from frameworks.jobs.core.spec import parse_job
 from frameworks.jobs.core.spec.job import SERVICE
 from frameworks.jobs.core.state.records import Job, Version
 from frameworks.jobs.core.state.state import State
+from mesos_py.errors import InvalidValue
 
 MAX_VERSIONS: Final = 10
 
@@ -27,11 +30,13 @@ def add(s: State, job: Job, version: Version, cause: str, author: str | None) ->
 
 def with_current_count(job: Job, version: Version) -> Version:
     """Copy an earlier version for a rollback, which does not undo scaling."""
-    count, volume = job.spec.instances, version.spec.task.volume
-    single = volume is not None and volume.id_for(0) == volume.pattern
-    if job.type != SERVICE or count == version.spec.instances or (single and count > 1):
-        return replace(version)
-    return replace(version, document={**version.document, "instances": count})
+    if job.type == SERVICE and job.spec.instances != version.spec.instances:
+        document = {**version.document, "instances": job.spec.instances}
+        # The version's volume or labels may not allow that count.
+        with contextlib.suppress(InvalidValue):
+            parse_job(document)
+            return replace(version, document=document)
+    return replace(version)
 
 
 def previous(job: Job) -> Version | None:

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator
 from dataclasses import replace
-from itertools import islice
+from itertools import groupby, islice
+from operator import attrgetter
 from typing import Final
 
 from frameworks.jobs.core.placement.placer import Placer
@@ -28,6 +29,7 @@ REVIEW_S: Final = 5.0
 PATIENCE_S: Final = 5.0
 # A pause per examined task or agent, which bounds the share of time spent on reviews.
 PAUSE_PER_ITEM_S: Final = 2e-5
+_ITEMS_PER_WANT: Final = 20
 _MAX_KINDS: Final = 20
 _MAX_REPORTED: Final = 50
 # Makes `explain` say that no agent matches, for rules that a need cannot state.
@@ -54,7 +56,7 @@ def declare(s: State, framework: Framework) -> None:
     reported: list[Need] = []
     items = len(framework.tasks)
     if room is not None:
-        items += len(wants) * len(room.view.agents)
+        items += len(wants) * (_ITEMS_PER_WANT + len(room.view.agents))
         for job, want in wants:
             own = list(_needs(s, job, want, room))
             # Nothing is revoked for a system job.
@@ -64,11 +66,21 @@ def declare(s: State, framework: Framework) -> None:
                 reported.append(Need(job.name, size, len(want), attributes=_NO_AGENT))
         _review_hold(s, framework, wants, room)
     limits = MAX_NEEDS - _MAX_REPORTED, MAX_BYTES // 2
-    link.session.request(total_needs(_running(framework), needs, *limits))
+    link.session.request(total_needs(_running(framework), _merged(needs), *limits))
     link.session.wait_for(reported[:_MAX_REPORTED])
     framework.declare_s = s.now_s + max(RESTATE_S, items * PAUSE_PER_ITEM_S)
     if wants:
         s.remind("declare", framework.id, max(framework.declare_s, s.now_s + REVIEW_S))
+
+
+def _merged(needs: list[Need]) -> Iterator[Need]:
+    """Join neighbours that differ only in name and count, as in a queue of similar jobs."""
+    for _, group in groupby(
+        needs, attrgetter("resources", "max_task_s", "agent_id", "hosts", "avoid")
+    ):
+        first, *others = group
+        name = f"{first.name} and {len(others)} more" if others else first.name
+        yield replace(first, name=name, count=first.count + sum(each.count for each in others))
 
 
 def _running(framework: Framework) -> Counter[Running]:
@@ -86,7 +98,7 @@ def _needs(s: State, job: Job, want: Want, room: Room) -> Iterator[Need]:
     kinds = Counter(slot if task.volume else slot._replace(instance=0) for slot in want.slots)
     if want.more and not task.volume:
         kinds[Slot(0)] += len(want.more)
-    placer = Placer(s, job, want.version, room)
+    placer = None
     for slot, count in islice(kinds.items(), _MAX_KINDS):
         need = Need(job.name, task.size, count, max_task_s=spec.hard_limit_s)
         if slot == Slot(0) and not (task.rules or task.ports or task.volume):
@@ -95,6 +107,7 @@ def _needs(s: State, job: Job, want: Want, room: Room) -> Iterator[Need]:
         if task.rules.max_per or task.fixed_ports:
             # A need cannot state these limits, so room for a second instance might be useless.
             need = replace(need, count=1)
+        placer = placer or Placer(s, job, want.version, room)
         agents = {a.id: a.hostname for a in placer.agents_for(slot) if not placer.mismatch(a, slot)}
         if len(agents) == 1:
             yield replace(need, agent_id=next(iter(agents)))
@@ -109,10 +122,12 @@ def _review_hold(s: State, framework: Framework, wants: list[tuple[Job, Want]], 
     """Keep an agent for a job whose place the framework's smaller batch tasks keep taking."""
     hold = None
     arrays = {job for job, _ in wants if job.type == BATCH}
+    sizes = {want.version.spec.task.size for job, want in wants if job in arrays}
     for job, want in wants:
         if arrays <= {job} or not want.slots or s.now_s < job.starved_s + PATIENCE_S:
             continue
-        if agent_id := _agent_to_hold(s, framework, job, want, room):
+        overtaken = not all(each.contains(want.version.spec.task.size) for each in sizes)
+        if overtaken and (agent_id := _agent_to_hold(s, framework, job, want, room)):
             hold = job, agent_id
             break
     if hold != framework.hold:

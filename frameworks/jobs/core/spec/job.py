@@ -23,6 +23,7 @@ MAX_NAME: Final = 100
 MAX_SERVICE_INSTANCES: Final = 10_000
 MAX_BATCH_INSTANCES: Final = 100_000
 MAX_PARENTS: Final = 32
+MAX_LABEL_BYTES: Final = 16 * 1024 * 1024
 
 _NAME_PART: Final = re.compile(r"[A-Za-z0-9_][A-Za-z0-9._-]*")
 _SERVICE_FIELDS: Final = ("ports", "health", "drain", "update")
@@ -119,6 +120,7 @@ def parse_job(document: object) -> JobSpec:
         delete_after_s=_optional_duration(job, "delete_after", 1),
     )
     _check_combinations(job, spec)
+    check_label_size(spec, spec.instances)
     return spec
 
 
@@ -138,6 +140,16 @@ def check_name(where: str, value: object) -> str:
 def parse_role(where: str, value: object) -> str:
     """Validate the name of a role."""
     return check_role(where, fields.text(where, value))
+
+
+def check_label_size(spec: JobSpec, instances: int, whose: str = "its") -> None:
+    """Refuse a count at which discovery would repeat too many bytes of labels."""
+    pairs = (pair for port in spec.task.ports for pair in {**spec.labels, **port.labels}.items())
+    if instances * (size := sum(len((k + v).encode()) for k, v in pairs)) > MAX_LABEL_BYTES:
+        reason = f"because discovery repeats {size} bytes of {whose} labels for each"
+        raise InvalidValue(
+            "instances", instances, f"must be at most {MAX_LABEL_BYTES // size}, {reason}"
+        )
 
 
 def _check_combinations(job: Mapping[str, Any], spec: JobSpec) -> None:

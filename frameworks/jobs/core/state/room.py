@@ -69,11 +69,18 @@ class Room:
         )
 
     def fitting(self, size: Resources) -> list[CellAgent]:
-        """Return the usable agents that had room for a size when it was first asked about."""
+        """Return the usable agents with room for a size, and some that claims have since filled."""
         if size not in self._fitting:
             active = (agent for agent in self.view if agent.roles and not agent.inactive)
             self._fitting[size] = [a for a in active if usable(self.free(a)).contains(size)]
         return self._fitting[size]
+
+    def fits(self, size: Resources) -> bool:
+        """Return whether any usable agent still has room for a size."""
+        agents = self.fitting(size)
+        while agents and not usable(self.free(agents[-1])).contains(size):
+            agents.pop()
+        return bool(agents)
 
     @cached_property
     def volumes(self) -> Mapping[str, list[CellAgent]]:

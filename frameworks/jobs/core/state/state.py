@@ -28,7 +28,8 @@ class State:
     Attributes:
         jobs: The jobs by name.
         frameworks: The frameworks by ID.
-        dirty: The jobs to look at in the next rounds, in order.
+        dirty: The jobs to look at in the next rounds, in order. One with a framework was woken
+            only because that framework saw free room.
         dependents: The jobs that wait for a change of each job, by its name.
         round: The number of completed rounds, whose writes are all durable.
     """
@@ -41,7 +42,7 @@ class State:
         self.journal = store.Journal(records)
         self.frameworks: dict[str, Framework] = {}
         self.timers: Timers[tuple[str, str]] = Timers()
-        self.dirty = dict.fromkeys(self.jobs.values())
+        self.dirty: dict[Job, Framework | None] = dict.fromkeys(self.jobs.values())
         self.dependents: dict[str, dict[Job, None]] = {}
         self.round = 0
         self.started_s = now.monotonic_s

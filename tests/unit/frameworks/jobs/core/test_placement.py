@@ -230,3 +230,14 @@ def test_victims_with_ports_may_exit_at_different_times(allocator):
     world.apply(service(role="owner", cpus=6, instances=2))
 
     world.until(lambda: world.alive("web"), within_s=40)
+
+
+def test_service_takes_the_next_slot_before_a_long_queue_of_batch_jobs():
+    world = World(1, cpus=1, checked=False)
+    for number in range(60):
+        world.apply(batch(f"work{number}"))
+        world.run_for(0.05)
+
+    world.apply(service())
+
+    world.until(lambda: world.alive("web"), within_s=4)

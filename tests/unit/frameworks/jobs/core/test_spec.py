@@ -21,6 +21,7 @@ INVALID = [
     *(("instances", service(instances=each)) for each in (-1, 1.5, True, "2", 10_001)),
     ("instances", batch(instances=100_001)),
     *(("cpus", service(cpus=each)) for each in (-1, float("nan"), "many")),
+    ("instances", service(instances=10_000, ports=[PORT], labels={"a": "x" * 2000})),
     ("mem", service(mem="lots")),
     ("gpus", service(gpus=0.5)),
     ("resources", service(resources={"cpus": 1})),

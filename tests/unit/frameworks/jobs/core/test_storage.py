@@ -52,15 +52,16 @@ def test_definition_above_64_kb_with_its_secrets_is_refused():
 def test_full_storage_refuses_growth_but_jobs_still_run_shrink_and_end(owner, limit_mb):
     world = World(checked=False)
     world.principal = owner
-    world.deploy(service(instances=2, env=PADDING))
-    world.deploy(service(command="v2", instances=2, env=PADDING))
+    world.deploy(service(instances=3, env=PADDING))
+    world.deploy(service(command="v2", instances=3, env=PADDING))
 
     with pytest.raises(TooLarge):
         fill(world)
     assert 0.8 < sum(map(len, world.shell.records.values())) / (limit_mb << 20) <= 1
 
     world.post("web", "rollback")
-    world.post("web", "scale", instances=1)
+    world.post("web", "scale", instances=2)
+    world.apply(service(env=PADDING))
     world.finish_update()
     assert world.commands() == ["v1"]
     world.post("web", "stop")
@@ -164,3 +165,15 @@ def test_newer_format_is_refused():
 
     with pytest.raises(InvalidValue, match="upgrade"):
         world.shell.load()
+
+
+def test_instances_that_are_not_running_count_against_storage():
+    world = World(0, checked=False)
+    world.principal = "ann"
+    for name in ("a", "b"):
+        world.apply(service(name, instances=10_000))
+        world.post(name, "stop")
+    world.apply(service())
+
+    with pytest.raises(TooLarge):
+        world.post("web", "scale", instances=10_000)
