@@ -46,6 +46,14 @@ class Pacer:
             await asyncio.sleep(self._pause_s)
             self._resumed_s = self._clock()
 
+    async def wait(self, reply: Awaitable[T]) -> T:
+        """Await another process without counting the time as work."""
+        self.end_slice()
+        try:
+            return await reply
+        finally:
+            self._resumed_s = self._clock()
+
     def end_slice(self) -> None:
         took_s = self._clock() - self._resumed_s
         self.busy_s += took_s

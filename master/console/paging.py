@@ -11,6 +11,7 @@ from master.api.operator.service import OperatorService
 from master.api.operator.visibility import Visibility
 from master.console.cache import Cache, Pacer
 from master.core.state.cluster import Cluster
+from master.jobs.host import JobHost
 from mesos_py.errors import InvalidValue
 
 T = TypeVar("T")
@@ -35,6 +36,7 @@ class Query:
     operator: OperatorService
     view: Visibility
     cache: Cache
+    jobs: JobHost | None = None
 
     @property
     def cluster(self) -> Cluster:

@@ -1,7 +1,7 @@
 """The console's routes: /ui/ for its files, and /ui/api/ for its data and actions.
 
 The API is private to the console. It uses the operator API's logins, and its actions are operator
-calls, so they pass the same ACLs and reach the same audit log.
+calls or job requests, so they pass the same ACLs and reach the same audit log.
 """
 
 from __future__ import annotations
@@ -26,6 +26,7 @@ from master.console.pages import (
     agents,
     explanations,
     frameworks,
+    jobs,
     reservations,
     roles,
     sandbox,
@@ -61,6 +62,10 @@ PAGES: Final[dict[str, Callable[[Query], Awaitable[Json]]]] = {
     "framework": frameworks.framework,
     "waiting": frameworks.waiting,
     "explain": explanations.explain,
+    "jobs": jobs.jobs,
+    "job": jobs.job,
+    "job-history": jobs.history,
+    "job-definition": jobs.definition,
     "tasks": tasks.tasks,
     "task": tasks.task,
     "task-history": tasks.history,
@@ -195,13 +200,14 @@ class Console:
         # Pages of other sites cannot set this header, because no response allows them to.
         if access.SCRIPT_HEADER not in request.headers:
             raise caller.denied(f"a request without {access.SCRIPT_HEADER}", None, "same origin")
-        posts = {"call": self._call, "edit-plan": self._edit_plan}
+        posts = {"call": self._call, "edit-plan": self._edit_plan, "change-job": jobs.change}
         if name not in (*self._pages, *posts):
             raise HttpRefusal(404, f"path: {shown(request.path)}: not found")
         if request.method != (method := "POST" if name in posts else "GET"):
             raise not_allowed(request.method, method)
         body = await self._body(request) if name in posts else b""
-        query = Query(name, request.query, self._require_term(), Visibility(caller), self._cache)
+        operator, view = self._require_term(), Visibility(caller)
+        query = Query(name, request.query, operator, view, self._cache, self._leader_state.jobs)
         return await (posts[name](query, body) if name in posts else self._pages[name](query))
 
     async def _ticket(self, query: Query) -> Json:
@@ -230,6 +236,7 @@ class Console:
             "leader": str(self._leader_state.own_http),
             "elected": query.operator.term_info.elected_wall_s,
             "masters": self._masters,
+            "jobs": query.jobs is not None and query.jobs.enabled,
             "follows_plans": plans.follows_plans(c),
             "plan": plan,
             "time": query.operator.now().wall_s,

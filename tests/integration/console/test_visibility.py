@@ -3,6 +3,7 @@
 import base64
 from urllib.parse import urlencode
 
+from frameworks.jobs.client import JobClient
 from master.console.server import PAGES
 from mesos_py.resources import Resources
 from tests.kit.framework import Framework
@@ -22,6 +23,10 @@ def test_acls_hide_framework_and_role_data_from_a_guest_on_every_console_page(tm
         consumers = {"hidden": 'reclaim_grace = "1h"'}
         cluster.operator.apply_plan(plan_text(consumers))
         admin = {"identity": cluster.identity("admin")}
+        with JobClient(cluster.address, **admin) as jobs:
+            for command in ("true", "echo hidden"):
+                job = {"name": "j", "type": "batch", "role": "hidden", "paused": True}
+                jobs.request("POST", "/jobs", body={"job": job | {"command": command}})
         with Framework(cluster.address, "hidden", roles=["hidden"], driver=admin) as framework:
             framework.run("true", task_id="ended", name="hidden")
             for task_id in ("t1", "t2"):
@@ -36,6 +41,9 @@ def test_acls_hide_framework_and_role_data_from_a_guest_on_every_console_page(tm
                 "explain": {"framework": framework.id},
                 "task": {"framework": framework.id, "id": "t1"},
                 "task-details": task,
+                "job": {"name": "j"},
+                "job-history": {"name": "j"},
+                "job-definition": {"name": "j", "version": 2},
                 "files": task,
                 "file": {**task, "path": "stdout"},
                 "download": {**task, "path": "stdout"},

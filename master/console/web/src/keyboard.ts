@@ -6,6 +6,7 @@ export const MENU = [
   { page: "", label: "Overview", key: "o" },
   { page: "agents", label: "Agents", key: "a" },
   { page: "frameworks", label: "Frameworks", key: "f" },
+  { page: "jobs", label: "Jobs", key: "j" },
   { page: "tasks", label: "Tasks", key: "t" },
   { page: "roles", label: "Roles", key: "r" },
   { page: "plan", label: "Plan", key: "p" },

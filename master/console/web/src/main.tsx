@@ -4,6 +4,8 @@ import { hasLogin, offline, setLogin, useLive } from "./api";
 import { clusterName, Empty, Header, Notice } from "./components/basics";
 import { Dialog, Toast } from "./components/dialog";
 import { setMasterTime } from "./format";
+import { Jobs } from "./jobs/list";
+import { JobPage } from "./jobs/page";
 import { MENU, useShortcuts } from "./keyboard";
 import { useLeader } from "./leader";
 import { Maintenance, Offers, Reclaims } from "./pages/activity";
@@ -29,6 +31,8 @@ const PAGES = new Map<string, ComponentType<{ session: Session }>>([
   ["agent", AgentPage],
   ["frameworks", Frameworks],
   ["framework", FrameworkPage],
+  ["jobs", Jobs],
+  ["job", JobPage],
   ["tasks", Tasks],
   ["task", TaskPage],
   ["roles", Roles],

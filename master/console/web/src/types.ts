@@ -26,6 +26,8 @@ export interface Session {
   leader: string;
   elected: number;
   masters: string[];
+  /** False with `--jobs off`. */
+  jobs: boolean;
   follows_plans: boolean;
   plan: {
     name: string;

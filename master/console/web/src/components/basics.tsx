@@ -3,7 +3,7 @@ import type { ComponentChildren } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { offline, reload, type ApiError, type Live } from "../api";
 import { amount, duration, now, number, percent } from "../format";
-import { href, route, update } from "../router";
+import { href, route, update, type Params } from "../router";
 import { Store } from "../store";
 import type { Ref } from "../types";
 
@@ -12,7 +12,11 @@ type Children = { children?: ComponentChildren };
 export const clusterName = new Store("mesos-py");
 
 export function Header(
-  props: Children & { title: string; parent?: [page: string, label: string]; state?: string },
+  props: Children & {
+    title: string;
+    parent?: [page: string, label: string, params?: Params];
+    state?: string;
+  },
 ) {
   const title = `${props.title} · ${clusterName.use()}`;
   useEffect(() => void (document.title = title), [title]);
@@ -20,7 +24,7 @@ export function Header(
     <header class="page-header">
       <div>
         {props.parent && (
-          <a class="crumb" href={href(props.parent[0])}>
+          <a class="crumb" href={href(props.parent[0], props.parent[2])}>
             {props.parent[1]}
           </a>
         )}
@@ -108,9 +112,9 @@ export function Loaded<T>(props: {
 }
 
 const TONES = {
-  good: "active connected running released accepted healthy",
-  warn: "staging starting killing killed draining drained deactivated disconnected notified declined scheduled",
-  bad: "failed error lost dropped gone gone_by_operator unreachable down unhealthy",
+  good: "active connected running released accepted healthy ready succeeded complete stable",
+  warn: "staging starting killing killed draining drained deactivated disconnected notified declined updating stopping deleting waiting canary awaiting_promotion rolling rolling_back skipped",
+  bad: "failed error lost dropped gone gone_by_operator unreachable down unhealthy degraded rolled_back halted missed",
 };
 
 export function Badge({ state }: { state: string }) {
@@ -217,6 +221,9 @@ export const AgentLink = ({ to }: { to: Ref }) => (
 );
 export const FrameworkLink = ({ to }: { to: Ref }) => (
   <NameLink name={to.name} to={href("framework", { id: to.id })} />
+);
+export const JobLink = ({ name }: { name: string }) => (
+  <NameLink name={name} to={href("job", { name })} />
 );
 export const RoleLink = ({ name }: { name: string }) => (
   <NameLink name={name} to={href("role", { name })} />

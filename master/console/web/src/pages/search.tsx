@@ -2,8 +2,9 @@ import { useLive } from "../api";
 import { Card, Empty, Header, Loaded, Search } from "../components/basics";
 import { Table, type Column } from "../components/table";
 import { number } from "../format";
+import { JOB_COLUMNS } from "../jobs/list";
 import { href, route, type Params } from "../router";
-import type { Page } from "../types";
+import type { Page, Session } from "../types";
 import { AGENT_COLUMNS } from "./agents";
 import { FRAMEWORK_COLUMNS } from "./frameworks";
 import { ROLE_COLUMNS } from "./roles";
@@ -31,7 +32,7 @@ function Results<Row>(props: { title: string; columns: Column<Row>[]; params: Pa
   );
 }
 
-export function SearchPage() {
+export function SearchPage({ session }: { session: Session }) {
   const { q } = route.use().params;
   return (
     <>
@@ -40,6 +41,7 @@ export function SearchPage() {
       </Header>
       {q ? (
         <>
+          {session.jobs && <Results title="Jobs" columns={JOB_COLUMNS} params={{ q }} />}
           <Results title="Tasks" columns={TASK_COLUMNS} params={{ q }} />
           <Results title="Frameworks" columns={FRAMEWORK_COLUMNS} params={{ q, state: "all" }} />
           <Results title="Agents" columns={AGENT_COLUMNS} params={{ q }} />

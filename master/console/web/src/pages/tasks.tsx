@@ -9,6 +9,7 @@ import {
   Facts,
   FrameworkLink,
   Header,
+  JobLink,
   Labels,
   Loaded,
   NameLink,
@@ -31,6 +32,7 @@ import { TaskDetails } from "./task-details";
 
 interface Details extends Task {
   revision?: string;
+  job: string | null;
   precedence: number;
   user: string;
   executor: string | null;
@@ -221,6 +223,7 @@ const Summary = ({ task, where }: { task: Details; where: Where }) => (
       <Facts
         items={[
           ["ID", <Copyable text={task.id} />],
+          ["Job", task.job && <JobLink name={task.job} />],
           ["Framework", <FrameworkLink to={task.framework} />],
           ["Agent", <AgentLink to={task.agent} />],
           ["Role", <RoleLink name={task.role} />],
@@ -284,7 +287,11 @@ export function TaskPage() {
     <Loaded title="Task" live={useLive<Details>("task", { framework, id, launched })}>
       {(task) => (
         <>
-          <Header title={task.name} parent={["tasks", "Tasks"]} state={task.state}>
+          <Header
+            title={task.name}
+            parent={task.job ? ["job", `Job ${task.job}`, { name: task.job }] : ["tasks", "Tasks"]}
+            state={task.state}
+          >
             {task.active && (
               <Action
                 label="Kill"

@@ -1,0 +1,149 @@
+"""The job list, one job and its actions. The job scheduler authorizes and audits each request."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+import re
+from collections.abc import Callable, Mapping
+from typing import Any, Final
+
+from master.console.cache import Pacer
+from master.console.pages.names import agent_ref
+from master.console.paging import PAGE_SIZE, Json, Query, searchable
+from mesos_py.config.textfiles import decode_text, parse_json
+from mesos_py.errors import Conflict, InvalidValue, Unavailable
+
+# Bounds the reply that the master decodes at each poll.
+MAX_INSTANCES: Final = 1000
+_ACTIONS: Final = ("scale", "restart", "promote", "rollback", "start", "stop", "delete")
+_JOB_ORDERS: Final[dict[str, Callable[[Json], Any]]] = {
+    "name": lambda job: job["name"],
+    "state": lambda job: job["state"],
+    "type": lambda job: job["type"],
+    "running": lambda job: job["running"],
+    "next": lambda job: job["next_run_time"] or math.inf,
+    "owner": lambda job: job["owner"] or "",
+}
+_TASK_ORDERS: Final[dict[str, Callable[[Json], Any]]] = {
+    "index": lambda task: (task["run"], task["index"], task["version"]),
+    "state": lambda task: (task["ready"], task["state"]),
+    "version": lambda task: task["version"],
+    "host": lambda task: task["host"] or "",
+    "started": lambda task: task["start_time"] or 0.0,
+}
+
+
+async def jobs(query: Query) -> Json:
+    """List jobs and orphans. `state` selects a job type, or the jobs that need attention."""
+    wanted = query.choice("state", ("service", "system", "batch", "attention"))
+    reply = await _read(query, "/jobs")
+    found = [
+        each
+        for each in reply["jobs"]
+        if wanted in ("", each["type"]) or (wanted == "attention" and _needs_attention(each))
+    ]
+    page = await searchable(query, found, _job_text, _JOB_ORDERS, "name").page(query, dict)
+    orphans = [_with_agent(query, each) for each in reply["orphans"][:PAGE_SIZE]]
+    return page | {"orphans": orphans, "orphan_count": len(reply["orphans"])}
+
+
+async def job(query: Query) -> Json:
+    """Describe one job, with one page of its instances."""
+    status = await _read(query, _path(query), limit=str(MAX_INSTANCES))
+    tasks = searchable(query, status["tasks"], _task_text, _TASK_ORDERS, "index")
+    return status | {
+        "tasks": await tasks.page(query, lambda each: _with_agent(query, each)),
+        "task_limit": MAX_INSTANCES,
+        "ended": [_with_agent(query, each) for each in status["ended"]],
+    }
+
+
+async def history(query: Query) -> Json:
+    """Return a job's versions and events."""
+    return await _read(query, f"{_path(query)}:history")
+
+
+async def definition(query: Query) -> Json:
+    """Return one version of a job as a job file."""
+    # Imported lazily to keep start-up fast.
+    import tomlkit
+
+    reply = await _read(query, f"{_path(query)}:export", version=query.required("version"))
+    text = await asyncio.to_thread(tomlkit.dumps, reply["job"])
+    return {"version": reply["version"], "text": text}
+
+
+async def change(query: Query, body: bytes) -> Json:
+    """Apply `action` if the job still has the `if_version` and task `prefix` of the page."""
+    path, prefix = _path(query), query.required("prefix")
+    action = query.choice("action", _ACTIONS) or query.required("action")
+    given = parse_json("body", decode_text("body", body, source=""), source="")
+    if not isinstance(given, dict) or given.get("if_version") is None:
+        raise InvalidValue("if_version", "", "is missing")
+    try:
+        # The versions of a job that was deleted and applied again restart at 1.
+        if (await _request(query, "GET", path, {"limit": "1"}))["task_prefix"] != prefix:
+            raise Conflict("the job was deleted and created again since the page showed it")
+        if action == "delete":
+            return await _request(query, "DELETE", path, {}, given)
+        return await _request(query, "POST", f"{path}:{action}", {}, given)
+    finally:
+        query.cache.clear()
+
+
+def _path(query: Query) -> str:
+    # A colon would select another route.
+    if not re.fullmatch(r"[A-Za-z0-9._/-]+", name := query.required("name")):
+        raise InvalidValue("name", name, "is not a job name")
+    return f"/jobs/{name}"
+
+
+async def _request(
+    query: Query, method: str, path: str, parameters: Mapping[str, str], body: object = None
+) -> Json:
+    if query.jobs is None:
+        raise Unavailable("this master has no job scheduler")
+    reply: Json = await query.jobs.request(query.view.caller, method, path, parameters, body)
+    return reply
+
+
+async def _read(query: Query, path: str, **parameters: str) -> Json:
+    """Share one recent reply among all tabs that may see the same."""
+
+    async def fetch(pacer: Pacer) -> Json:
+        return await pacer.wait(_request(query, "GET", path, parameters))
+
+    return await query.cache.get((path, *parameters.items(), query.view.key), fetch)
+
+
+def _needs_attention(job: Json) -> bool:
+    if job["state"] in ("stopping", "stopped", "deleting"):
+        return False
+    update = job["update"] and job["update"]["state"]
+    return (
+        job["state"] == "degraded"
+        or (job["waiting"] > 0 and not job["running"])
+        or update in ("awaiting_promotion", "rolling_back", "rolled_back", "failed", "halted")
+        or job["last_result"] == "failed"
+    )
+
+
+def _job_text(job: Json) -> str:
+    labels = (f"{key}={value}" for key, value in job["labels"].items())
+    return " ".join([job["name"], job["state"], job["owner"] or "", job["role"], *labels])
+
+
+def _task_text(task: Json) -> str:
+    state = task["state"]
+    if state == "running" and not task["run"]:
+        state = "ready"
+    canary = "canary" if task["canary"] else ""
+    return f"instance {task['index']} {task['host']} {state} {canary}"
+
+
+def _with_agent(query: Query, task: Json) -> Json:
+    agent = agent_ref(query.cluster, task["agent_id"])
+    if agent["id"] not in query.cluster.agents and task.get("host"):
+        agent["name"] = task["host"]
+    return task | {"agent": agent}

@@ -1,0 +1,145 @@
+import type { ComponentChildren } from "preact";
+import { post } from "../api";
+import { Action, Field } from "../components/dialog";
+import { href } from "../router";
+import type { Change, Status } from "./types";
+
+/** A confirmed change to the job, which the master refuses if the job's version has changed. */
+function JobAction(props: {
+  job: Status;
+  action: string;
+  label: string;
+  name?: string;
+  title?: string;
+  danger?: boolean;
+  done: string;
+  body?: (fields: Record<string, string>) => object;
+  children: ComponentChildren;
+}) {
+  const { job, action, label } = props;
+  async function run(fields: Record<string, string>) {
+    const body = { ...props.body?.(fields), if_version: job.version };
+    const change = await post<Change>("change-job", body, {
+      name: job.name,
+      action,
+      prefix: job.task_prefix,
+    });
+    if (action === "delete") location.hash = href("jobs");
+    return [change.changed ? props.done : "Nothing changed.", ...change.warnings].join(" ");
+  }
+  return (
+    <Action
+      label={label}
+      name={props.name}
+      verb={`${label} job`}
+      title={props.title ?? `${label} ${job.name}?`}
+      danger={props.danger}
+      revision={`${job.task_prefix} ${job.version}`}
+      run={run}
+    >
+      {props.children}
+    </Action>
+  );
+}
+
+function parseCount({ instances = "" }: Record<string, string>) {
+  if (!/^\s*\d{1,15}\s*$/.test(instances))
+    throw new Error(`Instances: '${instances}': must be a whole number`);
+  return { instances: Number(instances) };
+}
+
+function parseVariables({ env = "" }: Record<string, string>) {
+  const pairs = env
+    .split(/\r?\n/)
+    .filter((line) => line.trim())
+    .map((line) => {
+      const at = line.indexOf("=");
+      if (at < 1) throw new Error(`Variables: '${line}': must be NAME=VALUE`);
+      return [line.slice(0, at).trim(), line.slice(at + 1)];
+    });
+  return pairs.length ? { env: Object.fromEntries(pairs) } : {};
+}
+
+export const RollBack = ({ job, version }: { job: Status; version: number }) => (
+  <JobAction
+    job={job}
+    action="rollback"
+    label="Roll back"
+    name={`Roll back to version ${version}`}
+    title={`Roll back ${job.name} to version ${version}?`}
+    done={`Rolling back to version ${version}.`}
+    body={() => ({ version })}
+  >
+    <p>
+      This stores the definition of version {version} as a new version
+      {job.type !== "batch" && ", keeps the instance count and replaces the instances that differ"}.
+    </p>
+  </JobAction>
+);
+
+export function Actions({ job }: { job: Status }) {
+  if (job.state === "deleting") return null;
+  const isBatch = job.type === "batch";
+  const isStopped = ["stopping", "stopped"].includes(job.state);
+  return (
+    <>
+      {["canary", "awaiting_promotion"].includes(job.update?.state ?? "") && (
+        <JobAction job={job} action="promote" label="Promote" done="The canaries are promoted.">
+          <p>The remaining instances are replaced with version {job.version}.</p>
+        </JobAction>
+      )}
+      {!isBatch &&
+        !!job.stable_version &&
+        job.stable_version !== job.version &&
+        job.update?.state !== "rolling_back" && <RollBack job={job} version={job.stable_version} />}
+      {(isBatch || isStopped) && (
+        <JobAction
+          job={job}
+          action="start"
+          label="Start"
+          done="The job is starting."
+          body={parseVariables}
+        >
+          <p>{isBatch ? "A run starts now." : "The job's instances start again."}</p>
+          {isBatch && (
+            <label class="field">
+              <span>Variables for this run, one NAME=VALUE per line (optional)</span>
+              <textarea name="env" rows={3} spellcheck={false} />
+            </label>
+          )}
+        </JobAction>
+      )}
+      {job.type === "service" && (
+        <JobAction
+          job={job}
+          action="scale"
+          label="Scale"
+          done="The job is being scaled."
+          body={parseCount}
+        >
+          <p>Scaling down stops the instances with the highest indices.</p>
+          <Field label="Instances" name="instances" initial={String(job.instances)} required />
+        </JobAction>
+      )}
+      {!isBatch && !isStopped && (
+        <JobAction job={job} action="restart" label="Restart" done="The job is restarting.">
+          <p>Every instance is replaced, following the job's update settings.</p>
+        </JobAction>
+      )}
+      {!isStopped && (
+        <JobAction job={job} action="stop" label="Stop" danger done="The job is stopping.">
+          <p>
+            Its tasks are killed, and nothing runs until you start it again. Its definition and
+            history are kept.
+          </p>
+        </JobAction>
+      )}
+      <JobAction job={job} action="delete" label="Delete" danger done="The job is being deleted.">
+        <p>
+          Its tasks are killed, and its versions, runs and secrets are removed. This cannot be
+          undone.
+        </p>
+      </JobAction>
+    </>
+  );
+}

@@ -1,0 +1,114 @@
+import { AgentLink, Badge, Card, Empty, Labels, Notice, Search, Time } from "../components/basics";
+import { PagedTable, Table, type Column } from "../components/table";
+import { number, plural } from "../format";
+import { href } from "../router";
+import type { Instance, Status, TaskRef } from "./types";
+
+export const taskHref = (task: TaskRef, tab?: string) =>
+  href("task", { framework: task.framework_id, id: task.task_id, tab });
+
+const nameOf = (row: Instance) =>
+  row.run ? `Run ${row.run}, instance ${row.index}` : `Instance ${row.index}`;
+
+function State({ row }: { row: Instance }) {
+  const serves = !row.run && row.state === "running";
+  return (
+    <>
+      <Badge state={serves ? "ready" : row.state} /> {row.canary && <Badge state="canary" />}
+    </>
+  );
+}
+
+const COMMON: Column<Instance>[] = [
+  {
+    title: "Task",
+    sort: "index",
+    class: "nowrap",
+    cell: (row) => <a href={taskHref(row)}>{nameOf(row)}</a>,
+  },
+  { title: "State", sort: "state", class: "nowrap", cell: (row) => <State row={row} /> },
+  { title: "Version", sort: "-version", cell: (row) => row.version },
+  { title: "Agent", sort: "host", cell: (row) => <AgentLink to={row.agent} /> },
+];
+const PORTS: Column<Instance> = {
+  title: "Ports",
+  cell: (row) => (
+    <Labels pairs={Object.entries(row.ports ?? {}).map(([name, port]) => [name, String(port)])} />
+  ),
+};
+const LOGS: Column<Instance> = {
+  title: "Logs",
+  cell: (row) => (
+    <div class="links">
+      {["stdout", "stderr"].map((tab) => (
+        <a href={taskHref(row, tab)} aria-label={`${tab} of ${nameOf(row)}`}>
+          {tab}
+        </a>
+      ))}
+    </div>
+  ),
+};
+
+export const Waits = ({ job }: { job: Status }) => (
+  <Card title="Why instances wait">
+    <ul class="findings">
+      {job.waits.map((wait) => (
+        <li>
+          <strong>
+            {plural(wait.count, "instance")}
+            {wait.indices && ` (${wait.indices})`}
+            {!!wait.run && ` of run ${wait.run}`}:
+          </strong>{" "}
+          {wait.reason}
+        </li>
+      ))}
+    </ul>
+  </Card>
+);
+
+export const Instances = ({ job }: { job: Status }) => (
+  <Card title="Instances" tools={<Search label="Search instances" />}>
+    {job.task_count > job.task_limit && (
+      <Notice>
+        This table covers the first {number(job.task_limit)} of {number(job.task_count)} instances.
+        The <a href={href("tasks", { q: job.task_prefix })}>task list</a> has the rest.
+      </Notice>
+    )}
+    <PagedTable
+      page={job.tasks}
+      rowKey={(row) => row.task_id}
+      note={(row) => row.message}
+      columns={[
+        ...COMMON,
+        ...(job.tasks.rows.some((row) => Object.keys(row.ports ?? {}).length) ? [PORTS] : []),
+        {
+          title: "Started",
+          sort: "-started",
+          class: "nowrap",
+          cell: (row) => <Time at={row.start_time} />,
+        },
+        LOGS,
+      ]}
+      empty={<Empty title="No instances are running" />}
+    />
+  </Card>
+);
+
+export const Ended = ({ job }: { job: Status }) => (
+  <Card
+    title="Recently ended tasks"
+    tools={<a href={href("tasks", { from: "history", q: job.task_prefix })}>Task history</a>}
+  >
+    <Table
+      rows={job.ended}
+      rowKey={(row) => row.task_id}
+      note={(row) => row.state !== "finished" && row.message}
+      columns={[
+        ...COMMON,
+        { title: "Exit code", cell: (row) => row.exit_code ?? "–" },
+        { title: "Ended", class: "nowrap", cell: (row) => <Time at={row.end_time ?? null} /> },
+        LOGS,
+      ]}
+    />
+  </Card>
+);

@@ -1,0 +1,104 @@
+// The objects of docs/reference/jobs-api.md, as master/console/pages/jobs.py passes them on.
+import type { Page, Ref } from "../types";
+
+export interface Update {
+  version: number;
+  state: string;
+  message: string | null;
+  updated: number;
+  failures: number;
+  start_time: number;
+  end_time: number | null;
+}
+
+export interface Run {
+  run: number | null;
+  version: number;
+  state: string;
+  cause: string;
+  scheduled_time: number | null;
+  start_time: number | null;
+  end_time: number | null;
+  instances: number;
+  succeeded: number;
+  failed: number;
+  failed_indices: string | null;
+  message: string | null;
+  times: number;
+}
+
+export interface Job {
+  name: string;
+  type: "service" | "system" | "batch";
+  owner: string | null;
+  role: string;
+  user: string;
+  labels: Record<string, string>;
+  version: number;
+  stable_version: number | null;
+  state: string;
+  instances: number;
+  running: number;
+  ready: number;
+  waiting: number;
+  update: Update | null;
+  last_run: Run | null;
+  after: string[];
+  schedule: string | null;
+  next_run_time: number | null;
+  last_success_time: number | null;
+  failures: number;
+  failed_runs: number;
+  missed_runs: number;
+  skipped_runs: number;
+}
+
+export interface TaskRef {
+  task_id: string;
+  framework_id: string;
+  agent: Ref;
+}
+
+export interface Instance extends TaskRef {
+  index: number;
+  run: number;
+  version: number;
+  state: string;
+  start_time: number | null;
+  message: string | null;
+  canary?: boolean;
+  ports?: Record<string, number>;
+  end_time?: number;
+  exit_code?: number | null;
+}
+
+export interface Status extends Job {
+  tasks: Page<Instance>;
+  task_count: number;
+  task_limit: number;
+  task_prefix: string;
+  ended: Instance[];
+  runs: Run[];
+  waits: { run: number; count: number; indices: string; reason: string }[];
+}
+
+export interface Version {
+  version: number;
+  time: number;
+  author: string | null;
+  cause: string;
+  stable: boolean;
+  diff: { field: string; old: unknown; new: unknown }[] | null;
+}
+
+export interface History {
+  versions: Version[];
+  runs: Run[];
+  events: { time: number; message: string }[];
+}
+
+export interface Change {
+  changed: boolean;
+  warnings: string[];
+  run: number | null;
+}
