@@ -371,8 +371,9 @@ class MasterDaemon:
         await server.start(self.flags.ip, self.flags.metrics_port)
         stack.push_async_callback(server.close)
 
-    def _render_metrics(self, stats: MasterMetrics, caller: Caller) -> bytes:
+    async def _render_metrics(self, stats: MasterMetrics, caller: Caller) -> bytes:
         """Render all metrics in the Prometheus text format."""
+        await stats.jobs.refresh(self._leader_state.jobs)
         http = http_families(self.http.server) if self.http is not None else []
         return rendered([*stats.families(caller), *http, *security_families(PREFIX, self._guard)])
 

@@ -147,6 +147,15 @@ Framework metrics cover the oldest {MAX_FRAMEWORKS:,} frameworks. The built-in a
 
 {_table(catalog.SHARES)}
 
+### Jobs
+
+`name` is the job's name. A job's counters are stored with it, so they survive a failover. A stopped
+job wants no instances, and has neither `job_update` nor `job_last_run_failed`. `recurring` is
+`true` if the job has `schedule` or `after`. See also
+[monitoring jobs](../operations/monitoring.md#jobs).
+
+{_table(catalog.JOBS)}
+
 ## Agent
 
 The prefix is `mesos_py_agent_`. The `docker_` metrics exist only on agents that run Docker

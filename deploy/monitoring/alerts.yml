@@ -226,3 +226,104 @@ groups:
         annotations:
           summary: "More tasks fail than finish"
           description: "Look for a common agent or framework in `mesos-py tasks --all`."
+
+  - name: mesos-py-jobs
+    rules:
+      - alert: MesosPyJobSchedulerDown
+        expr: mesos_py_master_job_scheduler_up == 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "The job scheduler on {{ $labels.instance }} does not answer"
+          description: "Tasks keep running, but none is replaced or scheduled. See the leader's log."
+
+      - alert: MesosPyJobSchedulerRestarting
+        expr: increase(mesos_py_master_job_scheduler_restarts_total[30m]) >= 3
+        labels: {severity: warning}
+        annotations:
+          summary: "The job scheduler on {{ $labels.instance }} keeps restarting"
+          description: "See the leader's log, and look for OOM kills in the kernel's."
+
+      - alert: MesosPyJobDown
+        expr: |
+          max by (name, role) (mesos_py_master_job_wanted_instances) > 0
+          unless max by (name, role) (mesos_py_master_job_ready_instances) > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "Job {{ $labels.name }} has no ready instance"
+          description: "`mesos-py job status {{ $labels.name }}` says why instances wait or fail."
+
+      - alert: MesosPyJobDegraded
+        expr: |
+          (max by (name, role) (mesos_py_master_job_ready_instances) > 0)
+          < max by (name, role) (mesos_py_master_job_wanted_instances)
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Job {{ $labels.name }} has too few ready instances: {{ $value }}"
+          description: "`mesos-py job status {{ $labels.name }}` says why instances wait or fail."
+
+      - alert: MesosPyJobCrashLooping
+        expr: |
+          max by (name, role) (increase(mesos_py_master_job_failures_total{type!="batch"}[30m])) >= 5
+        labels: {severity: warning}
+        annotations:
+          summary: "Instances of job {{ $labels.name }} keep failing"
+          description: "See `mesos-py job status {{ $labels.name }}` and `mesos-py job logs {{ $labels.name }}`."
+
+      - alert: MesosPyJobUpdateFailed
+        expr: max by (name, role, state) (mesos_py_master_job_update{state=~"rolled_back|failed|halted"})
+        labels: {severity: warning}
+        annotations:
+          summary: "The last update of job {{ $labels.name }} ended as {{ $labels.state }}"
+          description: "`mesos-py job history {{ $labels.name }}` has the cause. Apply a corrected version."
+
+      - alert: MesosPyJobUpdateWaiting
+        expr: max by (name, role, state) (mesos_py_master_job_update{state=~"waiting|awaiting_promotion"})
+        for: 30m
+        labels: {severity: info}
+        annotations:
+          summary: "The update of job {{ $labels.name }} is still {{ $labels.state }}"
+          description: "Promote it, roll it back, or repair the jobs that its `after` names."
+
+      - alert: MesosPyJobRunFailed
+        expr: max by (name, role) (mesos_py_master_job_last_run_failed{recurring="true"}) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The last run of job {{ $labels.name }} failed"
+          description: "See `mesos-py job logs {{ $labels.name }}`, then repeat the run with `mesos-py job start`."
+
+      # Runs are missed during outages, so increase() would lack the earlier sample, or find it
+      # under another master.
+      - alert: MesosPyJobRunsMissed
+        expr: |
+          max by (name, role) (mesos_py_master_job_missed_runs_total)
+          > max by (name, role) (last_over_time(mesos_py_master_job_missed_runs_total[1d] offset 15m))
+        labels: {severity: warning}
+        annotations:
+          summary: "Job {{ $labels.name }} missed a scheduled run"
+          description: "`mesos-py job history {{ $labels.name }}` has the times. Catch up with `mesos-py job start`."
+
+      - alert: MesosPyJobRunsSkipped
+        expr: max by (name, role) (increase(mesos_py_master_job_skipped_runs_total[15m])) > 0
+        labels: {severity: info}
+        annotations:
+          summary: "Job {{ $labels.name }} skipped a run because an earlier one was active"
+          description: "If that run hangs, set `timeout`. Otherwise change the schedule or `schedule.overlap`."
+
+      - alert: MesosPyJobOrphans
+        expr: max(mesos_py_master_job_orphans) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} tasks belong to no stored job"
+          description: "The console's Jobs page lists them. Apply their jobs again, then kill them."
+
+      - alert: MesosPyJobStorageLow
+        expr: max(mesos_py_master_job_storage_bytes / mesos_py_master_job_storage_limit_bytes) > 0.8
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Jobs use {{ $value | humanizePercentage }} of their storage"
+          description: "Delete unused jobs, and set `delete_after` on one-off ones. At the limit, new jobs are refused."

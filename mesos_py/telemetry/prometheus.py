@@ -53,11 +53,13 @@ class MetricsServer:
         self.port = 0
 
     @classmethod
-    def per_caller(cls, render: Callable[[Caller], bytes], guard: Guard) -> MetricsServer:
+    def per_caller(
+        cls, render: Callable[[Caller], Awaitable[bytes]], guard: Guard
+    ) -> MetricsServer:
         """Create a server whose page depends on the caller."""
 
         async def page(caller: Caller = UNRESTRICTED) -> bytes:
-            return render(caller)
+            return await render(caller)
 
         async def answer(request: web.Request) -> web.Response:
             return await answering(partial(page, access.caller_of(request)))(request)

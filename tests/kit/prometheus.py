@@ -70,7 +70,10 @@ class Prometheus:
 def prometheus(directory: Path, identity: Path, ports: list[int]) -> Iterator[Prometheus]:
     """Monitor the three masters with these HTTP ports. A minute in a rule lasts two seconds."""
     shutil.copytree(identity, directory / "mesos-py")
-    config = re.sub(r"interval: \w+", "interval: 2s", (SHIPPED / "prometheus.yml").read_text())
+    manual = (SHIPPED.parents[1] / "docs/operations/monitoring.md").read_text()
+    (services,) = re.findall(r"```yaml\n(  - job_name: services.*?)```", manual, re.DOTALL)
+    config = (SHIPPED / "prometheus.yml").read_text() + services
+    config = re.sub(r"interval: \w+", "interval: 2s", config)
     config = re.sub(r"m(\d):5050", lambda m: f"{LOOPBACK}:{ports[int(m[1]) - 1]}", config)
     (directory / "prometheus.yml").write_text(config)
     rules = (SHIPPED / "alerts.yml").read_text()

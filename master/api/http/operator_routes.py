@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 
 from master.api.http.files import MasterFiles
 from master.api.http.metrics import add_discovery_route
@@ -23,7 +23,7 @@ def add_operator_routes(
     leader_state: LeaderState,
     body: BodyReader,
     flags: Mapping[str, str],
-    render: Callable[[Caller], bytes] | None = None,
+    render: Callable[[Caller], Awaitable[bytes]] | None = None,
     log: OwnLog | None = None,
 ) -> None:
     """Register the operator routes.

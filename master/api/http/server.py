@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from typing import Final
 
 from aiohttp import web
@@ -53,7 +53,7 @@ class MasterHttpServer:
         self.routes.add("/redirect", self._redirect, exact=True, access=PUBLIC)
 
     def add_operator_routes(
-        self, flags: Mapping[str, str], render: Callable[[Caller], bytes]
+        self, flags: Mapping[str, str], render: Callable[[Caller], Awaitable[bytes]]
     ) -> None:
         """Register the operator routes; `render` produces the Prometheus page."""
         add_operator_routes(self.routes, self._leader_state, self.server.body, flags, render)

@@ -44,7 +44,7 @@ class V0Endpoints:
         self,
         leader_state: LeaderState,
         flags: Mapping[str, str],
-        render: Callable[[Caller], bytes] | None = None,
+        render: Callable[[Caller], Awaitable[bytes]] | None = None,
         now_s: Callable[[], float] = time.monotonic,
         wall_s: Callable[[], float] = time.time,
     ) -> None:
@@ -153,7 +153,7 @@ class V0Endpoints:
     async def prometheus(self, request: web.Request) -> web.Response:
         """Serve the mesos-py metrics in Prometheus format."""
         assert self._render is not None, "/metrics is not registered"
-        body = self._render(caller_of(request))
+        body = await self._render(caller_of(request))
         return web.Response(body=body, headers={"Content-Type": CONTENT_TYPE})
 
     async def _page(self, request: web.Request, key: Hashable, make: Render) -> web.Response:

@@ -142,6 +142,24 @@ SHARES: Final = {
         ("answer_seconds_total", "", "Time that the {} took to respond to offers"),
     )
 }
+JOBS: Final = {
+    "job_scheduler_up": "1 if the job scheduler answers; absent until it is first needed",
+    "job_scheduler_restarts_total": "Restarts of the job scheduler in this term",
+    "job_orphans": "Tasks of the job scheduler that no stored job accounts for",
+    "job_storage_bytes": "Size of the stored jobs",
+    "job_storage_limit_bytes": "Size at which the stored jobs may no longer grow",
+    "jobs{type,state}": "Jobs in each state",
+    "job_wanted_instances{name,role}": "Instances that a service or system job should have",
+    "job_ready_instances{name,role}": "Ready instances of a service or system job",
+    "job_waiting_instances{name,role}": "Instances that wait to be launched",
+    "job_update{name,role,state}": "Always 1; the label is the state of the latest update",
+    "job_failures_total{name,role,type}": "Failed tasks of the job",
+    "job_failed_runs_total{name,role}": "Failed runs of a batch job",
+    "job_missed_runs_total{name,role}": "Scheduled times that passed during an outage",
+    "job_skipped_runs_total{name,role}": "Scheduled times at which an earlier run was active",
+    "job_last_run_failed{name,role,recurring}": "1 from a failed run until a run succeeds",
+    "job_last_success_time_seconds{name,role}": "Unix time of the last successful run, if any",
+}
 
 
 def _index(*tables: Mapping[str, str]) -> dict[str, tuple[str, list[str]]]:
@@ -154,7 +172,7 @@ def _index(*tables: Mapping[str, str]) -> dict[str, tuple[str, list[str]]]:
 
 
 # Name -> help text and label names.
-METRICS: Final = _index(PROCESS, LEADER, CAPACITY, AGENTS, FRAMEWORKS, REVOCATION, SHARES)
+METRICS: Final = _index(PROCESS, LEADER, CAPACITY, AGENTS, FRAMEWORKS, REVOCATION, SHARES, JOBS)
 # The metrics whose values are in `Cluster.counters`.
 CORE_COUNTERS: Final = tuple(
     name

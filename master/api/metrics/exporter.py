@@ -11,6 +11,7 @@ from master.api.metrics import catalog
 from master.api.metrics.agents import agent_families
 from master.api.metrics.capacity import capacity_families, demand_families
 from master.api.metrics.catalog import family, unlabelled
+from master.api.metrics.jobs import JobMetrics
 from master.api.metrics.role_metrics import share_families
 from master.api.metrics.visibility import hide_series, metrics_disclosure
 from master.api.runtime.shell import Shell
@@ -121,6 +122,7 @@ class MasterMetrics:
     """The metrics of a master process, whether or not it is the leader."""
 
     def __init__(self, election: ElectionState, work_dir: Path | None = None) -> None:
+        self.jobs = JobMetrics()
         self._election = election
         self._host = HostMetrics(PREFIX, work_dir)
 
@@ -136,6 +138,7 @@ class MasterMetrics:
         shell = self._election.shell
         if shell is not None:
             found.extend(families(shell.core.cluster, shell.failures))
+            found.extend(self.jobs.families(caller))
             hide_series(found, metrics_disclosure(shell.core.cluster, caller))
             found.extend(unlabelled({"held_total": shell.lease.held}))
         found.append(build_info(PREFIX))

@@ -14,8 +14,13 @@ from mesos_py.security.caller import UNRESTRICTED, Caller
 
 def metrics_disclosure(c: Cluster, caller: Caller) -> Disclosure:
     """Return the frameworks and roles whose metrics the caller may read."""
+    return Disclosure(c, metrics_reader(caller))
+
+
+def metrics_reader(caller: Caller) -> Caller:
+    """Return the caller whose view permissions apply to metrics."""
     # `security issue --metrics` marks a monitoring system with this permission alone.
-    return Disclosure(c, UNRESTRICTED if caller.may_all(Action.VIEW_CONTAINERS) else caller)
+    return UNRESTRICTED if caller.may_all(Action.VIEW_CONTAINERS) else caller
 
 
 def hide_series(families: Iterable[Metric], disclosure: Disclosure) -> None:

@@ -6,6 +6,7 @@ import contextlib
 import json
 from collections.abc import AsyncIterator
 from typing import Any
+from unittest.mock import AsyncMock
 
 from master.api.http.operator_routes import add_operator_routes
 from master.api.http.server import MasterHttpServer
@@ -46,7 +47,8 @@ class HttpMaster:
         self.routes, self.server = http_server.routes, http_server.server
         flags = {"port": "5050"}
         body = self.server.body
-        add_operator_routes(self.routes, self.leading, body, flags, lambda _: b"metrics 1\n", log)
+        render = AsyncMock(return_value=b"metrics 1\n")
+        add_operator_routes(self.routes, self.leading, body, flags, render, log)
         self.client: Connection
 
     def elsewhere(self) -> None:

@@ -5,6 +5,7 @@ import json
 import shutil
 import socket
 import subprocess
+import sys
 import time
 from contextlib import contextmanager
 from pathlib import Path
@@ -12,6 +13,7 @@ from pathlib import Path
 import psutil
 import pytest
 
+from frameworks.jobs.client import JobClient
 from mesos_py.resources import Resources
 from mesos_py.security.authorization import grants
 from mesos_py.v1 import operator_pb2 as op
@@ -102,6 +104,12 @@ def start_on_small_disk(agent):
     argv = ["unshare", "--mount", "sh", "-c", script, str(agent.work_dir), *agent.argv()]
     agent.argv = lambda: argv
     return Path(f"/proc/{agent.start().process.pid}/root{agent.work_dir}")
+
+
+def apply_job(cluster, name, **fields):
+    job = {"name": name, "type": "service", "command": "false", "cpus": 0.1, **fields}
+    with JobClient(cluster.address, identity=cluster.identity("admin")) as client:
+        client.request("POST", "/jobs", body={"job": job})
 
 
 def test_master_faults_fire_alerts_and_discovery_survives_a_failover(cluster, monitor, zookeeper):
@@ -206,5 +214,54 @@ def test_workload_faults_fire_alerts_and_fill_the_dashboard(cluster, monitor):
         monitor.wait_for("TasksWaiting", role="*")
         cluster.start_agent("sick", health_script="/bin/false")
         cluster.start_agent("dead").kill()
+        apply_job(cluster, "web")
+        apply_job(cluster, "batch", type="batch")
         for query in dashboard_queries():
             until(lambda query=query: monitor.query(query))
+
+
+def test_services_are_discovered_and_job_faults_fire_alerts(cluster, monitor):
+    def children():
+        return psutil.Process(cluster.leader().process.pid).children()
+
+    def scraped():
+        return sorted(each["index"] for each in monitor.query('served{service="shop/web"}'))
+
+    assert not monitor.query("mesos_py_master_job_scheduler_up")
+    others = set(children())
+    cluster.start_agent("b", hostname=LOOPBACK)
+    server = f"{sys.executable} -m http.server -b {LOOPBACK} $PORT"
+    web = {
+        "command": f"echo served 1 > metrics; exec {server}",
+        "ports": [{"name": "metrics"}, {"name": "unused"}],
+        "require": {"hostname": LOOPBACK},
+        "health": {"tcp": True, "interval": "1s"},
+        "update": {"stable_for": "0s", "failures": 1},
+    }
+    apply_job(cluster, "shop/web", **web, instances=2)
+    until(lambda: scraped() == ["0", "1"])
+    assert len(monitor.query('up{job="services"}')) == 2
+
+    apply_job(cluster, "shop/web", **web | {"command": "false"}, instances=2)
+    apply_job(cluster, "huge", cpus=64)
+    apply_job(cluster, "often", type="batch", command="sleep 3; false", schedule={"every": "2s"})
+    monitor.wait_for("JobUpdateFailed", name="shop/web", state="rolled_back")
+    monitor.wait_for("JobDown", name="huge")
+    monitor.wait_for("JobRunFailed", name="often")
+    monitor.wait_for("JobRunsSkipped", name="often")
+
+    (scheduler,) = set(children()) - others
+    scheduler.suspend()
+    try:
+        monitor.wait_for("JobSchedulerDown")
+        assert monitor.query('mesos_py_master_job_ready_instances{name="shop/web"} == 2')
+    finally:
+        scheduler.kill()
+    until(lambda: monitor.query("mesos_py_master_job_scheduler_restarts_total == 1"))
+    monitor.wait_for("JobRunsMissed", name="often")
+
+    old = cluster.leader()
+    old.stop()
+    old.start()
+    apply_job(cluster, "shop/web", **web, instances=1)
+    until(lambda: scraped() == ["0"])

@@ -31,6 +31,10 @@ HEALTHY = {
     'master_resources{resource="cpus",state="offered"}': "2+0",
     'master_task_states_total{state="TASK_FINISHED"}': "0+10",
     'master_task_states_total{state="TASK_FAILED"}': "0+2",
+    "master_job_storage_limit_bytes": "100+0",
+    'master_job_missed_runs_total{name="nightly",instance="m1"}': "3+0x4 stale _",
+    'master_job_failures_total{name="once",type="batch"}': "0+5",
+    'master_job_last_run_failed{name="once",recurring="false"}': "1+0",
 }
 FAULTS = [
     ("NoLeader", {"master_leading": "0+0"}),
@@ -57,6 +61,24 @@ FAULTS = [
     ("TasksWaiting", {'master_role_waiting_tasks{role="a"}': "1+0"}),
     ("TasksFailing", {'master_task_states_total{state="TASK_FAILED"}': "0+20"}),
 ]
+for alert, name, good, bad in (
+    ("SchedulerDown", "scheduler_up", "1+0x9 0 1+0", "0+0"),
+    ("SchedulerRestarting", "scheduler_restarts_total", "0+0x9 1+0", "0+1"),
+    ("Down", 'ready_instances{name="web"}', "0 2+0x8 1 2+0", "0+0"),
+    ("Degraded", 'wanted_instances{name="web"}', "2+0", "3+0"),
+    ("Down", 'wanted_instances{name="stopped"}', "0+0", "1+0"),
+    ("CrashLooping", 'failures_total{name="web",type="service"}', "9+0x9 10+0", "0+1"),
+    ("UpdateFailed", 'update{name="web",state="rolled_back"}', "_", "1+0"),
+    ("UpdateWaiting", 'update{name="web",state="awaiting_promotion"}', "1+0x9 stale _", "1+0"),
+    ("RunFailed", 'last_run_failed{name="nightly",recurring="true"}', "0+0", "1+0"),
+    # Another master leads after an outage of 20 minutes.
+    ("RunsMissed", 'missed_runs_total{name="nightly",instance="m2"}', "_x25 3+0", "_x25 4+0"),
+    ("RunsSkipped", 'skipped_runs_total{name="nightly"}', "3+0", "3+0x9 4+0"),
+    ("Orphans", "orphans", "0+0", "1+0"),
+    ("StorageLow", "storage_bytes", "50+0", "90+0"),
+):
+    HEALTHY[f"master_job_{name}"] = good
+    FAULTS.append((f"Job{alert}", {f"master_job_{name}": bad}))
 for daemon in ("master", "agent"):
     for alert, name, good, bad in (
         ("DiskLow", "work_dir_free_bytes", "50+0", "4+0"),
