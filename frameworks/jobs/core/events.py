@@ -26,6 +26,12 @@ _ENDINGS: Final = {
     states.TASK_ERROR: "failed",
     states.TASK_KILLED: "killed",
 }
+# It may have been a revocation or a drain, so it must not count as a failure.
+_INTERRUPTED: Final = TaskStatus(
+    state=states.TASK_KILLED,
+    reason=TaskStatus.REASON_AGENT_DISCONNECTED,
+    message="Killed; its agent disconnected before it reported why",
+)
 _TIMED_OUT: Final = TaskStatus(
     state=states.TASK_FAILED,
     reason=TaskStatus.REASON_MAX_COMPLETION_TIME_REACHED,
@@ -96,12 +102,22 @@ def _on_progress(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> No
     attempt.confirmed, attempt.reported = True, status.state
 
 
+def _with_cause(s: State, attempt: Attempt, status: TaskStatus) -> TaskStatus:
+    """Replace a terminal status whose reason does not say why the task was killed."""
+    if outcomes.is_overdue(status):
+        return _TIMED_OUT
+    if status.state != states.TASK_KILLED or attempt.stopping or not outcomes.is_fault(status):
+        return status
+    if attempt.deadline_s is not None and attempt.deadline_s <= s.now.wall_s:
+        return _TIMED_OUT
+    if status.reason == TaskStatus.REASON_RECONCILIATION and not outcomes.is_unhealthy(status):
+        return _INTERRUPTED
+    return status
+
+
 def _on_end(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> None:
     attempts.remove(s, job, attempt)
-    is_late = attempt.deadline_s is not None and attempt.deadline_s <= s.now.wall_s
-    was_killed = status.state == states.TASK_KILLED and outcomes.is_fault(status)
-    if outcomes.is_overdue(status) or (is_late and was_killed and not attempt.stopping):
-        status = _TIMED_OUT
+    status = _with_cause(s, attempt, status)
     text = " ".join(status.message.split()) or outcomes.describe_status(status)
     attempt.message = f"{shortened(text, MAX_MESSAGE)} (on {agent_name(attempt.host)})"
     exited = status.HasField("exit_status") or status.state == states.TASK_FINISHED

@@ -15,6 +15,7 @@ from mesos_py.security.authorization.actions import Action
 from mesos_py.security.caller import Caller
 
 MAX_FRAMEWORKS_PER_OWNER: Final = 100
+MIN_JOB_BYTES: Final = 4096
 INSTANCE_BYTES: Final = 300
 
 
@@ -49,11 +50,31 @@ def require_launch(s: State, caller: Caller, version: Version) -> None:
         rights.require_launch(each, version)
 
 
-def _reserved_bytes(job: Job, version: Version) -> int:
-    """Return what a service's missing instances will store. Until then, they cost memory."""
-    if job.type != SERVICE:
-        return 0
-    return INSTANCE_BYTES * max(0, version.spec.instances - len(job.attempts))
+def _charged_bytes(s: State, job: Job, version: Version) -> int:
+    """Return what a job stores, and what its history and missing instances will add."""
+    missing = max(0, version.spec.instances - len(job.attempts)) if job.type == SERVICE else 0
+    return max(MIN_JOB_BYTES, s.journal.job_bytes[job.id]) + INSTANCE_BYTES * missing
+
+
+def exceeded_limit(s: State, job: Job, version: Version, size: int) -> tuple[str, int] | None:
+    """Return whose limit a job at a version exceeds with `size` more bytes, and that limit."""
+    others = {j: _charged_bytes(s, j, j.current) for j in s.jobs.values() if j is not job}
+    size, owner = size + _charged_bytes(s, job, version), version.owner
+    shared = s.journal.total_bytes - s.journal.job_bytes.total()
+    if shared + sum(others.values()) + size > store.MAX_BYTES:
+        return "all jobs", store.MAX_BYTES
+    owned = (charged for each, charged in others.items() if each.current.owner == owner)
+    if owner is not None and sum(owned) + size > store.MAX_OWNER_BYTES:
+        return f"the jobs of {owner!r}", store.MAX_OWNER_BYTES
+    return None
+
+
+def require_bytes(s: State, job: Job, version: Version, size: int) -> None:
+    """Require room for a record of `size` bytes."""
+    if (exceeded := exceeded_limit(s, job, version, size)) is not None:
+        whose, limit = exceeded
+        text = f"{whose} may store {format_size(limit)}; delete jobs that are no longer needed"
+        raise TooLarge(f"job: {job.name!r}: {text}", field="job", value=job.name, limit=limit)
 
 
 def _only_scales_down(old: Version, new: Version) -> bool:
@@ -68,22 +89,11 @@ def require_space(s: State, job: Job, version: Version) -> None:
     if (stable := job.stable) is not None:
         # It fills new indices until the update is promoted.
         check_label_size(stable.spec, version.spec.instances, f"version {stable.number}'s")
-    owner, journal = version.owner, s.journal
-    size = len(store.encode(version)) + _reserved_bytes(job, version)
-    reserved = {j: 0 if j is job else _reserved_bytes(j, j.current) for j in s.jobs.values()}
-    limits = [("all jobs", journal.total_bytes + sum(reserved.values()), store.MAX_BYTES)]
-    if owner is not None:
-        own = (each for each in reserved if each.current.owner == owner)
-        used = sum(journal.job_bytes[each.id] + reserved[each] for each in own)
-        limits.append((f"the jobs of {owner!r}", used, store.MAX_OWNER_BYTES))
-    for whose, used, limit in limits:
-        if used + size > limit:
-            text = f"{whose} may store {format_size(limit)}; delete jobs that are no longer needed"
-            raise TooLarge(f"job: {size} bytes: {text}", field="job", value=size, limit=limit)
+    require_bytes(s, job, version, len(store.encode(version)))
     if s.find_framework(version) is None:
         accounts = {each.account for each in s.frameworks.values()}
         accounts.update(job.current.account for job in s.jobs.values())
-        count = sum(each.owner == owner for each in accounts | {version.account})
+        count = sum(each.owner == version.owner for each in accounts | {version.account})
         if count > (limit := MAX_FRAMEWORKS_PER_OWNER):
             text = f"one owner's jobs may use {limit} combinations of role and user"
             raise TooLarge(f"role: {version.role!r}: {text}", field="role", limit=limit)

@@ -44,7 +44,11 @@ def install(s: State, caller: Caller, job: Job, version: Version, cause: str) ->
     old = job.current if job.versions else None
     resumes = job.stopped and cause == "apply"
     if is_new := not is_current(job, version):
+        count = len(job.versions)
         versions.add(s, job, version, cause, caller.principal)
+        if count and access.exceeded_limit(s, job, version, len(encode(version))):
+            # A change that is allowed in full storage displaces an old version.
+            versions.prune(s, job, count)
     if resumes:
         _resume(s, caller, job)
     outcome = Outcome(is_new or resumes)
@@ -192,6 +196,8 @@ def start(s: State, caller: Caller, job: Job, body: Mapping[str, Any]) -> Outcom
         return install(s, caller, job, job.current, "apply")
     if (size := len(encode(env))) > MAX_RUN_ENV_BYTES:
         raise InvalidValue("env", f"{size} bytes", f"must be at most {MAX_RUN_ENV_BYTES}")
+    if env:
+        access.require_bytes(s, job, job.current, size)
     if secret := env.keys() & job.current.secret_env.keys():
         raise InvalidValue("env", min(secret), "is also in secret_env")
     if len(job.active_runs) >= runs.MAX_ACTIVE_RUNS:

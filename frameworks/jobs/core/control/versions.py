@@ -45,9 +45,9 @@ def previous(job: Job) -> Version | None:
     return next((each for each in others if each.stable), None)
 
 
-def prune(s: State, job: Job) -> None:
+def prune(s: State, job: Job, limit: int = MAX_VERSIONS) -> None:
     """Delete the oldest versions beyond the limit, except those in use or needed to roll back."""
-    if (excess := len(job.versions) - MAX_VERSIONS) <= 0:
+    if (excess := len(job.versions) - limit) <= 0:
         return
     kept = {job.current, job.stable, previous(job)}
     kept.update(job.versions[run.version] for run in job.active_runs)

@@ -220,3 +220,17 @@ def test_attempt_that_times_out_is_retried_even_after_an_outage(down_s):
     assert "timeout" in world.finish_run()["message"]
     assert [each["exit_code"] for each in world.status("work")["ended"]] == [124, 124]
     assert world.launches()[0].ended_s < 31
+
+
+def test_drained_index_reruns_even_if_the_reason_is_lost_with_its_agent():
+    world = World()
+    world.apply(batch())
+    world.run_for(1)
+    host = world.alive()[0].host
+
+    world.shell.crash(down_s=15)
+    world.drain(host)
+    world.run_for(14)
+    host.partition()
+
+    assert world.finish_run()["state"] == "succeeded"

@@ -64,6 +64,7 @@ def test_full_storage_refuses_growth_but_jobs_still_run_shrink_and_end(owner, li
     world.apply(service(env=PADDING))
     world.finish_update()
     assert world.commands() == ["v1"]
+    assert len(world.history()["versions"]) <= 3
     world.post("web", "stop")
     world.delete("web")
     world.run_for(1)
