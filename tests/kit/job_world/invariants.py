@@ -77,8 +77,10 @@ class Invariants(Unchecked):
         self._jobs, self._tasks = {}, {}
         self._rules = {}
         self._stored_ids = set()
-        # The transaction, job status and rules with which each task was claimed.
+        # The transaction and job status with which each task was claimed.
         self._claims = {}
+        # Tasks that have run under a version that allows two tasks for one index.
+        self._replaceable = set()
         self._listed = set()
         self._drained_s = {}
         # Tasks that the master has revoked or reported as unreachable.
@@ -134,6 +136,9 @@ class Invariants(Unchecked):
                 self._check_availability(job)
                 self._check_surge(job)
                 self._check_failures(job)
+                if not self._rules_of(job).at_most_once:
+                    earlier = self._jobs.get(job["name"], job)["tasks"]
+                    self._replaceable.update(task["task_id"] for task in earlier)
         self._jobs = jobs
         self._tasks = {t["task_id"]: (job, t) for job in jobs.values() for t in job["tasks"]}
         self._check_endpoints({each["task_id"] for each in endpoints["endpoints"]})
@@ -263,8 +268,9 @@ class Invariants(Unchecked):
         self._check(task_id in self._stored_ids, "stored-first", task_id)
         job, task = self._tasks[task_id]
         rules = self._rules_of(job, task["version"])
-        once = rules.at_most_once and self._rules_of(job).at_most_once
-        self._claims[task_id] = transaction_id, job, once
+        self._claims[task_id] = transaction_id, job
+        if not (rules.at_most_once and self._rules_of(job).at_most_once):
+            self._replaceable.add(task_id)
         hosts = self._world.hosts
         host = hosts[task["host"]]
         self._check(rules.allows(host), "placement", task_id, "on", host.attributes)
@@ -287,11 +293,11 @@ class Invariants(Unchecked):
     def on_launch(self, process):
         world, task_id = self._world, process.task_id
         self._check(task_id not in world.processes, "unique-id", task_id)
-        _, job, once = self._claims[task_id]
+        _, job = self._claims[task_id]
         self._check(process.spec.user == job["user"], "placement", process, "has the wrong user")
-        if once:
+        if task_id not in self._replaceable:
             twins = [each for each in world.alive() if _slot(each.task_id) == _slot(task_id)]
-            twins = [each for each in twins if self._claims[each.task_id][2]]
+            twins = [each for each in twins if each.task_id not in self._replaceable]
             self._check(not twins, "at-most-once", process, "runs beside", twins)
 
 

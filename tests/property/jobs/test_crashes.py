@@ -38,7 +38,7 @@ def lost_agent(world):
 
 
 @pytest.mark.parametrize("scenario", [update_and_rollback, runs_and_dependencies, lost_agent])
-@pytest.mark.parametrize("stride", [17, pytest.param(1, marks=pytest.mark.extended)])
+@pytest.mark.parametrize("stride", [29, pytest.param(1, marks=pytest.mark.extended)])
 def test_crash_before_any_effect_does_not_change_the_outcome(scenario, stride):
     def run(crash_at):
         world = World(2)

@@ -1,0 +1,49 @@
+"""Print a fixture of job records, with what the API reports of them.
+
+After a format change, add one: python -m tests.compat.job_records > tests/fixtures/NAME.json
+"""
+
+import json
+import sys
+
+from tests.kit.job_world.definitions import FULL_JOBS, FULL_SERVICE, SECRETS
+from tests.kit.job_world.world import World, batch, service
+
+
+def _busy_world():
+    """Return a world that has stored every kind of record."""
+    world = World(0)
+    world.principal = "ann"
+    for _ in range(2):
+        world.add_host(16, "licenses:4", rack="a")
+    world.deploy(service("removed", role="removed"))
+    world.teardown(world.status("removed")["framework_ids"][0])
+    for job in FULL_JOBS:
+        world.apply(job, secrets=SECRETS)
+    world.apply(service("crashing", "run_s=0.1 code=1", uris=["upload:" + "ab" * 32]))
+    world.apply(batch("child", "run_s=1 code=1", after=["array"]))
+    world.apply(batch("slow", "run_s=100", instances=3, parallel=1, timeout="1h", paused=True))
+    world.post("slow", "start", env={"DAY": "monday"})
+    world.run_for(110)
+    world.apply(FULL_SERVICE | {"image": "shop:13"})
+    world.hosts["h1"].partition()
+    world.run_for(25)
+    return world
+
+
+def main():
+    world = _busy_world()
+    shell = world.shell
+    paths = [f"/jobs/{name}{part}" for name in world.names() for part in ("", ":export")]
+    paths += ["/jobs/shop/web:history", "/endpoints"]
+    replies = {path: shell.peek(path, shell.load()) for path in paths}
+    for reply in replies.values():
+        # These are derived, and their wording may change.
+        reply.pop("waits", None)
+    records = {key: value.decode() for key, value in sorted(shell.records.items())}
+    fixture = {"time": world.now().wall_s, "records": records, "replies": replies}
+    sys.stdout.write(json.dumps(fixture, indent=1) + "\n")
+
+
+if __name__ == "__main__":
+    main()

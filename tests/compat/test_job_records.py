@@ -1,0 +1,41 @@
+"""Job records of every format are still read in full."""
+
+import json
+from pathlib import Path
+
+import pytest
+
+from tests.compat.test_stored_formats import assert_retains
+from tests.kit.job_world.invariants import SECRET
+from tests.kit.job_world.world import World
+
+
+@pytest.fixture(params=[1])
+def stored(request):
+    path = Path(__file__).parents[1] / "fixtures" / f"job-records-format-{request.param}.json"
+    return json.loads(path.read_text())
+
+
+@pytest.fixture
+def world(stored):
+    world = World(0, checked=False, start_wall_s=stored["time"])
+    world.shell.stop()
+    world.shell.records = {key: value.encode() for key, value in stored["records"].items()}
+    world.shell.start()
+    return world
+
+
+def test_stored_jobs_are_reported_as_when_they_were_written(world, stored):
+    for path, reply in stored["replies"].items():
+        assert_retains(world.shell.peek(path), reply)
+
+
+def test_stored_jobs_resume_with_their_secrets_and_progress(world):
+    for _ in range(2):
+        world.add_host(16, "licenses:4", rack="a")
+
+    world.run_for(20)
+
+    assert [each.env["TOKEN"] for each in world.alive("shop/web")] == [SECRET] * 3
+    assert [(each.index, each.env["DAY"]) for each in world.alive("slow")] == [(1, "monday")]
+    assert world.launches("array") == world.launches("child") == world.launches("removed") == []
