@@ -27,6 +27,8 @@ class Scenario:
         kinds = [self._service] * 3 + [self._exclusive, self._system, self._batch, self._periodic]
         self._kinds = {f"j{n}": self._pick(*kinds) for n in range(self._pick(1, 1, 2, 3))}
         self._jobs = {}
+        # The guarantee holds only if every version of a job asks for it.
+        self._at_most_once = seed % 4 == 0
 
     def _pick(self, *choices):
         return self._random.choice(choices)
@@ -105,7 +107,11 @@ class Scenario:
         return self._batch(name) | {"schedule": schedule, "instances": self._pick(1, 2)}
 
     def _apply(self, name, job=None):
-        job = self._jobs[name] = job or self._kinds[name](name)
+        job = self._jobs[name] = dict(job or self._kinds[name](name))
+        if self._at_most_once and job["type"] != "system":
+            job["replace_after"] = "never"
+        if self._at_most_once and job["type"] == "service":
+            job["update"] = self._update(surge=0, unavailable=1)
         self.world.apply(job, secrets={"env": dict.fromkeys(job.get("secret_env", ()), SECRET)})
 
     # --- Steps -----------------------------------------------------------------------------------
