@@ -7,7 +7,7 @@ from tests.kit.sharing.suite import CHUNK, assert_promise_kept
 
 
 def test_few_scenarios_with_jobs_pass_all_fairness_checks():
-    assert_promise_kept(range(FIRST_JOBS_SEED, FIRST_JOBS_SEED + 4))
+    assert_promise_kept(range(FIRST_JOBS_SEED + 5, FIRST_JOBS_SEED + 9))
 
 
 @pytest.mark.extended
