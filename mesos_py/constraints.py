@@ -242,7 +242,8 @@ def compile_pattern(path: str, text: str) -> re2._Regexp:
     try:
         return re2.compile(text, options)
     except re2.error as error:
-        raise InvalidValue(path, text, f"is not a valid pattern: {error}") from None
+        why = error.args[0].decode(errors="replace") if isinstance(error.args[0], bytes) else error
+        raise InvalidValue(path, text, f"is not a valid pattern: {why}") from None
 
 
 # Shared, because each empty set takes 216 bytes.

@@ -118,7 +118,8 @@ def table(
 ) -> dict[str, Any]:
     """Validate a table and, if `keys` is given, refuse other keys."""
     if not isinstance(value, dict):
-        raise InvalidValue(where, value, "must be a table of keys and values")
+        example = f", such as {{ {keys[0]} = ... }}" if keys and prefix is None else ""
+        raise InvalidValue(where, value, f"must be a table of keys and values{example}")
     for key in value if keys is not None else ():
         if keys is not None and key not in keys:
             close = get_close_matches(key.lower(), keys, 1, 0.7)

@@ -81,7 +81,7 @@ def uploaded(
     with upload:
         if not quiet:
             took = format_duration(time.monotonic() - began_s)
-            where = f"; only the {upload.copies} masters that took a copy can serve it"
+            where = f" to {upload.copies} masters"
             say(
                 f"uploaded {format_size(upload.size)} in {took}{where if upload.copies > 1 else ''}"
             )

@@ -178,7 +178,8 @@ _ENDPOINTS: Final = (
 def show_jobs(reply: Json) -> None:
     """Print the list of jobs, and warn of orphans."""
     if reply["jobs"]:
-        _table(reply["jobs"], _JOBS)
+        shared = len({job["owner"] for job in reply["jobs"]}) > 1
+        _table(reply["jobs"], (_JOBS[0], _column("owner"), *_JOBS[1:]) if shared else _JOBS)
     else:
         click.echo("no jobs", err=True)
     if orphans := reply["orphans"]:
@@ -199,6 +200,7 @@ def show_job(job: Json) -> None:
         ("Version", f"{job['version']}" + (f" (stable: {stable})" if stable else "")),
         ("Owner", job["owner"]),
         ("Runs as", f"user {job['user']}, role {job['role']}"),
+        ("Framework", ", ".join(job["framework_ids"])),
         ("Labels", ", ".join(f"{key}={value}" for key, value in job["labels"].items())),
         ("Instances", counts if is_batch else f"{_ready(job)} ready, {counts}"),
         ("Update", job["update"] and describe_update(job)),
@@ -211,6 +213,8 @@ def show_job(job: Json) -> None:
     for title, text in facts:
         if text:
             echo(f"{title + ':':<11}{text}")
+    if job["waiting"] and job["framework_ids"]:
+        echo(f"{'':<11}`mesos-py explain {job['framework_ids'][0]}` shows shares and revocations")
     runs = [r for i, r in enumerate(job["runs"]) if i < _RECENT_RUNS or r["state"] == "running"]
     _section("Runs", runs, _RUNS)
     first = (_RUN,) if is_batch else ()
@@ -257,7 +261,8 @@ def show_applied(change: Json, *, dry_run: bool) -> None:
     if count := change["restarts"]:
         echo(f"{counted(count, 'instance')} {'would' if dry_run else 'will'} restart")
     if count := change.get("unplaced"):
-        echo(f"{counted(count, 'instance')} would not fit: {change['unplaced_reason']}")
+        verb = "would queue" if change["type"] == "batch" else "would not fit in what is free now"
+        echo(f"{counted(count, 'instance')} {verb}: {change['unplaced_reason']}")
 
 
 def show_change(change: Json, action: str) -> None:
@@ -266,6 +271,13 @@ def show_change(change: Json, action: str) -> None:
     if not change["changed"]:
         what = f"job {change['name']} is unchanged"
     echo(f"{what} (version {change['version']}{run})")
+    if change["run"] and not change["changed"]:
+        say(
+            f"the latest run is {change['run']}; `mesos-py job start {change['name']}` adds another"
+        )
+    if change["changed"] and "restored" in change:
+        echo(f"restoring version {change['restored']}")
+        _show_diff(change["diff"])
 
 
 def _show_diff(diff: Sequence[Row]) -> None:

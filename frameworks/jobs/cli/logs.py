@@ -7,7 +7,10 @@ import contextlib
 import sys
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from itertools import groupby
+from operator import attrgetter
+from tempfile import SpooledTemporaryFile
+from typing import TYPE_CHECKING, Final, TypeAlias
 
 from frameworks.jobs.cli import display, waiting
 from frameworks.jobs.cli.connection import Json
@@ -33,6 +36,12 @@ from mesos_py.v1.types_pb2 import FrameworkID, Task, TaskID
 if TYPE_CHECKING:
     from frameworks.jobs.client import JobClient
     from mesos_py.operator import OperatorClient
+
+MIN_BULK: Final = 20
+_BULK_TASKS: Final = 200
+_SPOOL_BYTES: Final = 256 * 1024
+
+_Sink: TypeAlias = Callable[[bytes], object]
 
 
 @dataclass(frozen=True)
@@ -85,9 +94,7 @@ class JobLogs:
             raise NotFound("job", options.name, "; ".join([reason, *self._finder.gaps[:1]]))
         several = len(tasks) > 1 or (instances > 1 and options.index is None)
         self._prefix = several if options.prefix is None else options.prefix
-        for task in started:
-            if task.state == "ended" or not follows:
-                self._copy(task)
+        self._copy_all([each for each in started if each.state == "ended" or not follows])
         if follows:
             for each in job["waits"][:1] if not tasks else ():
                 display.say(f"waiting: {display.wait_reason(each)}")
@@ -96,6 +103,8 @@ class JobLogs:
         self._check_coverage()
         if (run := self._stored_run()) and run["state"] in ("failed", "stopped"):
             display.say(display.with_message(f"note: run {self._run} {run['state']}", run))
+            if run["failed"] and not options.from_stderr:
+                display.say("note: --stderr shows the error output")
         return self._code
 
     def agent_of(self, task_id: str) -> str:
@@ -144,7 +153,7 @@ class JobLogs:
         return 0
 
     @contextlib.contextmanager
-    def _writer(self, task: LogTask) -> Iterator[Callable[[bytes | Gap], None]]:
+    def _writer(self, task: LogTask, sink: _Sink) -> Iterator[Callable[[bytes | Gap], None]]:
         """Yield a function that prints a task's output, and report errors in reading it."""
         title = task.task_id.removeprefix(f"{self._job['task_prefix']}{self._run}.")
         lines = Prefixed(f"{title} | ".encode())
@@ -153,7 +162,7 @@ class JobLogs:
             if isinstance(data, Gap):
                 self._report(f"{task.task_id}: {data.reason}")
             else:
-                _write(lines.lines(data) if self._prefix else data)
+                sink(lines.lines(data) if self._prefix else data)
 
         try:
             yield write
@@ -161,10 +170,38 @@ class JobLogs:
             raise
         except MesosPyError as error:
             write(Gap(error.message))
-        _write(lines.end())
+        sink(lines.end())
+
+    def _copy_all(self, tasks: list[LogTask]) -> None:
+        """Print tasks in order. Reading many ended ones singly would cost a history lookup each."""
+        for (_, state), group in groupby(tasks, attrgetter("framework_id", "state")):
+            alike = list(group)
+            if state == "ended" and len(alike) >= MIN_BULK and self._options.lines is None:
+                asyncio.run(self._copy_ended(alike))
+            else:
+                for task in alike:
+                    self._copy(task)
+
+    async def _copy_ended(self, tasks: list[LogTask]) -> None:
+        relay = Relay(self._options.master or default_master())
+        reader = Multiplexer(relay, self, display.say)
+        try:
+            for start in range(0, len(tasks), _BULK_TASKS):
+                with contextlib.ExitStack() as stack:
+                    part = tasks[start : start + _BULK_TASKS]
+                    spools = [stack.enter_context(SpooledTemporaryFile(_SPOOL_BYTES)) for _ in part]
+                    pairs = zip(part, spools, strict=True)
+                    await asyncio.gather(*(self._stream(reader, t, 0, to.write) for t, to in pairs))
+                    for spool in spools:
+                        spool.seek(0)
+                        while data := spool.read(_SPOOL_BYTES):
+                            _write(data)
+        finally:
+            await reader.close()
+            await relay.close()
 
     def _copy(self, task: LogTask) -> None:
-        with self._writer(task) as write:
+        with self._writer(task, _write) as write:
             ids, offset = (task.framework_id, task.task_id), self._offset(task)
             for part in self._operator.read_log(*ids, self._file, offset=offset):
                 if part.offset != offset:
@@ -172,8 +209,8 @@ class JobLogs:
                 offset = part.offset + len(part.data)
                 write(part.data)
 
-    async def _stream(self, reader: Multiplexer, task: LogTask, offset: int) -> None:
-        with self._writer(task) as write:
+    async def _stream(self, reader: Multiplexer, task: LogTask, offset: int, sink: _Sink) -> None:
+        with self._writer(task, sink) as write:
             ids, known = (task.framework_id, task.task_id), task.state == "running"
             async for data in reader.read(*ids, self._file, known=known, offset=offset):
                 write(data)
@@ -206,7 +243,7 @@ class JobLogs:
                         if task.framework_id not in readers:
                             readers[task.framework_id] = Multiplexer(relay, self, display.say)
                         reader, offset = readers[task.framework_id], offsets.get(task.task_id, 0)
-                        group.create_task(self._stream(reader, task, offset))
+                        group.create_task(self._stream(reader, task, offset, _write))
         except ExceptionGroup as errors:
             raise errors.exceptions[0] from None
         finally:

@@ -88,7 +88,7 @@ def _deployed(version: int, job: Json) -> Progress:
     update, ready = job["update"], f"{job['ready']}/{job['instances']} ready"
     if job["state"] in ("stopping", "stopped", "deleting"):
         return Progress(f"the job is {job['state']}", Exit.NEGATIVE)
-    if update["version"] > version:
+    if update["first_version"] > version:
         text = f"version {version} was superseded by version {update['version']}"
         return Progress(text, Exit.NEGATIVE)
     if update["state"] in _FAILED_UPDATES:
@@ -96,7 +96,7 @@ def _deployed(version: int, job: Json) -> Progress:
     if update["state"] != "complete":
         return Progress(f"{ready}; {display.describe_update(job)}")
     if job["state"] == "running":
-        return Progress(f"version {version} is running, {ready}", Exit.OK)
+        return Progress(f"version {job['version']} is running, {ready}", Exit.OK)
     return Progress(ready)
 
 

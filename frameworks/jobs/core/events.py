@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import heapq
 import math
 from typing import Final
 
-from frameworks.jobs.core.control import attempts, runs, services
+from frameworks.jobs.core.control import attempts, runs, services, yielding
 from frameworks.jobs.core.control.rollout import is_movable
+from frameworks.jobs.core.placement.demand import precedence
 from frameworks.jobs.core.spec.job import BATCH
 from frameworks.jobs.core.state.framework import Framework, Link
 from frameworks.jobs.core.state.records import Attempt, Job
@@ -16,6 +18,7 @@ from mesos_py.cell.refusals import ELSEWHERE_S
 from mesos_py.errors import shortened
 from mesos_py.model import task_states as states
 from mesos_py.scheduler import outcomes
+from mesos_py.scheduler.needs import asked_back
 from mesos_py.v1.cell_pb2 import CommitResult, Rejection
 from mesos_py.v1.scheduler_pb2 import Event
 from mesos_py.v1.types_pb2 import TaskStatus
@@ -52,7 +55,7 @@ def on_status(s: State, framework: Framework, link: Link, status: TaskStatus) ->
         link.session.reconcile_until_answered([(task_id, attempt.agent_id)])
     else:
         _on_end(s, job, attempt, status)
-        _resume_limited(s, framework)
+        _resume_denied(s, framework, 1)
     link.session.acknowledge([status])
 
 
@@ -97,8 +100,11 @@ def _on_progress(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> No
         s.save(job, attempt)
     if changed or not attempt.confirmed or attempt.reported != status.state:
         s.wake(job)
-    if before[-1] != attempt.lost_s:
-        s.demand_changed(s.frameworks[attempt.framework_id])
+    framework = s.frameworks[attempt.framework_id]
+    is_first = attempt.reported is None
+    filled = framework.vacancies.pop((job, attempt.index), None) if is_first else None
+    if filled or before[-1] != attempt.lost_s:
+        s.demand_changed(framework)
     attempt.confirmed, attempt.reported = True, status.state
 
 
@@ -106,6 +112,9 @@ def _with_cause(s: State, attempt: Attempt, status: TaskStatus) -> TaskStatus:
     """Replace a terminal status whose reason does not say why the task was killed."""
     if outcomes.is_overdue(status):
         return _TIMED_OUT
+    if attempt.evicted and status.state == states.TASK_KILLED:
+        reason, text = TaskStatus.REASON_CONTAINER_PREEMPTED, f"Evicted for {attempt.evicted!r}"
+        return TaskStatus(state=states.TASK_KILLED, reason=reason, message=text)
     if status.state != states.TASK_KILLED or attempt.stopping or not outcomes.is_fault(status):
         return status
     if attempt.deadline_s is not None and attempt.deadline_s <= s.now.wall_s:
@@ -119,6 +128,8 @@ def _on_end(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> None:
     attempts.remove(s, job, attempt)
     status = _with_cause(s, attempt, status)
     text = " ".join(status.message.split()) or outcomes.describe_status(status)
+    if outcomes.is_maintenance(status):
+        text = f"Its agent was drained or stopped: {text}"
     attempt.message = f"{shortened(text, MAX_MESSAGE)} (on {agent_name(attempt.host)})"
     exited = status.HasField("exit_status") or status.state == states.TASK_FINISHED
     code = int(outcomes.code_of(status)) if exited or status is _TIMED_OUT else None
@@ -128,12 +139,14 @@ def _on_end(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> None:
         job.pace.not_before_s = s.now_s + ELSEWHERE_S
     if not attempt.stopping:
         (runs if job.type == BATCH else services).on_end(s, job, attempt, status)
+    if job.type != BATCH:
+        yielding.keep_place(s, job, attempt)
 
 
-def _resume_limited(s: State, framework: Framework) -> None:
-    """Let one job try for the quota that an ended task has freed."""
-    paused = (j for j in framework.watchers if j.pace.limit and j.pace.not_before_s > s.now_s)
-    if (job := min(paused, key=lambda job: job.pace.not_before_s, default=None)) is not None:
+def _resume_denied(s: State, framework: Framework, count: int) -> None:
+    """End the pause of the next jobs, because the master may accept claims again."""
+    paused = (j for j in framework.watchers if j.pace.is_denied and j.pace.not_before_s > s.now_s)
+    for job in heapq.nsmallest(count, paused, key=precedence):
         job.pace.not_before_s = s.now_s
         s.wake(job)
 
@@ -142,8 +155,17 @@ def on_result(s: State, framework: Framework, link: Link, result: CommitResult) 
     """Apply the result of a commit."""
     if (commit := link.commits.settle(result)) is None or (job := s.jobs.get(commit.job)) is None:
         return
-    waiting = sum(bool(each.wants) for each in framework.watchers) if result.rejections else 0
-    job.pace.on_result(result, link.session.cell(), waiting, s.now_s)
+    was_denied, ahead = job.pace.is_denied, 0
+    if result.rejections:
+        # Its rejected claims still count as attempts.
+        kind, tasks, since_s, name = precedence(job)
+        own = kind, tasks - len(result.rejections), since_s, name
+        others = (each for each in framework.watchers if each is not job and each.pace.is_denied)
+        ahead = sum(precedence(each) < own for each in others)
+    job.pace.on_result(result, link.session.cell(), ahead, s.now_s)
+    if was_denied and result.launched:
+        # Two for one, so that a long queue wakes quickly once the obstacle is gone.
+        _resume_denied(s, framework, 2)
     if job.type != BATCH and not result.rejections:
         # Otherwise all instances would go to the first agent whose refusal expires.
         job.pace.on_accepted(commit.claimed)
@@ -161,10 +183,13 @@ def on_result(s: State, framework: Framework, link: Link, result: CommitResult) 
 
 
 def on_inverse_offers(s: State, framework: Framework, link: Link, event: Event) -> None:
-    """Start moving services off agents with scheduled maintenance, and say whether all can."""
-    offers = [
-        each for each in event.inverse_offers.inverse_offers if not each.HasField("revocation")
-    ]
+    """Protect services from revocations, and move them off agents with scheduled maintenance."""
+    offers = []
+    for offer in event.inverse_offers.inverse_offers:
+        if (asked := asked_back(offer)) is None:
+            offers.append(offer)
+        else:
+            yielding.substitute(s, framework, asked)
     can_leave = {offer.agent_id.value: True for offer in offers}
     for task_id, job in framework.tasks.items() if offers else ():
         if (agent_id := job.attempts[task_id].agent_id) not in can_leave:

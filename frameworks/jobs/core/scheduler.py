@@ -15,6 +15,7 @@ from frameworks.jobs.core import events
 from frameworks.jobs.core.control import attempts, jobs
 from frameworks.jobs.core.placement import claims, demand
 from frameworks.jobs.core.placement.placer import has_room
+from frameworks.jobs.core.spec.job import BATCH
 from frameworks.jobs.core.state.framework import Framework, Link
 from frameworks.jobs.core.state.records import Job
 from frameworks.jobs.core.state.room import Room
@@ -296,7 +297,10 @@ class JobScheduler:
         """
         s = self.state
         for job in (*self._jobs_of(framework), *framework.tasks.values()):
-            if not job.stopped:
+            is_over = job.type == BATCH and not (
+                job.active_runs or job.spec.schedule or job.spec.after
+            )
+            if not (job.stopped or is_over):
                 jobs.stop(s, job, f"stopped because framework {framework.id} was torn down")
                 s.journal.seal()
         for task_id, job in list(framework.tasks.items()):

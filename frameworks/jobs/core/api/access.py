@@ -10,9 +10,9 @@ from frameworks.jobs.core.state import store
 from frameworks.jobs.core.state.records import Job, Version
 from frameworks.jobs.core.state.state import State
 from mesos_py.base.human_units import format_size
-from mesos_py.errors import NotFound, TooLarge
+from mesos_py.errors import Forbidden, NotFound, TooLarge
 from mesos_py.security.authorization.actions import Action
-from mesos_py.security.caller import Caller
+from mesos_py.security.caller import Caller, concealed
 
 MAX_FRAMEWORKS_PER_OWNER: Final = 100
 MIN_JOB_BYTES: Final = 4096
@@ -39,6 +39,14 @@ def find(s: State, caller: Caller, name: str) -> Job:
     return job
 
 
+def find_to_change(s: State, caller: Caller, name: str) -> Job:
+    """Return a job that the caller may stop. A denial is audited even if the job is hidden."""
+    if (job := s.jobs.get(name)) is not None:
+        with concealed(may_view(caller, job.current.user), NotFound("job", name)):
+            require_control(caller, job)
+    return find(s, caller, name)
+
+
 def require_control(caller: Caller, job: Job) -> None:
     """Require the right to stop a job."""
     caller.require(Action.TEARDOWN_FRAMEWORKS, job.current.owner)
@@ -46,8 +54,12 @@ def require_control(caller: Caller, job: Job) -> None:
 
 def require_launch(s: State, caller: Caller, version: Version) -> None:
     """Require that both the caller and the owner may launch a version."""
-    for each in (caller, s.owner_of(version)):
-        rights.require_launch(each, version)
+    rights.require_launch(caller, version)
+    try:
+        rights.require_launch(s.owner_of(version), version)
+    except Forbidden:
+        caller.denied("job_apply", version.spec.name, "its owner may not launch it")
+        raise
 
 
 def _charged_bytes(s: State, job: Job, version: Version) -> int:

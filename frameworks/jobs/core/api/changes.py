@@ -27,6 +27,8 @@ class Outcome:
     changed: bool = True
     run: int | None = None
     warnings: list[str] = field(default_factory=list)
+    # Further keys of the reply.
+    details: dict[str, object] = field(default_factory=dict)
 
 
 def is_current(job: Job, version: Version) -> bool:
@@ -43,6 +45,8 @@ def install(s: State, caller: Caller, job: Job, version: Version, cause: str) ->
     """Make a checked version the current one. Only an apply resumes a stopped job."""
     old = job.current if job.versions else None
     resumes = job.stopped and cause == "apply"
+    runs_now = cause == "apply" and starts_run(job, version)
+    warnings = consequences(job, version) if cause == "apply" or job.type != BATCH else []
     if is_new := not is_current(job, version):
         count = len(job.versions)
         versions.add(s, job, version, cause, caller.principal)
@@ -51,11 +55,11 @@ def install(s: State, caller: Caller, job: Job, version: Version, cause: str) ->
             versions.prune(s, job, count)
     if resumes:
         _resume(s, caller, job)
-    outcome = Outcome(is_new or resumes)
+    outcome = Outcome(is_new or resumes, warnings=warnings)
     if job.stopped:
         outcome.warnings.append("the job is stopped; `job start` starts it")
     if job.type == BATCH:
-        _install_batch(s, job, old, outcome, cause == "apply", resumes)
+        _install_batch(s, job, old, outcome, cause == "apply", runs_now)
     elif not job.stopped:
         _install_service(s, job, old, outcome.changed, cause == "rollback", resumes)
     return outcome
@@ -71,6 +75,8 @@ def _install_service(
         update.version = job.current.number
         s.save(job, update)
     elif changed or update.state != "complete":
+        # Stopping and starting must not promote a canary.
+        fresh &= update.promoted
         updates.begin(
             s, job, fresh=fresh, is_rollback=is_rollback or update.state == "rolling_back"
         )
@@ -83,8 +89,35 @@ def supersedes_runs(old: Version, new: Version) -> bool:
     return differs and not (spec.schedule or spec.after or spec.paused)
 
 
+def starts_run(job: Job, new: Version) -> bool:
+    """Return whether applying a version starts a run."""
+    spec = new.spec
+    if job.type != BATCH or spec.schedule or spec.after or spec.paused:
+        return False
+    if job.active_runs:
+        return all(supersedes_runs(job.versions[run.version], new) for run in job.active_runs)
+    if not job.runs or supersedes_runs(job.current, new) or job.spec.paused:
+        return True
+    if job.runs[max(job.runs)].state == "succeeded":
+        return False
+    # New policies, such as more retries, may help a run that has failed.
+    return job.stopped or spec != replace(
+        job.spec, labels=spec.labels, delete_after_s=spec.delete_after_s
+    )
+
+
+def consequences(job: Job, new: Version) -> list[str]:
+    """Return warnings about work or availability that applying a version costs."""
+    if job.type == SERVICE and job.versions and (count := new.spec.instances) < job.spec.instances:
+        ready = {each.index for each in job.attempts.values() if each.ready}
+        if (left := sum(index < count for index in ready)) < min(count, len(ready)):
+            return [f"scaling down stops the highest indices, which leaves {left} of {count} ready"]
+    ending = (run for run in job.active_runs if supersedes_runs(job.versions[run.version], new))
+    return [f"this version stops run {run.number} and starts again at index 0" for run in ending]
+
+
 def _install_batch(
-    s: State, job: Job, old: Version | None, outcome: Outcome, may_run: bool, resumes: bool
+    s: State, job: Job, old: Version | None, outcome: Outcome, may_run: bool, runs_now: bool
 ) -> None:
     new, spec = job.current, job.spec
     if spec.schedule is not None:
@@ -103,11 +136,9 @@ def _install_batch(
             s.save(job, run)
         elif may_run and supersedes_runs(running, new):
             runs.end(s, job, run, "stopped", f"replaced by version {new.number}")
-            outcome.warnings.append(f"run {run.number} of the previous version was stopped")
     if not may_run or spec.schedule or spec.after or spec.paused:
         return
-    same = old and old.revision == new.revision and replace(old.spec, labels=spec.labels) == spec
-    if not job.active_runs and (resumes or not same or not job.runs):
+    if runs_now:
         runs.start(s, job, "apply")
     outcome.run = (job.active_runs or list(job.runs.values()))[-1].number
 
@@ -163,7 +194,9 @@ def rollback(s: State, caller: Caller, job: Job, body: Mapping[str, Any]) -> Out
         version = replace(version, owner=job.current.owner, revision=0)
     access.require_launch(s, caller, version)
     warnings = definitions.check_after(s, version)
+    diff = definitions.diff(job.current, version)
     outcome = install(s, caller, job, version, "rollback")
+    outcome.details = {"restored": target.number, "diff": diff}
     outcome.warnings += warnings
     return outcome
 
@@ -182,6 +215,9 @@ def promote(s: State, caller: Caller, job: Job, body: Mapping[str, Any]) -> Outc
     access.require_launch(s, caller, job.current)
     if job.update is None or job.update.state not in ("canary", "awaiting_promotion"):
         raise Conflict(f"job {job.name!r} has no canaries to promote")
+    ready = sum(a.ready and a.revision == job.current.revision for a in job.attempts.values())
+    if ready < (wanted := min(job.spec.update.canary, job.instances)):
+        raise Conflict(f"job {job.name!r}: only {ready} of {wanted} canaries are ready")
     updates.enter(s, job, "rolling", _by("promoted", caller))
     return Outcome()
 

@@ -27,6 +27,27 @@ def replaced(job: Job, version: Version) -> list[Attempt]:
     return [each for each in live if each.revision != version.revision]
 
 
+def restarts(job: Job, version: Version) -> int:
+    """Count the replaced attempts whose index remains."""
+    return sum(
+        job.type == SYSTEM or a.index < version.spec.instances for a in replaced(job, version)
+    )
+
+
+def unknown_attributes(s: State, version: Version) -> list[str]:
+    """Return warnings about `avoid` and `spread` keys that no agent has."""
+    if (room := s.watch(version, None)) is None or not room.view.agents:
+        return []
+    known = {key for agent in room.view for key in room.attributes(agent)}
+    used = {"avoid": tuple(version.spec.task.rules.avoid), "spread": version.spec.spread}
+    return [
+        f"{field}: no agent has the attribute {key!r}"
+        for field, keys in used.items()
+        for key in keys
+        if key not in known
+    ]
+
+
 def unplaced(s: State, job: Job, version: Version) -> tuple[int, str | None]:
     """Count the instances without room once the replaced ones have ended, and give a reason.
 

@@ -14,7 +14,7 @@ from frameworks.jobs.core.spec import JobSpec, parse_job
 from frameworks.jobs.core.state import store
 from frameworks.jobs.core.state.records import Job
 from frameworks.jobs.core.state.state import State
-from mesos_py.errors import Conflict, InvalidValue, NotFound
+from mesos_py.errors import Conflict, Forbidden, InvalidValue, NotFound
 from mesos_py.security.authorization.actions import Action
 from mesos_py.security.caller import UNRESTRICTED, Caller
 
@@ -62,8 +62,7 @@ def handle(
     if not is_job or (method, action) not in _CHANGES:
         raise NotFound("route", f"{method} /jobs/v1{path}")
     change, keys = _CHANGES[method, action]
-    given, job = _body(body, *keys), access.find(s, caller, name)
-    access.require_control(caller, job)
+    given, job = _body(body, *keys), access.find_to_change(s, caller, name)
     if repeated := _repeated(job, given):
         return repeated
     _check_state(job, given, allow_deleting=method == "DELETE")
@@ -150,11 +149,13 @@ def _apply(scheduler: JobScheduler, caller: Caller, body: Json) -> Json:
     details = {
         "created": existing is None,
         "diff": definitions.diff(job.current if existing else None, version) if is_new else [],
-        "restarts": len(dry_run.replaced(job, version)),
+        "restarts": dry_run.restarts(job, version),
     }
     if is_dry:
         count, reason = dry_run.unplaced(s, job, version)
-        outcome = Outcome(is_new or job.stopped, None, warnings)
+        warnings += changes.consequences(job, version) + dry_run.unknown_attributes(s, version)
+        run = max(job.runs, default=0) + 1 if changes.starts_run(job, version) else None
+        outcome = Outcome(is_new or job.stopped, run, warnings)
         reply = _reply(job, max(job.versions, default=0) + is_new, outcome)
         return reply | details | {"unplaced": count, "unplaced_reason": reason}
     s.jobs[job.name] = job
@@ -171,7 +172,8 @@ def _new_job(s: State, spec: JobSpec) -> Job:
 
 def _require_editor(caller: Caller, job: Job, spec: JobSpec) -> None:
     if not access.may_view(caller, job.current.user):
-        raise caller.denied(Action.TEARDOWN_FRAMEWORKS, job.name, "another owner uses this name")
+        error = caller.denied("job_apply", job.name, "another owner uses this name")
+        raise Forbidden(f"name: {job.name!r}: another owner uses this name", **error.fields)
     access.require_control(caller, job)
     if caller.principal != job.current.owner:
         # The stored secrets could otherwise be moved to a user whose tasks the editor can read.
@@ -218,4 +220,5 @@ def _reply(job: Job, version: int, outcome: Outcome) -> Json:
         "changed": outcome.changed,
         "run": outcome.run,
         "warnings": outcome.warnings,
+        **outcome.details,
     }

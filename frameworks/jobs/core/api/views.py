@@ -52,6 +52,8 @@ def status(s: State, job: Job, limit: int) -> Json:
     live = job.attempts.values()
     first = heapq.nsmallest(limit, live, key=lambda each: (each.run, each.index, each.start_s))
     frameworks = {each.framework_id for each in live} | {each["framework_id"] for each in job.ended}
+    if job.wants and (own := s.find_framework(job.current)) is not None:
+        frameworks.add(own.id)
     return summary(s, job) | {
         "tasks": [_task(job, each) for each in first],
         "task_count": len(live),
@@ -105,6 +107,7 @@ def _update(job: Job, update: Update) -> Json:
     revision, live = job.current.revision, job.attempts.values()
     return {
         "version": update.version,
+        "first_version": update.first_version,
         "state": update.state,
         "message": update.message,
         "updated": len({a.index for a in live if a.revision == revision and a.proven and a.ready}),

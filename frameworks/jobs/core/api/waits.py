@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator
 from itertools import islice
 from typing import Any, Final
 
+from frameworks.jobs.core.control import triggers
 from frameworks.jobs.core.placement.placer import Placer
 from frameworks.jobs.core.spec.job import SYSTEM
 from frameworks.jobs.core.state.records import Job, Slot, Wait, Want
@@ -17,6 +18,7 @@ from mesos_py.model.task_states import TASK_UNKNOWN
 from mesos_py.resources import ranges
 
 MAX_WAITS: Final = 50
+_HINT_S: Final = 10.0
 _OTHER: Final = "further reasons are not shown"
 
 
@@ -64,7 +66,8 @@ def _unplaced(s: State, job: Job, want: Want) -> Iterator[Wait]:
         reasons = dict.fromkeys(kinds, (framework and framework.problem) or "being placed")
     else:
         placer = Placer(s, job, want.version, framework.room)
-        otherwise = job.pace.limit or "being placed"
+        refused = next((each.message for each in reversed(job.pace.refusals.values())), "")
+        otherwise = job.pace.limit or refused or "being placed"
         reasons = {kind: placer.explain(kind) or otherwise for kind in islice(kinds, MAX_WAITS)}
     for kind, indices in kinds.items():
         yield Wait(want.run.number if want.run else 0, indices, reasons.get(kind, _OTHER))
@@ -74,6 +77,13 @@ def _others(s: State, job: Job) -> Iterator[Wait]:
     framework = s.find_framework(job.current)
     if problem := job.current.denial or (framework and framework.problem):
         yield Wait(0, [], problem)
+    if job.spec.schedule and not (job.stopped or job.spec.paused or triggers.next_time_s(job)):
+        yield Wait(0, [], "all times of the schedule have passed")
+    if s.now_s > job.starved_s + _HINT_S and not job.spec.update.unavailable:
+        filled = {each.index for each in job.attempts.values() if each.ready and not each.run}
+        if any(slot.instance in filled for want in job.wants for slot in want.slots):
+            hint = "set update.unavailable = 1 and no canary to replace instances in place"
+            yield Wait(0, [], f"there is no room for an additional instance; {hint}")
     if job.type == SYSTEM and job.matching_agents == 0 and not job.stopped:
         yield Wait(0, [], "no active agent matches the job's role, require and avoid")
     for retry in job.retries.values():

@@ -57,7 +57,7 @@ class Rollout:
         if not rights.may_launch(self._s, job, version) or self._room is None:
             return
         job.vacating = any(self._down_s(each) < math.inf for each in self._live)
-        known = (group for group in groups.values() if all(map(_is_settled, group)))
+        known = (group for group in groups.values() if all(_is_settled(job, a) for a in group))
         sole = [last for group in known if (last := self._thin(group, version)) is not None]
         old = [each for each in sole if replace and each.revision != version.revision]
         moving = [each for each in sole if not replace or each.revision == version.revision]
@@ -93,6 +93,10 @@ class Rollout:
                 self._stop(each, version)
             elif self._extra < limit:
                 self._want(version, self._slot(each.index), limit)
+            elif not limit:
+                self._wait(
+                    each.index, "is updated once more instances are ready (update.unavailable)"
+                )
         for each in sorted(moving, key=self._down_s):
             slot = Slot(each.index, up_until_s=self._down_s(each))
             # Unlike an update, a move gains nothing from a stop until another agent has room.
@@ -110,7 +114,7 @@ class Rollout:
         job, index = self._job, slot.instance
         if self._tasks[index]:
             if self._extra >= max_extra:
-                self._wait(index, "waits for an earlier task to end (update.surge)")
+                self._wait(index, "waits for an earlier task to end")
                 return
             self._extra += 1
         self._tasks[index] += 1
@@ -143,9 +147,11 @@ class Rollout:
         return down_s(self._room.view.agents.get(attempt.agent_id))
 
 
-def _is_settled(attempt: Attempt) -> bool:
+def _is_settled(job: Job, attempt: Attempt) -> bool:
+    if attempt.lost_s:
+        return attempt.confirmed and job.spec.replace_after_s < math.inf
     # Stopping an attempt that its agent is already killing would hide its failure.
-    return attempt.confirmed and (not attempt.dying or bool(attempt.lost_s))
+    return attempt.confirmed and not attempt.dying
 
 
 def is_movable(job: Job) -> bool:

@@ -83,7 +83,7 @@ def _system_indices(s: State, job: Job) -> dict[int, str] | None:
         for agent_id, agent in agents.items()
         if agent.roles and not agent.inactive and agent_id not in excluded
     }
-    job.matching_agents = len(indices)
+    job.matching_agents = len(indices.keys() | {a.index for a in job.attempts.values() if a.ready})
     return indices
 
 

@@ -15,7 +15,7 @@ def begin(s: State, job: Job, *, fresh: bool, is_rollback: bool) -> None:
     """Supersede any update with one to the current version."""
     fresh |= job.update is None or (job.update.fresh and not job.update.promoted)
     update = Update(job.current.number, "waiting", s.now.wall_s, fresh=fresh)
-    stable = job.stable
+    update.first_version, stable = update.version, job.stable
     if is_rollback or (not fresh and stable and stable.revision == job.current.revision):
         update.state, update.promoted, update.is_rollback = "rolling", True, is_rollback
     _replace(s, job, update)
@@ -79,9 +79,12 @@ def _check_deadline(s: State, job: Job, update: Update, progress: str) -> None:
     if s.now_s < update.progress_s + deadline_s:
         s.wake(job, update.progress_s + deadline_s)
         return
-    cause = update.message if update.failures else "the others are not ready"
+    unready = "pass their health check" if job.spec.task.health else "start"
+    cause = update.message if update.failures else f"new instances did not {unready} in time"
+    if any(each.lost_s for each in job.attempts.values()):
+        cause = "an instance is unreachable"
     if job.wants or job.pace.limit or job.pace.refusals:
-        cause = job.pace.limit or "the others found no room"
+        cause = job.pace.limit or "an instance found no room"
     cause = job.current.denial or cause
     _fail(s, job, f"no progress for {duration_text(deadline_s)}: {progress}; {cause}")
 

@@ -40,8 +40,12 @@ def with_current_count(job: Job, version: Version) -> Version:
 
 
 def previous(job: Job) -> Version | None:
-    """Return the default target of a rollback: the newest other task that has worked."""
-    others = (v for v in reversed(job.versions.values()) if v.revision != job.current.revision)
+    """Return the newest stable version that differs in more than its count."""
+
+    def content(each: Version) -> object:
+        return each.revision, each.document | ({"instances": 0} if job.type == SERVICE else {})
+
+    others = (v for v in reversed(job.versions.values()) if content(v) != content(job.current))
     return next((each for each in others if each.stable), None)
 
 
@@ -52,8 +56,7 @@ def prune(s: State, job: Job, limit: int = MAX_VERSIONS) -> None:
     kept = {job.current, job.stable, previous(job)}
     kept.update(job.versions[run.version] for run in job.active_runs)
     kept.update(map(job.version_of, job.attempts.values()))
+    unused = [each for each in job.versions.values() if each not in kept]
     # The cap keeps the write small.
-    for version in [each for each in job.versions.values() if each not in kept][
-        : min(excess, MAX_VERSIONS)
-    ]:
+    for version in unused[: min(excess, MAX_VERSIONS)]:
         s.erase(job, job.versions.pop(version.number))

@@ -7,6 +7,7 @@ from typing import Final
 
 from frameworks.jobs.core.control import rights, tasks
 from frameworks.jobs.core.placement.placer import Placer
+from frameworks.jobs.core.spec.job import BATCH
 from frameworks.jobs.core.state.framework import Framework
 from frameworks.jobs.core.state.pace import MAX_CLAIMS, Pace
 from frameworks.jobs.core.state.records import Attempt, Job, Retry, Run, Slot, Want
@@ -27,9 +28,8 @@ _CLAIM_OVERHEAD_BYTES: Final = 8 * 1024
 def place(s: State, job: Job) -> None:
     """Launch as many of the job's wants as fit, and leave the others in `job.wants`."""
     if not job.wants:
-        job.starved_s = math.inf
         if all(each.reported is not None for each in job.attempts.values()):
-            job.pace = Pace()
+            job.starved_s, job.pace = math.inf, Pace()
         return
     job.starved_s = min(job.starved_s, s.now_s)
     for want in job.wants:
@@ -44,7 +44,7 @@ def place(s: State, job: Job) -> None:
             _commit(s, job, want, framework, placer)
     job.wants = [want for want in job.wants if want]
     if job.wants and job.pace.refusals:
-        s.wake(job, s.now_s + AGAIN_S)
+        s.wake(job, max(s.now_s + AGAIN_S, job.pace.not_before_s))
 
 
 def _may_commit(s: State, job: Job, want: Want, framework: Framework, room: Room) -> bool:
@@ -53,6 +53,19 @@ def _may_commit(s: State, job: Job, want: Want, framework: Framework, room: Room
     if s.now_s < job.pace.not_before_s:
         s.wake(job, job.pace.not_before_s)
         return False
+    if want.run is not None and framework.kept_agents(s.now_s):
+        s.wake(job, s.now_s + AGAIN_S)
+        # At a quota, a launch on any agent would take the vacancy.
+        if job.pace.window < MAX_CLAIMS:
+            return False
+    if want.run is not None and job.pace.is_held_up:
+        # After a failover, services must be the first to find that the master accepts claims.
+        services = (
+            each for each in framework.watchers if each.type != BATCH and each.pace.is_held_up
+        )
+        if any(s.now_s < each.pace.not_before_s for each in services):
+            s.wake(job, s.now_s + AGAIN_S)
+            return False
     if not commits.vacancies:
         framework.queued[job] = None
         return False

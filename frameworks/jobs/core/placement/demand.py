@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections import Counter
 from collections.abc import Iterator
 from dataclasses import replace
@@ -9,6 +10,7 @@ from itertools import groupby, islice
 from operator import attrgetter
 from typing import Final
 
+from frameworks.jobs.core.placement import displacement
 from frameworks.jobs.core.placement.placer import Placer
 from frameworks.jobs.core.spec.job import BATCH, SYSTEM
 from frameworks.jobs.core.state.framework import Framework
@@ -36,9 +38,9 @@ _MAX_REPORTED: Final = 50
 _NO_AGENT: Final = {"placement": "see `mesos-py job status`"}
 
 
-def precedence(job: Job) -> tuple[bool, int, float]:
+def precedence(job: Job) -> tuple[bool, int, float, str]:
     """Sort services before batch jobs, and then the jobs with the fewest tasks first."""
-    return job.type == BATCH, len(job.attempts), job.starved_s
+    return job.type == BATCH, len(job.attempts), job.starved_s, job.name
 
 
 def declare(s: State, framework: Framework) -> None:
@@ -59,13 +61,15 @@ def declare(s: State, framework: Framework) -> None:
         items += len(wants) * (_ITEMS_PER_WANT + len(room.view.agents))
         for job, want in wants:
             own = list(_needs(s, job, want, room))
-            # Nothing is revoked for a system job.
+            # Nothing is revoked for a system job, except to return its own vacancy.
             (reported if job.type == SYSTEM else needs).extend(own)
             if not own:
                 size = want.version.spec.task.size
                 reported.append(Need(job.name, size, len(want), attributes=_NO_AGENT))
         _review_hold(s, framework, wants, room)
+        displacement.make_room(s, framework, wants, room)
     limits = MAX_NEEDS - _MAX_REPORTED, MAX_BYTES // 2
+    needs = [*_vacant(s, framework), *needs]
     link.session.request(total_needs(_running(framework), _merged(needs), *limits))
     link.session.wait_for(reported[:_MAX_REPORTED])
     framework.declare_s = s.now_s + max(RESTATE_S, items * PAUSE_PER_ITEM_S)
@@ -83,12 +87,26 @@ def _merged(needs: list[Need]) -> Iterator[Need]:
         yield replace(first, name=name, count=first.count + sum(each.count for each in others))
 
 
+def _vacant(s: State, framework: Framework) -> Iterator[Need]:
+    """Yield the vacancies that count as needs, and forget those that are over."""
+    for (job, index), each in list(framework.vacancies.items()):
+        is_kept = s.now_s < each.until_s
+        is_wanted = any(slot.instance == index for want in job.wants for slot in want.slots)
+        if s.now_s < each.needed_until_s and (is_kept or is_wanted):
+            # The master drops its hold on the freed resources if the need changes.
+            anywhere = is_kept and not (is_wanted or job.spec.task.rules or job.spec.task.volume)
+            yield Need(job.name, job.spec.task.size, agent_id="" if anywhere else each.agent_id)
+            s.remind("declare", framework.id, s.now_s + 2 * RESTATE_S)
+        elif not is_kept and job.starved_s == math.inf:
+            del framework.vacancies[job, index]
+
+
 def _running(framework: Framework) -> Counter[Running]:
     running: Counter[Running] = Counter()
     for task_id, job in framework.tasks.items():
         if not (attempt := job.attempts[task_id]).lost_s:
             task = job.version_of(attempt).spec.task
-            tied = task.rules or task.volume or job.type == SYSTEM
+            tied = task.rules or task.volume
             running[Running(task.size, agent_id=attempt.agent_id if tied else "")] += 1
     return running
 

@@ -43,8 +43,10 @@ class Placer:
         self._task, self._spread = version.spec.task, version.spec.spread
         self._fixed = ranges.normalised((port, port) for port in self._task.fixed_ports)
         self._dynamic = sum(not port.host for port in self._task.ports)
-        hold = s.framework_for(version).hold
-        self._hold = hold if hold and hold[0] is not job and job.type == BATCH else None
+        framework = s.framework_for(version)
+        self._kept = framework.kept_agents(s.now_s) if job.type == BATCH else {}
+        if (hold := framework.hold) and hold[0] is not job and job.type == BATCH:
+            self._kept[hold[1]] = hold[0]
         # Instances by attribute and value: all of them, and those that are not being replaced.
         self._present: Counter[tuple[str, str | None]] = Counter()
         self._staying: Counter[tuple[str, str | None]] = Counter()
@@ -62,13 +64,13 @@ class Placer:
         if slot.agent_id or self._task.volume:
             return next((a for a in self.agents_for(slot) if not self._obstacle(a, slot)), None)
         if self._heap is None:
-            self._heap = [(self._rank(a), a.id) for a in self._room.fitting(self._task.size)]
+            self._heap = [(self.rank(a), a.id) for a in self._room.fitting(self._task.size)]
             heapq.heapify(self._heap)
         heap, passed, found = self._heap, [], None
         while heap and found is None:
             rank, agent_id = heap[0]
             agent = self._room.view.agents[agent_id]
-            if (current := self._rank(agent)) > rank:
+            if (current := self.rank(agent)) > rank:
                 heapq.heapreplace(heap, (current, agent_id))
             elif self._obstacle(agent, Slot(slot.instance)):
                 heapq.heappop(heap)
@@ -87,9 +89,9 @@ class Placer:
         wanted = (
             task.size + Resources.of(ports=[(p, p) for p in set(ports)]) if ports else task.size
         )
-        taken = resources = take_any(free, wanted)
+        taken = take_any(free, wanted)
         assert taken is not None
-        assert resources is not None
+        resources = taken
         if task.volume is not None:
             volume = volumes_in(free)[task.volume.id_for(slot.instance)]
             taken += volume
@@ -152,8 +154,8 @@ class Placer:
             name, wanted, _ = (too_small or free.shortfalls(size))[0]
             amount = f"{wanted} MB of {name}" if name in ("mem", "disk") else f"{wanted} {name}"
             return f"less than {amount} {'in total' if too_small else 'free'}"
-        if self._hold is not None and self._hold[1] == agent.id:
-            return f"kept for job {self._hold[0].name!r}, which has waited longer"
+        if agent.id in self._kept:
+            return f"kept for job {self._kept[agent.id].name!r}"
         return self._job.pace.refusal(agent, self._s.now_s)
 
     def _lacks_port_or_volume(self, agent: CellAgent, slot: Slot) -> str:
@@ -174,7 +176,8 @@ class Placer:
                 return f"volume {volume_id!r} {'is in use' if exists else 'does not exist'}"
         return ""
 
-    def _rank(self, agent: CellAgent) -> tuple[float, ...]:
+    def rank(self, agent: CellAgent) -> tuple[float, ...]:
+        """Return a key that sorts the preferred agents first."""
         attributes, free = self._room.attributes(agent), self._room.free(agent)
         suspect = self._s.now_s < self._job.suspects.get(agent.id, -math.inf) + SUSPECT_S
         counts = [self._staying[key, attributes.get(key)] for key in self._spread]

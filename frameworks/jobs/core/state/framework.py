@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from dataclasses import dataclass, field
-from typing import Final
+from typing import Final, NamedTuple
 
 from frameworks.common.open_commits import OpenCommits
 from frameworks.jobs.core.state.records import Account, Job
@@ -38,6 +38,17 @@ class Link:
     room: Room | None = None
 
 
+class Vacancy(NamedTuple):
+    """The place of a service's instance, which the framework's batch jobs must leave alone."""
+
+    agent_id: str
+    until_s: float
+    # Until when it is declared as a need, so that the master keeps it from other frameworks.
+    needed_until_s: float = -math.inf
+    # How often batch tasks were evicted for it.
+    evictions: int = 0
+
+
 @dataclass(eq=False)
 class Framework:
     """The framework that runs the jobs of one account."""
@@ -56,10 +67,12 @@ class Framework:
     orphans: dict[str, str] = field(default_factory=dict)
     # Jobs that need the cell state, and whether any change matters to them or only free room.
     watchers: dict[Job, bool] = field(default_factory=dict)
-    # Jobs that wait for a vacancy among the open commits.
+    # Jobs that wait because too many commits are open.
     queued: dict[Job, None] = field(default_factory=dict)
     # The job for which the framework's other batch jobs leave an agent alone, and that agent.
     hold: tuple[Job, str] | None = None
+    # By job and index.
+    vacancies: dict[tuple[Job, int], Vacancy] = field(default_factory=dict)
     watch_until_s: float = -math.inf
     # The earliest times at which to wake the watchers and to declare needs again.
     wake_s: float = -math.inf
@@ -69,6 +82,10 @@ class Framework:
     def room(self) -> Room | None:
         """The current state of the agents, if it is known."""
         return None if self.link is None else self.link.room
+
+    def kept_agents(self, now_s: float) -> dict[str, Job]:
+        """Return the agents with a vacancy, and its job."""
+        return {v.agent_id: job for (job, _), v in self.vacancies.items() if now_s < v.until_s}
 
     def connect(self, stream: int, instance: str, clock: Clock) -> Link:
         """Start a subscription without offers."""

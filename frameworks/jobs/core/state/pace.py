@@ -16,9 +16,16 @@ from mesos_py.v1.cell_pb2 import CommitResult, Rejection
 
 # Per commit, which keeps the rounds of both the scheduler and the master short.
 MAX_CLAIMS: Final = 100
-# The pause grows by this much per waiting job, and a refusal's lifetime per refusing agent.
-_PER_JOB_S: Final = 0.05
+# This many denied jobs of a framework keep trying at full speed. A success resumes the next.
+_FRONT_JOBS: Final = 3
+_PER_JOB_S: Final = 3.0
+_MAX_PAUSE_S: Final = 300.0
+# Pauses grow with the time for which a job has been denied, up to this factor.
+_STRETCH_PER_S: Final = 0.05
+_MAX_STRETCH: Final = 8.0
+# A refusal's lifetime per refusing agent.
 _PER_AGENT_S: Final = 0.25
+_QUOTAS: Final = (Rejection.LIMIT, Rejection.GUARANTEE)
 _OWN_FAULTS: Final = (Rejection.INVALID, Rejection.WITHDRAWN)
 
 
@@ -39,13 +46,28 @@ class Pace:
     not_before_s: float = -math.inf
     limit: str = ""
     refusals: dict[str, _Refusal] = field(default_factory=dict)
+    # Whether the latest commit ran into a limit or guarantee.
+    over_quota: bool = False
     _fruitless: int = 0
+    _denied_s: float = math.inf
+
+    @property
+    def is_denied(self) -> bool:
+        """Whether the latest commit had a rejection that was no conflict."""
+        return self._denied_s < math.inf
+
+    @property
+    def is_held_up(self) -> bool:
+        """Whether the master accepted no commits at all, as during its recovery."""
+        return bool(self.limit) and not self.over_quota
 
     def on_result(
-        self, result: CommitResult, view: CellView | None, jobs: int, now_s: float
+        self, result: CommitResult, view: CellView | None, ahead: int, now_s: float
     ) -> None:
-        """Learn from a final result, while `jobs` jobs of the framework wait."""
+        """Learn from a final result, while `ahead` denied jobs have precedence."""
         self._fruitless = 0 if result.launched else self._fruitless + 1
+        if result.launched:
+            self._denied_s = math.inf
         self.limit, pause_s, denied = "", 0.0, False
         for each in result.rejections:
             agent = view.agents.get(each.agent_id) if view is not None else None
@@ -53,11 +75,15 @@ class Pace:
                 pause_s = max(pause_s, min(AGAIN_S, backoff_s(self._fruitless, 1.0)))
             elif each.reason in REFUSALS and agent is not None:
                 self.refusals[agent.id] = _Refusal(now_s, agent.free, each.message)
-                pause_s, denied = max(pause_s, ELSEWHERE_S, _PER_JOB_S * jobs), True
+                pause_s, denied = max(pause_s, ELSEWHERE_S), True
             elif result.reason or each.reason not in _OWN_FAULTS:
                 self.limit = each.message
-                pause_s, denied = max(AGAIN_S, _PER_JOB_S * jobs), True
+                pause_s, denied = AGAIN_S * self._stretch(now_s), True
+        self.over_quota = any(each.reason in _QUOTAS for each in result.rejections)
+        if denied:
+            pause_s = max(pause_s, min(_MAX_PAUSE_S, _PER_JOB_S * (ahead + 1 - _FRONT_JOBS)))
         self.not_before_s = now_s + pause_s
+        self._denied_s = min(self._denied_s, now_s) if denied else math.inf
         self.window = max(1, result.launched) if denied else min(MAX_CLAIMS, 2 * self.window)
 
     def on_accepted(self, agent_ids: Iterable[str]) -> None:
@@ -70,5 +96,8 @@ class Pace:
         found = self.refusals.get(agent.id)
         if found is None or not found.free.contains(agent.free):
             return ""
-        lifetime_s = max(AGAIN_S, _PER_AGENT_S * len(self.refusals))
+        lifetime_s = max(AGAIN_S, _PER_AGENT_S * len(self.refusals)) * self._stretch(now_s)
         return found.message if now_s < found.time_s + lifetime_s else ""
+
+    def _stretch(self, now_s: float) -> float:
+        return min(_MAX_STRETCH, max(1.0, _STRETCH_PER_S * (now_s - self._denied_s)))

@@ -98,6 +98,9 @@ class Attempt:
     # Whether the agent has begun to kill it.
     dying: bool = False
     lost_s: float = 0.0
+    # The service for which a batch task is being killed, and its time to exit.
+    evicted: str = ""
+    grace_s: float | None = None
     # When its `timeout` ends.
     deadline_s: float | None = None
     message: str = field(default="", init=False)
@@ -110,6 +113,8 @@ class Attempt:
     stopped_round: int = field(default=-1, init=False)
     kill_s: float | None = field(default=None, init=False)
     kill_sent: bool = field(default=False, init=False)
+    # The deadline, in Unix seconds, of the last revocation that batch tasks took in its place.
+    spared_until_s: float = field(default=0.0, init=False)
 
     @property
     def ready(self) -> bool:
@@ -176,6 +181,8 @@ class Update:
     end_s: float | None = None
     # Whether the job was new, stopped or scaled to zero, so that no earlier version should run.
     fresh: bool = False
+    # The version with which it began. Later ones changed only the count, labels or policies.
+    first_version: int = 0
     # Whether the new version may replace old instances.
     promoted: bool = False
     is_rollback: bool = False

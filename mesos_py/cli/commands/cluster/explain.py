@@ -13,7 +13,7 @@ from mesos_py.cli.names import tail
 from mesos_py.cli.options import json_option, with_master
 from mesos_py.cli.output import Column, Row
 from mesos_py.cli.summaries import SUMMARIES
-from mesos_py.errors import NotFound
+from mesos_py.errors import Conflict, NotFound
 
 if TYPE_CHECKING:
     from mesos_py.operator import OperatorClient
@@ -79,6 +79,12 @@ def _fetch_explanations(
     except NotFound:
         reason = "no match by id, name or id prefix; for older tasks, see `tasks --all`"
         raise NotFound("framework or task", subject, reason) from None
+    except Conflict:
+        # The tasks of a job share its name.
+        owners = {each.framework_id.value for each in client.tasks() if each.name == subject}
+        if len(owners) != 1:
+            raise
+        return client.explain(framework_id=owners.pop())
     return client.explain(found.framework_id.value, found.task_id.value)
 
 

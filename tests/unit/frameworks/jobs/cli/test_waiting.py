@@ -25,7 +25,8 @@ def job(apply, cli):
     ("update", "code", "message"),
     [
         ({"state": "complete"}, 0, "version 1 is running"),
-        ({"state": "complete", "version": 2}, 1, "superseded by version 2"),
+        ({"state": "complete", "version": 2}, 0, "is running"),
+        ({"state": "complete", "first_version": 2, "version": 2}, 1, "superseded by version 2"),
         ({"state": "rolled_back", "message": "why"}, 1, "version 1 rolled back: why"),
         ({"state": "failed"}, 1, "version 1 failed"),
         ({"state": "halted"}, 1, "version 1 halted"),

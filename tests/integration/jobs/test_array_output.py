@@ -1,0 +1,18 @@
+"""Reading the results of a large array."""
+
+import pytest
+
+from tests.kit.cluster import Cluster
+
+
+@pytest.mark.extended
+def test_logs_prints_an_array_in_index_order_and_explain_takes_its_name(tmp_path):
+    with Cluster(tmp_path) as cluster:
+        cluster.start_agents("a", "b")
+        name = cluster.cli("run", "-d", "-n250", "echo $MESOS_PY_INSTANCE").out.decode().strip()
+        assert cluster.cli("job", "status", name, "--wait").code == 0
+
+        logs = cluster.cli("job", "logs", name, "--no-prefix")
+
+        assert (logs.code, list(map(int, logs.out.split()))) == (0, list(range(250)))
+        assert b"jobs of" in cluster.cli("explain", name).out

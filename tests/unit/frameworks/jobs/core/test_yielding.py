@@ -1,0 +1,117 @@
+"""Services beside batch arrays on a full cluster, and jobs that the master keeps denying."""
+
+import pytest
+
+from tests.kit.job_world.world import World, batch, service, system
+
+
+def array(role="a", instances=50, **fields):
+    return batch(f"work-{role}", "forever", role=role, instances=instances, **fields)
+
+
+def killed(world, name):
+    return [each for each in world.launches(name) if not each.alive]
+
+
+def test_revocation_takes_batch_tasks_instead_of_the_younger_service():
+    world = World(1, 8, checked=False)
+    world.apply(array(instances=6))
+    world.run_for(20)
+    world.deploy(service(role="a", instances=2))
+
+    world.apply(array("b"))
+    world.until(lambda: len(world.alive("work-b")) == 4, within_s=60)
+    world.run_for(10)
+
+    assert (len(killed(world, "web")), len(killed(world, "work-a"))) == (0, 4)
+    assert world.status("work-a")["failures"] == 0
+
+
+@pytest.mark.parametrize("limit", [4, 8])
+def test_crashed_instance_keeps_its_place_from_its_owners_array(limit):
+    world = World(2, checked=False)
+    world.set_role("a", limits={"cpus": limit})
+    world.deploy(service(role="a"))
+    world.apply(array())
+    world.run_for(10)
+
+    world.alive("web")[0].exit(1)
+    world.run_for(2)
+
+    assert (len(world.alive("web")), killed(world, "work-a")) == (1, [])
+
+
+def test_system_job_keeps_its_place_from_another_role_in_an_update_and_a_crash():
+    world = World(2, checked=False)
+    # The older framework commits first.
+    world.apply(batch(role="b"))
+    world.finish_run()
+    world.deploy(system(role="a"))
+    world.apply(array("b"))
+    world.run_for(10)
+
+    assert world.deploy(system(command="v2", role="a")) == "complete"
+    world.alive("logs")[0].exit(1)
+    world.run_for(3)
+
+    assert (world.commands("logs"), killed(world, "work-b")) == (["v2", "v2"], [])
+
+
+def test_system_job_takes_its_place_back_from_a_task_that_slipped_in():
+    world = World(2, checked=False)
+    # The older framework commits first.
+    world.apply(batch(role="b"))
+    world.finish_run()
+    world.deploy(system(role="a", require={"hostname": "h.*"}))
+    world.apply(array("b"))
+    world.run_for(10)
+
+    world.alive("logs")[0].exit(1)
+    world.run_for(30)
+
+    assert (world.placement("logs"), len(killed(world, "work-b"))) == (["h0", "h1"], 1)
+
+
+@pytest.mark.parametrize("fails_over", [False, True])
+def test_lost_instances_evict_as_many_batch_tasks_as_they_need(fails_over):
+    world = World(2, checked=False)
+    world.deploy(service(role="a", instances=4))
+    world.apply(array())
+    world.run_for(10)
+
+    world.drain(world.alive("web")[0].host)
+    world.until(lambda: len(killed(world, "work-a")) == 3, within_s=30, every_s=0.01)
+    if fails_over:
+        world.fail_over()
+    world.until(lambda: world.status()["ready"] == 4, within_s=60)
+
+    assert (len(killed(world, "work-a")), world.status("work-a")["failures"]) == (4, 0)
+
+
+def test_new_service_and_additional_instances_evict_nothing():
+    world = World(1, checked=False)
+    world.deploy(service(role="a"))
+    world.apply(array())
+    world.run_for(5)
+
+    world.apply(service("new", role="a"))
+    world.apply(service(command="v2", role="a", instances=2))
+    world.run_for(60)
+
+    assert killed(world, "work-a") == []
+    assert "update.unavailable = 1" in world.wait_reason()
+
+
+def test_queue_at_a_role_limit_rarely_writes_and_starts_once_it_is_raised():
+    world = World(1, 64, checked=False)
+    world.set_role("a", limits={"cpus": 1})
+    for number in range(30):
+        world.apply(batch(f"job{number}", "forever", role="a", mem=number + 1))
+    world.run_for(120)
+
+    before = world.shell.core.changes
+    world.run_for(30)
+    assert (world.shell.core.changes - before) / 30 < 5
+
+    world.set_role("a", limits={"cpus": 64})
+    world.until(lambda: len(world.alive()) == 30, within_s=15)
