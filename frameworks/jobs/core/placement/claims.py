@@ -40,14 +40,14 @@ def place(s: State, job: Job) -> None:
         placer = Placer(s, job, want.version, room)
         if want.run is not None:
             _steer_retries(s, job, want, want.run, placer, room)
-        if _may_commit(s, job, want, framework, room):
+        if _may_commit(s, job, want, framework):
             _commit(s, job, want, framework, placer)
     job.wants = [want for want in job.wants if want]
     if job.wants and job.pace.refusals:
         s.wake(job, max(s.now_s + AGAIN_S, job.pace.not_before_s))
 
 
-def _may_commit(s: State, job: Job, want: Want, framework: Framework, room: Room) -> bool:
+def _may_commit(s: State, job: Job, want: Want, framework: Framework) -> bool:
     assert framework.link is not None
     commits = framework.link.commits
     if s.now_s < job.pace.not_before_s:
@@ -68,10 +68,6 @@ def _may_commit(s: State, job: Job, want: Want, framework: Framework, room: Room
             return False
     if not commits.vacancies:
         framework.queued[job] = None
-        return False
-    # An agent that has yet to re-register hides the attributes of its instances.
-    hidden = (not a.confirmed and a.agent_id not in room.view.agents for a in job.attempts.values())
-    if want.version.spec.task.rules.max_per.keys() - {"hostname"} and any(hidden):
         return False
     return job.pace.window == MAX_CLAIMS or all(each.job != job.name for each in commits)
 
@@ -113,6 +109,8 @@ def _commit(s: State, job: Job, want: Want, framework: Framework, placer: Placer
         claim = placer.take(agent, slot, task_id)
         attempt = _add_attempt(s, job, want, slot.instance, task_id, agent)
         attempt.ports = claim.ports
+        counted = want.version.spec.task.rules.max_per
+        attempt.attributes = {key: room.attributes(agent)[key] for key in counted} or None
         s.journal.seal()
         info = transaction.message.claims.add(task=template).task
         tasks.fill_in(info, want.version, want.run, attempt, claim.resources)

@@ -51,7 +51,10 @@ class Placer:
         self._present: Counter[tuple[str, str | None]] = Counter()
         self._staying: Counter[tuple[str, str | None]] = Counter()
         self._heap: list[tuple[tuple[float, ...], str]] | None = None
-        others = (each for each in job.attempts.values() if each not in ended)
+        others = [each for each in job.attempts.values() if each not in ended]
+        for each in others:
+            if each.attributes and each.agent_id not in room.view.agents:
+                self._present.update(each.attributes.items())
         kinds = Counter(
             (a.agent_id, a.revision == version.revision and not a.stopping) for a in others
         )

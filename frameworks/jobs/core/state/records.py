@@ -87,6 +87,8 @@ class Attempt:
     # Of earlier attempts at this index.
     failures: int = 0
     ports: list[int] = field(default_factory=list)
+    # The values that `max_per` counts, because the cell state omits unreachable agents.
+    attributes: dict[str, str] | None = None
     ran: bool = False
     # None until the first result. True from the start without a health check.
     healthy: bool | None = None

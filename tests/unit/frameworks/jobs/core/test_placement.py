@@ -241,3 +241,19 @@ def test_service_takes_the_next_slot_before_a_long_queue_of_batch_jobs():
     world.apply(service())
 
     world.until(lambda: world.alive("web"), within_s=4)
+
+
+def test_max_per_counts_an_unreachable_instance_that_is_not_replaced():
+    world = World(0)
+    for _ in range(2):
+        world.add_host(rack="a")
+    world.apply(service(instances=2, max_per={"rack": 1}, replace_after="never"))
+    world.until(lambda: world.status()["ready"])
+
+    world.alive()[0].host.partition()
+    world.run_for(100)
+    world.fail_over()
+    world.run_for(20)
+
+    assert len(world.launches()) == 1
+    assert "max_per.rack = 1 is reached" in world.wait_reason()
