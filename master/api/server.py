@@ -69,7 +69,9 @@ class LeaderState:
             self.registry_error = ""
         self._wake()
 
-    def begin(self, streams: Streams, operator: OperatorService, jobs: JobHost) -> None:
+    def begin(
+        self, streams: Streams, operator: OperatorService, jobs: JobHost | None = None
+    ) -> None:
         """Publish the services of a new term."""
         self.streams, self.operator, self.jobs = streams, operator, jobs
         self.registry_error = ""
