@@ -146,6 +146,7 @@ nav:
       - benchmarks/index.md
       - benchmarks/published.md
       - benchmarks/tasks.md
+      - benchmarks/jobs.md
       - benchmarks/isolation.md
       - benchmarks/allocation.md
       - benchmarks/sharing.md
