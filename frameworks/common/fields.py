@@ -136,10 +136,10 @@ def boolean(where: str, value: object) -> bool:
     return value
 
 
-def choice(where: str, value: object, *words: str) -> str:
-    """Validate one of several words."""
-    if not isinstance(value, str) or value not in words:
-        raise InvalidValue(where, value, f"must be one of {', '.join(words)}")
+def choice(where: str, value: object, *allowed: str) -> str:
+    """Validate one of several strings."""
+    if not isinstance(value, str) or value not in allowed:
+        raise InvalidValue(where, value, f"must be one of {', '.join(allowed)}")
     return value
 
 

@@ -33,7 +33,7 @@ class OpenCommits:
         return iter(self._open.values())
 
     @property
-    def vacancies(self) -> int:
+    def remaining(self) -> int:
         """The number of commits that may be added."""
         return self._limit - len(self._open)
 

@@ -11,6 +11,8 @@ from mesos_py.http.error_responses import status_of
 from mesos_py.v1.jobs_pb2 import Request, Response
 
 PREFIX: Final = "/jobs/v1"
+# The task label that holds the name of its job.
+JOB_LABEL: Final = "mesos_py.job"
 MAX_BODY_BYTES: Final = 1024 * 1024
 # The query parameter that makes a request a long poll.
 AFTER: Final = "after"

@@ -120,7 +120,7 @@ class Queue:
         self._record(self.planner.plan(now_s, solve, pinned=pinned))
         rows = self.planner.launchable(now_s)
         transactions = []
-        while len(rows) and self._open.vacancies:
+        while len(rows) and self._open.remaining:
             batch = rows[: min(MAX_CLAIMS, view.max_claims)]
             sizes = np.cumsum([self._of_row[row].job.claim_bytes for row in batch.tolist()])
             count = max(1, int(np.searchsorted(sizes, MAX_COMMIT_BYTES)))

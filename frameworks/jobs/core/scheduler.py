@@ -32,7 +32,7 @@ JOBS_PER_ROUND: Final = 50
 RECONNECT_S: Final = 5.0
 SWEEP_S: Final = 10.0
 MAX_TORN_DOWN: Final = 10
-# Every so many sweeps, all tasks are reconciled to find orphans and returned tasks.
+# The number of sweeps between full reconciliations, which find orphans and returned tasks.
 _FULL_SWEEPS: Final = 6
 _RECONCILE_POLL_S: Final = 0.25
 _MAX_WAKE_PAUSE_S: Final = 2.0
@@ -155,7 +155,7 @@ class JobScheduler:
             self._flush(link)
             if link.session.reconciling:
                 s.remind("reconcile", framework.id, s.now_s + _RECONCILE_POLL_S)
-            for job in list(itertools.islice(framework.queued, link.commits.vacancies)):
+            for job in list(itertools.islice(framework.queued, link.commits.remaining)):
                 s.wake(job)
         s.round += 1
         effects, self._effects = self._effects, Effects()

@@ -14,6 +14,7 @@ from master.core import explain
 from master.core.state.cluster import Cluster
 from master.core.state.records import Framework, Task
 from mesos_py.errors import NotFound
+from mesos_py.model.job_requests import JOB_LABEL
 from mesos_py.model.precedence import precedence_of
 from mesos_py.model.task_states import (
     STORED,
@@ -37,7 +38,6 @@ STATES: Final = {
     "failed": TERMINAL - {TASK_FINISHED, TASK_KILLED},
 }
 _INTERNAL_LABELS: Final = "mesos_py."
-_JOB_LABEL: Final = "mesos_py.job"
 _ORDERS: Final[dict[str, Callable[[Task], Any]]] = {
     "started": lambda task: task.launched_wall_s or task.ended_wall_s or 0.0,
     "ended": lambda task: task.ended_wall_s or 0.0,
@@ -145,7 +145,7 @@ def _recent_task(query: Query) -> Json:
 
 def _details(task: pb.Task) -> Json:
     return {
-        "job": next((each.value for each in task.labels.labels if each.key == _JOB_LABEL), None),
+        "job": next((each.value for each in task.labels.labels if each.key == JOB_LABEL), None),
         "user": task.user,
         "executor": task.executor_id.value or None,
         "image": task.container.docker.image,

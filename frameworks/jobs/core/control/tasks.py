@@ -4,16 +4,14 @@ from __future__ import annotations
 
 from base64 import b64decode
 from datetime import UTC, datetime
-from typing import Final
 
 from frameworks.jobs.core.spec.task import TaskSpec
 from frameworks.jobs.core.state.records import Attempt, Run, Version
 from mesos_py.builders.tasks import command_task
+from mesos_py.model.job_requests import JOB_LABEL
 from mesos_py.model.task_output import PIPED_LABEL, needs_pipes
 from mesos_py.resources import Resources
 from mesos_py.v1.types_pb2 import TaskInfo
-
-JOB_LABEL: Final = "mesos_py.job"
 
 
 def template_of(version: Version) -> TaskInfo:

@@ -66,7 +66,7 @@ def _may_commit(s: State, job: Job, want: Want, framework: Framework) -> bool:
         if any(s.now_s < each.pace.not_before_s for each in services):
             s.wake(job, s.now_s + AGAIN_S)
             return False
-    if not commits.vacancies:
+    if not commits.remaining:
         framework.queued[job] = None
         return False
     return job.pace.window == MAX_CLAIMS or all(each.job != job.name for each in commits)
