@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16mesos_py/v1/jobs.proto\x12\x10mesos_py.v1.jobs\"\x98\x01\n\x07Request\x12\x0e\n\x06method\x18\x01 \x01(\t\x12\x0c\n\x04path\x18\x02 \x01(\t\x12\x33\n\x05query\x18\x03 \x03(\x0b\x32$.mesos_py.v1.jobs.Request.QueryEntry\x12\x0c\n\x04\x62ody\x18\x04 \x01(\x0c\x1a,\n\nQueryEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"(\n\x08Response\x12\x0e\n\x06status\x18\x01 \x01(\r\x12\x0c\n\x04\x62ody\x18\x02 \x01(\x0c\"\xe6\x04\n\x05Input\x12\r\n\x05round\x18\x01 \x01(\x04\x12,\n\x05start\x18\x02 \x01(\x0b\x32\x1d.mesos_py.v1.jobs.Input.Start\x12\x0c\n\x04\x61\x63ls\x18\x03 \x01(\t\x12/\n\x07streams\x18\x04 \x03(\x0b\x32\x1e.mesos_py.v1.jobs.Input.Stream\x12\x33\n\x08requests\x18\x05 \x03(\x0b\x32!.mesos_py.v1.jobs.Input.Forwarded\x12\x11\n\tcancelled\x18\x06 \x03(\x04\x1a\xac\x01\n\x05Start\x12;\n\x07records\x18\x01 \x03(\x0b\x32*.mesos_py.v1.jobs.Input.Start.RecordsEntry\x12\x0f\n\x07\x64urable\x18\x02 \x01(\x08\x12\x11\n\tlog_level\x18\x03 \x01(\t\x12\x12\n\nlog_format\x18\x04 \x01(\t\x1a.\n\x0cRecordsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x0c:\x02\x38\x01\x1a\x44\n\x06Stream\x12\n\n\x02id\x18\x01 \x01(\x04\x12\x0e\n\x06\x65vents\x18\x02 \x01(\x0c\x12\x13\n\x06\x63losed\x18\x03 \x01(\tH\x00\x88\x01\x01\x42\t\n\x07_closed\x1a\xa3\x01\n\tForwarded\x12\n\n\x02id\x18\x01 \x01(\x04\x12*\n\x07request\x18\x02 \x01(\x0b\x32\x19.mesos_py.v1.jobs.Request\x12\x16\n\tprincipal\x18\x03 \x01(\tH\x00\x88\x01\x01\x12\x14\n\x0clogin_method\x18\x04 \x01(\t\x12\x0c\n\x04peer\x18\x05 \x01(\t\x12\x14\n\x0cunrestricted\x18\x06 \x01(\x08\x42\x0c\n\n_principal\"\xc8\x04\n\x06Output\x12\r\n\x05round\x18\x01 \x01(\x04\x12\r\n\x05\x66\x61tal\x18\x02 \x01(\t\x12\r\n\x05\x61udit\x18\x03 \x03(\t\x12.\n\x06writes\x18\x04 \x03(\x0b\x32\x1e.mesos_py.v1.jobs.Output.Write\x12/\n\x07replies\x18\x05 \x03(\x0b\x32\x1e.mesos_py.v1.jobs.Output.Reply\x12,\n\x05opens\x18\x06 \x03(\x0b\x32\x1d.mesos_py.v1.jobs.Output.Open\x12-\n\x05\x63\x61lls\x18\x07 \x03(\x0b\x32\x1e.mesos_py.v1.jobs.Output.Calls\x12\x0e\n\x06\x63loses\x18\x08 \x03(\x04\x12\x13\n\x06wake_s\x18\t \x01(\x01H\x00\x88\x01\x01\x1ay\n\x05Write\x12\x34\n\x03put\x18\x01 \x03(\x0b\x32\'.mesos_py.v1.jobs.Output.Write.PutEntry\x12\x0e\n\x06\x64\x65lete\x18\x02 \x03(\t\x1a*\n\x08PutEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x0c:\x02\x38\x01\x1a\x42\n\x05Reply\x12\x0b\n\x03ids\x18\x01 \x03(\x04\x12,\n\x08response\x18\x02 \x01(\x0b\x32\x1a.mesos_py.v1.jobs.Response\x1a<\n\x04Open\x12\x0e\n\x06stream\x18\x01 \x01(\x04\x12\x16\n\tprincipal\x18\x02 \x01(\tH\x00\x88\x01\x01\x42\x0c\n\n_principal\x1a&\n\x05\x43\x61lls\x12\x0e\n\x06stream\x18\x01 \x01(\x04\x12\r\n\x05\x63\x61lls\x18\x02 \x01(\x0c\x42\t\n\x07_wake_sb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16mesos_py/v1/jobs.proto\x12\x10mesos_py.v1.jobs\"\xa8\x01\n\x07Request\x12\x0e\n\x06method\x18\x01 \x01(\t\x12\x0c\n\x04path\x18\x02 \x01(\t\x12\x33\n\x05query\x18\x03 \x03(\x0b\x32$.mesos_py.v1.jobs.Request.QueryEntry\x12\x0c\n\x04\x62ody\x18\x04 \x01(\x0c\x12\x0e\n\x06\x61\x63\x63\x65pt\x18\x05 \x01(\t\x1a,\n\nQueryEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\x92\x01\n\x08Response\x12\x0e\n\x06status\x18\x01 \x01(\r\x12\x0c\n\x04\x62ody\x18\x02 \x01(\x0c\x12\x38\n\x07headers\x18\x03 \x03(\x0b\x32\'.mesos_py.v1.jobs.Response.HeadersEntry\x1a.\n\x0cHeadersEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\xe6\x04\n\x05Input\x12\r\n\x05round\x18\x01 \x01(\x04\x12,\n\x05start\x18\x02 \x01(\x0b\x32\x1d.mesos_py.v1.jobs.Input.Start\x12\x0c\n\x04\x61\x63ls\x18\x03 \x01(\t\x12/\n\x07streams\x18\x04 \x03(\x0b\x32\x1e.mesos_py.v1.jobs.Input.Stream\x12\x33\n\x08requests\x18\x05 \x03(\x0b\x32!.mesos_py.v1.jobs.Input.Forwarded\x12\x11\n\tcancelled\x18\x06 \x03(\x04\x1a\xac\x01\n\x05Start\x12;\n\x07records\x18\x01 \x03(\x0b\x32*.mesos_py.v1.jobs.Input.Start.RecordsEntry\x12\x0f\n\x07\x64urable\x18\x02 \x01(\x08\x12\x11\n\tlog_level\x18\x03 \x01(\t\x12\x12\n\nlog_format\x18\x04 \x01(\t\x1a.\n\x0cRecordsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x0c:\x02\x38\x01\x1a\x44\n\x06Stream\x12\n\n\x02id\x18\x01 \x01(\x04\x12\x0e\n\x06\x65vents\x18\x02 \x01(\x0c\x12\x13\n\x06\x63losed\x18\x03 \x01(\tH\x00\x88\x01\x01\x42\t\n\x07_closed\x1a\xa3\x01\n\tForwarded\x12\n\n\x02id\x18\x01 \x01(\x04\x12*\n\x07request\x18\x02 \x01(\x0b\x32\x19.mesos_py.v1.jobs.Request\x12\x16\n\tprincipal\x18\x03 \x01(\tH\x00\x88\x01\x01\x12\x14\n\x0clogin_method\x18\x04 \x01(\t\x12\x0c\n\x04peer\x18\x05 \x01(\t\x12\x14\n\x0cunrestricted\x18\x06 \x01(\x08\x42\x0c\n\n_principal\"\xc8\x04\n\x06Output\x12\r\n\x05round\x18\x01 \x01(\x04\x12\r\n\x05\x66\x61tal\x18\x02 \x01(\t\x12\r\n\x05\x61udit\x18\x03 \x03(\t\x12.\n\x06writes\x18\x04 \x03(\x0b\x32\x1e.mesos_py.v1.jobs.Output.Write\x12/\n\x07replies\x18\x05 \x03(\x0b\x32\x1e.mesos_py.v1.jobs.Output.Reply\x12,\n\x05opens\x18\x06 \x03(\x0b\x32\x1d.mesos_py.v1.jobs.Output.Open\x12-\n\x05\x63\x61lls\x18\x07 \x03(\x0b\x32\x1e.mesos_py.v1.jobs.Output.Calls\x12\x0e\n\x06\x63loses\x18\x08 \x03(\x04\x12\x13\n\x06wake_s\x18\t \x01(\x01H\x00\x88\x01\x01\x1ay\n\x05Write\x12\x34\n\x03put\x18\x01 \x03(\x0b\x32\'.mesos_py.v1.jobs.Output.Write.PutEntry\x12\x0e\n\x06\x64\x65lete\x18\x02 \x03(\t\x1a*\n\x08PutEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x0c:\x02\x38\x01\x1a\x42\n\x05Reply\x12\x0b\n\x03ids\x18\x01 \x03(\x04\x12,\n\x08response\x18\x02 \x01(\x0b\x32\x1a.mesos_py.v1.jobs.Response\x1a<\n\x04Open\x12\x0e\n\x06stream\x18\x01 \x01(\x04\x12\x16\n\tprincipal\x18\x02 \x01(\tH\x00\x88\x01\x01\x42\x0c\n\n_principal\x1a&\n\x05\x43\x61lls\x12\x0e\n\x06stream\x18\x01 \x01(\x04\x12\r\n\x05\x63\x61lls\x18\x02 \x01(\x0c\x42\t\n\x07_wake_sb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -33,36 +33,40 @@ if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_REQUEST_QUERYENTRY']._loaded_options = None
   _globals['_REQUEST_QUERYENTRY']._serialized_options = b'8\001'
+  _globals['_RESPONSE_HEADERSENTRY']._loaded_options = None
+  _globals['_RESPONSE_HEADERSENTRY']._serialized_options = b'8\001'
   _globals['_INPUT_START_RECORDSENTRY']._loaded_options = None
   _globals['_INPUT_START_RECORDSENTRY']._serialized_options = b'8\001'
   _globals['_OUTPUT_WRITE_PUTENTRY']._loaded_options = None
   _globals['_OUTPUT_WRITE_PUTENTRY']._serialized_options = b'8\001'
   _globals['_REQUEST']._serialized_start=45
-  _globals['_REQUEST']._serialized_end=197
-  _globals['_REQUEST_QUERYENTRY']._serialized_start=153
-  _globals['_REQUEST_QUERYENTRY']._serialized_end=197
-  _globals['_RESPONSE']._serialized_start=199
-  _globals['_RESPONSE']._serialized_end=239
-  _globals['_INPUT']._serialized_start=242
-  _globals['_INPUT']._serialized_end=856
-  _globals['_INPUT_START']._serialized_start=448
-  _globals['_INPUT_START']._serialized_end=620
-  _globals['_INPUT_START_RECORDSENTRY']._serialized_start=574
-  _globals['_INPUT_START_RECORDSENTRY']._serialized_end=620
-  _globals['_INPUT_STREAM']._serialized_start=622
-  _globals['_INPUT_STREAM']._serialized_end=690
-  _globals['_INPUT_FORWARDED']._serialized_start=693
-  _globals['_INPUT_FORWARDED']._serialized_end=856
-  _globals['_OUTPUT']._serialized_start=859
-  _globals['_OUTPUT']._serialized_end=1443
-  _globals['_OUTPUT_WRITE']._serialized_start=1141
-  _globals['_OUTPUT_WRITE']._serialized_end=1262
-  _globals['_OUTPUT_WRITE_PUTENTRY']._serialized_start=1220
-  _globals['_OUTPUT_WRITE_PUTENTRY']._serialized_end=1262
-  _globals['_OUTPUT_REPLY']._serialized_start=1264
-  _globals['_OUTPUT_REPLY']._serialized_end=1330
-  _globals['_OUTPUT_OPEN']._serialized_start=1332
-  _globals['_OUTPUT_OPEN']._serialized_end=1392
-  _globals['_OUTPUT_CALLS']._serialized_start=1394
-  _globals['_OUTPUT_CALLS']._serialized_end=1432
+  _globals['_REQUEST']._serialized_end=213
+  _globals['_REQUEST_QUERYENTRY']._serialized_start=169
+  _globals['_REQUEST_QUERYENTRY']._serialized_end=213
+  _globals['_RESPONSE']._serialized_start=216
+  _globals['_RESPONSE']._serialized_end=362
+  _globals['_RESPONSE_HEADERSENTRY']._serialized_start=316
+  _globals['_RESPONSE_HEADERSENTRY']._serialized_end=362
+  _globals['_INPUT']._serialized_start=365
+  _globals['_INPUT']._serialized_end=979
+  _globals['_INPUT_START']._serialized_start=571
+  _globals['_INPUT_START']._serialized_end=743
+  _globals['_INPUT_START_RECORDSENTRY']._serialized_start=697
+  _globals['_INPUT_START_RECORDSENTRY']._serialized_end=743
+  _globals['_INPUT_STREAM']._serialized_start=745
+  _globals['_INPUT_STREAM']._serialized_end=813
+  _globals['_INPUT_FORWARDED']._serialized_start=816
+  _globals['_INPUT_FORWARDED']._serialized_end=979
+  _globals['_OUTPUT']._serialized_start=982
+  _globals['_OUTPUT']._serialized_end=1566
+  _globals['_OUTPUT_WRITE']._serialized_start=1264
+  _globals['_OUTPUT_WRITE']._serialized_end=1385
+  _globals['_OUTPUT_WRITE_PUTENTRY']._serialized_start=1343
+  _globals['_OUTPUT_WRITE_PUTENTRY']._serialized_end=1385
+  _globals['_OUTPUT_REPLY']._serialized_start=1387
+  _globals['_OUTPUT_REPLY']._serialized_end=1453
+  _globals['_OUTPUT_OPEN']._serialized_start=1455
+  _globals['_OUTPUT_OPEN']._serialized_end=1515
+  _globals['_OUTPUT_CALLS']._serialized_start=1517
+  _globals['_OUTPUT_CALLS']._serialized_end=1555
 # @@protoc_insertion_point(module_scope)
