@@ -127,6 +127,7 @@ def _with_cause(s: State, attempt: Attempt, status: TaskStatus) -> TaskStatus:
 def _on_end(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> None:
     attempts.remove(s, job, attempt)
     status = _with_cause(s, attempt, status)
+    attempt.reported = status.state
     text = " ".join(status.message.split()) or outcomes.describe_status(status)
     if outcomes.is_maintenance(status):
         text = f"Its agent was drained or stopped: {text}"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import Final
 
 from frameworks.jobs.core.control import rights
@@ -94,16 +95,26 @@ def _only_scales_down(old: Version, new: Version) -> bool:
     return before == after and new.spec.instances < old.spec.instances
 
 
-def require_space(s: State, job: Job, version: Version) -> None:
-    """Require room for another version, its instances and its framework."""
+def _growth(s: State, job: Job, version: Version) -> int:
+    before = _charged_bytes(s, job, job.current) if job.versions else 0
+    return max(0, _charged_bytes(s, job, version) - before) + len(store.encode(version))
+
+
+def require_space(
+    s: State, job: Job, version: Version, pending: Mapping[Job, Version] | None = None
+) -> None:
+    """Require room for another version, its instances and its framework, beside `pending` ones."""
+    pending = pending or {}
     if job.versions and _only_scales_down(job.current, version):
         return
     if (stable := job.stable) is not None:
         # It fills new indices until the update is promoted.
         check_label_size(stable.spec, version.spec.instances, f"version {stable.number}'s")
-    require_bytes(s, job, version, len(store.encode(version)))
+    promised = sum(_growth(s, *each) for each in pending.items())
+    require_bytes(s, job, version, promised + len(store.encode(version)))
     if s.find_framework(version) is None:
         accounts = {each.account for each in s.frameworks.values()}
+        accounts.update(each.account for each in pending.values())
         accounts.update(job.current.account for job in s.jobs.values())
         count = sum(each.owner == version.owner for each in accounts | {version.account})
         if count > (limit := MAX_FRAMEWORKS_PER_OWNER):

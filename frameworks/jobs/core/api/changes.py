@@ -36,7 +36,8 @@ def is_current(job: Job, version: Version) -> bool:
 
     def content(each: Version) -> object:
         # Ports compare equal even if what discovery shows of them differs.
-        return each.revision, each.spec, [astuple(port) for port in each.spec.task.ports]
+        ports = [astuple(port) for port in each.spec.task.ports]
+        return each.revision, each.spec, ports, each.annotations
 
     return bool(job.versions) and content(job.current) == content(version)
 
@@ -63,6 +64,15 @@ def install(s: State, caller: Caller, job: Job, version: Version, cause: str) ->
     elif not job.stopped:
         _install_service(s, job, old, outcome.changed, cause == "rollback", resumes)
     return outcome
+
+
+def finish(s: State, caller: Caller, job: Job, action: str, outcome: Outcome) -> None:
+    """Audit a change, and end its atomic write."""
+    if outcome.changed:
+        version = job.current
+        caller.record(f"job_{action}", job=job.name, owner=version.owner, version=version.number)
+    s.pin_uploads(job)
+    s.journal.seal()
 
 
 def _install_service(

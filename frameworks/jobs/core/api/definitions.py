@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from base64 import b64decode
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from typing import Any, Final
 
 from frameworks.common import fields
@@ -39,6 +39,8 @@ def version_from(
     version.secret_files = _secrets(
         "files", secrets, spec.task.secret_files, (old or version).secret_files
     )
+    unchanged = old.annotations if old is not None and old.document == version.document else {}
+    version.annotations = body.get("annotations", unchanged)
     _check_contents(version)
     if job is not None:
         same = (each for each in reversed(job.versions.values()) if each.runs_like(version))
@@ -73,10 +75,11 @@ def _check_contents(version: Version) -> None:
         raise TooLarge(text, field="job", value=size, limit=limit)
 
 
-def check_after(s: State, version: Version) -> list[str]:
+def check_after(s: State, version: Version, pending: Iterable[Version] = ()) -> list[str]:
     """Refuse cycles and parents of the wrong type. Return warnings about missing parents."""
     spec, warnings = version.spec, []
-    for name in spec.after:
+    planned = {each.spec.name: each.spec.after for each in pending}
+    for name in (each for each in spec.after if each not in planned):
         parent = find_parent(s, version, name)
         if parent is None:
             warnings.append(f"after: job {name!r} does not exist, so this job waits for it")
@@ -85,15 +88,15 @@ def check_after(s: State, version: Version) -> list[str]:
                 "after", name, f"a {spec.type} job cannot follow a {parent.type} job"
             )
     origins = {name: name for name in spec.after}
-    pending = list(origins)
-    while pending:
-        name = pending.pop()
+    queue = list(origins)
+    while queue:
+        name = queue.pop()
         if name == spec.name:
             raise InvalidValue("after", origins[name], f"forms a cycle with {spec.name!r}")
-        for each in s.jobs[name].spec.after if name in s.jobs else ():
+        for each in planned.get(name, s.jobs[name].spec.after if name in s.jobs else ()):
             if each not in origins:
                 origins[each] = origins[name]
-                pending.append(each)
+                queue.append(each)
     return warnings
 
 

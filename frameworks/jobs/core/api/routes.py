@@ -6,20 +6,27 @@ from collections.abc import Callable, Mapping
 from typing import Any, Final, TypeAlias
 
 from frameworks.common import fields
-from frameworks.jobs.core.api import access, changes, definitions, dry_run, endpoints, views
+from frameworks.jobs.core.api import (
+    access,
+    changes,
+    definitions,
+    dry_run,
+    endpoints,
+    proposals,
+    views,
+)
 from frameworks.jobs.core.api.changes import Outcome
 from frameworks.jobs.core.api.views import Json
 from frameworks.jobs.core.scheduler import JobScheduler
-from frameworks.jobs.core.spec import JobSpec, parse_job
+from frameworks.jobs.core.spec import parse_job
 from frameworks.jobs.core.state import store
 from frameworks.jobs.core.state.records import Job
 from frameworks.jobs.core.state.state import State
-from mesos_py.errors import Conflict, Forbidden, InvalidValue, NotFound
+from mesos_py.errors import Conflict, InvalidValue, NotFound
 from mesos_py.security.authorization.actions import Action
 from mesos_py.security.caller import UNRESTRICTED, Caller
 
 MAX_REQUEST_IDS: Final = 8
-NOT_DURABLE: Final = "the master has no --work-dir or --zk, so it forgets its jobs when it stops"
 
 _Change: TypeAlias = Callable[[State, Caller, Job, Mapping[str, Any]], Outcome]
 # The handler and its own input fields, by method and action.
@@ -133,19 +140,12 @@ def _endpoints(s: State, caller: Caller, query: Mapping[str, str]) -> Json | lis
 def _apply(scheduler: JobScheduler, caller: Caller, body: Json) -> Json:
     s, spec = scheduler.state, parse_job(body.get("job"))
     is_dry = fields.boolean("dry_run", body.get("dry_run", False))
-    if (existing := s.jobs.get(spec.name)) is not None:
-        _require_editor(caller, existing, spec)
-        if not is_dry and (repeated := _repeated(existing, body)):
-            return repeated | {"created": repeated["version"] == 1, "diff": [], "restarts": 0}
-    job = existing or _new_job(s, spec)
+    existing, job = s.jobs.get(spec.name), proposals.job_for(s, caller, spec)
+    if not is_dry and (repeated := _repeated(job, body)):
+        return repeated | {"created": repeated["version"] == 1, "diff": [], "restarts": 0}
     _check_state(job, body)
-    version = definitions.version_from(
-        body, spec, existing, caller.principal, scheduler.default_user
-    )
-    access.require_launch(s, caller, version)
-    warnings = definitions.check_after(s, version) + [NOT_DURABLE] * (not scheduler.durable)
-    if is_new := not changes.is_current(job, version):
-        access.require_space(s, job, version)
+    _, version, warnings = proposal = proposals.check(scheduler, caller, job, spec, body)
+    is_new = not changes.is_current(job, version)
     details = {
         "created": existing is None,
         "diff": definitions.diff(job.current if existing else None, version) if is_new else [],
@@ -158,30 +158,7 @@ def _apply(scheduler: JobScheduler, caller: Caller, body: Json) -> Json:
         outcome = Outcome(is_new or job.stopped, run, warnings)
         reply = _reply(job, max(job.versions, default=0) + is_new, outcome)
         return reply | details | {"unplaced": count, "unplaced_reason": reason}
-    s.jobs[job.name] = job
-    outcome = changes.install(s, caller, job, version, "apply")
-    outcome.warnings += warnings
-    return _finish(s, caller, job, "apply", body, outcome) | details
-
-
-def _new_job(s: State, spec: JobSpec) -> Job:
-    while (job_id := s.new_id()) in s.journal.job_bytes:
-        pass
-    return Job(job_id, spec.name, spec.type)
-
-
-def _require_editor(caller: Caller, job: Job, spec: JobSpec) -> None:
-    if not access.may_view(caller, job.current.user):
-        error = caller.denied("job_apply", job.name, "another owner uses this name")
-        raise Forbidden(f"name: {job.name!r}: another owner uses this name", **error.fields)
-    access.require_control(caller, job)
-    if caller.principal != job.current.owner:
-        # The stored secrets could otherwise be moved to a user whose tasks the editor can read.
-        caller.require(Action.RUN_TASKS, job.current.user)
-    if spec.type != job.type:
-        raise InvalidValue(
-            "type", spec.type, f"cannot change from {job.type}; delete the job first"
-        )
+    return _finish(s, caller, job, "apply", body, proposals.install(s, caller, proposal)) | details
 
 
 def _check_state(job: Job, body: Json, *, allow_deleting: bool = False) -> None:
@@ -201,14 +178,11 @@ def _repeated(job: Job, body: Json) -> Json | None:
 
 def _finish(s: State, caller: Caller, job: Job, action: str, body: Json, outcome: Outcome) -> Json:
     number = job.current.number
-    if outcome.changed:
-        caller.record(f"job_{action}", job=job.name, owner=job.current.owner, version=number)
-        if "request_id" in body:
-            recent = [*job.requests.items(), (body["request_id"], [number, outcome.run])]
-            job.requests = dict(recent[-MAX_REQUEST_IDS:])
-            s.save(job)
-    s.pin_uploads(job)
-    s.journal.seal()
+    if outcome.changed and "request_id" in body:
+        recent = [*job.requests.items(), (body["request_id"], [number, outcome.run])]
+        job.requests = dict(recent[-MAX_REQUEST_IDS:])
+        s.save(job)
+    changes.finish(s, caller, job, action, outcome)
     return _reply(job, number, outcome)
 
 

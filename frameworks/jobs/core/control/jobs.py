@@ -2,7 +2,15 @@
 
 from __future__ import annotations
 
-from frameworks.jobs.core.control import attempts, runs, services, triggers, updates, versions
+from frameworks.jobs.core.control import (
+    attempts,
+    runs,
+    service_ports,
+    services,
+    triggers,
+    updates,
+    versions,
+)
 from frameworks.jobs.core.control.rollout import HasRoom
 from frameworks.jobs.core.spec.job import BATCH
 from frameworks.jobs.core.state.records import Job
@@ -12,6 +20,7 @@ from frameworks.jobs.core.state.store import Part
 
 def reconcile(s: State, job: Job, has_room: HasRoom) -> None:
     """Stop the attempts that the job should not have, and set `job.wants` to those it lacks."""
+    service_ports.backfill(s, job)
     attempts.tend(s, job)
     if job.stopped:
         job.wants, job.waits = [], []

@@ -34,13 +34,13 @@ def reconcile(s: State, job: Job, has_room: HasRoom) -> None:
     assert update is not None
     _prune_retries(s, job, update, indices)
     if update.promoted:
-        rollout.converge(job.current, replace=update.state != "halted")
+        rollout.converge(job.current, replace=update.state not in ("halted", "cancelled"))
         return
     if job.stable is not None and not update.fresh:
         rollout.converge(job.stable, replace=False)
     if update.state == "waiting":
         job.waits.append(Wait(0, [(i, i) for i in indices], dependencies.obstacle(s, job)))
-    else:
+    elif update.state != "cancelled":
         rollout.canaries()
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from base64 import b64decode
 from datetime import UTC, datetime
 
+from frameworks.jobs.core.control import compat_env
 from frameworks.jobs.core.spec.task import TaskSpec
 from frameworks.jobs.core.state.records import Attempt, Run, Version
 from mesos_py.builders.tasks import command_task
@@ -56,7 +57,7 @@ def fill_in(
 
 def _variables(version: Version, run: Run | None, attempt: Attempt) -> dict[str, str]:
     task, numbers = version.spec.task, list(map(str, attempt.ports))
-    env = {
+    env = compat_env.variables(version, attempt) | {
         "MESOS_PY_JOB": version.spec.name,
         "MESOS_PY_INSTANCE": str(attempt.index),
         "HOST": attempt.host,
@@ -82,7 +83,8 @@ def _add_ports(info: TaskInfo, task: TaskSpec, numbers: list[int]) -> None:
         if task.bridged:
             container = info.container
             owner = container.docker if container.HasField("docker") else container.network_infos[0]
-            owner.port_mappings.add(host_port=number, container_port=inside, protocol=port.protocol)
+            for protocol in port.protocols:
+                owner.port_mappings.add(host_port=number, container_port=inside, protocol=protocol)
         # The agent probes from inside the task's network.
         if task.health is not None and task.health.port == position:
             check = info.health_check

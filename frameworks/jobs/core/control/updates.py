@@ -47,7 +47,7 @@ def advance(s: State, job: Job, indices: Collection[int]) -> None:
     """Move the update on if its instances allow it, or fail it."""
     update, policy = job.update, job.spec.update
     assert update is not None
-    if update.state in ("complete", "rolled_back", "halted"):
+    if update.state in ("complete", "rolled_back", "halted", "cancelled"):
         return
     if update.state == "waiting":
         if not dependencies.obstacle(s, job):

@@ -6,6 +6,7 @@ import contextlib
 from dataclasses import replace
 from typing import Final
 
+from frameworks.jobs.core.control import service_ports
 from frameworks.jobs.core.spec import parse_job
 from frameworks.jobs.core.spec.job import SERVICE
 from frameworks.jobs.core.state.records import Job, Version
@@ -13,13 +14,17 @@ from frameworks.jobs.core.state.state import State
 from mesos_py.errors import InvalidValue
 
 MAX_VERSIONS: Final = 10
+# Marathon clients identify a version by its time in milliseconds.
+_MIN_GAP_S: Final = 0.002
 
 
 def add(s: State, job: Job, version: Version, cause: str, author: str | None) -> None:
     """Make a new object the job's current version. Revision 0 stands for a new revision."""
     version.number = job.current.number + 1 if job.versions else 1
     version.revision = version.revision or version.number
-    version.time_s, version.cause, version.author = s.now.wall_s, cause, author
+    version.time_s = max(s.now.wall_s, job.current.time_s + _MIN_GAP_S if job.versions else 0)
+    version.cause, version.author = cause, author
+    version.service_ports = service_ports.assign(s, job, version)
     version.stable, version.uploads = False, version.spec.task.uploads
     job.versions[version.number] = version
     s.save(job, version)

@@ -32,7 +32,7 @@ _COUNTED_FIELDS: Final = ("instances", "max_per", "spread", "replace_after")
 _FIELDS: Final = (
     *("name", "type", "command", *fields.AMOUNTS, "resources", "role", "user", "env", "labels"),
     *("uris", "image", "docker", "network", "mounts", "volume", "secret_env", "secret_files"),
-    *("kill_grace", "after", "require", "avoid"),
+    *("kill_grace", "after", "require", "avoid", "compat_env"),
     *(*_COUNTED_FIELDS, *_SERVICE_FIELDS, *_BATCH_FIELDS),
 )
 _INAPPLICABLE: Final = {

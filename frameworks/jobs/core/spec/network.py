@@ -15,6 +15,7 @@ from mesos_py.v1.types_pb2 import HealthCheck
 MAX_PORTS: Final = 16
 _PORT_NAME: Final = re.compile(r"[A-Za-z0-9_-]{1,63}")
 _PORT_FIELDS: Final = ("name", "host", "container", "protocol", "service", "labels")
+_PROTOCOLS: Final = ("tcp", "udp", "tcp,udp")
 _PROBES: Final = ("http", "tcp", "command")
 _TIMING: Final = {"delay": "1s", "interval": "5s", "timeout": "5s", "grace": "30s"}
 
@@ -30,6 +31,11 @@ class Port:
     # Only discovery reads these, so changing them restarts nothing.
     service: int = field(compare=False)
     labels: Mapping[str, str] = field(compare=False)
+
+    @property
+    def protocols(self) -> list[str]:
+        """The one or two protocols."""
+        return self.protocol.split(",")
 
     @property
     def variable(self) -> str:
@@ -51,7 +57,7 @@ def parse_ports(value: object) -> tuple[Port, ...]:
         for other in ports[:position]:
             if other.variable == port.variable:
                 raise InvalidValue(f"ports[{position}].name", port.name, "is used twice")
-            if port.host and (other.host, other.protocol) == (port.host, port.protocol):
+            if port.host and other.host == port.host and {*other.protocols} & {*port.protocols}:
                 raise InvalidValue(f"ports[{position}].host", port.host, "is used twice")
     return ports
 
@@ -65,7 +71,7 @@ def _port(where: str, value: object) -> Port:
         fields.integer(f"{where}.{key}", given.get(key, 0), 0, 65535)
         for key in ("host", "container", "service")
     )
-    protocol = fields.choice(f"{where}.protocol", given.get("protocol", "tcp"), "tcp", "udp")
+    protocol = fields.choice(f"{where}.protocol", given.get("protocol", "tcp"), *_PROTOCOLS)
     labels = fields.texts(f"{where}.labels", given.get("labels", {}))
     return Port(name, host, container, protocol, service, labels)
 
@@ -87,7 +93,7 @@ def parse_health(value: object, ports: Sequence[Port]) -> Health:
         command = fields.command("health.command", given["command"])
         return Health(health_command(command, **timing), None)
     names = [port.name for port in ports]
-    if not (usable := [port.name for port in ports if port.protocol == "tcp"]):
+    if not (usable := [port.name for port in ports if "tcp" in port.protocols]):
         raise InvalidValue("health", value, "needs a TCP port in ports")
     position = names.index(fields.choice("health.port", given.get("port", usable[0]), *usable))
     if "tcp" in given:

@@ -50,6 +50,7 @@ class TaskSpec:
     ports: tuple[Port, ...]
     health: Health | None
     rules: Rules
+    compat_env: str | None
 
     @property
     def fixed_ports(self) -> set[int]:
@@ -86,6 +87,7 @@ def parse_task(job: Mapping[str, Any]) -> TaskSpec:
         ports=ports,
         health=parse_health(job["health"], ports) if "health" in job else None,
         rules=parse_rules(job),
+        compat_env=_compat_env(job["compat_env"]) if "compat_env" in job else None,
     )
 
 
@@ -96,6 +98,10 @@ def parse_variables(where: str, value: object, ports: Sequence[Port] = ()) -> di
         if name in env:
             raise InvalidValue(where, name, "is set by the scheduler")
     return env
+
+
+def _compat_env(value: object) -> str:
+    return fields.choice("compat_env", value, "marathon", "chronos")
 
 
 def _secret_env(value: object, env: Mapping[str, str], ports: Sequence[Port]) -> tuple[str, ...]:

@@ -48,6 +48,10 @@ class Version:
     author: str | None = None
     cause: str = ""
     stable: bool = False
+    # For each port, the number that it names or was assigned.
+    service_ports: list[int] = field(default_factory=list)
+    # Fields of a Marathon app that `document` cannot reproduce. They affect only /v2.
+    annotations: dict[str, Any] = field(default_factory=dict)
     # The ACLs against which the owner's rights were last checked, and what they denied.
     checked_by: Authorizer | None = field(default=None, init=False)
     denial: str = field(default="", init=False)
@@ -190,6 +194,8 @@ class Update:
     is_rollback: bool = False
     failures: int = 0
     message: str = ""
+    # The ID that /v2 gave it, which the updates of one request share.
+    deployment: str = ""
     # The most instances that have counted, and when that number last grew.
     best: int = field(default=-1, init=False)
     progress_s: float = field(default=math.inf, init=False)

@@ -32,6 +32,7 @@ class State:
             only because that framework saw free room.
         dependents: The jobs that wait for a change of each job, by its name.
         round: The number of completed rounds, whose writes are all durable.
+        on_change: Receives each record that is saved or erased, possibly before it is final.
     """
 
     def __init__(
@@ -45,6 +46,7 @@ class State:
         self.dirty: dict[Job, Framework | None] = dict.fromkeys(self.jobs.values())
         self.dependents: dict[str, dict[Job, None]] = {}
         self.round = 0
+        self.on_change: Callable[[Job, store.Part | None], None] = lambda job, part: None
         self.started_s = now.monotonic_s
         self._of_account: dict[Account, Framework] = {}
         self._pins: Counter[str] = Counter()
@@ -81,11 +83,13 @@ class State:
         """Store a job's own record, or one of its parts."""
         self.journal.put(store.key_of(job, part), part or job)
         job.endpoints = None
+        self.on_change(job, part)
 
     def erase(self, job: Job, part: store.Part | None = None) -> None:
         """Delete a job's own record, or one of its parts."""
         self.journal.put(store.key_of(job, part), None)
         job.endpoints = None
+        self.on_change(job, part)
 
     def log(self, job: Job, message: str) -> None:
         """Add an event to a job's history, and store the job."""

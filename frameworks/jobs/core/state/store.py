@@ -12,7 +12,7 @@ from typing import Any, Final, TypeAlias
 from frameworks.jobs.core.state.records import Attempt, Job, Retry, Run, Update, Version
 from mesos_py.errors import InvalidValue
 
-FORMAT: Final = 1
+FORMAT: Final = 2
 FORMAT_KEY: Final = "jobs/format"
 JOB: Final = "jobs/job/"
 FRAMEWORK: Final = "jobs/framework/"
@@ -66,8 +66,9 @@ def encode(record: object) -> bytes:
 
 def load_jobs(records: Mapping[str, bytes]) -> list[Job]:
     """Decode all jobs. Raises InvalidValue for another format or a corrupt record."""
-    if (found := records.get(FORMAT_KEY, encode(FORMAT))) != encode(FORMAT):
-        reason = f"this release reads only format {FORMAT}; upgrade the master"
+    # Format 2 only added fields.
+    if (found := records.get(FORMAT_KEY, encode(FORMAT))) not in map(encode, (1, FORMAT)):
+        reason = f"this release reads formats up to {FORMAT}; upgrade the master"
         raise InvalidValue(FORMAT_KEY, found.decode(errors="replace"), reason)
     jobs: dict[str, Job] = {}
     for key in sorted(key for key in records if key.startswith(JOB)):
@@ -116,6 +117,7 @@ class Journal:
         self._group: dict[str, object] = {}
         self._writes: list[Write] = []
         self._last_bytes = 0
+        self._has_format = records.get(FORMAT_KEY) == encode(FORMAT)
         for key, value in records.items():
             self._resize(key, value)
 
@@ -130,7 +132,8 @@ class Journal:
         """Mark the current state as one from which a restart can continue."""
         if not self._group:
             return
-        if FORMAT_KEY not in self._sizes:
+        if not self._has_format:
+            self._has_format = True
             self.put(FORMAT_KEY, FORMAT)
         group = {key: None if each is None else encode(each) for key, each in self._group.items()}
         self._group.clear()

@@ -1,0 +1,77 @@
+"""Check a definition completely without changing anything, so that several can apply together."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any, Final, NamedTuple
+
+from frameworks.jobs.core.api import access, changes, definitions
+from frameworks.jobs.core.control import service_ports
+from frameworks.jobs.core.scheduler import JobScheduler
+from frameworks.jobs.core.spec import JobSpec
+from frameworks.jobs.core.state.records import Job, Version
+from frameworks.jobs.core.state.state import State
+from mesos_py.errors import Forbidden, InvalidValue
+from mesos_py.security.authorization.actions import Action
+from mesos_py.security.caller import Caller
+
+NOT_DURABLE: Final = "the master has no --work-dir or --zk, so it forgets its jobs when it stops"
+
+
+class Proposal(NamedTuple):
+    """A version that may be installed."""
+
+    job: Job
+    version: Version
+    warnings: list[str]
+
+
+def job_for(s: State, caller: Caller, spec: JobSpec) -> Job:
+    """Return the job of that name if the caller may edit it, or a new one that is not added yet."""
+    if (job := s.jobs.get(spec.name)) is None:
+        while (job_id := s.new_id()) in s.journal.job_bytes:
+            pass
+        return Job(job_id, spec.name, spec.type)
+    if not access.may_view(caller, job.current.user):
+        error = caller.denied("job_apply", job.name, "another owner uses this name")
+        raise Forbidden(f"name: {job.name!r}: another owner uses this name", **error.fields)
+    access.require_control(caller, job)
+    if caller.principal != job.current.owner:
+        # The stored secrets could otherwise be moved to a user whose tasks the editor can read.
+        caller.require(Action.RUN_TASKS, job.current.user)
+    if spec.type != job.type:
+        raise InvalidValue(
+            "type", spec.type, f"cannot change from {job.type}; delete the job first"
+        )
+    return job
+
+
+def check(
+    scheduler: JobScheduler,
+    caller: Caller,
+    job: Job,
+    spec: JobSpec,
+    body: Mapping[str, Any],
+    earlier: Sequence[Proposal] = (),
+) -> Proposal:
+    """Check the body of an apply, as if `earlier` had been installed. Raises MesosPyError."""
+    s, existing = scheduler.state, job if job.versions else None
+    pending = {each.job: each.version for each in earlier}
+    version = definitions.version_from(
+        body, spec, existing, caller.principal, scheduler.default_user
+    )
+    access.require_launch(s, caller, version)
+    warnings = definitions.check_after(s, version, pending.values())
+    warnings += service_ports.collisions(s, job, version) + [NOT_DURABLE] * (not scheduler.durable)
+    if not changes.is_current(job, version):
+        access.require_space(s, job, version, pending)
+    return Proposal(job, version, warnings)
+
+
+def install(s: State, caller: Caller, proposal: Proposal) -> changes.Outcome:
+    """Make a checked version the current one."""
+    job, version, warnings = proposal
+    s.jobs[job.name] = job
+    outcome = changes.install(s, caller, job, version, "apply")
+    outcome.warnings += warnings
+    return outcome
