@@ -1,0 +1,1 @@
+"""Convert Marathon, Chronos and Metronome definitions to jobs, without I/O."""

@@ -1,0 +1,260 @@
+"""Convert a Marathon app to its normal form, and that to a service."""
+
+from __future__ import annotations
+
+import math
+import posixpath
+from typing import Any, Final
+
+from frameworks.jobs.core.spec.job import MAX_SERVICE_INSTANCES
+from frameworks.jobs.marathon.convert import containers, health, ports, tasks, validation
+from frameworks.jobs.marathon.convert.constraints import MAX_CONSTRAINTS, constraint, placement
+from frameworks.jobs.marathon.convert.report import Report
+from frameworks.jobs.marathon.convert.schema import (
+    Json,
+    Table,
+    boolean,
+    choice,
+    compact,
+    integer,
+    list_of,
+    map_of,
+    number,
+    read,
+    read_only,
+    record,
+    refused,
+    text,
+    warned,
+)
+from mesos_py.errors import InvalidValue
+
+READ_ONLY: Final = frozenset(
+    {
+        *("version", "versionInfo", "deployments", "readinessCheckResults", "lastTaskFailure"),
+        *("tasks", "tasksStaged", "tasksRunning", "tasksHealthy", "tasksUnhealthy", "taskStats"),
+    }
+)
+NO_PODS: Final = "pods are not supported; write one app for each container"
+# Marathon extracts an entry of `uris` only if it has one of these suffixes.
+_ARCHIVES: Final = (".tgz", ".tar.gz", ".tbz2", ".tar.bz2", ".txz", ".tar.xz", ".zip")
+_UPDATE_DEADLINE_S: Final = 600
+
+
+def _container(where: str, given: Json, report: Report) -> Json:
+    kind = given.get("type", "DOCKER") if "docker" in given else "MESOS"
+    if kind == "MESOS" and "docker" in given:
+        report.warn(f"{where}.type", containers.UNDER_DOCKER)
+    elif given.get("type", kind) != kind:
+        report.refuse(f"{where}.docker", None, "needs an image with the type DOCKER")
+    return given | {"type": kind}
+
+
+def _artifact(where: str, given: Json, report: Report) -> Json:
+    if (old := given.pop("outputFile", None)) and given.setdefault("destPath", old) != old:
+        report.refuse(f"{where}.outputFile", old, "contradicts destPath")
+    return given
+
+
+def _uri(where: str, value: object, report: Report) -> Json | None:
+    uri = text(where, value, report)
+    flags = {"extract": uri.endswith(_ARCHIVES), "executable": False, "cache": False}
+    return {"uri": uri, **flags} if uri else None
+
+
+def _roles(where: str, value: object, report: Report) -> Any:
+    roles = list_of(text)(where, value, report)
+    if "*" not in roles:
+        reason = "jobs also use unreserved resources; select agents with a constraint"
+        raise InvalidValue(where, ", ".join(roles), reason)
+    if set(roles) != {"*"}:
+        report.warn(where, "the job uses unreserved resources and those of its own role")
+    return roles
+
+
+def _unreachable(where: str, value: object, report: Report) -> Any:
+    if isinstance(value, str):
+        return choice("disabled")(where, value, report)
+    given = record(_UNREACHABLE)(where, value, report)
+    inactive_s = given["inactiveAfterSeconds"]
+    if given.setdefault("expungeAfterSeconds", inactive_s) not in (inactive_s, 600):
+        report.warn(f"{where}.expungeAfterSeconds", "ignored; a replaced task is killed on return")
+    return given
+
+
+_DOCKER: Final[Table] = {
+    **containers.DOCKER,
+    "network": containers.DOCKER_NETWORK,
+    "portMappings": ports.MAPPINGS,
+    "credential": refused(containers.NO_CREDENTIALS),
+    "pullConfig": refused(containers.NO_CREDENTIALS),
+}
+_CONTAINER: Final[Table] = {
+    "type": choice("DOCKER", "MESOS"),
+    "docker": record(_DOCKER, keep=["portMappings"]),
+    "volumes": (containers.VOLUMES, []),
+    "portMappings": ports.MAPPINGS,
+    "appc": refused("is not supported; use a Docker image"),
+    "linuxInfo": refused("is not supported; use the parameters security-opt, ipc and shm-size"),
+}
+_UNREACHABLE: Final[Table] = {
+    "inactiveAfterSeconds": (tasks.SECONDS, 0),
+    "expungeAfterSeconds": integer(),
+}
+_UPGRADE: Final[Table] = {
+    "minimumHealthCapacity": (number(1), 1.0),
+    "maximumOverCapacity": (number(1), 1.0),
+}
+_RESIDENCY: Final[Table] = {
+    "relaunchEscalationTimeoutSeconds": (integer(), 3600),
+    "taskLostBehavior": (choice("WAIT_FOREVER", "RELAUNCH_AFTER_TIMEOUT"), "WAIT_FOREVER"),
+}
+_CONSTRAINT: Final = constraint("UNIQUE", "CLUSTER", "GROUP_BY", "LIKE", "UNLIKE", "MAX_PER", "IS")
+_KILL_SELECTION: Final = warned(
+    choice("YOUNGEST_FIRST", "OLDEST_FIRST"),
+    "ignored; scaling down stops the highest indices",
+    "YOUNGEST_FIRST",
+)
+_APP: Final[Table] = {
+    "id": (text, "/"),
+    "cmd": tasks.setting,
+    "args": list_of(tasks.setting),
+    "instances": (integer(0, MAX_SERVICE_INSTANCES), 1),
+    "cpus": (tasks.amount, 1.0),
+    "mem": (tasks.amount, 128.0),
+    "disk": (number(), 0.0),
+    "gpus": (integer(), 0),
+    "user": text,
+    "role": text,
+    "env": (tasks.ENV, {}),
+    "labels": (map_of(text), {}),
+    "uris": list_of(_uri),
+    "fetch": (list_of(record({**tasks.ARTIFACT, "outputFile": text}, _artifact)), []),
+    "container": record(_CONTAINER, _container, keep=["portMappings"]),
+    "networks": containers.NETWORKS,
+    "ports": ports.NUMBERS,
+    "portDefinitions": ports.DEFINITIONS,
+    "requirePorts": (boolean, False),
+    "healthChecks": (health.read_checks, []),
+    "constraints": (list_of(_CONSTRAINT, MAX_CONSTRAINTS), []),
+    "dependencies": (list_of(text), []),
+    "upgradeStrategy": (record(_UPGRADE), dict.fromkeys(_UPGRADE, 1.0)),
+    "unreachableStrategy": (_unreachable, dict.fromkeys(_UNREACHABLE, 0)),
+    "taskKillGracePeriodSeconds": tasks.SECONDS,
+    "acceptedResourceRoles": _roles,
+    "backoffSeconds": (warned(integer(), tasks.FIXED_BACKOFF, 1), 1),
+    "backoffFactor": (warned(number(), tasks.FIXED_BACKOFF, 1.15), 1.15),
+    "maxLaunchDelaySeconds": (warned(integer(), tasks.FIXED_BACKOFF, 300, 3600), 300),
+    "taskRateLimit": warned(number(), tasks.FIXED_BACKOFF, 1),
+    "killSelection": (_KILL_SELECTION, "YOUNGEST_FIRST"),
+    "residency": warned(record(_RESIDENCY), "ignored; only a job's volume pins it to an agent"),
+    "executor": (refused(tasks.NO_EXECUTORS, "//cmd"), ""),
+    "executorResources": refused(tasks.NO_EXECUTORS),
+    "secrets": refused(containers.NO_SECRETS),
+    "readinessChecks": refused("are not supported; the health check decides readiness"),
+    "check": refused("is not supported; use healthChecks"),
+    "ipAddress": refused(containers.NO_NETWORKS),
+    "resourceLimits": refused("are not supported; raise cpus and mem"),
+    "storeUrls": refused("there is no artifact store; use fetch"),
+    "tty": refused("jobs have no terminal", False, "false"),
+    "containers": refused(NO_PODS),
+    **dict.fromkeys(READ_ONLY, read_only),
+}
+_READ_APP: Final = record(_APP, keep=["ports", "portDefinitions"])
+_SOURCES: Final = {
+    "name": "id",
+    "uris": "fetch",
+    "image": "container.docker.image",
+    "docker": "container.docker.parameters",
+    "mounts": "container.volumes",
+    "health": "healthChecks[0]",
+    "update": "upgradeStrategy",
+    "after": "dependencies",
+    **dict.fromkeys(("require", "avoid", "max_per", "spread"), "constraints"),
+}
+
+
+def absolute(base: str, path: str) -> str:
+    """Resolve the ID of an app or group against an absolute one."""
+    return "/" + posixpath.normpath(posixpath.join(base, path)).lstrip("/")
+
+
+def dependency(app_id: str, path: str) -> str:
+    """Resolve a dependency. Both "db" and "../db" name a sibling."""
+    return absolute(app_id if ".." in path.split("/") else posixpath.dirname(app_id), path)
+
+
+def read_app(raw: object, report: Report) -> Json:
+    """Return an app as Marathon 1.11 would reply with it, without read-only and refused fields."""
+    app: Json = read(_READ_APP, "", raw, report) or _READ_APP("", {}, report)
+    app["id"] = absolute("/", app["id"])
+    app["dependencies"] = [dependency(app["id"], each) for each in app["dependencies"] if each]
+    app.pop("taskRateLimit", None)
+    # Before 1.5, replies list each URI in both fields.
+    fetched = {each["uri"] for each in app["fetch"]}
+    app["fetch"] += [each for each in app.pop("uris", ()) if each["uri"] not in fetched]
+    ports.normalize(app, report)
+    return app
+
+
+def job_of(app: Json, report: Report) -> Json:
+    """Return the job for an app in normal form."""
+    container, unreachable = app.get("container", {}), app["unreachableStrategy"]
+    docker, volumes = container.get("docker", {}), container.get("volumes", [])
+    job = {
+        "name": app["id"].removeprefix("/"),
+        "type": "service",
+        "compat_env": "marathon",
+        "command": tasks.command("", app, report),
+        "instances": app["instances"],
+        **tasks.resources(app),
+        "role": None if app.get("role") == "*" else app.get("role"),
+        "user": app.get("user"),
+        **containers.container_fields(docker, "container.volumes", volumes, report),
+        "network": "bridge" if ports.is_bridged(app) else None,
+        "ports": ports.job_ports(app),
+        "uris": list(map(tasks.uri, app["fetch"])),
+        "labels": app["labels"],
+        **placement("constraints", app["constraints"], report),
+        "after": list(dict.fromkeys(each.removeprefix("/") for each in app["dependencies"])),
+        "kill_grace": tasks.duration(app.get("taskKillGracePeriodSeconds")),
+        "replace_after": "never",
+    }
+    if unreachable != "disabled":
+        job["replace_after"] = tasks.duration(unreachable["inactiveAfterSeconds"] or None)
+    tasks.add_variables(job, "env", app["env"], report)
+    for check in app["healthChecks"]:
+        job["health"] = health.job_health(check, job["ports"], report)
+    job["update"] = _update(app, job, report)
+    return compact(job)
+
+
+def _update(app: Json, job: Json, report: Report) -> Json:
+    count, strategy = app["instances"], app["upgradeStrategy"]
+    # Without rounding, 100 * 0.07 exceeds 7.
+    unavailable = count - math.ceil(round(count * strategy["minimumHealthCapacity"], 9))
+    surge = math.floor(round(count * strategy["maximumOverCapacity"], 9))
+    if not unavailable and (job["max_per"] or any("host" in port for port in job["ports"])):
+        warning = "stops no instance first, so with a fixed port or a limit per attribute"
+        report.warn("upgradeStrategy", f"{warning}, an update needs a spare agent")
+    update = {
+        "surge": surge if surge or unavailable else 1,
+        "unavailable": unavailable,
+        "stable_for": "0s" if job.get("health") else "2s",
+        "rollback": False,
+    }
+    for check in app["healthChecks"]:
+        # Marathon has no deadline, so a slow start that the check allows must not fail an update.
+        start_s = check["delaySeconds"] + check["gracePeriodSeconds"] + check["intervalSeconds"]
+        if start_s > _UPDATE_DEADLINE_S:
+            update["deadline"] = tasks.duration(start_s + _UPDATE_DEADLINE_S)
+    return update
+
+
+def check_job(document: Json, report: Report) -> None:
+    """Validate the job of an app, and refuse what is invalid under Marathon's field names."""
+    varying = {
+        "command": "args" if isinstance(document.get("command"), list) else "cmd",
+        "ports": "container.portMappings" if "network" in document else "portDefinitions",
+    }
+    validation.check(document, _SOURCES | varying, report)

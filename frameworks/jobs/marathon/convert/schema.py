@@ -1,0 +1,215 @@
+"""Build readers that check JSON against tables of fields and report every problem.
+
+A reader returns the value in its exact type, returns None to leave it out, or raises InvalidValue.
+"""
+
+from __future__ import annotations
+
+import copy
+import re
+from collections.abc import Callable, Collection, Mapping
+from difflib import get_close_matches
+from typing import Any, Final, TypeAlias
+
+from frameworks.common import fields
+from frameworks.jobs.marathon.convert.report import HIDDEN, Report
+from mesos_py.errors import InvalidValue, shortened
+
+Json: TypeAlias = dict[str, Any]
+Reader: TypeAlias = Callable[[str, Any, Report], Any]
+# A reader, or a reader and the field's default.
+Table: TypeAlias = Mapping[str, Reader | tuple[Reader, object]]
+
+MAX_INT: Final = 2**31 - 1
+MAX_ENTRIES: Final = 1000
+REQUIRED: Final = object()
+_MAX_HINTS: Final = 20
+_NUMBER: Final = re.compile(r"-?([0-9]{1,20}(\.[0-9]{0,20})?|\.[0-9]{1,20})([eE][-+]?[0-9]{1,3})?")
+
+
+def read(reader: Reader, where: str, value: object, report: Report) -> Any:
+    """Run a reader, and turn its error into a refusal and None."""
+    try:
+        return reader(where, value, report)
+    except InvalidValue as error:
+        report.refuse(error.field, error.value, error.reason)
+        return None
+
+
+def is_empty(value: object) -> bool:
+    """Return whether a value counts as absent."""
+    return value in (None, "", [], {})
+
+
+def compact(table: Json) -> Json:
+    """Return a table without its empty values."""
+    return {key: value for key, value in table.items() if not is_empty(value)}
+
+
+def path(where: str, key: str) -> str:
+    """Append a key to a field path, in a form that is safe to print."""
+    key = shortened(key if key.isprintable() else ascii(key), 100)
+    return f"{where}.{key}" if where else key
+
+
+def record(table: Table, then: Reader | None = None, *, keep: Collection[str] = ()) -> Reader:
+    """Read an object, fill in its defaults and pass it to `then`.
+
+    An empty list counts as absent, except under the keys in `keep`.
+    """
+    readers = {key: each[0] if isinstance(each, tuple) else each for key, each in table.items()}
+    defaults = {key: each[1] for key, each in table.items() if isinstance(each, tuple)}
+
+    def reader(where: str, value: object, report: Report) -> Any:
+        found = {}
+        for key, each in _object(where, value).items():
+            if is_empty(each) and not (each == [] and key in keep):
+                continue
+            if key in readers:
+                found[key] = read(readers[key], path(where, key), each, report)
+            else:
+                _refuse_unknown(where, key, each, readers, report)
+        for key, default in defaults.items():
+            if found.get(key) is not None:
+                continue
+            if default is not REQUIRED:
+                found[key] = copy.deepcopy(default)
+            elif None in found.values():
+                # The refusal of that field already explains why the object is incomplete.
+                return None
+            else:
+                raise InvalidValue(path(where, key), None, "is required")
+        found = {key: found[key] for key in table if found.get(key) is not None}
+        return then(where, found, report) if then else found
+
+    return reader
+
+
+def _refuse_unknown(
+    where: str, key: str, value: object, known: Collection[str], report: Report
+) -> None:
+    # Finding a hint is slow, and a request may hold thousands of keys.
+    close = len(report.refusals) < _MAX_HINTS and get_close_matches(key[:50], known, 1, 0.75)
+    hint = f"; did you mean {close[0]!r}?" if close else ""
+    report.refuse(path(where, key), _masked(value), f"is not a known field here{hint}")
+
+
+def _masked(value: object) -> object:
+    return value if isinstance(value, dict | list | bool | None) else HIDDEN
+
+
+def _object(where: str, value: object) -> Json:
+    if not isinstance(value, dict):
+        raise InvalidValue(where, _masked(value), "must be an object")
+    if len(value) > MAX_ENTRIES:
+        raise InvalidValue(where, f"{len(value)} keys", f"must have at most {MAX_ENTRIES}")
+    return value
+
+
+def list_of(item: Reader, limit: int = MAX_ENTRIES) -> Reader:
+    """Read a list, and leave out the entries that `item` refuses."""
+
+    def reader(where: str, value: object, report: Report) -> list[Any]:
+        if not isinstance(value, list):
+            raise InvalidValue(where, _masked(value), "must be a list")
+        if len(value) > limit:
+            raise InvalidValue(where, f"{len(value)} entries", f"must have at most {limit}")
+        found = (read(item, f"{where}[{i}]", each, report) for i, each in enumerate(value))
+        return [each for each in found if each is not None]
+
+    return reader
+
+
+def map_of(item: Reader) -> Reader:
+    """Read an object with free keys, in which an empty string is a value."""
+
+    def reader(where: str, value: object, report: Report) -> Json:
+        found = {}
+        for key, each in _object(where, value).items():
+            if not fields.is_name(key):
+                report.refuse(path(where, key), key, "is not a valid name")
+            elif each is not None:
+                found[key] = read(item, path(where, key), each, report)
+        return {key: each for key, each in found.items() if each is not None}
+
+    return reader
+
+
+def text(where: str, value: object, _: Report) -> str:
+    """Read a string. Only integers and booleans have one spelling, so only they may be unquoted."""
+    try:
+        return fields.text(where, str(value).lower() if isinstance(value, int) else value)
+    except InvalidValue as error:
+        raise InvalidValue(where, _masked(value), error.reason) from None
+
+
+def boolean(where: str, value: object, _: Report) -> bool:
+    """Read a boolean, which may be quoted."""
+    if isinstance(value, str):
+        value = {"true": True, "false": False}.get(value.lower(), value)
+    return fields.boolean(where, value)
+
+
+def _unquoted(value: object) -> Any:
+    return float(value) if isinstance(value, str) and _NUMBER.fullmatch(value.strip()) else value
+
+
+def number(high: int = MAX_INT) -> Reader:
+    """Read a number from 0, which may be quoted."""
+
+    def reader(where: str, value: object, _: Report) -> float:
+        amount = _unquoted(value)
+        if type(amount) not in (int, float) or not 0 <= amount <= high:
+            raise InvalidValue(where, value, f"must be a number from 0 to {high}")
+        return abs(float(amount))
+
+    return reader
+
+
+def integer(low: int = 0, high: int = MAX_INT) -> Reader:
+    """Read an integer, which may be quoted."""
+    return lambda where, value, _: fields.integer(where, _unquoted(value), low, high)
+
+
+def choice(*allowed: str, refused: Mapping[str, str] | None = None) -> Reader:
+    """Read one of several words in any case. `refused` maps other words to a reason."""
+    reasons = refused or {}
+    spellings = {word.lower(): word for word in (*allowed, *reasons)}
+
+    def reader(where: str, value: object, _: Report) -> str:
+        word = spellings.get(value.lower()) if isinstance(value, str) else None
+        if word and word in reasons:
+            raise InvalidValue(where, value, reasons[word])
+        return fields.choice(where, word or value, *allowed)
+
+    return reader
+
+
+def warned(inner: Reader, warning: str, *defaults: object) -> Reader:
+    """Read a field, and warn unless it has one of the source's defaults."""
+
+    def reader(where: str, value: object, report: Report) -> Any:
+        if (found := inner(where, value, report)) not in defaults:
+            report.warn(where, warning)
+        return found
+
+    return reader
+
+
+def refused(reason: str, *defaults: object) -> Reader:
+    """Refuse a field unless it has one of the source's defaults."""
+
+    def reader(where: str, value: object, _: Report) -> None:
+        if value not in defaults:
+            raise InvalidValue(where, _masked(value), reason)
+
+    return reader
+
+
+def read_only(_where: str, _value: object, _: Report) -> None:
+    """Ignore a field that describes the state of the source's cluster."""
+
+
+def unchanged(_where: str, value: object, _: Report) -> object:
+    """Pass on a value that is read later."""
+    return value
