@@ -113,6 +113,11 @@ class LeaderState:
                     await self._changed.wait()
         return self.require_streams()
 
+    async def wait_until_deposed(self, leader_http: Address) -> None:
+        """Wait until the other master with this HTTP address is no longer the detected leader."""
+        while self.other_leader_http() == leader_http:
+            await self._changed.wait()
+
     def _wake(self) -> None:
         self._changed.set()
         self._changed = asyncio.Event()

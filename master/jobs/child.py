@@ -87,6 +87,8 @@ class Child:
                     if len(records) > 1 or output.round != self._round:
                         raise Unavailable("it responded out of turn")
                     return output
+                # Reads do not block while the child keeps up, and would starve the event loop.
+                await asyncio.sleep(0)
         except ConnectionError:
             pass
         raise Unavailable("it exited")

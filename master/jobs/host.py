@@ -41,6 +41,13 @@ _EMPTY_LISTINGS: Final[tuple[tuple[Request, object], ...]] = (
     (make_request("GET", "/jobs"), {"jobs": [], "orphans": []}),
     (make_request("GET", "/endpoints", {"format": "prometheus"}), []),
 )
+# The same for the Marathon API, by path.
+_EMPTY_MARATHON_LISTINGS: Final[dict[str, object]] = {
+    "/v2/apps": {"apps": []},
+    "/v2/deployments": [],
+    "/v2/queue": {"queue": []},
+    "/v2/tasks": {"tasks": []},
+}
 
 
 def realm_for(guard: Guard, method: str) -> Realm:
@@ -124,6 +131,9 @@ class JobHost:
             for listing, content in _EMPTY_LISTINGS:
                 if request == listing:
                     return json_response(content)
+            is_json_read = request.method == "GET" and "text/plain" not in request.accept
+            if request.path in _EMPTY_MARATHON_LISTINGS and is_json_read:
+                return json_response(_EMPTY_MARATHON_LISTINGS[request.path])
             self._start()
         return await self._requests.submit(caller, request)
 

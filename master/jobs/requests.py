@@ -75,6 +75,9 @@ class Requests:
                 self._sent.add(number)
             if queue:
                 self._unsent[key] = queue
+            # Decoding several large replies at once would stall the event loop.
+            if message.requests and _may_have_large_reply(message.requests[-1].request):
+                break
         if self._unsent:
             self._wake()
 
@@ -89,6 +92,11 @@ class Requests:
         """Answer every open request with `error`."""
         self._unsent.clear()
         self.answer(Output.Reply(ids=list(self._replies), response=error_response(error)))
+
+
+def _may_have_large_reply(request: Request) -> bool:
+    path = request.path
+    return request.method == "GET" and path.startswith("/v2/") and path != "/v2/events"
 
 
 def _check_size(request: Request) -> None:

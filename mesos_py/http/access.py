@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
@@ -31,12 +32,14 @@ class Access:
         action: A permission to require. Handlers check those that depend on the request.
         target: The object of `action`.
         write_realm: The realm for methods other than GET and HEAD, if it differs.
+        identify: Replaces `Guard.caller` on routes that accept proxied requests.
     """
 
     realm: Realm | None
     action: Action | None = None
     target: str | None = None
     write_realm: Realm | None = None
+    identify: Callable[[web.Request, Realm | None], Caller] | None = None
 
 
 PUBLIC: Final = Access(None)
@@ -64,7 +67,10 @@ def admit(guard: Guard, request: web.Request, access: Access) -> Caller:
     header = request.headers.get("Authorization")
     certificate = peer_chain(request.transport) if guard.tls is not None else None
     try:
-        caller = guard.caller(access.realm, header, certificate, request.remote or "")
+        if access.identify is not None:
+            caller = access.identify(request, access.realm)
+        else:
+            caller = guard.caller(access.realm, header, certificate, request.remote or "")
     except Unauthenticated as error:
         realm = Realm.WRITE if access.realm in (None, Realm.OPERATOR) else access.realm
         assert realm is not None

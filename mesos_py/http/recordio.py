@@ -59,7 +59,8 @@ class Reader:
                 return None
         if len(self._buffer) < self._size:
             return None
-        record = bytes(self._buffer[: self._size])
+        with memoryview(self._buffer) as view:
+            record = bytes(view[: self._size])
         del self._buffer[: self._size]
         self._size = None
         return record

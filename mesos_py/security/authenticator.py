@@ -131,6 +131,9 @@ class Authenticator:
             name, value = _basic_parts(value)
         elif scheme.lower() == "bearer":
             value = value.strip()
+        elif scheme.lower().startswith("token=") and not value:
+            # The DC/OS form, which Marathon clients send.
+            value = scheme.partition("=")[2]
         else:
             raise Unauthenticated(_INVALID)
         digest = digest_of(value)

@@ -10,6 +10,7 @@ from aiohttp import web
 
 from master.api.http.jobs import JobsApi
 from master.api.http.leader import redirect
+from master.api.http.marathon.routes import MarathonApi
 from master.api.http.operator_routes import add_operator_routes
 from master.api.http.scheduler import SchedulerApi
 from master.api.server import LeaderState
@@ -35,7 +36,7 @@ class MasterHttpServer:
         *,
         heartbeat_after_event: bool = False,
     ) -> None:
-        """Register the scheduler, jobs, console, health, version and redirect routes."""
+        """Register the scheduler, jobs, Marathon, console, health, version and redirect routes."""
         self.routes = Routes("master")
         self.server = HttpServer(self.routes, limits, guard)
         self._leader_state = leader_state
@@ -46,6 +47,7 @@ class MasterHttpServer:
         )
         self.routes.add("/api/v1/scheduler", scheduler.answer, access=Access(Realm.HTTP_FRAMEWORKS))
         JobsApi(self.server, leader_state).add_to(self.routes)
+        MarathonApi(self.server, leader_state).add_to(self.routes)
         self.console = Console(leader_state, self.server.body, self.server.guard)
         self.console.add_to(self.routes)
         self.routes.add("/health", self._health, access=PUBLIC)

@@ -157,6 +157,10 @@ def routes(agent_id, framework_id):
         # It takes a ticket instead of a login, and has its own test.
         "/ui/download": [],
         "/jobs/v1": get(OPEN, "/jobs"),
+        "/v2": get(OPEN, "/apps"),
+        "/marathon/v2": get(OPEN, "/info"),
+        "/ping": get(PUBLIC),
+        "/marathon/ping": get(PUBLIC),
         "/health": get(PUBLIC),
         "/version": get(PUBLIC),
         "/redirect": get(PUBLIC),

@@ -92,6 +92,7 @@ async def http_master(log: OwnLog | None = None) -> AsyncIterator[HttpMaster]:
     """Serve a master for the duration of the block."""
     master = HttpMaster(log)
     await master.server.start("127.0.0.1", 0)
+    master.leading.own_http = Address("127.0.0.1", master.server.port)
     try:
         async with connected(master.server.port) as master.client:
             yield master

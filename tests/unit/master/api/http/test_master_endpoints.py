@@ -31,7 +31,7 @@ SCHEDULER = "/api/v1/scheduler"
 PAGES = (
     *("/flags", "/frameworks", "/health", "/maintenance/status", "/metrics", "/metrics/snapshot"),
     *("/roles", "/slaves", "/state", "/state-summary", "/system/stats.json", "/tasks", "/version"),
-    "/metrics/agents",
+    *("/metrics/agents", "/ping", "/marathon/ping", "/v2", "/marathon/v2", "/v2/info"),
 )
 FILES = ("/files/browse", "/files/debug", "/files/download", "/files/read")
 CPU = {"name": "cpus", "type": "SCALAR", "scalar": {"value": 1}}
@@ -169,6 +169,8 @@ def endpoints(master: HttpMaster, rng: random.Random) -> dict[str, Endpoint]:
         "/ui/download": Endpoint(),
         "/ui/api": Endpoint(("GET", "POST"), call),
         "/unreserve": about(RESERVED, "resources"),
+        "/v2/apps": Endpoint(("GET", "POST"), lambda _: b'{"id": "app", "cmd": "true"}'),
+        "/v2/apps/app": Endpoint(("GET", "PUT", "DELETE"), lambda _: b'{"instances": 2}'),
         "/weights": Endpoint(("GET", "PUT"), listed(WEIGHTS)),
     }
 
@@ -187,7 +189,7 @@ async def test_fuzzed_master_requests_cause_no_crash_and_rejected_ones_change_no
 ) -> None:
     rng = random.Random(seed)
     known = endpoints(master, rng)
-    routes = [path for path in known if not path.startswith("/jobs/v1/")]
+    routes = [path for path in known if not path.startswith(("/jobs/v1/", "/v2/"))]
     assert sorted([*routes, SCHEDULER]) == master.routes.paths()
     seen = set()
     async with Client(master.server.port) as client:

@@ -1,0 +1,63 @@
+"""Serve /v2/events as server-sent events, by long-polling the job scheduler."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+from typing import Final
+
+from aiohttp import web
+
+from master.api.http.marathon.replies import Budget, sending
+from master.jobs.host import JobHost
+from mesos_py.errors import MesosPyError
+from mesos_py.http.access import caller_of
+from mesos_py.http.error_responses import HttpRefusal
+from mesos_py.model.job_requests import AFTER
+from mesos_py.v1.jobs_pb2 import Request
+
+MAX_STREAMS: Final = 1000
+KEEP_ALIVE_S: Final = 10.0
+# An empty line is safer than a comment for clients that parse the stream themselves.
+_KEEP_ALIVE: Final = b"\r\n"
+
+
+class EventStreams:
+    """The open event streams. Each holds one batch, and the scheduler buffers the rest."""
+
+    def __init__(self, memory: Budget) -> None:
+        self._memory = memory
+        self._streams = Budget(MAX_STREAMS, "event streams")
+
+    async def serve(
+        self, jobs: JobHost, request: web.Request, poll: Request, headers: dict[str, str]
+    ) -> web.StreamResponse:
+        """Stream events until a poll fails, as it does when the leadership ends."""
+        frames = await _next_frames(jobs, request, poll)
+        response = web.StreamResponse(headers=headers)
+        response.content_type, response.charset = "text/event-stream", "utf-8"
+        async with sending(request, response) as write:
+            with self._streams.hold(request, 1), contextlib.suppress(MesosPyError):
+                while request.method == "GET":
+                    with self._memory.hold(request, len(frames)):
+                        await write(frames or _KEEP_ALIVE)
+                    del frames
+                    polling = asyncio.create_task(_next_frames(jobs, request, poll))
+                    try:
+                        while not (await asyncio.wait([polling], timeout=KEEP_ALIVE_S))[0]:
+                            await write(_KEEP_ALIVE)
+                        frames = polling.result()
+                    finally:
+                        polling.cancel()
+        return response
+
+
+async def _next_frames(jobs: JobHost, request: web.Request, poll: Request) -> bytes:
+    """Return the next batch of events, and advance `poll` past it. Raises MesosPyError."""
+    reply = await jobs.forward(caller_of(request), poll)
+    content = json.loads(reply.body)
+    if reply.status != 200:
+        raise HttpRefusal(reply.status, content["message"])
+    poll.query[AFTER] = content["revision"]
+    return str(content["frames"]).encode()
