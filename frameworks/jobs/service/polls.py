@@ -7,8 +7,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from mesos_py.base.clock import Clock
-from mesos_py.errors import MesosPyError
-from mesos_py.model.job_requests import AFTER, LONG_POLL_S, error_response, json_response
+from mesos_py.model.job_requests import AFTER, LONG_POLL_S, json_response
 from mesos_py.v1.jobs_pb2 import Input, Output, Response
 
 # A principal's polls are recomputed at most this often, for about _SLICE_S at a time.
@@ -114,8 +113,8 @@ class LongPolls:
 
 
 def response_for(result: object) -> Response:
-    """Encode a reply's content, or a MesosPyError."""
-    return error_response(result) if isinstance(result, MesosPyError) else json_response(result)
+    """Encode a reply's content, unless it is a Response already."""
+    return result if isinstance(result, Response) else json_response(result)
 
 
 def _key(forwarded: Input.Forwarded) -> bytes:

@@ -9,16 +9,17 @@ from collections.abc import Callable
 
 from frameworks.jobs.core import api
 from frameworks.jobs.core.scheduler import JobScheduler
+from frameworks.jobs.marathon.api import adapter, calls
 from frameworks.jobs.service.polls import LongPolls, response_for
 from mesos_py.base.clock import Clock
 from mesos_py.errors import InternalError, InvalidValue, MesosPyError, NotFound
-from mesos_py.model.job_requests import PREFIX
+from mesos_py.model.job_requests import PREFIX, error_response
 from mesos_py.security.authorization.acl_file import parse_acls
 from mesos_py.security.caller import UNRESTRICTED, Caller, Login, Policy
 from mesos_py.security.documents import parse_document
 from mesos_py.telemetry import logs
 from mesos_py.v1 import scheduler_pb2
-from mesos_py.v1.jobs_pb2 import Input, Output
+from mesos_py.v1.jobs_pb2 import Input, Output, Request
 
 log = logs.get("jobs")
 
@@ -40,7 +41,11 @@ class Shell:
         )
         self._core.on_error = _log_failure
         self._acl_changes = 0
-        self._polls = LongPolls(self._handle, lambda: self._core.changes + self._acl_changes, clock)
+        self._marathon = adapter.Adapter(self._core.state)
+        self._polls = LongPolls(self._handle, self._changes, clock)
+
+    def _changes(self) -> int:
+        return self._core.changes + self._marathon.changes + self._acl_changes
 
     def run_round(self, message: Input) -> Output:
         """Feed the core one batch of events and requests, and return its effects."""
@@ -70,6 +75,7 @@ class Shell:
 
     def _step(self, output: Output) -> None:
         effects = self._core.step()
+        self._marathon.publish()
         for changes in effects.writes:
             output.writes.add(
                 put={key: value for key, value in changes.items() if value is not None},
@@ -77,31 +83,40 @@ class Shell:
             )
         for stream, principal in effects.opens:
             output.opens.add(stream=stream, principal=principal)
-        for stream, calls in effects.calls:
-            output.calls.add(stream=stream, calls=calls.SerializeToString())
+        for stream, batch in effects.calls:
+            output.calls.add(stream=stream, calls=batch.SerializeToString())
         output.closes.extend(effects.closes)
 
     def _handle(self, forwarded: Input.Forwarded) -> object:
-        """Return the content of a request's reply, or the MesosPyError that refuses it."""
+        """Return a request's Response, or the content of a successful reply."""
         request = forwarded.request
-        if not request.path.startswith(f"{PREFIX}/"):
-            return NotFound("path", request.path)
-        principal = forwarded.principal if forwarded.HasField("principal") else None
-        caller = Caller(self._policy, Login(principal, forwarded.login_method), forwarded.peer)
+        is_marathon = f"{request.path}/".startswith(f"{adapter.PREFIX}/")
+        refuse = calls.error_response if is_marathon else error_response
         try:
-            return api.handle(
-                self._core,
-                UNRESTRICTED if forwarded.unrestricted else caller,
-                request.method,
-                request.path.removeprefix(PREFIX),
-                dict(request.query),
-                _decode(request.body),
-            )
+            return self._dispatch(self._caller(forwarded), request, is_marathon)
         except MesosPyError as error:
-            return error
+            return refuse(error)
         except Exception:
             log.exception("request failed", method=request.method, path=request.path)
-            return InternalError("internal error in the job scheduler; see the master's log")
+            return refuse(
+                InternalError("internal error in the job scheduler; see the master's log")
+            )
+
+    def _caller(self, forwarded: Input.Forwarded) -> Caller:
+        if forwarded.unrestricted:
+            return UNRESTRICTED
+        principal = forwarded.principal if forwarded.HasField("principal") else None
+        return Caller(self._policy, Login(principal, forwarded.login_method), forwarded.peer)
+
+    def _dispatch(self, caller: Caller, request: Request, is_marathon: bool) -> object:
+        method, path, query = request.method, request.path, dict(request.query)
+        body = _decode(request.body)
+        if is_marathon:
+            call = calls.Call(self._core, caller, method, path, query, body, request.accept)
+            return self._marathon.handle(call)
+        if not path.startswith(f"{PREFIX}/"):
+            raise NotFound("path", path)
+        return api.handle(self._core, caller, method, path.removeprefix(PREFIX), query, body)
 
 
 def _decode(body: bytes) -> object:

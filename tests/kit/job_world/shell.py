@@ -6,6 +6,7 @@ import random
 
 from frameworks.jobs.core import api
 from frameworks.jobs.core.scheduler import JobScheduler
+from frameworks.jobs.marathon.api.adapter import Adapter
 from master.core.state.registry import MAX_RECORD_BYTES, MAX_WRITE_BYTES
 from mesos_py.base.clock import Now
 from mesos_py.errors import Unavailable
@@ -69,7 +70,7 @@ class Shell:
     def __init__(self, master, policy, observer, seed=0, delay_s=0.001):
         self.master, self.policy, self.observer, self.delay_s = master, policy, observer, delay_s
         self.records = {}
-        self.core = None
+        self.core = self.marathon = None
         self.effects = self.rounds = 0
         self.crash_at = math.inf
         self._random = random.Random(seed)
@@ -94,6 +95,7 @@ class Shell:
             # Each leader has its own monotonic clock.
             self._boot_s = float(self._random.randrange(100_000))
             self.core = self.load()
+            self.marathon = Adapter(self.core.state)
             self.observer.on_start()
             self._wake(self.delay_s)
 
@@ -114,16 +116,23 @@ class Shell:
                 stream.closed("connection reset")
 
     def request(self, caller, method, path, query=None, body=None):
-        """Return the reply to a request. Raise Unavailable if the scheduler is down or crashes."""
+        """Return the reply to a request of the jobs API."""
+        reply = self.run(
+            method, lambda: api.handle(self.core, caller, method, path, query or {}, body)
+        )
+        return json.loads(json.dumps(reply, allow_nan=False))
+
+    def run(self, method, handle):
+        """Run a handler and a round. Raise Unavailable if the scheduler is down or crashes."""
         if self.core is None:
             raise Unavailable("the scheduler is down")
         try:
-            reply = api.handle(self.core, caller, method, path, query or {}, body)
+            reply = handle()
         finally:
             replied = self._run_round(replies=method != "GET")
         if not replied:
             raise Unavailable("the scheduler crashed")
-        return json.loads(json.dumps(reply, allow_nan=False))
+        return reply
 
     def peek(self, path, core=None, **query):
         """Read from the API without a round, which could hide a missed wake-up."""
@@ -151,6 +160,7 @@ class Shell:
     def _run_round(self, replies=False):
         """Run a step and its effects. Return whether it got as far as the replies."""
         effects, replied, before = self.core.step(), False, self.effects
+        self.marathon.publish()
         self.rounds += 1
         try:
             for write in effects.writes:

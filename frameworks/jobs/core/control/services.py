@@ -111,6 +111,7 @@ def on_end(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> None:
     if not is_fault(status) or is_maintenance(status):
         attempts.retry(s, job, attempt, attempt.failures)
         return
+    job.last_failure = job.ended[-1] | {"version_time": job.version_of(attempt).time_s}
     s.count(job, "failures")
     if not attempt.proven:
         job.suspects[attempt.agent_id] = s.now_s

@@ -194,8 +194,10 @@ class Update:
     is_rollback: bool = False
     failures: int = 0
     message: str = ""
-    # The ID that /v2 gave it, which the updates of one request share.
+    # The ID that /v2 gave it, which the updates of one request share, and the version before
+    # that request, or 0 if it created the job.
     deployment: str = ""
+    origin: int = 0
     # The most instances that have counted, and when that number last grew.
     best: int = field(default=-1, init=False)
     progress_s: float = field(default=math.inf, init=False)
@@ -262,6 +264,8 @@ class Job:
     requests: dict[str, list[Any]] = field(default_factory=dict)
     events: list[dict[str, Any]] = field(default_factory=list)
     ended: list[dict[str, Any]] = field(default_factory=list)
+    # The latest of a service's ended tasks that counted as a failure.
+    last_failure: dict[str, Any] | None = None
     # Versions and runs are in ascending order.
     versions: dict[int, Version] = field(default_factory=dict, init=False)
     runs: dict[int, Run] = field(default_factory=dict, init=False)

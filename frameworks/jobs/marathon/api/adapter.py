@@ -1,0 +1,128 @@
+"""Dispatch /v2 requests. Everything that the adapter holds can be rebuilt from the jobs."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable
+from typing import Final, TypeAlias
+
+from frameworks.jobs.core.state.records import Job
+from frameworks.jobs.core.state.state import State
+from frameworks.jobs.core.state.store import Part
+from frameworks.jobs.marathon.api import changes, deployments, kills, listings
+from frameworks.jobs.marathon.api.apps import Apps
+from frameworks.jobs.marathon.api.calls import Call, Json, Refusal, encode
+from frameworks.jobs.marathon.api.events import Events
+from mesos_py.errors import InvalidValue, shortened, shown
+from mesos_py.http.error_responses import not_allowed
+from mesos_py.model.job_requests import AFTER
+from mesos_py.v1.jobs_pb2 import Response
+
+PREFIX: Final = "/v2"
+_MAX_WARNING_CHARS: Final = 3000
+_APP: Final = "/apps/(.+)"
+_STATUS: Final = "status status[]"
+_KILL: Final = "force scale wipe"
+
+# The handler and the names of its parameters, by method.
+_Route: TypeAlias = dict[str, tuple[Callable[..., Response | Json], str]]
+
+
+class Adapter:
+    """The Marathon API of one scheduler."""
+
+    def __init__(self, s: State) -> None:
+        self._apps = Apps()
+        # Events cost nothing until the first stream attaches.
+        self._events: Events | None = None
+        s.on_change = self._on_change
+        self._routes: dict[str, _Route] = {
+            "/apps": {
+                "GET": (self._apps.listing, "embed id cmd label"),
+                "POST": (changes.create, "force"),
+                "PUT": (changes.update_all, "force partialUpdate"),
+                "PATCH": (changes.update_all, "force"),
+            },
+            f"{_APP}/restart": {"POST": (changes.restart, "force")},
+            f"{_APP}/versions": {"GET": (listings.list_versions, "")},
+            f"{_APP}/tasks": {
+                "GET": (listings.list_tasks, _STATUS),
+                "DELETE": (kills.kill_all, f"{_KILL} host"),
+            },
+            f"{_APP}/versions/([^/]+)": {"GET": (listings.show_version, "")},
+            f"{_APP}/tasks/([^/]+)": {
+                "GET": (listings.show_task, ""),
+                "DELETE": (kills.kill_one, _KILL),
+            },
+            _APP: {
+                "GET": (self._apps.show, "embed"),
+                "PUT": (changes.update, "force partialUpdate"),
+                "PATCH": (changes.update, "force"),
+                "DELETE": (changes.delete, "force"),
+            },
+            "/tasks": {"GET": (listings.list_tasks, _STATUS)},
+            "/tasks/delete": {"POST": (kills.kill_given, _KILL)},
+            "/deployments": {"GET": (deployments.listing, "")},
+            "/deployments/([^/]+)": {"DELETE": (changes.cancel, "force")},
+            "/queue": {"GET": (listings.list_queue, "embed")},
+            "/queue/(.+)/delay": {"DELETE": (changes.reset_delay, "")},
+            "/events": {"GET": (self._read_events, f"event_type plan-format {AFTER}")},
+        }
+
+    @property
+    def changes(self) -> int:
+        """A number that grows whenever a stream may have news."""
+        return self._events.log.count if self._events else 0
+
+    def handle(self, call: Call) -> Response | Json:
+        """Answer a request, or return the content of a poll for events. Raises MesosPyError.
+
+        The reply must not be sent until the writes of the next round are durable.
+        """
+        call.state.now = call.scheduler.clock.now()
+        route, arguments = self._resolve(call)
+        if call.method not in route:
+            raise not_allowed(call.method, *route)
+        handler, parameters = route[call.method]
+        for name in sorted(call.query.keys() - parameters.split()):
+            error = InvalidValue(name, call.query[name], "is not a parameter of this route")
+            if call.method != "GET":
+                raise error
+            call.warnings.append(error.message)
+        self.publish()
+        result = handler(call, *arguments)
+        self.publish(call)
+        if call.warnings and isinstance(result, Response):
+            text = "; ".join(dict.fromkeys(call.warnings)).encode("unicode_escape").decode()
+            result.headers["Warning"] = f"299 - {encode(shortened(text, _MAX_WARNING_CHARS))}"
+        return result
+
+    def publish(self, call: Call | None = None) -> None:
+        """Add the events of the changes so far. Call it after every round."""
+        if self._events is not None:
+            self._events.publish(call)
+
+    def _resolve(self, call: Call) -> tuple[_Route, tuple[str, ...]]:
+        path = call.path.removeprefix(PREFIX)
+        for pattern, route in self._routes.items():
+            found = re.fullmatch(pattern, path)
+            if found and (len(found.groups()) < 2 or not _names_app(call, *found.groups())):
+                return route, found.groups()
+        raise Refusal(501, f"{call.method} {shown(call.path)} is not implemented by mesos-py")
+
+    def _read_events(self, call: Call) -> Json:
+        events = self._events = self._events or Events(call.state)
+        after = call.query.get(AFTER)
+        return events.attach(call) if after is None else events.log.read(call, after)
+
+    def _on_change(self, job: Job, part: Part | None) -> None:
+        self._apps.invalidate(job)
+        if self._events is not None:
+            self._events.note(job, part)
+
+
+def _names_app(call: Call, parent: str, last: str) -> bool:
+    """Return whether `PARENT/tasks/LAST` or `PARENT/versions/LAST` is the ID of an app."""
+    if (job := call.get(parent)) is not None and last in job.attempts:
+        return False
+    return call.method == "PUT" or call.get(call.path.removeprefix(f"{PREFIX}/apps/")) is not None

@@ -1,0 +1,132 @@
+"""The routes that change apps and deployments."""
+
+from __future__ import annotations
+
+from frameworks.jobs.core.api import changes
+from frameworks.jobs.core.control import attempts, updates
+from frameworks.jobs.core.state.records import Job
+from frameworks.jobs.marathon.api import apps, definitions, deployments
+from frameworks.jobs.marathon.api.batch import Batch, name_of
+from frameworks.jobs.marathon.api.calls import Call, Json, Refusal, encode, unknown
+from mesos_py.errors import InvalidValue, shown
+from mesos_py.v1.jobs_pb2 import Response
+
+
+def create(call: Call) -> Response:
+    """Create an app, and reply with its definition."""
+    given, batch = _object(call.body), Batch(call)
+    if call.get(name := name_of(given.get("id"))):
+        raise Refusal(409, f"An app with id [/{name}] already exists.")
+    batch.put(name, given)
+    batch.require_unlocked()
+    response, (job,) = _created(batch.commit(), name), batch.jobs
+    app = definitions.describe(job, job.current) | apps.status(job) | {"tasks": []}
+    response.body = encode(app).encode()
+    return response
+
+
+def update(call: Call, name: str) -> Response:
+    """Change an app. PUT also creates one."""
+    given, name = _object(call.body), name_of(name)
+    if (app_id := given.get("id")) and str(app_id).strip("/") != name:
+        call.warnings.append(f"id: {shown(app_id)}: the path's '/{name}' is used instead")
+    existed = call.get(name) is not None
+    response = _update(call, [given | {"id": name}])
+    return response if existed else _created(response, name)
+
+
+def update_all(call: Call) -> Response:
+    """Change several apps in one deployment."""
+    if not isinstance(call.body, list) or not call.body:
+        raise InvalidValue("body", "...", "must be a JSON array of one or more apps")
+    return _update(call, list(map(_object, call.body)))
+
+
+def _update(call: Call, given: list[Json]) -> Response:
+    batch, partial = Batch(call), call.flag("partialUpdate", True)
+    for each in given:
+        name = name_of(each.get("id"))
+        if call.method == "PATCH":
+            call.find_to_change(name)
+        batch.put(name, each, partial=partial)
+    batch.require_unlocked()
+    return batch.commit()
+
+
+def _object(value: object) -> Json:
+    if not isinstance(value, dict):
+        raise InvalidValue("body", "...", "an app must be a JSON object")
+    return value
+
+
+def _created(response: Response, name: str) -> Response:
+    response.status, response.headers["Location"] = 201, f"/v2/apps/{name}"
+    return response
+
+
+def restart(call: Call, name: str) -> Response:
+    """Replace all tasks."""
+    job, deployment_id = call.find_to_change(name), deployments.new_id(call)
+    deployments.require_unlocked(call, [job])
+    before = job.current.number
+    outcome = changes.restart(call.state, call.caller, job, {})
+    deployments.join(call, job, deployment_id, before)
+    changes.finish(call.state, call.caller, job, "restart", outcome)
+    return deployments.result(call, deployment_id, [job])
+
+
+def delete(call: Call, name: str) -> Response:
+    """Delete an app. As in Marathon, `force` defaults to true."""
+    job = call.find_to_change(name)
+    deployments.require_unlocked(call, [job], force=True)
+    return _delete(call, job)
+
+
+def _delete(call: Call, job: Job) -> Response:
+    outcome = changes.delete(call.state, call.caller, job, {})
+    changes.finish(call.state, call.caller, job, "delete", outcome)
+    call.warnings += outcome.warnings
+    return deployments.result(call, deployments.latest(job).id, [job])
+
+
+def cancel(call: Call, deployment_id: str) -> Response:
+    """Undo a deployment. With `force`, only stop it."""
+    jobs = [job for job in call.apps(deleted=True) if deployments.latest(job).id == deployment_id]
+    if not deployments.references(jobs):
+        raise unknown("DeploymentPlan", deployment_id)
+    for job in jobs:
+        if job.deleting:
+            raise Refusal(409, f"the deletion of '/{job.name}' cannot be undone; create it again")
+        call.find_to_change(job.name)
+    if not call.flag("force"):
+        return _undo(call, jobs)
+    for job in jobs:
+        if deployments.latest(job).is_listed:
+            updates.enter(call.state, job, "cancelled", "")
+            changes.finish(call.state, call.caller, job, "cancel", changes.Outcome())
+    return Response(status=202)
+
+
+def _undo(call: Call, jobs: list[Job]) -> Response:
+    batch, created = Batch(call), []
+    for job in jobs:
+        assert job.update is not None
+        # An update from `job apply` has no recorded origin.
+        before = job.versions.get(job.update.origin) if job.update.deployment else job.stable
+        if job.update.deployment and not job.update.origin:
+            created.append(job)
+        elif before is None:
+            raise Refusal(409, f"'/{job.name}' has no version to return to; add ?force=true")
+        else:
+            batch.restore(before)
+    deletions = [_delete(call, job) for job in created]
+    return batch.commit() if batch.jobs else deletions[-1]
+
+
+def reset_delay(call: Call, name: str) -> Response:
+    """Start the instances that are in backoff."""
+    s, job = call.state, call.find_to_change(name)
+    attempts.drop_retries(s, job, list(job.retries.values()))
+    s.wake(job)
+    changes.finish(s, call.caller, job, "reset_backoff", changes.Outcome())
+    return Response(status=204)

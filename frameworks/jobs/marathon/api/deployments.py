@@ -1,0 +1,127 @@
+"""Show updates and deletions as deployments."""
+
+from __future__ import annotations
+
+import uuid
+from collections.abc import Iterable, Sequence
+from typing import Final, Literal, NamedTuple, TypeAlias
+
+from frameworks.jobs.core.control.compat_env import timestamp
+from frameworks.jobs.core.state.records import Job
+from frameworks.jobs.marathon.api.calls import Call, Json, Refusal
+from mesos_py.model.job_requests import json_response
+from mesos_py.v1.jobs_pb2 import Response
+
+ID_HEADER: Final = "Marathon-Deployment-Id"
+STOP: Final = "StopApplication"
+_START: Final = "StartApplication"
+_SCALE: Final = "ScaleApplication"
+
+Phase: TypeAlias = Literal["running", "failing", "succeeded", "abandoned"]
+_PHASES: Final[dict[str, Phase]] = {
+    "complete": "succeeded",
+    "failed": "failing",
+    "halted": "failing",
+    "rolling_back": "failing",
+    "rolled_back": "abandoned",
+    "cancelled": "abandoned",
+}
+
+
+class Deployment(NamedTuple):
+    """One app's part in a deployment."""
+
+    id: str
+    phase: Phase
+    action: str
+    app: str
+    time_s: float
+
+    @property
+    def is_listed(self) -> bool:
+        """Whether it is unfinished. Scripts take a deployment's disappearance for success."""
+        return self.phase in ("running", "failing")
+
+
+def latest(job: Job) -> Deployment:
+    """Return an app's latest deployment, which may have ended."""
+    update, version, app = job.update, job.current, f"/{job.name}"
+    assert update is not None
+    own_id = update.deployment or _uuid(job.id, update.first_version, update.start_s)
+    if job.deleting:
+        return Deployment(_uuid(own_id, job.id), "running", STOP, app, version.time_s)
+    phase = _PHASES.get(update.state, "running")
+    if job.stopped and phase != "succeeded":
+        phase = "abandoned"
+    before = job.versions.get(update.origin if update.deployment else update.first_version - 1)
+    if before is None:
+        action = _START
+    else:
+        action = _SCALE if before.revision == version.revision else "RestartApplication"
+    return Deployment(own_id, phase, action, app, version.time_s)
+
+
+def _uuid(*parts: object) -> str:
+    return str(uuid.uuid5(uuid.NAMESPACE_OID, repr(parts)))
+
+
+def new_id(call: Call) -> str:
+    """Return an unused ID."""
+    return _uuid(call.state.new_id(), call.state.now.wall_s)
+
+
+def join(call: Call, job: Job, deployment_id: str, origin: int) -> None:
+    """Make an app's latest update a part of a deployment that began at version `origin`."""
+    assert job.update is not None
+    job.update.deployment, job.update.origin = deployment_id, origin
+    call.state.save(job, job.update)
+
+
+def references(jobs: Iterable[Job]) -> list[Json]:
+    """Return the IDs of the apps' unfinished deployments."""
+    ids = {each.id for each in map(latest, jobs) if each.is_listed}
+    return [{"id": each} for each in sorted(ids)]
+
+
+def require_unlocked(call: Call, jobs: Iterable[Job], *, force: bool = False) -> None:
+    """Refuse to supersede a deployment. `force` is the default of that parameter."""
+    if not call.flag("force", force) and (locks := references(jobs)):
+        text = "App is locked by one or more deployments. Add ?force=true to supersede them."
+        raise Refusal(409, text, deployments=locks)
+
+
+def result(call: Call, deployment_id: str, jobs: Iterable[Job]) -> Response:
+    """Return the reply to a request that started a deployment."""
+    time_s = max((j.current.time_s for j in jobs if not j.deleting), default=call.state.now.wall_s)
+    response = json_response({"version": timestamp(time_s), "deploymentId": deployment_id})
+    response.headers[ID_HEADER] = deployment_id
+    return response
+
+
+def steps(parts: Sequence[Deployment]) -> list[Json]:
+    """Return the steps. Marathon starts a new app without tasks, and then scales it."""
+    first = [{"action": _START, "app": each.app} for each in parts if each.action == _START]
+    last = [{"action": _SCALE if e.action == _START else e.action, "app": e.app} for e in parts]
+    return [{"actions": actions} for actions in (first, last) if actions]
+
+
+def listing(call: Call) -> Response:
+    """List the unfinished deployments."""
+    groups: dict[str, list[Deployment]] = {}
+    for each in map(latest, call.apps(deleted=True)):
+        groups.setdefault(each.id, []).append(each)
+    return json_response([_describe(g) for g in groups.values() if any(e.is_listed for e in g)])
+
+
+def _describe(parts: list[Deployment]) -> Json:
+    planned, current = steps(parts), steps([each for each in parts if each.is_listed])[-1]
+    return {
+        "id": parts[0].id,
+        "version": timestamp(max(each.time_s for each in parts)),
+        "affectedApps": [each.app for each in parts],
+        "affectedPods": [],
+        "steps": planned,
+        "currentActions": [each | {"readinessCheckResults": []} for each in current["actions"]],
+        "currentStep": len(planned),
+        "totalSteps": len(planned),
+    }

@@ -1,0 +1,97 @@
+"""The routes that kill tasks. A task is withdrawn and drained first, as in an update."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from typing import Final, TypeAlias
+
+from frameworks.common import fields
+from frameworks.jobs.core.control import attempts
+from frameworks.jobs.core.state.records import Attempt, Job
+from frameworks.jobs.core.state.state import State
+from frameworks.jobs.marathon.api import tasks
+from frameworks.jobs.marathon.api.batch import Batch
+from frameworks.jobs.marathon.api.calls import Call, invalid, unknown
+from mesos_py.errors import InvalidValue, shown
+from mesos_py.model.job_requests import json_response
+from mesos_py.v1.jobs_pb2 import Response
+
+MAX_IDS: Final = 10_000
+_Victims: TypeAlias = dict[Job, list[Attempt]]
+
+
+def kill_all(call: Call, name: str) -> Response:
+    """Kill an app's tasks, or those on one host."""
+    job, host = call.find_to_change(name), call.query.get("host") or "*"
+    return _kill(call, {job: [each for each in job.attempts.values() if host in ("*", each.host)]})
+
+
+def kill_one(call: Call, name: str, task_id: str) -> Response:
+    """Kill one task."""
+    if task_id not in (job := call.find_to_change(name)).attempts:
+        raise unknown("Task", task_id)
+    return _kill(call, {job: [job.attempts[task_id]]}, single=True)
+
+
+def kill_given(call: Call) -> Response:
+    """Kill the tasks that the body names. Those that have ended are skipped."""
+    body = fields.table("body", call.body, ("ids",), prefix="")
+    ids = set(fields.items("ids", body.get("ids"), MAX_IDS, fields.text))
+    victims = {}
+    for job in call.apps():
+        if own := [each for each in job.attempts.values() if each.task_id in ids]:
+            victims[call.find_to_change(job.name)] = own
+            ids.difference_update(each.task_id for each in own)
+    if call.flag("scale") and not victims:
+        raise unknown("Task", min(ids, default=""))
+    call.warnings += [f"ids: {shown(each)}: no such task" for each in sorted(ids)]
+    return _kill(call, victims)
+
+
+def _kill(call: Call, victims: _Victims, *, single: bool = False) -> Response:
+    if call.flag("wipe") and any(job.spec.task.volume for job in victims):
+        raise InvalidValue("wipe", True, "volumes are not deleted through this API")
+    if call.flag("scale"):
+        return _kill_and_scale(call, victims)
+    _stop(call, victims)
+    killed = [task for job, own in victims.items() for task in tasks.describe(job, own)]
+    return json_response({"task": killed[0]} if single else {"tasks": killed})
+
+
+def _stop(call: Call, victims: _Victims) -> None:
+    for job, own in victims.items():
+        for attempt in own:
+            attempts.stop(call.state, job, attempt, "killed on request")
+        call.caller.record("job_kill", job=job.name, owner=job.current.owner, tasks=len(own))
+
+
+def _kill_and_scale(call: Call, victims: _Victims) -> Response:
+    batch, moves = Batch(call), {}
+    for job, own in victims.items():
+        # A repeated request must not lower the count again.
+        freed = {each.index for each in own if not each.stopping and each.index < job.instances}
+        count = 0 if job.stopped else job.instances - len(freed)
+        kept = (index for index in range(count, job.instances) if index not in freed)
+        moves[job] = dict(zip(kept, sorted(freed), strict=False))
+        if moves[job] and (job.spec.task.volume or job.spec.task.compat_env != "marathon"):
+            reason = "this service's indices are fixed, so only the highest can be scaled away"
+            raise invalid([InvalidValue("scale", True, reason)], f"/{job.name}")
+        batch.put(job.name, {"instances": count})
+    batch.require_unlocked()
+    for job, pairs in moves.items():
+        _swap_indices(call.state, job, pairs)
+    response = batch.commit()
+    _stop(call, victims)
+    return response
+
+
+def _swap_indices(s: State, job: Job, pairs: dict[int, int]) -> None:
+    """Give the victims the highest indices, which are the ones that scaling down removes."""
+    groups = defaultdict(list)
+    for attempt in job.attempts.values():
+        groups[attempt.index].append(attempt)
+    for high, low in pairs.items():
+        for attempt in groups[high] + groups[low]:
+            attempt.index = low if attempt.index == high else high
+            s.save(job, attempt)
+        s.journal.seal()

@@ -1,0 +1,163 @@
+"""Test deployments, tasks and the launch queue."""
+
+import pytest
+
+from tests.kit.job_world.marathon import CHECKED, Marathon, app
+from tests.kit.job_world.world import service
+
+CRASHING = {"cmd": "v2 run_s=0.1 code=1"}
+
+
+def states(world):
+    return [each["state"] for each in world.app()["tasks"]]
+
+
+def test_only_ready_tasks_are_running_during_an_update():
+    world = Marathon().create(app(**CHECKED))
+
+    world.put({"cmd": "v2 healthy_s=4"})
+    world.run_for(3)
+    assert states(world) == ["TASK_RUNNING", "TASK_STAGING"]
+    assert len(world.get("/tasks", status="staging")["tasks"]) == 1
+
+    world.run_for(3)
+    found = world.app(embed="app.taskStats")
+    assert states(world) == ["TASK_KILLING", "TASK_RUNNING"]
+    assert [each["healthCheckResults"][0]["alive"] for each in found["tasks"]] == [False, True]
+    assert (found["tasksRunning"], found["tasksHealthy"], found["tasksStaged"]) == (1, 1, 0)
+    assert found["taskStats"]["withLatestConfig"]["stats"]["counts"]["healthy"] == 1
+    (new,) = world.endpoints()
+    assert (
+        world.get("/tasks", accept="text/plain") == f"web\t10000\t{new['host']}:{new['port']}\t\n"
+    )
+
+
+def test_failed_deployment_stays_listed_and_locks_the_app_across_a_failover():
+    world = Marathon().create(app())
+    deployment = world.put(CRASHING)
+    world.run_for(20)
+
+    world.fail_over()
+
+    reply, found = world.send("PUT", "/apps/web", {"cmd": "v3"}), world.app()
+    assert (reply.status, reply.content["deployments"]) == (409, [{"id": deployment}])
+    assert found["lastTaskFailure"]["version"] == found["version"]
+    assert world.commands() == ["v1"]
+    assert [world.put({"cmd": "v3"}, force="True")] == world.deployments() != [deployment]
+
+
+def test_bulk_deployment_is_listed_until_its_last_app_is_ready():
+    world = Marathon()
+    reply = world.ok("PUT", "/apps", [app(cpus=8, dependencies=["/db"]), app("db")])
+    world.run_for(10)
+
+    (listed,) = world.get("/deployments")
+
+    assert (listed["id"], listed["affectedApps"]) == (reply["deploymentId"], ["/db", "/web"])
+    assert [each["app"] for each in listed["currentActions"]] == ["/web"]
+
+
+def test_deleting_a_deployment_restores_changed_apps_and_removes_created_ones():
+    world = Marathon().create(app(), app("same"))
+    before = world.alive()
+    reply = world.ok("PUT", "/apps", [app(instances=2, **CRASHING), app("new"), app("same")])
+    world.run_for(5)
+
+    world.ok("DELETE", f"/deployments/{reply['deploymentId']}")
+    world.finish()
+
+    assert (world.ids(), world.alive()) == (["/same", "/web"], before)
+
+
+def test_deleting_a_deployment_never_removes_a_job_from_a_file():
+    world = Marathon(0)
+    world.apply(service())
+
+    assert world.send("DELETE", f"/deployments/{world.deployments()[0]}").status == 409
+
+
+def test_forced_cancel_stops_replacing_tasks_until_the_next_put():
+    world = Marathon().create(app(instances=3, upgradeStrategy={"maximumOverCapacity": 0}))
+    deployment = world.put({"cmd": "v2"})
+    world.run_for(1)
+
+    assert world.send("DELETE", f"/deployments/{deployment}", force=True).status == 202
+    world.run_for(40)
+    assert (world.deployments(), world.commands()) == ([], ["v1", "v1", "v2"])
+
+    world.put({})
+    world.finish()
+    assert world.commands() == ["v2"] * 3
+
+
+def test_restart_replaces_every_task():
+    world = Marathon().create(app(instances=2))
+
+    reply = world.ok("POST", "/apps/web/restart")
+    assert world.get("/deployments")[0]["currentActions"][0]["action"] == "RestartApplication"
+    world.finish()
+
+    assert [each["version"] for each in world.app()["tasks"]] == [reply["version"]] * 2
+    assert len(world.launches()) == 4
+
+
+def test_deleted_app_disappears_and_can_be_created_while_its_tasks_drain():
+    world = Marathon().create(app())
+
+    reply = world.ok("DELETE", "/apps/web")
+    assert (world.ids(), world.deployments()) == ([], [reply["deploymentId"]])
+
+    world.create(app())
+    assert [each.alive for each in world.launches()] == [False, True]
+
+
+def test_killed_task_is_replaced_without_counting_as_a_failure():
+    world = Marathon().create(app(instances=2))
+    victim, other = world.alive()
+
+    (task,) = world.ok("DELETE", "/apps/web/tasks", host=victim.host.name)["tasks"]
+    world.run_for(10)
+
+    assert (task["id"], victim.alive, other.alive) == (victim.task_id, False, True)
+    assert states(world) == ["TASK_RUNNING"] * 2
+    assert "lastTaskFailure" not in world.app()
+
+
+@pytest.mark.parametrize("indices", [[0], [3], [0, 3], [1, 2], [0, 1, 2, 3]])
+def test_kill_with_scale_ends_exactly_the_named_tasks_even_if_repeated(indices):
+    world = Marathon().create(app(instances=4))
+    ids = [world.alive()[each].task_id for each in indices]
+
+    for _ in range(2):
+        world.ok("POST", "/tasks/delete", {"ids": ids}, scale=True, force=True)
+    world.fail_over()
+    world.finish()
+
+    assert {each.task_id for each in world.launches() if not each.alive} == set(ids)
+    assert len(world.launches()) == 4
+    assert world.app()["instances"] == 4 - len(ids)
+
+
+def test_kill_with_scale_keeps_the_indices_of_a_job_file():
+    world = Marathon()
+    world.deploy(service(instances=2))
+
+    replies = [
+        world.send("DELETE", f"/apps/web/tasks/{p.task_id}", scale=True) for p in world.alive()
+    ]
+
+    assert [each.status for each in replies] == [422, 200]
+
+
+def test_queue_shows_backoff_until_it_is_reset():
+    world = Marathon()
+    world.ok("PUT", "/apps", [app("big", cpus=9, instances=3), app(**CRASHING)])
+    world.run_for(20)
+    (big, web), launches = world.get("/queue")["queue"], len(world.launches())
+
+    assert world.send("DELETE", "/queue/web/delay").status == 204
+    world.run_for(0.5)
+
+    assert (big["count"], big["delay"]) == (3, {"timeLeftSeconds": 0, "overdue": True})
+    assert web["delay"]["timeLeftSeconds"] > 5
+    assert len(world.launches()) == launches + 1
