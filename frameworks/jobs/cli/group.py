@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+import time
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
@@ -16,7 +17,7 @@ from mesos_py.cli.env_option import HELP as VARIABLES_HELP
 from mesos_py.cli.env_option import variables_of
 from mesos_py.cli.options import DURATION, master_option, open_master, timeout_option
 from mesos_py.cli.summaries import SUMMARIES
-from mesos_py.errors import InvalidValue, NotFound
+from mesos_py.errors import InvalidValue, MesosPyError, NotFound
 
 if TYPE_CHECKING:
     from frameworks.jobs.client import JobClient
@@ -68,6 +69,22 @@ class _Session:
             display.show_json(change)
         return code
 
+    def finish_all(self, changes: list[Json]) -> int:
+        """Wait for changes in order if requested, and return the exit code of the first failure."""
+        code, start_s = Exit.OK, time.monotonic()
+        for change in changes if self.wait else ():
+            limit_s = self.wait_timeout_s
+            if limit_s is not None:
+                limit_s = max(0.0, round(limit_s - (time.monotonic() - start_s), 1))
+            goal = waiting.goal_of(change)
+            code, change["status"] = waiting.wait(self.poller, change["name"], goal, limit_s)
+            # A job that depends on the failed one would wait forever.
+            if code != Exit.OK:
+                break
+        if self.as_json:
+            display.show_json({"jobs": changes})
+        return code
+
 
 def with_session(function: _Command) -> _Command:
     """Decorate a command to add --json, --master and --timeout and pass it a session."""
@@ -117,10 +134,11 @@ def command() -> None:
 @if_version_option
 @with_session
 def apply(session: _Session, file: str, dry_run: bool) -> int:
-    """Create or update a job from a TOML file.
+    """Create or update jobs from TOML.
 
-    FILE may be - for stdin. Secrets are read from the local environment and files. One that is
-    missing here keeps its stored value, with a warning.
+    FILE holds one job or a [[job]] list. It may also be a directory of .toml files, or - for stdin.
+    Secrets are read from the local environment and files. One that is missing here keeps its stored
+    value, with a warning.
 
     \b
     name = "web"
@@ -131,13 +149,74 @@ def apply(session: _Session, file: str, dry_run: bool) -> int:
     """
     if dry_run and session.wait:
         raise InvalidValue("--dry-run", True, "cannot be used with --wait")
-    request, missing = job_file.read_request(file)
+    requests = job_file.read_requests(file)
+    if len(requests) == 1:
+        return session.finish(_apply(session, *requests[0], dry_run))
+    if session.if_version:
+        raise InvalidValue("--if-version", session.if_version, "must be 0 with several jobs")
+    changes: list[Json] = []
+    for request, missing in requests:
+        name = request["job"]["name"]
+        try:
+            changes.append(_apply(session, request, missing, dry_run))
+        except MesosPyError:
+            display.say(f"stopped at job {name}, after {len(changes)} of {len(requests)} jobs")
+            raise
+        for text in changes[-1]["warnings"]:
+            display.say(f"warning: {name}: {text}")
+    return session.finish_all(changes)
+
+
+def _apply(session: _Session, request: Json, missing: list[str], dry_run: bool) -> Json:
     for text in missing:
         display.say(f"warning: {text}; using the job's stored value, if it has one")
     change = session.post("/jobs", **request, dry_run=dry_run)
     if not session.as_json:
         display.show_applied(change, dry_run=dry_run)
-    return session.finish(change)
+    return change
+
+
+@command.command("import")
+@click.argument("file", type=click.Path(readable=False, allow_dash=True))
+@click.option(
+    "--format",
+    "source",
+    type=click.Choice(["marathon", "chronos", "metronome"]),
+    help="Format of the input.  [default: detected]",
+)
+@click.option(
+    "--drop", multiple=True, metavar="FIELD", help="Leave out a refused field. Repeatable."
+)
+@click.option(
+    "-o",
+    "--output-dir",
+    "output",
+    type=click.Path(file_okay=False),
+    metavar="DIR",
+    help="Write one file per job here instead of printing.",
+)
+@click.option("--force", is_flag=True, help="Overwrite files in --output-dir.")
+def import_(
+    file: str, source: str | None, drop: tuple[str, ...], output: str | None, force: bool
+) -> int:
+    """Convert Marathon, Chronos or Metronome JSON to TOML.
+
+    FILE is an app, a group, a job, a list of them or a saved API reply, or - for stdin. No cluster
+    is needed. If any field is refused, nothing is converted and the exit code is 2.
+
+    \b
+    mesos-py job import app.json > app.toml
+    mesos-py job import apps.json -o jobs && mesos-py job apply jobs
+
+    See docs/reference/job-import.md for how each field is converted.
+    """
+    from frameworks.jobs.cli import importing
+
+    if output == "":
+        raise InvalidValue("--output-dir", output, "must not be empty")
+    if force and output is None:
+        raise click.UsageError("--force requires --output-dir")
+    return importing.run(file, source, drop, output, force)
 
 
 @command.command()

@@ -8,6 +8,7 @@ import json
 import os
 import re
 import sys
+from graphlib import CycleError, TopologicalSorter
 from pathlib import Path
 from typing import Any, Final
 
@@ -16,20 +17,65 @@ from mesos_py.config import textfiles
 from mesos_py.errors import InvalidValue
 from mesos_py.security.defaults import Defaults, default_role
 
-MAX_FILE_BYTES: Final = 1 << 20
+MAX_FILE_BYTES: Final = 32 << 20
 MAX_SECRET_BYTES: Final = 64 << 10
 _BARE_KEY: Final = re.compile(r"[A-Za-z0-9_-]+")
 _LINE_WIDTH: Final = 100
 
 
-def read_request(file: str) -> tuple[Json, list[str]]:
-    """Build the apply request for a file, or stdin for "-". Raises InvalidValue.
+def read_requests(file: str) -> list[tuple[Json, list[str]]]:
+    """Build the apply requests for a file, a directory, or stdin for "-". Raises InvalidValue.
 
-    Also returns a description of each secret that is not available locally.
+    A job follows those that it depends on. Each request comes with a description of the secrets
+    that are not available locally.
     """
+    files = [file]
+    if file != "-" and os.path.isdir(file):  # noqa: PTH112
+        files = sorted(map(str, Path(file).glob("[!.]*.toml")))
+    requests = {}
+    for each in files:
+        for prefix, job in _read_jobs(each):
+            where = prefix if each == file else f"{each}: {prefix}"
+            try:
+                request = _request(job, each)
+            except InvalidValue as error:
+                raise InvalidValue(where + error.field, error.value, error.reason) from None
+            if job["name"] in requests:
+                raise InvalidValue(f"{where}name", job["name"], "is used twice")
+            requests[job["name"]] = request
+    if not requests:
+        raise InvalidValue("FILE", file, "has no jobs")
+    order = _parents_first([request["job"] for request, _ in requests.values()])
+    return [requests[name] for name in order if name in requests]
+
+
+def _read_jobs(file: str) -> list[tuple[str, Json]]:
+    """Return each job of a file, and the prefix of its fields in errors."""
+    text = read_text(file, MAX_FILE_BYTES)
+    if re.match(r"\s*(\[\s*)?\{", text):
+        raise InvalidValue(
+            "FILE", file, "is not valid TOML; convert JSON with `mesos-py job import`"
+        )
+    content = _with_text_dates(textfiles.parse_toml("FILE", text, source=file))
+    if content.keys() == {"job"} and isinstance(content["job"], list):
+        return [(f"job[{position}].", job) for position, job in enumerate(content["job"])]
+    return [("", content)]
+
+
+def _parents_first(jobs: list[Json]) -> list[str]:
+    sorter: TopologicalSorter[str] = TopologicalSorter()
+    for job in jobs:
+        after = job.get("after", [])
+        sorter.add(job["name"], *([after] if isinstance(after, str) else after))
+    try:
+        return list(sorter.static_order())
+    except CycleError as error:
+        raise InvalidValue("after", " -> ".join(error.args[1][::-1]), "forms a cycle") from None
+
+
+def _request(job: Json, file: str) -> tuple[Json, list[str]]:
     from frameworks.jobs.core.spec import parse_job
 
-    job = _with_text_dates(textfiles.parse_toml("FILE", _read(file), source=file))
     task = parse_job(job).task
     env, files, missing = {}, {}, []
     for name in task.secret_env:
@@ -57,12 +103,13 @@ def defaults() -> Json:
     return {"role": default_role(), "user": Defaults.from_environment().user or default_user()}
 
 
-def _read(file: str) -> str:
+def read_text(file: str, max_bytes: int) -> str:
+    """Read a file, or stdin for "-". Raises InvalidValue."""
     if file != "-":
-        return textfiles.read_text("FILE", file, max_bytes=MAX_FILE_BYTES)
-    data = sys.stdin.buffer.read(MAX_FILE_BYTES + 1)
-    if len(data) > MAX_FILE_BYTES:
-        raise InvalidValue("FILE", file, f"is larger than {MAX_FILE_BYTES} bytes")
+        return textfiles.read_text("FILE", file, max_bytes=max_bytes)
+    data = sys.stdin.buffer.read(max_bytes + 1)
+    if len(data) > max_bytes:
+        raise InvalidValue("FILE", file, f"is larger than {max_bytes} bytes")
     return textfiles.decode_text("FILE", data, source=file)
 
 
@@ -88,13 +135,13 @@ def _read_secret(field: str, path: Path) -> bytes | None:
     return content
 
 
-def as_toml(job: Json) -> str:
-    """Format a definition as a job file, in which long tables become sections."""
-    lines, sections = [], []
+def as_toml(job: Json, *, listed: bool = False) -> str:
+    """Format a definition as a job file, or as one of several. Long tables become sections."""
+    lines, sections = ["[[job]]"] if listed else [], []
     for key, value in ({"name": job["name"], "type": job["type"]} | job).items():
         for line in _pairs({key: value}):
             if isinstance(value, dict) and len(line) > _LINE_WIDTH:
-                sections += ["", f"[{key}]", *_pairs(value)]
+                sections += ["", f"[job.{key}]" if listed else f"[{key}]", *_pairs(value)]
             else:
                 lines.append(line)
     return "\n".join([*lines, *sections, ""])

@@ -20,8 +20,8 @@ from frameworks.jobs.marathon.convert.schema import (
     list_of,
     map_of,
     number,
-    read,
     read_only,
+    read_or_defaults,
     record,
     refused,
     text,
@@ -38,6 +38,8 @@ READ_ONLY: Final = frozenset(
 NO_PODS: Final = "pods are not supported; write one app for each container"
 # Marathon extracts an entry of `uris` only if it has one of these suffixes.
 _ARCHIVES: Final = (".tgz", ".tar.gz", ".tbz2", ".tar.bz2", ".txz", ".tar.xz", ".zip")
+# The defaults of Marathon 1.4.
+_OLD_EXPUNGE_S: Final = (600, 604_800)
 _UPDATE_DEADLINE_S: Final = 600
 
 
@@ -50,14 +52,8 @@ def _container(where: str, given: Json, report: Report) -> Json:
     return given | {"type": kind}
 
 
-def _artifact(where: str, given: Json, report: Report) -> Json:
-    if (old := given.pop("outputFile", None)) and given.setdefault("destPath", old) != old:
-        report.refuse(f"{where}.outputFile", old, "contradicts destPath")
-    return given
-
-
 def _uri(where: str, value: object, report: Report) -> Json | None:
-    uri = text(where, value, report)
+    uri = tasks.location(where, value, report)
     flags = {"extract": uri.endswith(_ARCHIVES), "executable": False, "cache": False}
     return {"uri": uri, **flags} if uri else None
 
@@ -77,7 +73,7 @@ def _unreachable(where: str, value: object, report: Report) -> Any:
         return choice("disabled")(where, value, report)
     given = record(_UNREACHABLE)(where, value, report)
     inactive_s = given["inactiveAfterSeconds"]
-    if given.setdefault("expungeAfterSeconds", inactive_s) not in (inactive_s, 600):
+    if given.setdefault("expungeAfterSeconds", inactive_s) not in (inactive_s, *_OLD_EXPUNGE_S):
         report.warn(f"{where}.expungeAfterSeconds", "ignored; a replaced task is killed on return")
     return given
 
@@ -94,6 +90,7 @@ _CONTAINER: Final[Table] = {
     "docker": record(_DOCKER, keep=["portMappings"]),
     "volumes": (containers.VOLUMES, []),
     "portMappings": ports.MAPPINGS,
+    "image": refused("belongs in container.docker.image"),
     "appc": refused("is not supported; use a Docker image"),
     "linuxInfo": refused("is not supported; use the parameters security-opt, ipc and shm-size"),
 }
@@ -117,19 +114,12 @@ _KILL_SELECTION: Final = warned(
 )
 _APP: Final[Table] = {
     "id": (text, "/"),
-    "cmd": tasks.setting,
-    "args": list_of(tasks.setting),
+    **tasks.PROCESS,
     "instances": (integer(0, MAX_SERVICE_INSTANCES), 1),
-    "cpus": (tasks.amount, 1.0),
-    "mem": (tasks.amount, 128.0),
-    "disk": (number(), 0.0),
-    "gpus": (integer(), 0),
-    "user": text,
     "role": text,
-    "env": (tasks.ENV, {}),
     "labels": (map_of(text), {}),
     "uris": list_of(_uri),
-    "fetch": (list_of(record({**tasks.ARTIFACT, "outputFile": text}, _artifact)), []),
+    "fetch": (tasks.artifacts("outputFile"), []),
     "container": record(_CONTAINER, _container, keep=["portMappings"]),
     "networks": containers.NETWORKS,
     "ports": ports.NUMBERS,
@@ -140,7 +130,6 @@ _APP: Final[Table] = {
     "dependencies": (list_of(text), []),
     "upgradeStrategy": (record(_UPGRADE), dict.fromkeys(_UPGRADE, 1.0)),
     "unreachableStrategy": (_unreachable, dict.fromkeys(_UNREACHABLE, 0)),
-    "taskKillGracePeriodSeconds": tasks.SECONDS,
     "acceptedResourceRoles": _roles,
     "backoffSeconds": (warned(integer(), tasks.FIXED_BACKOFF, 1), 1),
     "backoffFactor": (warned(number(), tasks.FIXED_BACKOFF, 1.15), 1.15),
@@ -150,7 +139,6 @@ _APP: Final[Table] = {
     "residency": warned(record(_RESIDENCY), "ignored; only a job's volume pins it to an agent"),
     "executor": (refused(tasks.NO_EXECUTORS, "//cmd"), ""),
     "executorResources": refused(tasks.NO_EXECUTORS),
-    "secrets": refused(containers.NO_SECRETS),
     "readinessChecks": refused("are not supported; the health check decides readiness"),
     "check": refused("is not supported; use healthChecks"),
     "ipAddress": refused(containers.NO_NETWORKS),
@@ -186,7 +174,7 @@ def dependency(app_id: str, path: str) -> str:
 
 def read_app(raw: object, report: Report) -> Json:
     """Return an app as Marathon 1.11 would reply with it, without read-only and refused fields."""
-    app: Json = read(_READ_APP, "", raw, report) or _READ_APP("", {}, report)
+    app = read_or_defaults(_READ_APP, raw, report)
     app["id"] = absolute("/", app["id"])
     app["dependencies"] = [dependency(app["id"], each) for each in app["dependencies"] if each]
     app.pop("taskRateLimit", None)
@@ -209,7 +197,7 @@ def job_of(app: Json, report: Report) -> Json:
         "instances": app["instances"],
         **tasks.resources(app),
         "role": None if app.get("role") == "*" else app.get("role"),
-        "user": app.get("user"),
+        "user": tasks.user("user", app.get("user"), docker, report),
         **containers.container_fields(docker, "container.volumes", volumes, report),
         "network": "bridge" if ports.is_bridged(app) else None,
         "ports": ports.job_ports(app),

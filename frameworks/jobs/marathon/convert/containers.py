@@ -63,6 +63,13 @@ def _parameter(where: str, given: Json, report: Report) -> Json:
     return given
 
 
+def image(where: str, value: object, report: Report) -> str:
+    """Read the name of an image."""
+    if re.search(r"[^\w./:@\[\]-]", name := text(where, value, report)):
+        report.warn(where, "cannot be pulled under this name; fill in any placeholders")
+    return name
+
+
 def _mount_path(where: str, value: object, report: Report) -> str:
     if ":" in (path := text(where, value, report)):
         raise InvalidValue(where, path, "must not contain ':'")
@@ -71,7 +78,7 @@ def _mount_path(where: str, value: object, report: Report) -> str:
 
 _PARAMETER: Final[Table] = {"key": (text, REQUIRED), "value": (text, "")}
 DOCKER: Final[Table] = {
-    "image": (text, REQUIRED),
+    "image": (image, REQUIRED),
     "forcePullImage": (boolean, False),
     "privileged": (warned(boolean, "needs agents with --docker-privileged", False), False),
     "parameters": (list_of(record(_PARAMETER, _parameter)), []),

@@ -21,6 +21,8 @@ from frameworks.jobs.marathon.convert.schema import (
 )
 
 _BRIDGE: Final = "container/bridge"
+# The number, protocol, name and labels of a port that the user did not define.
+_DEFAULTS: Final[tuple[object, ...]] = (0, "tcp", "default", {})
 PORT: Final = integer(0, 65535)
 
 
@@ -69,7 +71,7 @@ def normalize(app: Json, report: Report) -> None:
     # Before 1.5, replies repeat the service ports as definitions.
     echoed = [_as_mapping(each) for each in definitions or ()]
     pairs = zip(echoed, mappings, strict=False)
-    if any(v not in (0, "tcp", {}, used.get(k)) for echo, used in pairs for k, v in echo.items()):
+    if any(v not in (*_DEFAULTS, used.get(k)) for echo, used in pairs for k, v in echo.items()):
         report.warn(defined_at, f"ignored where {mapped_at} has a port at the same position")
     if app["requirePorts"]:
         report.warn("requirePorts", "ignored with a bridge network, where hostPort fixes a port")

@@ -36,6 +36,15 @@ def read(reader: Reader, where: str, value: object, report: Report) -> Any:
         return None
 
 
+def read_or_defaults(reader: Reader, value: object, report: Report) -> Json:
+    """Read a whole definition. If it is no object, refuse it and return the defaults."""
+    try:
+        return dict(reader("", value, report))
+    except InvalidValue as error:
+        report.fail("definition", error.value, error.reason)
+        return dict(reader("", {}, report))
+
+
 def is_empty(value: object) -> bool:
     """Return whether a value counts as absent."""
     return value in (None, "", [], {})
@@ -62,7 +71,7 @@ def record(table: Table, then: Reader | None = None, *, keep: Collection[str] = 
 
     def reader(where: str, value: object, report: Report) -> Any:
         found = {}
-        for key, each in _object(where, value).items():
+        for key, each in object_(where, value, report).items():
             if is_empty(each) and not (each == [] and key in keep):
                 continue
             if key in readers:
@@ -98,7 +107,8 @@ def _masked(value: object) -> object:
     return value if isinstance(value, dict | list | bool | None) else HIDDEN
 
 
-def _object(where: str, value: object) -> Json:
+def object_(where: str, value: object, _: Report) -> Json:
+    """Read an object without its fields."""
     if not isinstance(value, dict):
         raise InvalidValue(where, _masked(value), "must be an object")
     if len(value) > MAX_ENTRIES:
@@ -125,7 +135,7 @@ def map_of(item: Reader) -> Reader:
 
     def reader(where: str, value: object, report: Report) -> Json:
         found = {}
-        for key, each in _object(where, value).items():
+        for key, each in object_(where, value, report).items():
             if not fields.is_name(key):
                 report.refuse(path(where, key), key, "is not a valid name")
             elif each is not None:

@@ -11,12 +11,16 @@ from frameworks.jobs.marathon.convert.report import HIDDEN, Report
 from frameworks.jobs.marathon.convert.schema import (
     REQUIRED,
     Json,
+    Reader,
     Table,
     boolean,
     integer,
+    list_of,
     map_of,
     number,
     path,
+    record,
+    refused,
     text,
 )
 from mesos_py.errors import InvalidValue
@@ -24,18 +28,17 @@ from mesos_py.errors import InvalidValue
 NO_EXECUTORS: Final = "jobs cannot use custom executors"
 FIXED_BACKOFF: Final = "ignored; the delay after a failure doubles from 1 s to 5 min"
 SECONDS: Final = integer(0, 3650 * 86400)
-ARTIFACT: Final[Table] = {
-    "uri": (text, REQUIRED),
+_ARTIFACT: Final[Table] = {
     "extract": (boolean, True),
     "executable": (boolean, False),
     "cache": (boolean, False),
     "destPath": text,
 }
 _URI_DEFAULTS: Final = {"extract": True, "executable": False, "cache": False}
-_DCOS_NAME: Final = re.compile(r"\.thisdcos\.directory\b|\b(marathon|leader|master)\.mesos\b")
+_DCOS_NAME: Final = re.compile(r"\w\.(thisdcos\.directory|mesos)(?![\w-]|\.\w)")
 
 
-def amount(where: str, value: object, report: Report) -> float:
+def _amount(where: str, value: object, report: Report) -> float:
     """Read `cpus` or `mem`."""
     if not (found := number()(where, value, report)):
         report.warn(where, "0 reserves nothing, so the task may be starved or killed")
@@ -51,7 +54,44 @@ def setting(where: str, value: object, report: Report) -> str:
     return found
 
 
-ENV: Final = map_of(setting)
+# The fields of both a Marathon app and a Metronome run.
+PROCESS: Final[Table] = {
+    "cmd": setting,
+    "args": list_of(setting),
+    "cpus": (_amount, 1.0),
+    "mem": (_amount, 128.0),
+    "disk": (number(), 0.0),
+    "gpus": (integer(), 0),
+    "user": text,
+    "env": (map_of(setting), {}),
+    "taskKillGracePeriodSeconds": SECONDS,
+    "secrets": refused(NO_SECRETS),
+}
+
+
+def location(where: str, value: object, report: Report) -> str:
+    """Read a URI to fetch."""
+    if (found := setting(where, value, report)).endswith((".dockercfg", "docker.tar.gz")):
+        report.warn(where, "is not used as a registry login; give the agents --docker-config")
+    return found
+
+
+def artifacts(alias: str) -> Reader:
+    """Read a list of files to fetch, in which `alias` is another name for `destPath`."""
+
+    def rename(where: str, given: Json, report: Report) -> Json:
+        if (name := given.pop(alias, None)) and given.setdefault("destPath", name) != name:
+            report.refuse(f"{where}.{alias}", name, "contradicts destPath")
+        return given
+
+    return list_of(record({"uri": (location, REQUIRED), **_ARTIFACT, alias: text}, rename))
+
+
+def user(where: str, name: str | None, docker: Json, report: Report) -> str | None:
+    """Return the job's `user`."""
+    if name and docker:
+        report.warn(where, "replaces the image's user, and must exist on the agents")
+    return name
 
 
 def command(where: str, given: Json, report: Report) -> object:
