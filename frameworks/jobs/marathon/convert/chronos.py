@@ -54,7 +54,7 @@ _JOB: Final[Table] = {
     "arguments": (list_of(tasks.setting), []),
     "shell": (boolean, True),
     **dict.fromkeys(_RESOURCES, number()),
-    "gpus": integer(),
+    "gpus": tasks.GPUS,
     "runAsUser": text,
     "environmentVariables": (list_of(record(_VARIABLE)), []),
     "uris": (list_of(tasks.location), []),
@@ -95,7 +95,7 @@ _SOURCES: Final = {
 def convert(raw: Json, now_s: float, report: Report) -> Json:
     """Return the checked job. `now_s` tells which times of its schedule have passed."""
     given = read_or_defaults(_READ_JOB, raw, report)
-    if history := [key for key in _HISTORY if given.get(key)]:
+    if history := [key for key in _HISTORY if given.get(key, 0) not in (0, "0")]:
         report.warn(", ".join(history), "ignored; the job starts with an empty history")
     box = given["container"]
     job = {
