@@ -40,6 +40,7 @@ BENCHES: Final = {
     "revocation": "bench.revocation",
     "sharing": "bench.sharing",
     "jobs": "bench.jobs",
+    "marathon": "bench.jobs.marathon",
     "mapreduce": "bench.mapreduce",
     "torque": "bench.torque",
     "webfarm": "bench.webfarm",

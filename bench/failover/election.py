@@ -48,6 +48,11 @@ class ZooKeeperMasters(Servers):
         self._running.kill(killed)
         return killed_s
 
+    def http_urls(self) -> list[str]:
+        """Return the HTTP addresses of all masters that were started."""
+        files = self._running.directory.glob("master-*.http")
+        return [f"http://{LOOPBACK}:{each.read_text().strip()}" for each in files]
+
     def pid_of(self, address: str) -> int:
         return self._masters[parse_address(address, "master").port].pid
 
@@ -63,6 +68,7 @@ class ZooKeeperMasters(Servers):
         name = f"master-{next(self._numbers)}"
         flags = ("--zk", self._zookeeper.url("/mesos"))
         session = ("--zk-session-timeout", f"{self._session_s:g}s")
-        process, address = self._running.daemon(name, *flags, *session)
+        http = ("--http-port-file", str(self._running.directory / f"{name}.http"))
+        process, address = self._running.daemon(name, *flags, *session, *http)
         assert address.startswith(LOOPBACK)
         self._masters[parse_address(address, "master").port] = process

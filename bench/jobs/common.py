@@ -10,6 +10,7 @@ from bench.processes import LOOPBACK, BenchFailed
 from frameworks.jobs.client import JobClient
 from mesos_py.operator import OperatorClient
 from mesos_py.v1.operator_pb2 import Call
+from mesos_py.v1.types_pb2 import MasterInfo
 
 TIMEOUT_S: Final = 600.0
 # The default of --zk-session-timeout.
@@ -33,8 +34,12 @@ def status(client: JobClient, name: str) -> Any:
     return client.request("GET", f"/jobs/{name}", {"limit": "0"})
 
 
+def master_info(url: str) -> MasterInfo:
+    """Describe the leading master."""
+    with OperatorClient(url) as operator:
+        return operator.execute(Call(type=Call.GET_MASTER)).get_master.master_info
+
+
 def leader_of(url: str) -> str:
     """Return the address of the leading master."""
-    with OperatorClient(url) as operator:
-        info = operator.execute(Call(type=Call.GET_MASTER)).get_master.master_info
-    return f"{LOOPBACK}:{info.grpc_port}"
+    return f"{LOOPBACK}:{master_info(url).grpc_port}"

@@ -7,8 +7,9 @@ import re
 import subprocess
 import sys
 import time
+from collections.abc import Callable
 from pathlib import Path
-from typing import Final
+from typing import Final, TypeVar
 
 import psutil
 
@@ -25,6 +26,7 @@ from mesos_py.v1 import types_pb2 as pb
 
 INSTANCES_PER_JOB: Final = 10
 _SLOTS: Final = 12
+T = TypeVar("T")
 
 
 class ServiceAgent(FailoverAgent):
@@ -44,20 +46,24 @@ class ServiceAgent(FailoverAgent):
 
 def measure(running: Processes, jobs: int, watch_s: float) -> dict[str, list[float]]:
     """Run one agent per job, and watch the cluster for `watch_s` after the failover."""
-    allow_connections(jobs)
     masters = ZooKeeperMasters(SESSION_S)
-    return asyncio.run(_with_agents(masters, masters.start(running), jobs, watch_s))
+    url = masters.start(running)
+    return with_agents(url, jobs, _SLOTS, lambda world: _drive(masters, url, world, jobs, watch_s))
 
 
-async def _with_agents(
-    masters: ZooKeeperMasters, url: str, jobs: int, watch_s: float
-) -> dict[str, list[float]]:
-    world = FailoverWorld(parse_master(url), PeerGroup(jobs), PeerGroup(0))
-    links = [ServiceAgent(world, number, _SLOTS).link for number in range(jobs)]
+def with_agents(url: str, count: int, slots: int, drive: Callable[[FailoverWorld], T]) -> T:
+    """Emulate agents while `drive` runs in a thread, and return its result."""
+    allow_connections(count)
+    return asyncio.run(_with_agents(url, count, slots, drive))
+
+
+async def _with_agents(url: str, count: int, slots: int, drive: Callable[[FailoverWorld], T]) -> T:
+    world = FailoverWorld(parse_master(url), PeerGroup(count), PeerGroup(0))
+    links = [ServiceAgent(world, number, slots).link for number in range(count)]
     tasks = [asyncio.create_task(link.run()) for link in links]
     tasks.append(asyncio.create_task(follow_leader(world.detector, links, lambda: None)))
     try:
-        return await asyncio.to_thread(_drive, masters, url, world, jobs, watch_s)
+        return await asyncio.to_thread(drive, world)
     finally:
         for task in tasks:
             task.cancel()

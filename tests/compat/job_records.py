@@ -7,12 +7,13 @@ import json
 import sys
 
 from tests.kit.job_world.definitions import FULL_JOBS, FULL_SERVICE, SECRETS
-from tests.kit.job_world.world import World, batch, service
+from tests.kit.job_world.marathon import FULL_APP, Marathon
+from tests.kit.job_world.world import batch, service
 
 
 def _busy_world():
     """Return a world that has stored every kind of record."""
-    world = World(0)
+    world = Marathon(0)
     world.principal = "ann"
     for _ in range(2):
         world.add_host(16, "licenses:4", rack="a")
@@ -24,6 +25,8 @@ def _busy_world():
     world.apply(batch("child", "run_s=1 code=1", after=["array"]))
     world.apply(batch("slow", "run_s=100", instances=3, parallel=1, timeout="1h", paused=True))
     world.post("slow", "start", env={"DAY": "monday"})
+    world.put(FULL_APP, "shop/api")
+    world.put({"cpus": 99}, "shop/api", force=True)
     world.run_for(110)
     world.apply(FULL_SERVICE | {"image": "shop:13"})
     world.hosts["h1"].partition()
@@ -42,6 +45,7 @@ def main():
         reply.pop("waits", None)
     records = {key: value.decode() for key, value in sorted(shell.records.items())}
     fixture = {"time": world.now().wall_s, "records": records, "replies": replies}
+    fixture["marathon"] = {path: world.get(path) for path in ("/apps/*", "/deployments")}
     sys.stdout.write(json.dumps(fixture, indent=1) + "\n")
 
 

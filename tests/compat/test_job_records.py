@@ -5,12 +5,15 @@ from pathlib import Path
 
 import pytest
 
+from frameworks.jobs.marathon.api.adapter import Adapter
+from frameworks.jobs.marathon.api.calls import Call
+from mesos_py.security.caller import UNRESTRICTED
 from tests.compat.test_stored_formats import assert_retains
 from tests.kit.job_world.invariants import SECRET
-from tests.kit.job_world.world import World
+from tests.kit.job_world.marathon import Marathon
 
 
-@pytest.fixture(params=[1])
+@pytest.fixture(params=[1, 2])
 def stored(request):
     path = Path(__file__).parents[1] / "fixtures" / f"job-records-format-{request.param}.json"
     return json.loads(path.read_text())
@@ -18,7 +21,7 @@ def stored(request):
 
 @pytest.fixture
 def world(stored):
-    world = World(0, checked=False, start_wall_s=stored["time"])
+    world = Marathon(0, start_wall_s=stored["time"])
     world.shell.stop()
     world.shell.records = {key: value.encode() for key, value in stored["records"].items()}
     world.shell.start()
@@ -28,6 +31,17 @@ def world(stored):
 def test_stored_jobs_are_reported_as_when_they_were_written(world, stored):
     for path, reply in stored["replies"].items():
         assert_retains(world.shell.peek(path), reply)
+    for path, reply in stored.get("marathon", {}).items():
+        core = world.shell.load()
+        found = Adapter(core.state).handle(Call(core, UNRESTRICTED, "GET", f"/v2{path}", {}))
+        assert_retains(json.loads(found.body), reply)
+
+
+def test_stored_services_get_service_ports_and_the_current_format(world):
+    world.run_for(1)
+
+    assert world.app("shop/web")["container"]["portMappings"][0]["servicePort"] == 80
+    assert world.shell.records["jobs/format"] == b"2"
 
 
 def test_stored_jobs_resume_with_their_secrets_and_progress(world):

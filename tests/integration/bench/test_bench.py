@@ -24,6 +24,7 @@ APART = (
     "isolation",
     "jobs",
     "mapreduce",
+    "marathon",
     "mpi",
     "rdd",
     "sharing",
@@ -96,6 +97,13 @@ def test_jobs_benchmark_loses_no_request_and_restarts_no_instance(tmp_path):
     run_and_check(tmp_path, ["jobs"])
     details = json.loads((tmp_path / "jobs.json").read_text())["details"]
     assert details == {"failed_requests": 0, "restarted": 0}
+
+
+@pytest.mark.needs(*zookeeper.NEEDS)
+@pytest.mark.extended
+def test_marathon_benchmark_lists_every_task(tmp_path):
+    run_and_check(tmp_path, ["marathon"])
+    assert json.loads((tmp_path / "marathon.json").read_text())["parameters"]["tasks"] == 50
 
 
 @pytest.mark.needs("chromium")
