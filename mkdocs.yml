@@ -67,6 +67,7 @@ nav:
       - operations/networks.md
       - operations/docker.md
       - operations/migrating-from-mesos.md
+      - operations/marathon-clients.md
   - Tasks:
       - tasks/sandboxes.md
       - tasks/fetcher.md
@@ -101,6 +102,8 @@ nav:
       - reference/configuration.md
       - reference/job-file.md
       - reference/jobs-api.md
+      - reference/job-import.md
+      - reference/marathon-api.md
       - reference/plan-file.md
       - reference/http-api.md
       - reference/v0-protocol.md

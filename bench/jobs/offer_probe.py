@@ -27,10 +27,11 @@ async def _measure(master: str, samples: int) -> list[float]:
                 delays.append(1000 * (time.perf_counter() - revived_s))
             if len(delays) == samples:
                 break
+            client.set_needs_offers(False)
             client.decline_offers(event.offers.offers, Filters(refuse_seconds=3600))
             await asyncio.sleep(_PAUSE_S)
             revived_s = time.perf_counter()
-            client.revive()
+            client.set_needs_offers(True)
     return delays
 
 

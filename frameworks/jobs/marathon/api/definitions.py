@@ -15,6 +15,7 @@ from frameworks.jobs.core.spec.task import TaskSpec
 from frameworks.jobs.core.state.records import Job, Version
 from frameworks.jobs.marathon.api.calls import Call, Json, Refusal
 from frameworks.jobs.marathon.convert.apps import read_app
+from frameworks.jobs.marathon.convert.health import NEVER_KILL
 from frameworks.jobs.marathon.convert.report import Report
 from mesos_py.errors import shown
 from mesos_py.v1.types_pb2 import Volume
@@ -139,7 +140,7 @@ def _constraints(document: Json, spec: JobSpec) -> list[list[str]]:
 
 
 def _health(health: Health) -> Json:
-    check = health.check
+    check, failures = health.check, health.check.consecutive_failures
     probe: Json = {"protocol": "MESOS_TCP", "portIndex": health.port}
     if check.HasField("http"):
         scheme = check.http.scheme.upper() or "HTTP"
@@ -152,7 +153,7 @@ def _health(health: Health) -> Json:
         "intervalSeconds": _whole(check.interval_seconds),
         "timeoutSeconds": _whole(check.timeout_seconds),
         "gracePeriodSeconds": _whole(check.grace_period_seconds),
-        "maxConsecutiveFailures": check.consecutive_failures,
+        "maxConsecutiveFailures": 0 if failures == NEVER_KILL else failures,
     }
 
 
