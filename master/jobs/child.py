@@ -82,13 +82,14 @@ class Child:
         try:
             await loop.sock_sendall(self._socket, recordio.framed(message.SerializeToString()))
             while data := await loop.sock_recv(self._socket, _READ_BYTES):
-                if records := self._reader.feed(data):
+                records = self._reader.feed(data)
+                # Reading and decoding a large reply in one step would stall the event loop.
+                await asyncio.sleep(0)
+                if records:
                     output = Output.FromString(records[0])
                     if len(records) > 1 or output.round != self._round:
                         raise Unavailable("it responded out of turn")
                     return output
-                # Reads do not block while the child keeps up, and would starve the event loop.
-                await asyncio.sleep(0)
         except ConnectionError:
             pass
         raise Unavailable("it exited")

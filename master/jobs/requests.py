@@ -19,6 +19,7 @@ MAX_POLLS: Final = 1024
 # The method, path and query.
 MAX_HEAD_BYTES: Final = 4096
 _CALLERS_PER_ROUND: Final = 16
+_EVENTS: Final = "/v2/events"
 
 
 class Requests:
@@ -37,7 +38,8 @@ class Requests:
     async def submit(self, caller: Caller, request: Request) -> Response:
         """Queue a request and wait for its response. Raises TooLarge or Unavailable."""
         _check_size(request)
-        is_poll = AFTER in request.query and not request.body
+        # After a failover, all event streams send their first request at once.
+        is_poll = (AFTER in request.query or request.path == _EVENTS) and not request.body
         key = (caller is UNRESTRICTED, caller.principal, is_poll)
         limit, what = (MAX_POLLS, "long polls") if is_poll else (MAX_REQUESTS, "requests")
         if self._open[key] >= limit:
@@ -96,7 +98,7 @@ class Requests:
 
 def _may_have_large_reply(request: Request) -> bool:
     path = request.path
-    return request.method == "GET" and path.startswith("/v2/") and path != "/v2/events"
+    return request.method == "GET" and path.startswith("/v2/") and path != _EVENTS
 
 
 def _check_size(request: Request) -> None:

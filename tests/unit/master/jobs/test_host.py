@@ -18,7 +18,7 @@ from mesos_py.security.authorization.acl_file import parse_acls
 from mesos_py.security.authorization.authorizer import Authorizer
 from mesos_py.security.caller import Caller, Login
 from mesos_py.security.guard import Guard, Realm
-from mesos_py.v1.jobs_pb2 import Input, Output
+from mesos_py.v1.jobs_pb2 import Input, Output, Request
 from mesos_py.v1.scheduler_pb2 import Call, Calls, Events
 from tests.kit.waiting import gone
 
@@ -214,3 +214,12 @@ async def test_hung_child_times_out_and_is_killed(monkeypatch):
     finally:
         process.close()
     assert gone(process.pid)
+
+
+async def test_round_has_at_most_one_marathon_listing():
+    async with Scene() as scene:
+        for name in ("ann", "bob"):
+            caller = Caller(scene.guard.policy, Login(name, "token"))
+            listing = scene.jobs.forward(caller, Request(method="GET", path="/v2/apps/shop/*"))
+            scene.tasks.append(asyncio.create_task(listing))
+        assert [len((await scene.round()).requests) for _ in range(2)] == [1, 1]

@@ -9,6 +9,7 @@ import pytest
 from master.api.http.marathon import events, replies, routes
 from master.api.http.server import MasterHttpServer
 from master.api.server import LeaderState
+from master.jobs import requests
 from master.security import MasterSecurityFlags, make_guard
 from mesos_py.base.address import Address, MasterAddress
 from mesos_py.http.server import Limits
@@ -18,7 +19,7 @@ from mesos_py.security.authority import Authority
 from mesos_py.security.authorization import grants
 from mesos_py.security.identity import Identity
 from mesos_py.v1.jobs_pb2 import Response
-from tests.kit.http.raw_http import Connection, request
+from tests.kit.http.raw_http import Connection, connected, request
 from tests.kit.master.http_app import http_master
 
 HOST = "127.0.0.1"
@@ -155,6 +156,18 @@ async def test_stream_sends_events_and_keep_alives_until_a_poll_fails(pair, targ
     pair.jobs.polls.put_nowait(json_response({"message": "too slow"}, 410))
     assert (await client.body(head)).strip() == b"data: second"
     assert pair.jobs.request.query == {"event_type": "a,b", "after": "2"}
+
+
+async def test_burst_of_streams_is_served_until_the_leadership_ends(monkeypatch):
+    monkeypatch.setattr(requests, "MAX_REQUESTS", 1)
+    async with http_master() as master, connected(master.server.port) as other:
+        clients = (master.client, other)
+        for client in clients:
+            await client.send(request("GET", "/v2/events"))
+        heads = [await client.head() for client in clients]
+        master.jobs.end()
+        for head, client in zip(heads, clients, strict=True):
+            assert b"event_stream_attached" in await client.body(head)
 
 
 async def test_proxied_stream_ends_when_the_leader_is_deposed(pair):
