@@ -4,7 +4,7 @@
 #
 #   tools/setup.sh                        what `make setup` runs
 #   tools/setup.sh --for-demo             only what `make demo` runs, without the development tools
-#   tools/setup.sh --with-test-packages   also the Debian packages that the tests use
+#   tools/setup.sh --with-test-packages   also the Debian packages and clients that the tests use
 #   tools/setup.sh --with-vm-packages     also those that build and run the Debian 13 image
 #
 # PYTHON=/path/to/python chooses the interpreter.
@@ -19,7 +19,7 @@ UNCOMPRESSED_PYSPARK=pyspark:--build-option=--compression=stored
 TEST_PACKAGES=(
     apache2-bin busybox-static chromium default-jre-headless docker-compose docker.io e2fsprogs haproxy
     hpcc httperf iproute2 libmpich-dev libopenmpi-dev mpich munge nftables openmpi-bin
-    prometheus python3-http-parser runc slurm-wlm slurm-wlm-torque systemd wrk zookeeper
+    prometheus python3-http-parser python3-marathon runc slurm-wlm slurm-wlm-torque systemd wrk zookeeper
 )
 # What `make test-current` and `make test-vm` need to build and run their image.
 VM_PACKAGES=(debian-archive-keyring debootstrap e2fsprogs git iproute2 qemu-system-x86)
@@ -29,6 +29,8 @@ readonly VENV=.venv STAMP=.venv/.setup-stamp DEMO_STAMP=.venv/.demo-stamp
 # The tests run unmodified Apache Mesos clients such as pymesos against the HTTP API. They use Debian's
 # Python, because pymesos needs http-parser, whose PyPI release does not build on current Python.
 readonly DEBIAN_PYTHON=/usr/bin/python3 PYMESOS=.cache/pymesos PYMESOS_PINS=tests/kit/pymesos/requirements.txt
+# Debian lacks Traefik, and version 3 has no Marathon provider.
+readonly TRAEFIK=.cache/traefik TRAEFIK_SPEC=traefik=2.11
 
 say() { printf 'setup: %s\n' "$*" >&2; }
 die() { say "$@"; exit 1; }
@@ -103,6 +105,17 @@ install_pymesos() {
         rm -rf "$PYMESOS"
         [ "${CI:-}" != true ] || die "pymesos, which tests need, cannot be installed"
     fi
+}
+
+install_traefik() {
+    [ ! -x "$TRAEFIK/bin/traefik" ] || return 0
+    command -v micromamba >/dev/null || { say "no micromamba here; the Traefik tests will skip"; return 0; }
+    say "installing Traefik into $TRAEFIK"
+    micromamba create --quiet --yes --prefix "$PWD/$TRAEFIK" --override-channels --channel conda-forge \
+        "$TRAEFIK_SPEC" </dev/null >/dev/null && return 0
+    rm -rf "$TRAEFIK"
+    [ "${CI:-}" != true ] || die "Traefik, which tests need, cannot be installed"
+    say "Traefik cannot be installed; its tests will skip"
 }
 
 # --- Python ------------------------------------------------------------------------------------
@@ -222,6 +235,7 @@ main() {
         install_test_packages "${packages[@]}"
         install_pymesos
     fi
+    [ "${1:-}" != --with-test-packages ] || install_traefik
     wait
 }
 

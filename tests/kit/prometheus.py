@@ -78,6 +78,13 @@ def prometheus(directory: Path, identity: Path, ports: list[int]) -> Iterator[Pr
     (directory / "prometheus.yml").write_text(config)
     rules = (SHIPPED / "alerts.yml").read_text()
     (directory / "alerts.yml").write_text(re.sub(r"(\d+)m\b", lambda m: f"{2 * int(m[1])}s", rules))
+    with running_prometheus(directory) as server:
+        yield server
+
+
+@contextmanager
+def running_prometheus(directory: Path) -> Iterator[Prometheus]:
+    """Run a server with the prometheus.yml in `directory`."""
     argv = ["prometheus", "--config.file=prometheus.yml", "--storage.tsdb.path=data"]
     argv.append(f"--web.listen-address={LOOPBACK}:0")
     log = directory / "prometheus.log"
