@@ -26,6 +26,7 @@ CORES = (
     "frameworks/common/",
     "frameworks/flow/core/",
     "frameworks/jobs/core/",
+    "frameworks/jobs/marathon/",
     "frameworks/mapreduce/core/",
     "frameworks/mpi/core/",
     "frameworks/rdd/core/",

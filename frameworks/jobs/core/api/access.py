@@ -95,26 +95,30 @@ def _only_scales_down(old: Version, new: Version) -> bool:
     return before == after and new.spec.instances < old.spec.instances
 
 
-def _growth(s: State, job: Job, version: Version) -> int:
+def growth(s: State, job: Job, version: Version) -> int:
+    """Return the most bytes that installing a version adds to the job's charge."""
     before = _charged_bytes(s, job, job.current) if job.versions else 0
     return max(0, _charged_bytes(s, job, version) - before) + len(store.encode(version))
 
 
 def require_space(
-    s: State, job: Job, version: Version, pending: Mapping[Job, Version] | None = None
+    s: State, job: Job, version: Version, pending: Mapping[Version, int] | None = None
 ) -> None:
-    """Require room for another version, its instances and its framework, beside `pending` ones."""
+    """Require room for another version, its instances and its framework.
+
+    `pending` holds the growth of versions that will be installed with it.
+    """
     pending = pending or {}
     if job.versions and _only_scales_down(job.current, version):
         return
     if (stable := job.stable) is not None:
         # It fills new indices until the update is promoted.
         check_label_size(stable.spec, version.spec.instances, f"version {stable.number}'s")
-    promised = sum(_growth(s, *each) for each in pending.items())
+    promised = sum(pending.values())
     require_bytes(s, job, version, promised + len(store.encode(version)))
     if s.find_framework(version) is None:
         accounts = {each.account for each in s.frameworks.values()}
-        accounts.update(each.account for each in pending.values())
+        accounts.update(each.account for each in pending)
         accounts.update(job.current.account for job in s.jobs.values())
         count = sum(each.owner == version.owner for each in accounts | {version.account})
         if count > (limit := MAX_FRAMEWORKS_PER_OWNER):

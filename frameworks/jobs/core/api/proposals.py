@@ -24,6 +24,7 @@ class Proposal(NamedTuple):
     job: Job
     version: Version
     warnings: list[str]
+    growth: int
 
 
 def job_for(s: State, caller: Caller, spec: JobSpec) -> Job:
@@ -56,21 +57,22 @@ def check(
 ) -> Proposal:
     """Check the body of an apply, as if `earlier` had been installed. Raises MesosPyError."""
     s, existing = scheduler.state, job if job.versions else None
-    pending = {each.job: each.version for each in earlier}
+    pending = {each.version: each.growth for each in earlier}
     version = definitions.version_from(
         body, spec, existing, caller.principal, scheduler.default_user
     )
     access.require_launch(s, caller, version)
-    warnings = definitions.check_after(s, version, pending.values())
+    warnings = definitions.check_after(s, version, pending)
     warnings += service_ports.collisions(s, job, version) + [NOT_DURABLE] * (not scheduler.durable)
-    if not changes.is_current(job, version):
-        access.require_space(s, job, version, pending)
-    return Proposal(job, version, warnings)
+    if changes.is_current(job, version):
+        return Proposal(job, version, warnings, 0)
+    access.require_space(s, job, version, pending)
+    return Proposal(job, version, warnings, access.growth(s, job, version))
 
 
 def install(s: State, caller: Caller, proposal: Proposal) -> changes.Outcome:
     """Make a checked version the current one."""
-    job, version, warnings = proposal
+    job, version, warnings, _ = proposal
     s.jobs[job.name] = job
     outcome = changes.install(s, caller, job, version, "apply")
     outcome.warnings += warnings

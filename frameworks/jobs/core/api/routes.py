@@ -144,7 +144,8 @@ def _apply(scheduler: JobScheduler, caller: Caller, body: Json) -> Json:
     if not is_dry and (repeated := _repeated(job, body)):
         return repeated | {"created": repeated["version"] == 1, "diff": [], "restarts": 0}
     _check_state(job, body)
-    _, version, warnings = proposal = proposals.check(scheduler, caller, job, spec, body)
+    proposal = proposals.check(scheduler, caller, job, spec, body)
+    version, warnings = proposal.version, proposal.warnings
     is_new = not changes.is_current(job, version)
     details = {
         "created": existing is None,

@@ -40,9 +40,9 @@ class Events:
         """Return the first frames of a stream, and the revision from which it continues."""
         first = {"event_stream_attached": {"remoteAddress": call.caller.peer}}
         # Traefik reloads only on events, so it would keep the routes from before a reconnection.
-        ready = ((job, a) for job in call.apps() for a in job.attempts.values() if a.ready)
-        if found := next(ready, None):
-            first["status_update_event"] = _status(*found, tasks.RUNNING)
+        live = ((job, a) for job in call.apps(deleted=True) for a in job.attempts.values())
+        if found := next(live, None):
+            first["status_update_event"] = _status(*found, tasks.state_of(found[1]))
         wanted, now_s = call.values("event_type") or first, self._s.now.wall_s
         frames = (frame(kind, now_s, content) for kind, content in first.items() if kind in wanted)
         return {"revision": self.log.revision, "frames": "".join(frames)}

@@ -91,3 +91,10 @@ def test_stream_that_missed_events_is_ended(monkeypatch):
 
     world.fail_over()
     assert world.send("GET", "/events", after=revision).status == 410
+
+
+def test_new_stream_gets_a_status_update_even_if_no_task_is_ready():
+    world = Marathon().create(app())
+    world.ok("DELETE", "/apps/web")
+
+    assert kinds(world.stream()()) == ["event_stream_attached", "TASK_KILLING"]
