@@ -585,6 +585,10 @@ class OperatorClient:
                 if not (self._electing and retry.pause()):
                     raise
 
+    def _may_be_replaced(self, error: Exception) -> bool:
+        """Return whether ZooKeeper's leader may be dead. One that rejects our identity is not."""
+        return not isinstance(self._masters, list) and rpc.TLS_REJECTED not in str(error)
+
     def _search(self, send: Callable[[OperatorServiceStub, float], T]) -> T:
         self._electing = False
         deadline = time.monotonic() + min(self.timeout_s, _MAX_TIMEOUT_S)
@@ -600,7 +604,7 @@ class OperatorClient:
                 if not isinstance(error, (MasterUnreachable, NotLeader)):
                     raise error from raw
                 failures.append(str(error))
-                if isinstance(error, NotLeader) or not isinstance(self._masters, list):
+                if isinstance(error, NotLeader) or self._may_be_replaced(error):
                     self._electing = True
                 if isinstance(error, NotLeader) and error.leader:
                     search.redirected(parse_address(error.leader))

@@ -233,6 +233,10 @@ LEADER_KEY: Final = "leader"
 # gRPC replaces a status whose trailing metadata exceeds 8 KiB. These limits are in UTF-8 bytes;
 # escaping and base64 can expand them sixfold.
 _MAX_DETAILS: Final = 1000
+TLS_REJECTED: Final = (
+    "it rejected the TLS connection; gRPC needs a client certificate from an authority "
+    "that the server trusts, and a token is not enough (see MESOS_PY_IDENTITY)"
+)
 _MAX_FIELD: Final = 150
 
 _WRITE_FAILED: Final = "Internal error from Core"
@@ -434,10 +438,7 @@ def _connect_failure(message: str) -> str:
         return reason
     if "TSI_DATA_CORRUPTED" in message:
         # With TLS 1.3, the server's alert arrives after the handshake, and grpcio drops its text.
-        return (
-            "it rejected the TLS connection; gRPC needs a client certificate from an authority "
-            "that the server trusts, and a token is not enough (see MESOS_PY_IDENTITY)"
-        )
+        return TLS_REJECTED
     if message.startswith("failed to connect") and _CLOSED_EARLY.search(message):
         # gRPC servers give no reason when they reject a handshake.
         return (
