@@ -72,9 +72,9 @@ class Requests:
         self._cancelled.clear()
         for key in list(itertools.islice(self._unsent, _CALLERS_PER_ROUND)):
             if queue := self._unsent.pop(key):
-                number = next(iter(queue))
-                message.requests.append(queue.pop(number))
-                self._sent.add(number)
+                for number in _next_ids(queue):
+                    message.requests.append(queue.pop(number))
+                    self._sent.add(number)
             if queue:
                 self._unsent[key] = queue
             # Decoding several large replies at once would stall the event loop.
@@ -94,6 +94,15 @@ class Requests:
         """Answer every open request with `error`."""
         self._unsent.clear()
         self.answer(Output.Reply(ids=list(self._replies), response=error_response(error)))
+
+
+def _next_ids(queue: dict[int, Input.Forwarded]) -> list[int]:
+    """Return the first request, and the event polls that can share its reply."""
+    first = next(iter(queue.values()))
+    request = first.request
+    if request.path != _EVENTS or AFTER not in request.query:
+        return [first.id]
+    return [number for number, each in queue.items() if each.request == request]
 
 
 def _may_have_large_reply(request: Request) -> bool:

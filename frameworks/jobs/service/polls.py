@@ -49,7 +49,7 @@ class LongPolls:
     def join(self, forwarded: Input.Forwarded) -> bool:
         """Add a request to an equal poll, or return False if none is waiting."""
         principal = self._principals.get(forwarded.principal)
-        if principal is None or (group := principal.groups.get(_key(forwarded))) is None:
+        if principal is None or (group := principal.groups.get(poll_key(forwarded))) is None:
             return False
         group.ids.add(forwarded.id)
         return True
@@ -61,7 +61,7 @@ class LongPolls:
         # A part of a message would keep the whole round's input in memory.
         copy = Input.Forwarded.FromString(forwarded.SerializeToString())
         group = _Group(copy, {copy.id}, self._now_s() + LONG_POLL_S, self._changes())
-        self._principals.setdefault(copy.principal, _Principal()).groups[_key(copy)] = group
+        self._principals.setdefault(copy.principal, _Principal()).groups[poll_key(copy)] = group
         return True
 
     def cancel(self, ids: Iterable[int]) -> None:
@@ -117,7 +117,8 @@ def response_for(result: object) -> Response:
     return result if isinstance(result, Response) else json_response(result)
 
 
-def _key(forwarded: Input.Forwarded) -> bytes:
+def poll_key(forwarded: Input.Forwarded) -> bytes:
+    """Return what a principal's equal polls have in common."""
     rights = bytes((forwarded.unrestricted, forwarded.HasField("principal")))
     return rights + forwarded.request.SerializeToString(deterministic=True)
 

@@ -5,15 +5,15 @@ from __future__ import annotations
 import json
 import os
 import pwd
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 
 from frameworks.jobs.core import api
 from frameworks.jobs.core.scheduler import JobScheduler
 from frameworks.jobs.marathon.api import adapter, calls
-from frameworks.jobs.service.polls import LongPolls, response_for
+from frameworks.jobs.service.polls import LongPolls, poll_key, response_for
 from mesos_py.base.clock import Clock
 from mesos_py.errors import InternalError, InvalidValue, MesosPyError, NotFound
-from mesos_py.model.job_requests import PREFIX, error_response
+from mesos_py.model.job_requests import AFTER, PREFIX, error_response
 from mesos_py.security.authorization.acl_file import parse_acls
 from mesos_py.security.caller import UNRESTRICTED, Caller, Login, Policy
 from mesos_py.security.documents import parse_document
@@ -59,12 +59,7 @@ class Shell:
             if stream.HasField("closed"):
                 self._core.closed(stream.id, stream.closed)
         self._polls.cancel(message.cancelled)
-        for forwarded in message.requests:
-            if self._polls.join(forwarded):
-                continue
-            result = self._handle(forwarded)
-            if not self._polls.hold(forwarded, result):
-                output.replies.add(ids=[forwarded.id], response=response_for(result))
+        self._answer(message.requests, output)
         self._step(output)
         output.replies.extend(self._polls.finished())
         output.audit.extend(json.dumps(record, default=str) for record in self._audit)
@@ -72,6 +67,18 @@ class Shell:
         if due := [at for at in (self._core.next_s(), self._polls.next_s()) if at is not None]:
             output.wake_s = max(0.0, min(due))
         return output
+
+    def _answer(self, requests: Iterable[Input.Forwarded], output: Output) -> None:
+        shared: dict[tuple[str, bytes], Output.Reply] = {}
+        for forwarded in requests:
+            if (key := (forwarded.principal, poll_key(forwarded))) in shared:
+                shared[key].ids.append(forwarded.id)
+            elif not self._polls.join(forwarded):
+                result = self._handle(forwarded)
+                if not self._polls.hold(forwarded, result):
+                    reply = output.replies.add(ids=[forwarded.id], response=response_for(result))
+                    if AFTER in forwarded.request.query:
+                        shared[key] = reply
 
     def _step(self, output: Output) -> None:
         effects = self._core.step()
