@@ -3,8 +3,11 @@
 from dataclasses import replace
 from pathlib import Path
 
+import psutil
 import pytest
 
+from mesos_py.operator import MasterUnreachable, OperatorClient
+from mesos_py.security.identity import Identity
 from tests.kit.cluster import LOOPBACK, Daemon
 from tests.kit.marathon import clients
 from tests.kit.security import SecureCluster, request
@@ -108,3 +111,36 @@ def test_traefik_catches_up_with_changes_that_it_missed_in_a_failover(cluster, s
         site.deploy("added", "new")
         proxy.process.resume()
         until(lambda: proxy.get("added") == (200, b"new"))
+
+
+@clients.needs_traefik
+@pytest.mark.needs("haproxy")
+@pytest.mark.parametrize("step", [1, -1])
+def test_traefik_behind_haproxy_follows_an_update_after_the_leader_hangs(
+    cluster, site, tmp_path, step
+):
+    masters = replace(site, ports=[cluster.http_port, *site.ports][::step])
+    leader = psutil.Process(cluster.master.process.pid)
+    with (
+        clients.behind_haproxy(masters, tmp_path) as front,
+        clients.traefik(front, tmp_path) as proxy,
+    ):
+        site.deploy("web", "old")
+        until(lambda: proxy.get("web") == (200, b"old"))
+        with proxy.load("web") as replies:
+            leader.suspend()
+            try:
+                until(lambda: request(site.tenant, site.ports[0], "/v2/apps")[0] == 200)
+                site.deploy("web", "new")
+                until(lambda: replies[200, b"new"] > 10)
+            finally:
+                cluster.master.kill()
+        assert replies.keys() == {(200, b"old"), (200, b"new")}, replies
+
+
+def test_token_without_a_certificate_is_not_mistaken_for_an_election(cluster):
+    token = (cluster.identity_dir("alice") / "token").read_text().strip()
+    identity = Identity(ca_file=cluster.identity_dir("alice") / "ca.pem", token=token)
+    client = OperatorClient(cluster.address, identity=identity, timeout_s=2, election_timeout_s=1e6)
+    with client, pytest.raises(MasterUnreachable, match="a token is not enough"):
+        client.agents()

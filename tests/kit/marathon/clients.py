@@ -2,12 +2,13 @@
 
 import json
 import re
+import socket
 import subprocess
 import threading
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 import psutil
@@ -145,3 +146,17 @@ def assert_update_fails_no_request(site, proxy, name):
         served = replies[200, b"new"]
         until(lambda: replies[200, b"new"] > served + 10)
     assert replies.keys() == {(200, b"old"), (200, b"new")}, replies
+
+
+@contextmanager
+def behind_haproxy(site, directory):
+    """Yield the site with the manual's TCP proxy in place of its masters."""
+    with socket.create_server((LOOPBACK, 0)) as listener:
+        config = site.example("haproxy").replace(":8080", f"fd@{listener.fileno()}")
+        (path := directory / "haproxy.cfg").write_text(config)
+        argv = ["haproxy", "-db", "-n", "100", "-f", path]
+        with subprocess.Popen(argv, pass_fds=[listener.fileno()]) as process:
+            try:
+                yield replace(site, ports=[listener.getsockname()[1]])
+            finally:
+                process.kill()

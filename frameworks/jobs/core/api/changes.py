@@ -42,10 +42,12 @@ def is_current(job: Job, version: Version) -> bool:
     return bool(job.versions) and content(job.current) == content(version)
 
 
-def install(s: State, caller: Caller, job: Job, version: Version, cause: str) -> Outcome:
-    """Make a checked version the current one. Only an apply resumes a stopped job."""
+def install(
+    s: State, caller: Caller, job: Job, version: Version, cause: str, *, resume: bool = False
+) -> Outcome:
+    """Make a checked version the current one. With `resume`, also start a stopped job."""
     old = job.current if job.versions else None
-    resumes = job.stopped and cause == "apply"
+    resumes = job.stopped and resume
     runs_now = cause == "apply" and starts_run(job, version)
     warnings = consequences(job, version) if cause == "apply" or job.type != BATCH else []
     if is_new := not is_current(job, version):
@@ -239,7 +241,7 @@ def start(s: State, caller: Caller, job: Job, body: Mapping[str, Any]) -> Outcom
     if job.type != BATCH:
         if env:
             raise InvalidValue("env", min(env), "applies only to a batch job")
-        return install(s, caller, job, job.current, "apply")
+        return install(s, caller, job, job.current, "apply", resume=True)
     if (size := len(encode(env))) > MAX_RUN_ENV_BYTES:
         raise InvalidValue("env", f"{size} bytes", f"must be at most {MAX_RUN_ENV_BYTES}")
     if env:

@@ -33,6 +33,16 @@ def job_for(s: State, caller: Caller, spec: JobSpec) -> Job:
         while (job_id := s.new_id()) in s.journal.job_bytes:
             pass
         return Job(job_id, spec.name, spec.type)
+    require_editor(caller, job)
+    if spec.type != job.type:
+        raise InvalidValue(
+            "type", spec.type, f"cannot change from {job.type}; delete the job first"
+        )
+    return job
+
+
+def require_editor(caller: Caller, job: Job) -> None:
+    """Require the right to change a job's definition."""
     if not access.may_view(caller, job.current.user):
         error = caller.denied("job_apply", job.name, "another owner uses this name")
         raise Forbidden(f"name: {job.name!r}: another owner uses this name", **error.fields)
@@ -40,11 +50,6 @@ def job_for(s: State, caller: Caller, spec: JobSpec) -> Job:
     if caller.principal != job.current.owner:
         # The stored secrets could otherwise be moved to a user whose tasks the editor can read.
         caller.require(Action.RUN_TASKS, job.current.user)
-    if spec.type != job.type:
-        raise InvalidValue(
-            "type", spec.type, f"cannot change from {job.type}; delete the job first"
-        )
-    return job
 
 
 def check(
@@ -70,10 +75,12 @@ def check(
     return Proposal(job, version, warnings, access.growth(s, job, version))
 
 
-def install(s: State, caller: Caller, proposal: Proposal) -> changes.Outcome:
+def install(
+    s: State, caller: Caller, proposal: Proposal, *, resume: bool = True
+) -> changes.Outcome:
     """Make a checked version the current one."""
     job, version, warnings, _ = proposal
     s.jobs[job.name] = job
-    outcome = changes.install(s, caller, job, version, "apply")
+    outcome = changes.install(s, caller, job, version, "apply", resume=resume)
     outcome.warnings += warnings
     return outcome

@@ -15,6 +15,8 @@ from mesos_py.v1.scheduler_pb2 import Call
 MAX_ENDED: Final = 10
 # Per framework. A forgotten task that returns is listed as an orphan.
 MAX_STALE: Final = 10_000
+# How long Marathon clients may take to attach their event streams to a restarted scheduler.
+RECONNECT_S: Final = 20.0
 # Timers that stand for a wall-clock time are checked at least this often, and never spin.
 _WALL_CHECK_S: Final = 30.0
 _MIN_SLEEP_S: Final = 0.001
@@ -54,7 +56,10 @@ def tend(s: State, job: Job) -> None:
 def _kill_when_drained(s: State, job: Job, attempt: Attempt) -> None:
     spec = job.version_of(attempt).spec
     if attempt.kill_s is None:
-        attempt.kill_s = s.now_s + (spec.drain_s if attempt.was_ready else 0.0)
+        drain_s = spec.drain_s if attempt.was_ready else 0.0
+        if drain_s and s.resumed and spec.task.compat_env == "marathon":
+            drain_s += max(0.0, s.started_s + RECONNECT_S - s.now_s)
+        attempt.kill_s = s.now_s + drain_s
     if s.now_s < attempt.kill_s:
         s.wake(job, attempt.kill_s)
     elif attempt.confirmed:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator, Sequence
 from typing import Final
 
 from frameworks.jobs.core.spec.job import BATCH
@@ -23,12 +24,33 @@ def find_parent(s: State, version: Version, name: str) -> Job | None:
 
 def obstacle(s: State, job: Job) -> str:
     """Return what a job still waits for, and wake it when that job changes."""
-    for name in job.spec.after:
-        if problem := _problem(job, find_parent(s, job.current, name)):
+    if job.update is not None and job.update.deployment:
+        problems = ((each.name, "is being deployed") for each in _deploying_parents(s, job))
+    else:
+        problems = ((n, _problem(job, find_parent(s, job.current, n))) for n in job.spec.after)
+    for name, problem in problems:
+        if problem:
             s.dependents.setdefault(name, {})[job] = None
             s.wake(job, s.now_s + _RECHECK_S)
             return f"after: job {name!r} {problem}"
     return ""
+
+
+def matching(s: State, version: Version, names: Sequence[str]) -> Iterator[Job]:
+    """Yield the other visible jobs that have one of the names, or are in such a Marathon group."""
+    prefixes = tuple(f"{each}/" for each in names)
+    for name in s.jobs if names else ():
+        is_named = name != version.spec.name and f"{name}/".startswith(prefixes)
+        if is_named and (parent := find_parent(s, version, name)):
+            yield parent
+
+
+def _deploying_parents(s: State, job: Job) -> Iterator[Job]:
+    """Yield what a deployment from /v2 waits for. Marathon's dependencies only order steps."""
+    for parent in matching(s, job.current, job.spec.after):
+        update = None if parent.stopped else parent.update
+        if update is not None and (update.active or update.state == "failed"):
+            yield parent
 
 
 def _problem(job: Job, parent: Job | None) -> str:

@@ -32,6 +32,7 @@ class State:
             only because that framework saw free room.
         dependents: The jobs that wait for a change of each job, by its name.
         round: The number of completed rounds, whose writes are all durable.
+        resumed: Whether it started with stored jobs.
         on_change: Receives each record that is saved or erased, possibly before it is final.
     """
 
@@ -47,7 +48,7 @@ class State:
         self.dependents: dict[str, dict[Job, None]] = {}
         self.round = 0
         self.on_change: Callable[[Job, store.Part | None], None] = lambda job, part: None
-        self.started_s = now.monotonic_s
+        self.started_s, self.resumed = now.monotonic_s, bool(self.jobs)
         self._of_account: dict[Account, Framework] = {}
         self._pins: Counter[str] = Counter()
         # Distinguishes task IDs from those of any other process, even after a restore.

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from frameworks.jobs.core.api import access, changes, proposals
+from frameworks.jobs.core.control import dependencies
 from frameworks.jobs.core.spec import parse_job
 from frameworks.jobs.core.spec.job import SERVICE, check_name
 from frameworks.jobs.core.state.records import Job, Version
@@ -40,6 +41,7 @@ class Batch:
     def __init__(self, call: Call) -> None:
         self._call = call
         self._proposals: list[proposals.Proposal] = []
+        self._stay_stopped: set[Job] = set()
 
     @property
     def jobs(self) -> list[Job]:
@@ -54,6 +56,12 @@ class Batch:
             self.restore(definitions.find_version(call, found, given["version"]))
         else:
             job = call.get(name) and call.find_to_change(name)
+            if name in call.state.jobs:
+                proposals.require_editor(call.caller, call.state.jobs[name])
+            if job and job.stopped and given.get("instances") in ((0, None) if partial else (0,)):
+                # It shows 0 instances, but `job start` needs its own count.
+                given = given | {"instances": job.instances}
+                self._stay_stopped.add(job)
             self._add(merging.apply_body(call, job, given | {"id": f"/{name}"}, partial=partial))
 
     def restore(self, version: Version) -> None:
@@ -106,10 +114,18 @@ class Batch:
             # Scripts create an app again right after deleting it, while its tasks still drain.
             is_new, job.deleting = job.deleting or not job.versions, False
             before = 0 if is_new else job.current.number
-            outcome = proposals.install(s, call.caller, proposal)
+            outcome = proposals.install(
+                s, call.caller, proposal, resume=job not in self._stay_stopped
+            )
             deployments.join(call, job, deployment_id, before)
             changes.finish(s, call.caller, job, "apply", outcome)
-            call.warnings += outcome.warnings
+            call.warnings += [each for each in outcome.warnings if not each.startswith("after:")]
+        call.warnings += [
+            f"dependencies: '/{name}' does not exist, so '/{job.name}' does not wait for it"
+            for job in self.jobs
+            for name in job.spec.after
+            if not any(dependencies.matching(s, job.current, [name]))
+        ]
         return deployments.result(call, deployment_id, self.jobs)
 
 

@@ -213,6 +213,7 @@ def job_of(app: Json, report: Report) -> Json:
     tasks.add_variables(job, "env", app["env"], report)
     for check in app["healthChecks"]:
         job["health"] = health.job_health(check, job["ports"], report)
+    ports.check_distinct(app, job["ports"], report)
     job["update"] = _update(app, job, report)
     return compact(job)
 

@@ -122,3 +122,11 @@ def job_ports(app: Json) -> list[Json]:
         }
         ports.append({key: value for key, value in port.items() if value})
     return ports
+
+
+def check_distinct(app: Json, ports: list[Json], report: Report) -> None:
+    """Warn about a repeated service port, whose endpoints a load balancer would mix."""
+    numbers = [(each["service"], each.get("protocol")) for each in ports if "service" in each]
+    where = "container.portMappings" if is_bridged(app) else "portDefinitions"
+    for number in sorted({each[0] for each in numbers if numbers.count(each) > 1}):
+        report.warn(where, f"service port {number} is used twice")

@@ -43,7 +43,7 @@ class EventStreams:
                     with self._memory.hold(request, len(frames)):
                         await write(frames or _KEEP_ALIVE)
                     del frames
-                    polling = asyncio.create_task(_next_frames(jobs, request, poll))
+                    polling = asyncio.create_task(_wait_for_frames(jobs, request, poll))
                     try:
                         while not (await asyncio.wait([polling], timeout=KEEP_ALIVE_S))[0]:
                             await write(_KEEP_ALIVE)
@@ -51,6 +51,13 @@ class EventStreams:
                     finally:
                         polling.cancel()
         return response
+
+
+async def _wait_for_frames(jobs: JobHost, request: web.Request, poll: Request) -> bytes:
+    """Skip empty batches, whose timing would reveal other tenants' events."""
+    while not (frames := await _next_frames(jobs, request, poll)):
+        pass
+    return frames
 
 
 async def _next_frames(jobs: JobHost, request: web.Request, poll: Request) -> bytes:

@@ -56,6 +56,8 @@ class MarathonApi:
         if request.method not in ("GET", "HEAD"):
             raise not_allowed(request.method, "GET", "HEAD")
         self._require_leader()
+        if request.headers.get("Accept", "").startswith("application/json"):
+            return self._json("pong")
         return text(200, "pong", self._headers())
 
     async def _answer(self, request: web.Request) -> web.StreamResponse:

@@ -141,6 +141,11 @@ async def test_standby_replies_503_to_a_proxy_loop_and_without_a_leader(pair):
         assert (await pair.ask("standby", path))[0].status == 503
 
 
+async def test_ping_is_json_for_a_client_that_prefers_it(pair):
+    await pair.start()
+    assert (await pair.ask("leader", "/ping", {"Accept": "application/json"}))[1] == b'"pong"'
+
+
 # --- Streams and slow readers ---------------------------------------------------------------------
 
 

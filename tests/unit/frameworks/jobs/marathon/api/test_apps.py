@@ -19,12 +19,13 @@ def service_ports(world, name="web"):
 def test_post_replies_with_the_app_its_deployment_and_warnings():
     world = Marathon()
 
-    reply = world.send("POST", "/apps", app(backoffFactor=2))
+    reply = world.send("POST", "/apps", app(backoffFactor=2, ports=[80, 80]))
 
     assert (reply.status, reply.headers["Location"]) == (201, "/v2/apps/web")
     assert world.deployments() == [reply.headers["Marathon-Deployment-Id"]]
     assert reply.content["deployments"] == [{"id": world.deployments()[0]}]
     assert "backoffFactor: ignored" in reply.headers["Warning"]
+    assert "port 80 is used twice" in reply.headers["Warning"]
     assert world.send("POST", "/apps", app()).status == 409
 
 
@@ -123,15 +124,18 @@ def test_put_keeps_the_settings_that_only_a_job_file_has(job):
     assert SECRET not in str(world.app("shop/web"))
 
 
-def test_stopped_service_is_a_suspended_app():
+def test_stopped_service_is_a_suspended_app_that_keeps_its_count():
     world = Marathon().create(app(instances=2))
     world.post("web", "stop")
     assert world.app()["instances"] == 0
 
     world.put({"cmd": "v2"})
-    world.finish()
+    world.run_for(10)
 
     assert world.alive() == []
+    world.post("web", "start")
+    world.finish()
+    assert world.commands() == ["v2"] * 2
 
 
 def test_service_ports_are_distinct_and_survive_updates():

@@ -161,3 +161,28 @@ def test_queue_shows_backoff_until_it_is_reset():
     assert (big["count"], big["delay"]) == (3, {"timeLeftSeconds": 0, "overdue": True})
     assert web["delay"]["timeLeftSeconds"] > 5
     assert len(world.launches()) == launches + 1
+
+
+def test_dependencies_delay_an_app_only_while_they_are_being_deployed():
+    world = Marathon().create(app("idle", instances=0))
+    web = app(dependencies=["/idle", "/missing", "/group"])
+
+    reply = world.send("PUT", "/apps", [web, app("group/db", "healthy_s=5", **CHECKED)])
+    world.run_for(4)
+    assert world.alive("web") == []
+    world.run_for(6)
+
+    assert (world.deployments(), len(world.alive("web"))) == ([], 1)
+    assert reply.headers["Warning"].count("does not exist") == 1
+
+
+def test_drain_after_a_failover_leaves_load_balancers_time_to_reconnect():
+    world = Marathon().create(app())
+    world.put({"cmd": "v2"})
+
+    world.fail_over()
+
+    world.run_for(20)
+    assert world.commands() == ["v1", "v2"]
+    world.run_for(10)
+    assert world.commands() == ["v2"]

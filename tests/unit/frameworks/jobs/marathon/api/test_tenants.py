@@ -66,6 +66,6 @@ def test_others_cannot_change_an_app(world, principal, status):
         ("DELETE", "/queue/shop/api/delay"),
     ):
         assert world.send(method, path, {}).status == status, path
-    assert world.send("PUT", "/apps/shop/api", app(), force=True).status == 403
+    assert world.send("PUT", "/apps/shop/api", {"instances": 0}, force=True).status == 403
     world.send("POST", "/tasks/delete", {"ids": [task]})
     assert world.shell.records == before
