@@ -1,5 +1,6 @@
 """A bridged Docker service with a health check, on a real master, agent and dockerd."""
 
+import json
 import subprocess
 
 import pytest
@@ -29,6 +30,11 @@ update = {{ stable_for = "0s", failures = 1 }}
 """
 
 
+def start_agent(cluster, dockerd):
+    names = (each.removeprefix("--") for each in dockerd.flags[::2])
+    cluster.start_agent(**dict(zip(names, dockerd.flags[1::2], strict=True)))
+
+
 def test_bridged_service_serves_updates_and_rolls_back_an_unhealthy_version(dockerd, tmp_path):
     def apply(release, port=8080, grace="5m"):
         text = JOB.format(image=IMAGE, release=release, port=port, grace=grace)
@@ -44,9 +50,8 @@ def test_bridged_service_serves_updates_and_rolls_back_an_unhealthy_version(dock
         return release, endpoint["task_id"]
 
     (tmp_path / "api.key").write_text("key")
-    names = (each.removeprefix("--") for each in dockerd.flags[::2])
     with Cluster(tmp_path) as cluster, JobClient(cluster.address) as client:
-        cluster.start_agent(**dict(zip(names, dockerd.flags[1::2], strict=True)))
+        start_agent(cluster, dockerd)
         for release in ("one", "two"):
             applied = apply(release)
             assert applied.code == 0, applied
@@ -57,3 +62,23 @@ def test_bridged_service_serves_updates_and_rolls_back_an_unhealthy_version(dock
         assert serving() == before
         assert cluster.cli("job", "delete", "shop/web", "--wait").code == 0
         cluster.wait_until(lambda: not dockerd.client.containers(all=True))
+
+
+@pytest.mark.extended
+def test_imported_marathon_app_passes_its_check_on_the_container_port(dockerd, tmp_path):
+    script = (
+        'test "$PORT_80 $MARATHON_APP_ID" = "$PORT1 /web" && touch /ok && busybox httpd -f -h /'
+    )
+    mappings = [{"containerPort": 53, "protocol": "udp,tcp"}, {"containerPort": 80}]
+    app = {
+        "id": "web",
+        "args": ["sh", "-c", script],
+        "container": {"docker": {"image": IMAGE, "network": "BRIDGE", "portMappings": mappings}},
+        "healthChecks": [{"path": "/ok", "portIndex": 1, "intervalSeconds": 1}],
+    }
+    (tmp_path / "app.json").write_text(json.dumps(app))
+    with Cluster(tmp_path) as cluster:
+        start_agent(cluster, dockerd)
+        for command in ("import app.json -o jobs", "apply jobs --wait", "delete web --wait"):
+            ended = cluster.cli("job", *command.split())
+            assert ended.code == 0, ended
