@@ -45,7 +45,8 @@ def settled(client, count, without=()):
 
 def life_cycle(client, *steps):
     """Create an app, read it, run `steps` and delete it, all while reading events."""
-    assert client.ping() == b"pong"
+    # The client asks for JSON, and returns the body undecoded.
+    assert client.ping() == b'"pong"'
     assert client.get_info().leader == client.get_leader()["leader"]
     seen = set()
 
