@@ -37,7 +37,7 @@ def read(reader: Reader, where: str, value: object, report: Report) -> Any:
 
 
 def read_or_defaults(reader: Reader, value: object, report: Report) -> Json:
-    """Read a whole definition. If it is no object, refuse it and return the defaults."""
+    """Read a whole definition. If it is not an object, refuse it and return the defaults."""
     try:
         return dict(reader("", value, report))
     except InvalidValue as error:

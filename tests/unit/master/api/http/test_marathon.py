@@ -186,13 +186,20 @@ async def test_proxied_stream_ends_when_the_leader_is_deposed(pair):
 @pytest.mark.parametrize("path", ["/v2/apps", "/v2/events"])
 @pytest.mark.extended_except("events-leader")
 async def test_stalled_reader_is_disconnected(pair, target, path, monkeypatch, caplog):
+    disconnected, disconnect = asyncio.Event(), replies.disconnect
+
+    def observe(*args):
+        disconnect(*args)
+        disconnected.set()
+
+    monkeypatch.setattr(replies, "disconnect", observe)
     monkeypatch.setattr(replies, "MAX_STALL_S", 0.05)
     await pair.start()
     pair.jobs.reply = Response(status=200, body=b'{"revision":"1","frames":"%b"}' % (b"x" * LARGE))
     reply = await pair.open(target, path)
     async with asyncio.timeout(90):
-        while "reply aborted" not in caplog.text:  # noqa: ASYNC110
-            await asyncio.sleep(0.01)
+        await disconnected.wait()
+    assert "reply aborted" in caplog.text
     await assert_aborted(*reply)
 
 
