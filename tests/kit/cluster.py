@@ -23,6 +23,8 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any, Final, Self, TypeVar
 
+import psutil
+
 from mesos_py.operator import OperatorClient
 from mesos_py.resources import Resources
 from mesos_py.v1 import operator_pb2 as op
@@ -233,6 +235,23 @@ class Cluster:
         # Killed processes take time to exit, as do those that a warden kills after losing its
         # agent.
         until(lambda: not self.strays())
+        # A warden outlives its agent, and writes to the work directory as it exits.
+        for warden in self._wardens():
+            with suppress(psutil.NoSuchProcess):
+                warden.kill()
+        until(lambda: not self._wardens())
+
+    def _wardens(self) -> list[psutil.Process]:
+        """Return the wardens of the agents that keep their tasks on exit."""
+        kept = {str(a.work_dir) for a in self.agents if a.flags.get("tasks_on_exit") != "end"}
+        if not kept:
+            return []
+        return [
+            process
+            for process in psutil.process_iter(["cmdline"], ad_value=[])
+            if "agent.containers.warden" in process.info["cmdline"]
+            and kept.intersection(process.info["cmdline"])
+        ]
 
     @property
     def daemons(self) -> list[Daemon]:

@@ -75,6 +75,7 @@ class Framework(Scheduler):
         self.driver = SchedulerDriver(self, self.info, seen_by_frameworks(master), **options)
         self.seen: Recorder[Callback] = Recorder()
         self._used: set[str] = set()
+        self._suppressed = False
         self._numbers = itertools.count(1)
 
     # ---- Lifecycle -------------------------------------------------------
@@ -163,6 +164,16 @@ class Framework(Scheduler):
             self._used.add(offer.id.value)
             self.driver.decline_offers(offer, filters=0)
 
+    def suppress(self) -> None:
+        """Stop the offers and decline them all, including those that are still in transit."""
+        self.driver.set_needs_offers(False)
+        self._suppressed = True
+        self.give_back()
+
+    def revive(self) -> None:
+        self._suppressed = False
+        self.driver.set_needs_offers(True)
+
     def gather(self, has: str | Resources) -> Offer:
         """Wait for an offer like `offer`, declining fragments until they are offered as one."""
         wanted = _wanted(has)
@@ -250,6 +261,8 @@ class Framework(Scheduler):
 
     def resource_offers(self, driver: SchedulerDriver, offers: Sequence[Offer]) -> None:
         self._note("offers", list(offers))
+        if self._suppressed:
+            self.give_back()
 
     def offer_rescinded(self, driver: SchedulerDriver, offer_id: str) -> None:
         self._note("rescinded", offer_id)

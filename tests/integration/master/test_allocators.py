@@ -52,8 +52,7 @@ def test_priority_allocator_offers_to_the_highest_priority_regardless_of_share(t
                 assert who_is_asked(frameworks) == "high"
                 high.run("exec sleep 600", cpus=1)
             assert who_is_asked(frameworks) == "high"
-            high.driver.set_needs_offers(False)
-            high.give_back()
+            high.suppress()
             low.run("exec sleep 600", cpus=1)
 
 

@@ -142,8 +142,7 @@ def test_task_waiting_for_two_resources_launches_once_both_are_free(cluster, fra
     filled(framework, "cpus:2", "cpus")
     filled(framework, "ports:[21600-21600]", "port")
     with Framework(cluster.address, "other") as other:
-        framework.driver.set_needs_offers(False)
-        framework.give_back()
+        framework.suppress()
         other.driver.set_filters(min_free=Resources.of(cpus=2))
         for task_id in ("cpus", "port"):
             framework.driver.kill_task(task_id, grace_s=0)

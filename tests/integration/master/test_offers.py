@@ -182,8 +182,7 @@ def test_suppressed_framework_gets_no_offers_until_it_revives(framework, other):
     for _ in range(10):
         other.driver.decline_offers(other.offer("a"), filters=0)
     assert len(framework.all("offers")) == before
-    other.driver.set_needs_offers(False)
-    other.give_back()
+    other.suppress()
     framework.driver.set_needs_offers(True)
     framework.offer("a")
 

@@ -131,13 +131,12 @@ def test_a_nested_container_gets_its_secret(world):
 
 def test_run_passes_secrets_and_their_files_are_removed_with_the_task(world, tmp_path):
     (tmp_path / "key").write_text(SECRET)
-    world.framework.driver.set_needs_offers(False)
-    world.framework.give_back()
+    world.framework.suppress()
     options = ["--user", "nobody", "--cpus", "0.1", "--secret-env", "PASSWORD"]
     options += ["--secret-file", f"keys/api={tmp_path}/key"]
     script = f"{COMPARE} && readlink keys/api"
     ended = world.cluster.cli("run", *options, script, principal="alice", env={"PASSWORD": SECRET})
-    world.framework.driver.set_needs_offers(True)
+    world.framework.revive()
     assert ended.code == 0, ended
     path = Path(ended.out.decode().strip())
     assert path.is_relative_to(world.agent.work_dir / "secrets")
