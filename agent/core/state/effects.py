@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import TypeAlias
 
+from agent.core.state.device_edits import NO_EDITS, Edits
 from agent.core.state.volume_mounts import VolumeMount, without_volumes
 from mesos_py.model.check_specs import Probe
 from mesos_py.resources import Resources
@@ -43,6 +44,9 @@ class ContainerSpec:
     as_agent: bool = False
     # Persistent volumes to attach at launch.
     volumes: Sequence[VolumeMount] = ()
+    # The names of the assigned devices, and their edits, which the shell reads at launch.
+    devices: tuple[str, ...] = ()
+    device_edits: Edits = NO_EDITS
 
     def has_label(self, key: str) -> bool:
         """Return whether the executor or an initial task has the label."""

@@ -1,0 +1,72 @@
+"""The changes that give a container its devices, as the Container Device Interface defines them."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Final, NamedTuple
+
+
+class DeviceNumber(NamedTuple):
+    """The kernel's identity of a device. `type` is "c" (character) or "b" (block)."""
+
+    type: str
+    major: int
+    minor: int
+
+
+@dataclass(frozen=True)
+class Node:
+    """A device node. `path` is inside the container, and `permissions` is a subset of "rwm"."""
+
+    path: str
+    host_path: str
+    type: str
+    major: int
+    minor: int
+    permissions: str = "rwm"
+    file_mode: int = 0o666
+    # None stands for the container's user or group.
+    uid: int | None = None
+    gid: int | None = None
+
+    @property
+    def number(self) -> DeviceNumber:
+        return DeviceNumber(self.type, self.major, self.minor)
+
+
+@dataclass(frozen=True)
+class Mount:
+    """A mount, usually of a driver's library or tool."""
+
+    host_path: str
+    container_path: str
+    options: tuple[str, ...] = ()
+    type: str = ""
+
+
+@dataclass(frozen=True)
+class Hook:
+    """An OCI hook. `name` is its stage, such as "createContainer"."""
+
+    name: str
+    path: str
+    args: tuple[str, ...] = ()
+    env: tuple[str, ...] = ()
+    timeout_s: int | None = None
+
+
+@dataclass(frozen=True)
+class Edits:
+    """Everything that a containerizer applies for a container's devices."""
+
+    nodes: tuple[Node, ...] = ()
+    mounts: tuple[Mount, ...] = ()
+    env: Mapping[str, str] = field(default_factory=dict)
+    hooks: tuple[Hook, ...] = ()
+    groups: tuple[int, ...] = ()
+    # The agent's other devices, which a process that sees the host's /dev must not open.
+    denied: tuple[DeviceNumber, ...] = ()
+
+
+NO_EDITS: Final = Edits()

@@ -1,0 +1,1 @@
+"""Discovery of GPUs and other devices, and their injection into containers."""

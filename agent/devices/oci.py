@@ -1,0 +1,68 @@
+"""Merge device edits into an OCI runtime configuration."""
+
+from __future__ import annotations
+
+from pathlib import PurePosixPath
+from typing import Any
+
+from agent.core.state.device_edits import Edits, Hook, Mount, Node
+
+
+def apply_edits(config: dict[str, Any], edits: Edits) -> None:
+    """Add `edits` to a config.json in place, replacing entries with the same name or path.
+
+    Call this last: nodes default to the process's user, and their cgroup rules must follow the
+    rule that denies all devices.
+    """
+    process = config.setdefault("process", {})
+    if edits.env:
+        kept = [each for each in process.get("env", ()) if each.split("=")[0] not in edits.env]
+        process["env"] = kept + [f"{name}={value}" for name, value in edits.env.items()]
+    if edits.groups:
+        user = process.setdefault("user", {})
+        user["additionalGids"] = sorted({*user.get("additionalGids", ()), *edits.groups})
+    for node in edits.nodes:
+        _add_node(config.setdefault("linux", {}), node, process.get("user", {}))
+    if edits.mounts:
+        mounts = {each["destination"]: each for each in config.get("mounts", ())}
+        mounts |= {each.container_path: _mount(each) for each in edits.mounts}
+        # A parent that is mounted later would hide its children.
+        order = sorted(mounts, key=lambda path: len(PurePosixPath(path).parts))
+        config["mounts"] = [mounts[path] for path in order]
+    for hook in edits.hooks:
+        config.setdefault("hooks", {}).setdefault(hook.name, []).append(_hook(hook))
+
+
+def _add_node(linux: dict[str, Any], node: Node, user: dict[str, Any]) -> None:
+    number = node.number._asdict()
+    entry = {
+        "path": node.path,
+        **number,
+        "fileMode": node.file_mode,
+        "uid": user.get("uid", 0) if node.uid is None else node.uid,
+        "gid": user.get("gid", 0) if node.gid is None else node.gid,
+    }
+    others = [each for each in linux.get("devices", ()) if each["path"] != node.path]
+    linux["devices"] = [*others, entry]
+    if node.permissions:
+        rules = linux.setdefault("resources", {}).setdefault("devices", [])
+        rules.append({"allow": True, **number, "access": node.permissions})
+
+
+def _mount(mount: Mount) -> dict[str, Any]:
+    entry = {
+        "destination": mount.container_path,
+        "source": mount.host_path,
+        "options": list(mount.options),
+    }
+    return entry | {"type": mount.type} if mount.type else entry
+
+
+def _hook(hook: Hook) -> dict[str, Any]:
+    entry = {
+        "path": hook.path,
+        "args": list(hook.args),
+        "env": list(hook.env),
+        "timeout": hook.timeout_s,
+    }
+    return {name: value for name, value in entry.items() if value}
