@@ -1,0 +1,127 @@
+"""Tell the members of a gang how to find each other. This module does no I/O."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from itertools import groupby
+from typing import Final, NamedTuple
+
+from mesos_py.builders.secrets import secret_volume
+from mesos_py.errors import InvalidValue
+from mesos_py.resources import Resources
+from mesos_py.v1.types_pb2 import ContainerInfo, Environment, TaskInfo
+
+PEERS_FILE: Final = "mesos-py-peers"
+# Every member carries a copy of the peer list, and one commit of at most 32 MiB carries them all.
+MAX_INLINE_PEERS: Final = 256
+MAX_TOTAL_PEER_BYTES: Final = 16 * 1024 * 1024
+
+_NOT_DEVICES: Final = frozenset({"cpus", "mem", "disk"})
+
+
+class Member(NamedTuple):
+    """The agent of one member. `host` is the agent's host name, at which peers reach the member."""
+
+    agent_id: str
+    host: str
+
+
+class GangLayout:
+    """The placement of one attempt of a gang, and each member's environment."""
+
+    def __init__(
+        self,
+        members: Sequence[Member],
+        each: Resources,
+        *,
+        leader_port: int | None = None,
+        attempt: int = 0,
+        torch: bool = False,
+    ) -> None:
+        """Describe a placement.
+
+        Args:
+            members: The members in rank order. Those on one agent should be consecutive.
+            each: The unreserved size of one member.
+            leader_port: A port among the resources of rank 0.
+            attempt: The number of earlier attempts of the gang.
+            torch: Also set the variables of `torch.distributed`.
+
+        Raises:
+            InvalidValue: There are no members, or `torch` is set without a leader port.
+        """
+        if not members:
+            raise InvalidValue("members", members, "must not be empty")
+        if torch and leader_port is None:
+            raise InvalidValue("leader_port", leader_port, "is required for torch")
+        self._members, self._each = members, each
+        self._leader_port, self._attempt, self._torch = leader_port, attempt, torch
+        self._local_sizes: Counter[str] = Counter()
+        self._local_ranks = []
+        for member in members:
+            self._local_ranks.append(self._local_sizes[member.agent_id])
+            self._local_sizes[member.agent_id] += 1
+        self._agent_ranks = {agent_id: rank for rank, agent_id in enumerate(self._local_sizes)}
+        hosts = [member.host for member in members]
+        self._peers = ",".join(hosts) if len(hosts) <= MAX_INLINE_PEERS else ""
+        lines = "".join(f"{host} {len(list(run))}\n" for host, run in groupby(hosts)).encode()
+        fits = len(lines) * len(hosts) <= MAX_TOTAL_PEER_BYTES
+        self._peers_file = lines if fits and not self._peers else b""
+
+    @property
+    def lists_peers(self) -> bool:
+        """Whether the peer list is small enough to send. Otherwise only the leader is named."""
+        return bool(self._peers or self._peers_file)
+
+    def environment(self, rank: int) -> dict[str, str]:
+        """Return the variables of one member."""
+        member = self._members[rank]
+        variables = {
+            "MESOS_PY_INSTANCE": rank,
+            "MESOS_PY_INSTANCES": len(self._members),
+            "MESOS_PY_ATTEMPT": self._attempt,
+            "MESOS_PY_HOST": member.host,
+            "MESOS_PY_LOCAL_RANK": self._local_ranks[rank],
+            "MESOS_PY_LOCAL_SIZE": self._local_sizes[member.agent_id],
+            "MESOS_PY_LEADER_HOST": self._members[0].host,
+            "MESOS_PY_LEADER_PORT": self._leader_port,
+            "MESOS_PY_PEERS": self._peers or None,
+            "MESOS_PY_PEERS_FILE": PEERS_FILE if self._peers_file else None,
+            **(self._torch_variables(rank) if self._torch else {}),
+        }
+        return {name: str(value) for name, value in variables.items() if value is not None}
+
+    def _torch_variables(self, rank: int) -> dict[str, object]:
+        agent_id = self._members[rank].agent_id
+        # Programs use LOCAL_RANK as a device index, and each member's devices start at 0.
+        alone = not _NOT_DEVICES.issuperset(self._each.scalars)
+        return {
+            "MASTER_ADDR": self._members[0].host,
+            "MASTER_PORT": self._leader_port,
+            "RANK": rank,
+            "WORLD_SIZE": len(self._members),
+            "LOCAL_RANK": 0 if alone else self._local_ranks[rank],
+            "LOCAL_WORLD_SIZE": 1 if alone else self._local_sizes[agent_id],
+            "GROUP_RANK": rank if alone else self._agent_ranks[agent_id],
+        }
+
+    def apply(self, rank: int, task: TaskInfo) -> None:
+        """Add a member's variables and peers file to its task. The task's own variables win."""
+        add_variables(task, self.environment(rank))
+        if self._peers_file:
+            if not task.HasField("container"):
+                task.container.type = ContainerInfo.MESOS
+            # A secret is the only kind of file that travels inside a task.
+            task.container.volumes.append(secret_volume(PEERS_FILE, self._peers_file))
+
+
+def add_variables(task: TaskInfo, variables: Mapping[str, str]) -> None:
+    """Add the variables that the task's command does not set already."""
+    existing = task.command.environment.variables
+    given = {each.name for each in existing}
+    existing.extend(
+        Environment.Variable(name=name, type=Environment.Variable.VALUE, value=value)
+        for name, value in variables.items()
+        if name not in given
+    )
