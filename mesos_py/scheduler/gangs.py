@@ -104,6 +104,8 @@ class GangLayout:
             "LOCAL_RANK": 0 if alone else self._local_ranks[rank],
             "LOCAL_WORLD_SIZE": 1 if alone else self._local_sizes[agent_id],
             "GROUP_RANK": rank if alone else self._agent_ranks[agent_id],
+            # By default, each member would start a thread for every core of the machine.
+            "OMP_NUM_THREADS": max(1, self._each.scalars.get("cpus", 0) // 1000),
         }
 
     def apply(self, rank: int, task: TaskInfo) -> None:

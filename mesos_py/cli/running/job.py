@@ -30,6 +30,7 @@ from mesos_py.model.task_states import (
 from mesos_py.resources import Resources, ranges
 from mesos_py.resources.usable import take_any, usable
 from mesos_py.scheduler.avoidance import Avoidance, describe_avoided
+from mesos_py.scheduler.gangs import Member, add_variables
 from mesos_py.scheduler.needs import Need
 from mesos_py.scheduler.outcomes import code_of, is_maintenance, is_overdue
 from mesos_py.scheduler.outcomes import is_retryable as is_retryable  # noqa: PLC0414
@@ -38,7 +39,6 @@ from mesos_py.scheduler.retry import Retry, RetryPolicy
 from mesos_py.v1.types_pb2 import (
     CommandInfo,
     ContainerInfo,
-    Environment,
     HealthCheck,
     Offer,
     TaskInfo,
@@ -48,6 +48,15 @@ from mesos_py.v1.types_pb2 import (
 MAX_RETRY_DELAY_S: Final = 60.0
 # A time limit comes back from the master through two conversions between seconds and nanoseconds.
 _ROUNDING_S: Final = 1e-6
+
+
+@dataclass(frozen=True)
+class Together:
+    """The settings of a gang that fails as one unit. A `per_agent` of 0 means no limit."""
+
+    per_agent: int = 0
+    torch: bool = False
+    until_leader_exits: bool = False
 
 
 @dataclass(frozen=True)
@@ -71,6 +80,7 @@ class Spec:
     piped: bool = False
     time_limit_s: float | None = None
     stdin: bool = False
+    together: Together | None = None
 
     @property
     def is_session(self) -> bool:
@@ -112,6 +122,7 @@ class Instance:
     why: str = ""
     # Whether a process of the current attempt was OOM-killed.
     out_of_memory: bool = False
+    ports: Sequence[int] = ()
 
 
 @dataclass(frozen=True)
@@ -131,6 +142,8 @@ class Heard:
         own_code: The process exited by itself with an exit code.
         ran: This attempt started a process.
         delay_s: If non-zero, the caller must call `Job.release` after this delay.
+        kill: The other members of the gang, which the caller must kill.
+        expected: The task ended because its gang was being stopped.
     """
 
     instance: Instance
@@ -141,6 +154,8 @@ class Heard:
     ran: bool = False
     out_of_memory: bool = False
     delay_s: float = 0.0
+    kill: Sequence[Instance] = ()
+    expected: bool = False
 
 
 @dataclass
@@ -249,6 +264,14 @@ class Job:
         queued = (replace(need, count=n, avoid=sorted({*own, *avoid})) for own, n in groups.items())
         return total_needs({}, [*live, *queued])
 
+    def members(self) -> list[Member]:
+        """Return the latest placement of each instance."""
+        return [Member(each.agent_id, each.hostname) for each in self.instances]
+
+    def instance_of(self, task_id: str) -> Instance:
+        """Return the instance to which a task belongs."""
+        return self._by_task[task_id]
+
     def agent_of(self, task_id: str) -> str:
         """Return the id of the agent on which a task was launched."""
         return self._agents[task_id]
@@ -279,7 +302,7 @@ class Job:
 
     def launch_group(self, offer: Offer, avoided: frozenset[str], count: int) -> list[TaskInfo]:
         """Assign instances of one of the `groups` to an offer that has room for them."""
-        capacity = _OfferCapacity(offer)
+        capacity = OfferCapacity(offer)
         return [self._launch(self._queue.pop(avoided), capacity) for _ in range(count)]
 
     def on_offers(self, offers: Iterable[Offer], limit: float = math.inf) -> list[Answer]:
@@ -289,7 +312,7 @@ class Job:
         due for maintenance get only what fits nowhere else. An offer with a maximum task duration
         requires a time limit within it.
         """
-        capacities = [_OfferCapacity(offer) for offer in offers]
+        capacities = [OfferCapacity(offer) for offer in offers]
         waiting = self._queue
         stay = max(0, len(waiting) - limit)
         for due, reserved in product((False, True), (True, False)):
@@ -315,8 +338,8 @@ class Job:
         self._set_stage(instance, Stage.WAITING)
         self.release(instance)
 
-    def _launch(self, instance: Instance, capacity: _OfferCapacity) -> TaskInfo:
-        resources, ports = capacity.take(self.spec)
+    def _launch(self, instance: Instance, capacity: OfferCapacity) -> TaskInfo:
+        resources, instance.ports = capacity.take(self.spec)
         self._set_stage(instance, Stage.LAUNCHED)
         instance.agent_id = self._agents[instance.task_id] = capacity.agent_id
         self._occupied[instance.agent_id] += 1
@@ -324,9 +347,10 @@ class Job:
         task = TaskInfo(
             name=self.title(instance),
             resources=resources.to_proto(),
-            command=self._command(instance, ports),
+            command=self.spec.command,
             health_check=self.spec.health,
         )
+        add_variables(task, self._variables(instance))
         if self.spec.container is not None:
             task.container.CopyFrom(self.spec.container)
         if (limit_s := min(self.spec.time_limit_s or math.inf, self.cutoff_s())) < math.inf:
@@ -340,25 +364,20 @@ class Job:
         task.agent_id.value = instance.agent_id
         return task
 
-    def _command(self, instance: Instance, ports: Sequence[int]) -> CommandInfo:
-        command = CommandInfo()
-        command.CopyFrom(self.spec.command)
+    def _attempt_number(self, instance: Instance) -> int:
+        return instance.attempt
+
+    def _variables(self, instance: Instance) -> dict[str, str]:
         extra = {
             "MESOS_PY_INSTANCE": str(instance.index),
             "MESOS_PY_INSTANCES": str(self.spec.instances),
-            "MESOS_PY_ATTEMPT": str(instance.attempt),
+            "MESOS_PY_ATTEMPT": str(self._attempt_number(instance)),
         }
-        if ports:
+        if ports := instance.ports:
             extra["PORT"] = str(ports[0])
             extra["PORTS"] = ",".join(map(str, ports))
             extra.update({f"PORT{number}": str(port) for number, port in enumerate(ports)})
-        given = {each.name for each in command.environment.variables}
-        command.environment.variables.extend(
-            Environment.Variable(name=name, type=Environment.Variable.VALUE, value=value)
-            for name, value in extra.items()
-            if name not in given
-        )
-        return command
+        return extra
 
     # ---- Statuses --------------------------------------------------------
 
@@ -424,13 +443,17 @@ class Job:
         if retry.failures > instance.attempt:
             self._record_failure(instance, retry.delay_s)
         instance.attempt = retry.failures
+        self._renew(instance)
+        return retry
+
+    def _renew(self, instance: Instance) -> None:
         # Use a new id so that late updates for the old task cannot affect the new one.
         instance.launches += 1
         self._set_stage(instance, Stage.WAITING)
+        instance.code, instance.why = None, ""
         instance.ran = instance.out_of_memory = False
         instance.task_id = self._task_id(instance.index, instance.launches)
         self._by_task[instance.task_id] = instance
-        return retry
 
     def _record_failure(self, instance: Instance, delay_s: float) -> None:
         suspected = instance.agent_id in self._avoidance.suspects
@@ -486,7 +509,7 @@ class Job:
         return f"{self.spec.ids}{number}" + (f"-r{launches}" if launches else "")
 
 
-class _OfferCapacity:
+class OfferCapacity:
     """The unused part of an offer and the tasks assigned to it."""
 
     def __init__(self, offer: Offer) -> None:
@@ -513,7 +536,11 @@ class _OfferCapacity:
         if spec.ports:
             ports = usable(self.remaining).pick("ports", spec.ports)
             wanted = wanted + Resources.of(ports=[(port, port) for port in ports])
+        return self.take_exactly(wanted), ports
+
+    def take_exactly(self, wanted: Resources) -> Resources:
+        """Remove an unreserved amount that fits, and return it with its reservations."""
         taken = take_any(self.remaining, wanted)
         assert taken is not None
         self.remaining = self.remaining - taken
-        return taken, ports
+        return taken

@@ -337,28 +337,18 @@ class Runner:
         if self._job.is_stray(status):
             self._client.kill_task(status.task_id, status.agent_id)
             return
-        task_id = status.task_id.value
-        outcome = self._job.on_status(status, asyncio.get_running_loop().time())
+        loop = asyncio.get_running_loop()
+        outcome = self._job.on_status(status, loop.time())
         if outcome is None:
             return
-        instance, loop = outcome.instance, asyncio.get_running_loop()
-        title = self._job.title(instance)
-        exited = status.state in (TASK_FINISHED, TASK_FAILED, TASK_KILLED)
-        lost = outcome.ended and not exited and status.source == TaskStatus.SOURCE_MASTER
-        if outcome.again and (is_maintenance(status) or not outcome.ran):
-            self._copies.excuse(task_id)
-        if outcome.ran or (outcome.ended and not lost and not is_handed_back(status)):
-            framework_id = self._client.framework_id
-            self._copies.follow(framework_id, task_id, instance.index, title, ran=outcome.ran)
-        if outcome.ran:
-            self._stdin.on_update(self._client.framework_id, task_id)
+        self._connect_stdio(status, outcome)
         self._report_outcome(outcome)
-        if lost:
-            loop.call_later(LOST_OUTPUT_S, self._copies.give_up, task_id, title)
-        if outcome.again and instance.attempt and self._review_timer is None:
+        for each in outcome.kill:
+            self._client.kill_task(each.task_id, each.agent_id)
+        if outcome.again and outcome.instance.attempt and self._review_timer is None:
             self._review()
         if outcome.delay_s:
-            loop.call_later(outcome.delay_s, self._release, instance)
+            loop.call_later(outcome.delay_s, self._release, outcome.instance)
         elif outcome.again:
             self._revive()
         if outcome.ended:
@@ -366,19 +356,43 @@ class Runner:
         if self._job.done:
             self._finished.set()
 
+    def _connect_stdio(self, status: TaskStatus, outcome: Heard) -> None:
+        task_id, instance, loop = status.task_id.value, outcome.instance, asyncio.get_running_loop()
+        title = self._job.title(instance)
+        exited = status.state in (TASK_FINISHED, TASK_FAILED, TASK_KILLED)
+        lost = outcome.ended and not exited and status.source == TaskStatus.SOURCE_MASTER
+        may_repeat = outcome.again or (outcome.ended and self._job.spec.together is not None)
+        if may_repeat and (is_maintenance(status) or not outcome.ran):
+            self._copies.excuse(task_id)
+        if outcome.ran or (outcome.ended and not lost and not is_handed_back(status)):
+            framework_id = self._client.framework_id
+            self._copies.follow(framework_id, task_id, instance.index, title, ran=outcome.ran)
+        if outcome.ran:
+            self._stdin.on_update(self._client.framework_id, task_id)
+        if lost:
+            loop.call_later(LOST_OUTPUT_S, self._copies.give_up, task_id, title)
+
     def _report_outcome(self, outcome: Heard) -> None:
         if not (outcome.ended or outcome.out_of_memory):
             return
         instance = outcome.instance
         title = self._job.title(instance)
         where = f" (on {instance.hostname})" if instance.hostname else ""
-        if outcome.again:
-            when = f" in {outcome.delay_s:g} s" if outcome.delay_s else ""
-            self._info(f"{title}: {outcome.text}{where}; trying again{when}")
+        text = f"{title}: {outcome.text}{where}"
+        when = f" in {outcome.delay_s:g} s" if outcome.delay_s else ""
+        several = len(self._job.instances) > 1
+        if outcome.kill:
+            self._info(f"{text}; stopping the rest of the gang")
+        elif outcome.again and several and self._job.spec.together is not None:
+            if not outcome.expected:
+                self._info(text)
+            self._info(f"restarting the gang{when}")
+        elif outcome.again:
+            self._info(f"{text}; trying again{when}")
         elif outcome.out_of_memory or (
-            instance.code and (len(self._job.instances) > 1 or not outcome.own_code)
+            instance.code and not outcome.expected and (several or not outcome.own_code)
         ):
-            self._info(f"{title}: {outcome.text}{where}")
+            self._info(text)
 
     # --- Aborting --------------------------------------------------------------------------------
 

@@ -16,6 +16,7 @@ from mesos_py.errors import InvalidValue
 from mesos_py.resources import Resources
 from mesos_py.resources.usable import for_role
 from mesos_py.resources.vector import EMPTY
+from mesos_py.scheduler.gangs import GangLayout, add_variables
 from mesos_py.scheduler.needs import Need
 from mesos_py.v1.cell_pb2 import Commit, CommitResult, Rejection
 from mesos_py.v1.types_pb2 import AgentID, Offer
@@ -31,6 +32,16 @@ class SharedOptions:
     gang: bool = False
     precedence: int = 0
     preempt: bool = False
+
+
+def offer_of(agent: CellAgent, resources: Resources) -> Offer:
+    """Present an agent's resources as an offer, which is what a `Job` launches on."""
+    return Offer(
+        agent_id=AgentID(value=agent.id),
+        hostname=agent.hostname,
+        resources=resources.to_proto(),
+        unavailability=agent.unavailability,
+    )
 
 
 class SharedPlacement:
@@ -79,16 +90,7 @@ class SharedPlacement:
         job, options = self._job, self._options
         # Failed members are retried separately, because each avoids its own agents.
         gang = options.gang and not any(job.groups())
-        try:
-            transaction = Transaction(
-                view,
-                gang=gang,
-                precedence=options.precedence,
-                preempt=options.preempt,
-                job=job.spec.ids,
-            )
-        except InvalidValue as error:
-            raise InvalidValue(f"--{error.field}", error.value, error.reason) from None
+        transaction = self._transaction(view, gang=gang)
         limit = job.queued if gang else min(job.queued, MAX_BATCH, view.max_claims)
         agents = self._candidates(transaction, limit if gang else 1)
         self.too_large = ""
@@ -100,7 +102,31 @@ class SharedPlacement:
         on_free = len(transaction)
         self._assign(transaction, agents, transaction.available, limit - on_free)
         self.preempting = len(transaction) > on_free
+        if options.gang:
+            self._add_gang_variables(transaction)
         return transaction
+
+    def _transaction(self, view: CellView, *, gang: bool) -> Transaction:
+        try:
+            return Transaction(
+                view,
+                gang=gang,
+                precedence=self._options.precedence,
+                preempt=self._options.preempt,
+                job=self._job.spec.ids,
+            )
+        except InvalidValue as error:
+            raise InvalidValue(f"--{error.field}", error.value, error.reason) from None
+
+    def _add_gang_variables(self, transaction: Transaction) -> None:
+        # A plain gang gets no extra port or file, which would change where it can run.
+        job = self._job
+        port = next(iter(job.instances[0].ports), None)
+        layout = GangLayout(job.members(), job.spec.each, leader_port=port)
+        for claim in transaction.message.claims:
+            variables = layout.environment(job.instance_of(claim.task.task_id.value).index)
+            variables.pop("MESOS_PY_PEERS_FILE", None)
+            add_variables(claim.task, variables)
 
     def _candidates(self, transaction: Transaction, minimum: int) -> list[CellAgent]:
         """Return the agents with room, or none if they fit fewer than `minimum` instances."""
@@ -121,10 +147,13 @@ class SharedPlacement:
         room = sum(spec.slots_in(for_role(agent.total, role, refines=True)) for agent in agents)
         if room >= spec.instances or not view.agents:
             return ""
-        ports = f" and {spec.ports} ports" if spec.ports else ""
         where = f"the agents that it may use ({len(agents)} of {len(view.agents)})"
-        size = f"{spec.instances} x ({spec.each}{ports})"
-        return f"the gang needs {size}; {where} have room for {room} when empty"
+        return f"{self._demand()}; {where} have room for {room} when empty"
+
+    def _demand(self) -> str:
+        spec = self._job.spec
+        ports = f" and {spec.ports} ports" if spec.ports else ""
+        return f"the gang needs {spec.instances} x ({spec.each}{ports})"
 
     def _assign(
         self,
@@ -143,12 +172,7 @@ class SharedPlacement:
             key=lambda row: (row[0].unavailability is not None, not row[1].has_reserved, -row[2])
         )
         offers = [
-            Offer(
-                agent_id=AgentID(value=agent.id),
-                hostname=agent.hostname,
-                resources=room.to_proto(),
-                unavailability=agent.unavailability,
-            )
+            offer_of(agent, room)
             for agent, room, _ in (rooms if len(self._job.groups()) > 1 else rooms[:limit])
         ]
         for answer in self._job.on_offers(offers, limit):

@@ -17,10 +17,11 @@ from mesos_py.cli.env_option import HELP as VARIABLES_HELP
 from mesos_py.cli.env_option import require_text, variables_of
 from mesos_py.cli.options import DURATION, master_option, naming_the_default, role_option
 from mesos_py.cli.running import local_files, stdio_options
+from mesos_py.cli.running.gang_options import gang_flag, gang_options, together_of
+from mesos_py.cli.running.resource_options import size_of
 from mesos_py.cli.summaries import SUMMARIES
 from mesos_py.cli.upload_option import upload_options, uploaded
 from mesos_py.cli.workdir_option import as_path, in_directory
-from mesos_py.config.types import resource_size
 from mesos_py.errors import InvalidValue
 from mesos_py.model.task_output import needs_pipes
 
@@ -74,6 +75,13 @@ MAX_FAILOVER_S: Final = 365 * 86400.0
     help="Disk per instance in MB, or with a unit such as 2GB.",
 )
 @click.option("--gpus", type=int, default=0, help="GPUs per instance.")
+@click.option(
+    "--resource",
+    "resources",
+    multiple=True,
+    metavar="NAME=N",
+    help="Another device or scalar resource per instance, such as fpgas=1. Repeatable.",
+)
 @click.option(
     "--ports",
     type=click.IntRange(0),
@@ -138,9 +146,9 @@ MAX_FAILOVER_S: Final = 365 * 86400.0
     "--scheduling",
     type=click.Choice(["offers", "shared"]),
     help="Wait for offers, or claim resources in the shared cell state with transactions.  "
-    "[default: shared with --gang or --precedence, otherwise offers]",
+    "[default: shared for a gang or with --precedence, otherwise offers]",
 )
-@click.option("--gang", is_flag=True, help="Start all instances together or none.")
+@gang_options
 @click.option(
     "--precedence",
     type=int,
@@ -174,7 +182,8 @@ MAX_FAILOVER_S: Final = 365 * 86400.0
     type=click.IntRange(0),
     default=0,
     metavar="N",
-    help="Maximum number of retries for each failed or lost instance, on other agents if possible.",
+    help="Maximum number of retries for each failed or lost instance, or with --together for the "
+    "whole gang, on other agents if possible.",
 )
 @click.option(
     "--retry-delay",
@@ -254,14 +263,15 @@ def command(master: str | None, **options: Any) -> int:
 
     A single argument runs in a shell ('sleep 1 && date'); several are executed directly (-- date
     +%s). Each instance gets MESOS_PY_INSTANCE (0, 1, ...) and MESOS_PY_INSTANCES in its
-    environment.
+    environment. The members of a gang also get MESOS_PY_PEERS and MESOS_PY_LEADER_HOST.
 
     The command starts in an empty sandbox on an agent. --upload copies local files there, as does
     a COMMAND that starts with ./ for its program. With -it, COMMAND defaults to a shell.
 
     Exits with the command's exit code, or 128+N if signal N terminated it. With several instances,
-    the lowest-numbered one that failed sets the code. Code 4 means that a task never ran or was
-    lost, 5 that input or output is missing, and 124 that --timeout or --time-limit expired.
+    the lowest-numbered one that failed sets the code, or with --together the first to fail. Code 4
+    means that a task never ran or was lost, 5 that input or output is missing, and 124 that
+    --timeout or --time-limit expired.
 
     Ctrl-C kills the tasks and waits for them to exit. A second Ctrl-C skips the wait.
     """
@@ -272,10 +282,12 @@ def command(master: str | None, **options: Any) -> int:
         import_own_package("frameworks")
         plugins.resolve("mesos_py.jobs", {}, "detach")(master, options)
         return 0
+    from mesos_py.cli.running.gang_job import GangJob
     from mesos_py.cli.running.job import Job
     from mesos_py.security.defaults import default_master
 
-    job = Job(spec_of(options))
+    spec = spec_of(options)
+    job = Job(spec) if spec.together is None else GangJob(spec)
     return execute(master, job, settings_of(master or default_master(), job, options))
 
 
@@ -324,7 +336,6 @@ def spec_of(options: dict[str, Any]) -> Spec:
     """Build the job specification from the options. Raises InvalidValue naming the option."""
     from mesos_py.builders.containers import fit
     from mesos_py.cli.running.job import Spec
-    from mesos_py.resources import Resources
     from mesos_py.scheduler.needs import MIN_TIME_LIMIT_S
 
     words: Sequence[str] = options["command"]
@@ -333,17 +344,7 @@ def spec_of(options: dict[str, Any]) -> Spec:
     name = options["name"] or ("shell" if is_default else default_name(words, shell=shell))
     if not name.strip() or len(name) > MAX_NAME:
         raise InvalidValue("--name", name, f"must have 1 to {MAX_NAME} characters")
-    amounts = {key: options[key] for key in ("cpus", "mem", "disk", "gpus")}
-    for key in ("mem", "disk"):
-        amounts[key] = resource_size.read_field(f"--{key}", options[key])
-    try:
-        each = Resources.of(**{key: value for key, value in amounts.items() if value != 0})
-    except InvalidValue as error:
-        raise InvalidValue(f"--{error.field}", error.value, error.reason) from None
-    if not each:
-        raise InvalidValue(
-            "--cpus", 0, "at least one of --cpus, --mem, --disk and --gpus must be positive"
-        )
+    each = size_of(options)
     to_run = command_of(words, shell=shell, env=options["env"], uris=options["uris"])
     container = with_secrets(to_run, container_of(options), options)
     container = stdio_options.with_terminal(to_run, container, options)
@@ -371,6 +372,7 @@ def spec_of(options: dict[str, Any]) -> Spec:
         health=health_of(options),
         time_limit_s=limit_s,
         stdin=stdio_options.forwards_stdin(options),
+        together=together_of(options),
     )
 
 
@@ -467,7 +469,9 @@ def health_of(options: dict[str, Any]) -> HealthCheck | None:
 def settings_of(master: str, job: Job, options: dict[str, Any]) -> Settings:
     """Build the runner settings from the options. Raises InvalidValue naming the option."""
     from mesos_py.base.ids import check_role
+    from mesos_py.cli.running.gang_placement import GangPlacement
     from mesos_py.cli.running.runner import FAILOVER_S, Settings
+    from mesos_py.cli.running.shared import SharedPlacement
     from mesos_py.v1.types_pb2 import FrameworkInfo
 
     failover_s = options.get("failover_timeout_s")
@@ -495,6 +499,7 @@ def settings_of(master: str, job: Job, options: dict[str, Any]) -> Settings:
         quiet=options["quiet"],
         bar=several and not options["quiet"] and sys.stderr.isatty(),
         shared=shared_options_of(options),
+        placement=SharedPlacement if job.spec.together is None else GangPlacement,
         files=local_files.files_of(options),
     )
 
@@ -503,8 +508,9 @@ def shared_options_of(options: dict[str, Any]) -> SharedOptions | None:
     """Return the transaction options, or None to use offers. Raises InvalidValue."""
     from mesos_py.cli.running.shared import SharedOptions
 
-    scheduling, gang, precedence = map(options.get, ("scheduling", "gang", "precedence"))
-    implied_by = "--gang" if gang else "--precedence" if precedence is not None else ""
+    scheduling, precedence = map(options.get, ("scheduling", "precedence"))
+    gang = gang_flag(options)
+    implied_by = gang or ("--precedence" if precedence is not None else "")
     if implied_by and scheduling == "offers":
         raise InvalidValue("--scheduling", scheduling, f"{implied_by} requires shared")
     if not implied_by and scheduling != "shared":

@@ -1,0 +1,178 @@
+"""The life cycle of `mesos-py run --together`. This module does no I/O.
+
+An attempt starts all members in one transaction. The first failure kills the others. When all have
+ended, the gang either ends or waits for its next attempt.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass, field, replace
+
+from mesos_py.base.exit_codes import Exit
+from mesos_py.cli.running.job import Heard, Instance, Job, OfferCapacity, Spec, Stage
+from mesos_py.model.task_states import TASK_FINISHED, TASK_KILLED, TERMINAL, is_preempted
+from mesos_py.resources import Resources
+from mesos_py.resources.usable import usable
+from mesos_py.scheduler.gangs import GangLayout
+from mesos_py.scheduler.needs import Need
+from mesos_py.scheduler.outcomes import AGENT_LOST, is_retryable
+from mesos_py.scheduler.retry import Retry
+from mesos_py.v1.types_pb2 import ContainerInfo, Offer, TaskInfo, TaskStatus
+
+
+@dataclass
+class _Attempt:
+    """What is known about how the current attempt ends."""
+
+    leader_port: int = 0
+    stopping: bool = False
+    code: int = Exit.OK
+    retry: Retry | None = None
+    # Whether a retry is ruled out, whatever the other members report.
+    final: bool = False
+    suspects: set[str] = field(default_factory=set)
+
+
+class GangJob(Job):
+    """A job whose instances start, fail and are retried as one unit.
+
+    Attributes:
+        failures_on: The number of failed attempts that each agent may have caused.
+    """
+
+    def __init__(self, spec: Spec) -> None:
+        super().__init__(spec)
+        assert spec.together is not None
+        self.together = spec.together
+        self.failures_on: Counter[str] = Counter()
+        self._attempt = _Attempt()
+        self._number = self._failures = 0
+        # The latest attempt that used each leader port.
+        self._used_ports: dict[int, int] = {}
+
+    @property
+    def exit_code(self) -> int:
+        """The abort code, or else the code of the last attempt's first failure."""
+        return self._attempt.code if self.given_up is None else self.given_up
+
+    def needs(self, *, gang: bool = True, avoid: Collection[str] = ()) -> list[Need]:
+        """Return the demand of the gang, with its limit per agent."""
+        per_agent = self.together.per_agent if gang else 0
+        return [replace(n, per_agent=per_agent) for n in super().needs(gang=gang, avoid=avoid)]
+
+    def launch_all(self, shares: Sequence[tuple[Offer, int]]) -> list[TaskInfo]:
+        """Assign consecutive ranks to (offer, count) pairs. The first offer needs a spare port."""
+        capacities = [each for offer, count in shares for each in [OfferCapacity(offer)] * count]
+        self._queue.clear()
+        tasks = [self._launch(*pair) for pair in zip(self.instances, capacities, strict=True)]
+        self._add_leader_port(tasks[0], capacities[0])
+        layout = GangLayout(
+            self.members(),
+            self.spec.each,
+            leader_port=self._attempt.leader_port,
+            attempt=self._number,
+            torch=self.together.torch,
+        )
+        for rank, task in enumerate(tasks):
+            layout.apply(rank, task)
+            _publish_ports(task)
+        return tasks
+
+    def _add_leader_port(self, task: TaskInfo, capacity: OfferCapacity) -> None:
+        # A new port keeps out the old members that still run on an unreachable agent.
+        spans = usable(capacity.remaining).ranges["ports"]
+        free = (port for low, high in spans for port in range(low, high + 1))
+        port = self._attempt.leader_port = min(free, key=lambda p: self._used_ports.get(p, -1))
+        resources = Resources.from_proto("resources", task.resources)
+        resources += capacity.take_exactly(Resources.of(ports=[(port, port)]))
+        del task.resources[:]
+        task.resources.extend(resources.to_proto())
+
+    def _attempt_number(self, instance: Instance) -> int:
+        return instance.launches
+
+    def on_rejected(self, task_id: str) -> None:
+        """Queue the gang again once all of its claims have been rejected."""
+        if not (self._attempt.stopping and self.is_live(task_id)):
+            super().on_rejected(task_id)
+            return
+        # Reconciliation reported a member as lost before the commit was answered.
+        self._finish(self._by_task[task_id], Exit.NOT_RUN, "never ran")
+        self._attempt.retry = Retry(self._failures, 0.0)
+        self._restart_if_due()
+
+    def release(self, instance: Instance) -> None:
+        """Queue the whole gang if all of it is waiting."""
+        if not self.queued and self._counts[Stage.WAITING] == len(self.instances):
+            for each in self.instances:
+                super().release(each)
+
+    def on_status(self, status: TaskStatus, now_s: float = 0.0) -> Heard | None:
+        """Apply a status update, and stop or restart the gang if it calls for that."""
+        outcome = super().on_status(status, now_s)
+        if outcome is None or not outcome.ended or self.given_up is not None:
+            return outcome
+        attempt, was_stopping = self._attempt, self._attempt.stopping
+        self._record_exit(outcome.instance, status)
+        if was_stopping:
+            killed = status.state == TASK_KILLED and not is_preempted(status)
+            outcome = replace(outcome, expected=killed or not attempt.code)
+        elif attempt.stopping:
+            outcome = replace(outcome, kill=tuple(self.live))
+        if (retry := self._restart_if_due()) is not None:
+            return replace(outcome, again=True, delay_s=retry.delay_s)
+        return outcome
+
+    def _prepare_retry(self, instance: Instance, status: TaskStatus) -> None:
+        """Never retry a member by itself."""
+
+    def _record_exit(self, member: Instance, status: TaskStatus) -> None:
+        attempt = self._attempt
+        if status.state == TASK_FINISHED:
+            if member.index == 0 and self.together.until_leader_exits:
+                # This overrides the failure of a worker that noticed the leader's exit first.
+                attempt.stopping, attempt.final, attempt.code = True, True, Exit.OK
+            return
+        retry = self._policy.after(status, self._failures, ran=member.ran)
+        if not attempt.stopping:
+            attempt.stopping, attempt.code, attempt.retry = True, member.code or Exit.NOT_RUN, retry
+            attempt.final = retry is None and not is_retryable(status)
+            attempt.final |= self.spec.is_session and member.ran
+            attempt.suspects.add(member.agent_id)
+        elif retry is not None and retry.failures == self._failures:
+            # The peers of a preempted or drained member may crash before its own update arrives.
+            attempt.retry = retry
+        elif status.state in AGENT_LOST:
+            attempt.suspects.add(member.agent_id)
+
+    def _restart_if_due(self) -> Retry | None:
+        attempt, retry = self._attempt, self._attempt.retry
+        if not self.done or retry is None or attempt.final or self.given_up is not None:
+            return None
+        if retry.failures > self._failures:
+            self.failures_on.update(attempt.suspects)
+        self._used_ports[attempt.leader_port] = self._number
+        self._attempt, self._number, self._failures = _Attempt(), self._number + 1, retry.failures
+        for each in self.instances:
+            self._renew(each)
+        if not retry.delay_s:
+            self.release(self.instances[0])
+        return retry
+
+    def is_stray(self, status: TaskStatus) -> bool:
+        """Return whether the status shows that a member that was reported lost is still alive."""
+        member = self._by_task.get(status.task_id.value)
+        ended = member is not None and member.stage is Stage.ENDED
+        return super().is_stray(status) or (ended and status.state not in TERMINAL)
+
+
+def _publish_ports(task: TaskInfo) -> None:
+    """Make the ports of a bridged Docker container reachable at its agent's address."""
+    docker = task.container.docker
+    if docker.network in (ContainerInfo.DockerInfo.BRIDGE, ContainerInfo.DockerInfo.USER):
+        resources = Resources.from_proto("resources", task.resources).plain
+        for low, high in resources.ranges.get("ports", ()):
+            for port in range(low, high + 1):
+                docker.port_mappings.add(host_port=port, container_port=port)

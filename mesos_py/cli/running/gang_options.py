@@ -1,0 +1,71 @@
+"""The options of `mesos-py run` that make its instances one unit."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import TYPE_CHECKING, Any, Final, TypeVar
+
+import click
+
+from mesos_py.errors import InvalidValue
+
+if TYPE_CHECKING:
+    from mesos_py.cli.running.job import Together
+
+F = TypeVar("F", bound=Callable[..., Any])
+
+TOGETHER_OPTIONS: Final = ("together", "torch", "per_agent", "until_leader_exits")
+
+_OPTIONS: Final = (
+    click.option("--gang", is_flag=True, help="Start all instances at once or none."),
+    click.option(
+        "--together",
+        is_flag=True,
+        help="Like --gang, but the instances also fail, are preempted and are retried as one unit.",
+    ),
+    click.option(
+        "--torch",
+        is_flag=True,
+        help="Set MASTER_ADDR, MASTER_PORT, RANK, WORLD_SIZE and LOCAL_RANK for PyTorch. "
+        "Implies --together.",
+    ),
+    click.option(
+        "--per-agent",
+        type=click.IntRange(1, 10_000),
+        metavar="N",
+        help="Place at most N instances on one agent. Implies --together.",
+    ),
+    click.option(
+        "--until-leader-exits",
+        is_flag=True,
+        help="When instance 0 succeeds, kill the others and exit with 0. Implies --together.",
+    ),
+)
+
+
+def gang_options(command: F) -> F:
+    """Add the gang options to a command."""
+    for option in reversed(_OPTIONS):
+        command = option(command)
+    return command
+
+
+def gang_flag(options: Mapping[str, Any]) -> str:
+    """Return a given option that makes the run a gang, or "" if there is none."""
+    given = (name for name in ("gang", *TOGETHER_OPTIONS) if options.get(name))
+    return next((f"--{name.replace('_', '-')}" for name in given), "")
+
+
+def together_of(options: Mapping[str, Any]) -> Together | None:
+    """Return the gang's settings, or None if instances fail separately. Raises InvalidValue."""
+    from mesos_py.cli.running.job import Together
+
+    if not any(map(options.get, TOGETHER_OPTIONS)):
+        return None
+    if options["torch"]:
+        reason = "--torch requires the host network, because PyTorch listens on random ports"
+        if options["own_network"]:
+            raise InvalidValue("--own-network", True, reason)
+        if options["network"] not in (None, "host"):
+            raise InvalidValue("--network", options["network"], reason)
+    return Together(options["per_agent"] or 0, options["torch"], options["until_leader_exits"])
