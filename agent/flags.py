@@ -8,6 +8,7 @@ from typing import Final
 
 from agent.api.http.flags import HttpFlags
 from agent.containers.docker.flags import DockerFlags
+from agent.containers.images.flags import ImageFlags
 from agent.health.flags import HealthFlags
 from agent.isolation.network.addresses import check_range
 from agent.sandboxes.flags import SandboxFlags
@@ -25,7 +26,7 @@ def _check_sample_interval(seconds: float) -> None:
 
 
 @dataclass(frozen=True)
-class AgentFlags(DockerFlags, HealthFlags, SandboxFlags, HttpFlags, AgentSecurityFlags):
+class AgentFlags(DockerFlags, ImageFlags, HealthFlags, SandboxFlags, HttpFlags, AgentSecurityFlags):
     """The agent's full configuration, with one field per flag."""
 
     master: str = flag(

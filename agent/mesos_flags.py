@@ -49,6 +49,9 @@ TABLE: Final = Table(
         MesosFlag("disk_watch_interval", "disk-watch-interval"),
         MesosFlag("docker_socket", "docker-socket"),
         MesosFlag("docker_config", "docker-config", convert=path_of),
+        MesosFlag("docker_registry", "docker-registry", "not a directory or an HDFS URL"),
+        MesosFlag("image_providers", "image-providers", "only docker"),
+        MesosFlag("image_gc_config", "image-gc-config", "on by default", convert=path_of),
         MesosFlag("fetcher_cache_size", "fetcher-cache-size"),
         MesosFlag("fetcher_stall_timeout", "fetcher-stall-timeout"),
         MesosFlag("frameworks_home", "frameworks-home"),
@@ -80,12 +83,12 @@ TABLE: Final = Table(
         *ignored("docker_remove_delay", "containers are removed once their exit is checkpointed"),
         *ignored("docker_stop_timeout", "the task's own grace period applies"),
         *ignored("docker_kill_orphans", "orphaned containers are always killed"),
-        *ignored(
-            "appc_simple_discovery_uri_prefix appc_store_dir docker_ignore_runtime docker_registry"
-            " docker_store_dir docker_volume_checkpoint_dir docker_volume_chown image_gc_config"
-            " image_provisioner_backend host_path_volume_force_creation",
-            "dockerd manages images and mounts",
-        ),
+        *ignored("appc_simple_discovery_uri_prefix appc_store_dir", "appc is not supported"),
+        *ignored("docker_store_dir", "the image store is in the work directory"),
+        *ignored("image_provisioner_backend", "images always use overlayfs"),
+        *ignored("docker_ignore_runtime", "an image's entry point and environment always apply"),
+        *ignored("host_path_volume_force_creation", "the agent does not create host paths"),
+        *ignored("docker_volume_checkpoint_dir docker_volume_chown", "dockerd manages its volumes"),
         *ignored(
             "default_container_dns default_container_shm_size executor_environment_variables",
             "there is no agent-wide default; set it in the task",
@@ -138,7 +141,6 @@ TABLE: Final = Table(
             NOT_ENFORCED,
         ),
         *refused("default_container_info", "not supported; tasks would run outside that container"),
-        *refused("image_providers", "images need dockerd: --containerizers"),
         *refused("authenticatee", NO_MODULES, unless="crammd5"),
         *refused("authorizer", NO_MODULES, unless="local"),
         *refused(

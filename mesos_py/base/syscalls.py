@@ -77,6 +77,11 @@ def copy_file_range(
     return os.pwrite(target, data, target_offset)
 
 
+def syncfs(fd: int) -> None:
+    """Flush the file system that contains `fd` to disk. Raises OSError."""
+    _checked(_libc.syncfs(fd))
+
+
 def _syscall(*arguments: int | bytes) -> int:
     # syscall(2) is variadic and reads each argument as a long.
     words = [ctypes.c_long(each) if isinstance(each, int) else each for each in arguments]

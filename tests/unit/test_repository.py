@@ -23,6 +23,7 @@ CORES = (
     "master/core/",
     "master/allocator/",
     "agent/core/",
+    "agent/containers/images/store/core/",
     "frameworks/common/",
     "frameworks/flow/core/",
     "frameworks/jobs/core/",

@@ -1,0 +1,1 @@
+"""The image store: pulls, unpacks, shares and collects images."""

@@ -1,0 +1,1 @@
+"""Parsing and policy of the image store, without I/O."""

@@ -1,0 +1,35 @@
+"""Free-space thresholds."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Final
+
+# Pulls leave this much to running tasks and the checkpoint, or the fraction if that is less.
+_RESERVED_BYTES: Final = 2**30
+_RESERVED_INODES: Final = 50_000
+_RESERVED_FRACTION: Final = 0.05
+
+
+@dataclass(frozen=True)
+class Space:
+    """A file system's capacity. Both inode counts are 0 if it has no such limit."""
+
+    total_bytes: int
+    free_bytes: int
+    total_inodes: int
+    free_inodes: int
+
+    def lacks_headroom(self, headroom: float, incoming_bytes: int = 0) -> bool:
+        """Return whether to remove an image."""
+        return headroom > 0 and (
+            self.is_full()
+            or self.free_bytes - incoming_bytes < headroom * self.total_bytes
+            or self.free_inodes < headroom * self.total_inodes
+        )
+
+    def is_full(self) -> bool:
+        """Return whether pulls must stop."""
+        min_bytes = min(_RESERVED_BYTES, _RESERVED_FRACTION * self.total_bytes)
+        min_inodes = min(_RESERVED_INODES, _RESERVED_FRACTION * self.total_inodes)
+        return self.free_bytes < min_bytes or self.free_inodes < min_inodes

@@ -1,0 +1,265 @@
+"""The image store's interface: hands images to containers, and shares pulls between them."""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import os
+import time
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+from agent.containers.images.store.cache import Cache
+from agent.containers.images.store.concurrency import Slots, in_thread
+from agent.containers.images.store.core import references
+from agent.containers.images.store.core.catalog import ANONYMOUS, Proof, Record
+from agent.containers.images.store.core.logins import Login, decode_config, select_login
+from agent.containers.images.store.core.manifests import ImageConfig
+from agent.containers.images.store.core.references import Reference, parse_reference
+from agent.containers.images.store.directory import ROOTFS, StoreDirectory
+from agent.containers.images.store.puller import Puller
+from agent.containers.images.store.tools import Tools
+from mesos_py.config import textfiles
+from mesos_py.errors import MesosPyError, Refused, Unavailable
+from mesos_py.telemetry import logs
+from mesos_py.telemetry.metrics import Metrics
+
+__all__ = ["Image", "ImageConfig", "ImageStore"]
+
+log = logs.get("agent.images")
+
+
+@dataclass(frozen=True)
+class Image:
+    """An unpacked image. Containers share `rootfs`, so nothing may write to it."""
+
+    digest: str
+    rootfs: Path
+    config: ImageConfig
+
+
+@dataclass(eq=False)
+class _Pull:
+    """One pull for all launches with the same name and login."""
+
+    proof: Proof
+    login: Login | None
+    task: asyncio.Task[Record] = field(init=False)
+    # Empty until the manifest has arrived.
+    digest: str = ""
+    waiters: int = 0
+
+
+class ImageStore:
+    """The images in WORK_DIR/images. All methods run on the event loop."""
+
+    def __init__(self, flags: Mapping[str, Any], work_dir: str, metrics: Metrics) -> None:
+        self._registry = references.parse_registry_url(flags["docker_registry"])
+        self._docker_config = flags["docker_config"]
+        self._policy = flags["docker_pull_policy"]
+        self._timeout_s = flags["docker_pull_timeout_s"]
+        insecure = set(map(references.parse_registry_url, flags["image_insecure_registries"]))
+        if flags["docker_registry"].startswith("http://"):
+            insecure.add(self._registry)
+        self._directory = StoreDirectory(Path(work_dir).absolute() / "images")
+        self._tools = Tools(self._directory.root / "home", insecure)
+        self._cache = Cache(
+            self._directory, flags["image_gc_config"], self._registry, self._pinned, metrics
+        )
+        self._puller = Puller(
+            self._tools, self._cache, flags["image_max_pulls"], flags["image_max_size_bytes"]
+        )
+        self._salt = ""
+        # Digests by container id; "" while the container waits for its image.
+        self._pins: dict[str, str] = {}
+        # Pulls that are running or still have waiters, and those that a launch may join.
+        self._pulls: set[_Pull] = set()
+        self._joinable: dict[Proof, _Pull] = {}
+        self._same_image = Slots(1)
+        self._collector: asyncio.Task[None] | None = None
+        self._hits = metrics.counter(
+            "image_cache_hits_total", "Launches that got their image without contacting a registry"
+        )
+        self._results = metrics.counter(
+            "image_pulls_total",
+            "Image pulls by result: downloaded, verified (only a manifest was needed) or failed",
+            ("result",),
+        )
+        for result in ("downloaded", "verified", "failed"):
+            self._results.labels(result)
+        self._durations = metrics.histogram(
+            "image_pull_seconds",
+            "Time to download and unpack an image",
+            buckets=(1, 5, 15, 60, 180, 600),
+        )
+        metrics.watch("image_pulls_active", "Running and queued pulls", lambda: len(self._pulls))
+
+    async def start(self, pins: Mapping[str, str]) -> None:
+        """Open the store, given the digests of surviving containers. Raises MesosPyError."""
+        self._pins.update(pins)
+        try:
+            self._salt = await in_thread(self._directory.open)
+            await in_thread(self._tools.prepare)
+            for record, used_at in await in_thread(self._directory.load):
+                self._cache.catalog.put(record, used_at)
+        except OSError as error:
+            raise Unavailable(f"cannot open the image store: {self._explain(error)}") from None
+        if isinstance(self._docker_config, Path):
+            await in_thread(_read_config, self._docker_config)
+        self._collector = asyncio.create_task(self._cache.watch())
+
+    async def acquire(
+        self, container_id: str, name: str, *, credentials: bytes | None, cached: bool
+    ) -> Image:
+        """Return an image, pinned until `release`. Raises MesosPyError, and then pins nothing.
+
+        `credentials` is the task's config.json. Unless `cached`, the registry is always asked.
+        """
+        reference = parse_reference(name, self._registry)
+        policy = self._policy if cached else "always"
+        self._pins.setdefault(container_id, "")
+        try:
+            login = await self._login(reference, credentials)
+            if self._collector is None:
+                raise Unavailable("the image store is not running")
+            proof = Proof(reference, login.fingerprint(self._salt) if login else ANONYMOUS)
+            if policy != "always" and (record := self._cache.catalog.find(proof)):
+                self._hits.inc()
+            elif policy == "never":
+                raise Refused(
+                    f"image {name!r} is not on this agent for these credentials, "
+                    "and pulling is disabled"
+                )
+            else:
+                record = await self._join(proof, login, fresh=policy == "always")
+            if container_id not in self._pins:
+                raise Refused(f"the container was destroyed while it waited for image {name!r}")
+            self._pins[container_id] = record.digest
+        finally:
+            if self._pins.get(container_id) == "":
+                del self._pins[container_id]
+        self._cache.touch(record.digest)
+        return Image(record.digest, self._directory.path(record.digest) / ROOTFS, record.config)
+
+    def release(self, container_id: str) -> None:
+        """Unpin a container's image, if it has one."""
+        self._cache.touch(self._pins.pop(container_id, ""))
+
+    async def prune(self, excluded: Iterable[str]) -> None:
+        """Remove unused images, except these and the configured ones. Raises MesosPyError."""
+        kept = [parse_reference(name, self._registry) for name in excluded]
+        if self._collector is None:
+            raise Unavailable("the image store is not running")
+        try:
+            await self._cache.prune(kept)
+        except OSError as error:
+            raise Unavailable(f"cannot prune images: {self._explain(error)}") from None
+
+    async def close(self) -> None:
+        """Stop the collector and all pulls, and wait for their cleanup."""
+        if self._collector is None:
+            return
+        tasks = [self._collector, *(each.task for each in self._pulls)]
+        self._collector = None
+        for task in tasks:
+            task.cancel()
+        await asyncio.wait(tasks)
+        await self._cache.save_use_times()
+
+    def _pinned(self) -> set[str]:
+        return {*self._pins.values(), *(each.digest for each in self._pulls)}
+
+    async def _login(self, reference: Reference, credentials: bytes | None) -> Login | None:
+        if credentials is not None:
+            source = "image.docker.config"
+            return select_login(decode_config(credentials, source), reference, source)
+        config = self._docker_config
+        if isinstance(config, Path):
+            # Read for each launch, so that the operator can replace a token.
+            config = await in_thread(_read_config, config)
+        return None if config is None else select_login(config, reference, "--docker-config")
+
+    async def _join(self, proof: Proof, login: Login | None, *, fresh: bool) -> Record:
+        """Wait for a shared pull. Its pin ends on return, so pin before the next await."""
+        pull = self._joinable.get(proof)
+        # A tag may have moved since a running pull resolved it.
+        if pull is None or (fresh and pull.digest):
+            pull = self._start_pull(proof, login)
+        pull.waiters += 1
+        try:
+            await asyncio.wait([pull.task])
+        finally:
+            pull.waiters -= 1
+            if not pull.waiters:
+                pull.task.cancel()
+                self._forget(pull)
+        if pull.task.cancelled():
+            raise Unavailable(f"cannot pull image '{proof.reference}': the agent is stopping")
+        return pull.task.result()
+
+    def _start_pull(self, proof: Proof, login: Login | None) -> _Pull:
+        pull = self._joinable[proof] = _Pull(proof, login)
+        pull.task = asyncio.create_task(self._run(pull))
+        pull.task.add_done_callback(lambda _: self._forget(pull))
+        self._pulls.add(pull)
+        return pull
+
+    def _forget(self, pull: _Pull) -> None:
+        if self._joinable.get(pull.proof) is pull:
+            del self._joinable[pull.proof]
+        if pull.task.done() and not pull.waiters:
+            self._pulls.discard(pull)
+
+    async def _run(self, pull: _Pull) -> Record:
+        try:
+            async with asyncio.timeout(self._timeout_s):
+                return await self._pull(pull)
+        except TimeoutError:
+            reason = f"timed out after {self._timeout_s:g} s (--docker-pull-timeout)"
+        except (MesosPyError, OSError) as error:
+            reason = self._explain(error)
+        name = str(pull.proof.reference)
+        self._results.labels("failed").inc()
+        log.warning("pull failed", image=name, error=reason)
+        anonymous = "" if pull.login or pull.digest else " without credentials"
+        raise Unavailable(f"cannot pull image {name!r}{anonymous}: {reason}", image=name)
+
+    async def _pull(self, pull: _Pull) -> Record:
+        reference = pull.proof.reference
+        manifest = await self._puller.resolve(reference, pull.login)
+        pull.digest = manifest.digest
+        # By repository, or a registry that stalls on a copied manifest would block the original.
+        async with self._same_image.hold(str(reference.at(manifest.digest))):
+            record = self._cache.catalog.records.get(manifest.digest)
+            if record is not None and record.is_readable_with(pull.proof):
+                record = await self._cache.add(record, self._proof_to_store(pull))
+                self._results.labels("verified").inc()
+                return record
+            log.info("pulling", image=str(reference), digest=manifest.digest)
+            started = time.monotonic()
+            async with self._puller.staged(manifest, pull.proof, pull.login) as (record, staging):
+                record = await self._cache.add(record, self._proof_to_store(pull), staging)
+        self._durations.observe(time.monotonic() - started)
+        self._results.labels("downloaded").inc()
+        log.info("pulled", image=str(reference), size_bytes=record.size_bytes)
+        return record
+
+    def _proof_to_store(self, pull: _Pull) -> Proof:
+        """Leave the tag to the newest pull, so that a slow one cannot move it back."""
+        if self._joinable.get(pull.proof) is pull:
+            return pull.proof
+        return Proof(pull.proof.reference.at(pull.digest), pull.proof.login)
+
+    def _explain(self, error: Exception) -> str:
+        # The tools report a full disk only as text.
+        if os.strerror(errno.ENOSPC).lower() in str(error).lower():
+            return f"not enough free disk space or inodes in {self._directory.root}"
+        return str(error)
+
+
+def _read_config(directory: Path) -> Any:
+    path = directory / "config.json"
+    text = textfiles.read_text("docker-config", path)
+    return textfiles.parse_json("docker-config", text, source=str(path))

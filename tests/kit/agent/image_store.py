@@ -1,0 +1,100 @@
+"""An image store outside an agent, and a registry that misbehaves."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
+from pathlib import Path
+
+from agent.containers.images.store.manager import Image, ImageStore
+from agent.flags import ENV_PREFIX, AgentFlags
+from mesos_py.config import flags
+from mesos_py.telemetry.metrics import Metrics
+from tests.kit.registry import Registry
+
+
+class Store(ImageStore):
+    """A store with the given command-line options, as an asynchronous context manager."""
+
+    def __init__(self, work_dir: Path, pins: dict[str, str] | None = None, **options: str) -> None:
+        defaults = {
+            "master": "127.0.0.1:1",
+            "work_dir": str(work_dir),
+            "docker_registry": "127.0.0.1:1",
+            # Tests must not depend on how full the machine's disk is.
+            "image_gc_config": '{"image_disk_headroom": 0}',
+        }
+        loaded = flags.load(AgentFlags, ENV_PREFIX, command_line=defaults | options)
+        self.metrics, self.root, self._survivors = Metrics(), work_dir / "images", pins or {}
+        super().__init__(vars(loaded), str(work_dir), self.metrics)
+
+    async def __aenter__(self) -> Store:
+        await self.start(self._survivors)
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()
+        assert list((self.root / "tmp").iterdir()) == []
+
+    async def get(
+        self, name: str, credentials: bytes | None = None, *, cached: bool = True, by: str = "c"
+    ) -> Image:
+        return await self.acquire(by, name, credentials=credentials, cached=cached)
+
+    def digests(self) -> set[str]:
+        return {f"sha256:{each.name}" for each in (self.root / "sha256").iterdir()}
+
+    def pulls(self, result: str) -> float:
+        return self.metrics.snapshot()[f'image_pulls_total{{result="{result}"}}']
+
+
+class FakeRegistry:
+    """Serves one manifest under every name, and the blobs of `source` once `resume` is set."""
+
+    def __init__(self, manifest: bytes, source: Registry | None) -> None:
+        self.manifest, self.source, self.address = manifest, source, ""
+        self.blob_requested, self.resume = asyncio.Event(), asyncio.Event()
+        self.handlers: list[asyncio.Task] = []
+
+    async def handle(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        with suppress(ConnectionError, asyncio.IncompleteReadError):
+            if await reader.readexactly(4) != b"GET ":  # skopeo tries TLS first
+                return
+            path = (await reader.readuntil(b"\r\n\r\n")).split()[0].decode()
+            status, body = 200, self.manifest
+            if "/blobs/" in path:
+                self.blob_requested.set()
+                await self.resume.wait()
+                if self.source is None:
+                    status, body = 404, b""
+                else:
+                    body = self.source.blob_file(path.rpartition("/")[2]).read_bytes()
+            head = (
+                f"HTTP/1.0 {status} -\r\nContent-Length: {len(body)}\r\n"
+                f"Content-Type: {json.loads(self.manifest)['mediaType']}\r\n\r\n"
+            )
+            writer.write(head.encode() + body)
+
+
+@asynccontextmanager
+async def fake_registry(
+    manifest: bytes, source: Registry | None = None, *, stall: bool = False
+) -> AsyncIterator[FakeRegistry]:
+    fake = FakeRegistry(manifest, source)
+    if not stall:
+        fake.resume.set()
+
+    def accept(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        fake.handlers.append(asyncio.create_task(fake.handle(reader, writer)))
+        fake.handlers[-1].add_done_callback(lambda _: writer.close())
+
+    async with await asyncio.start_server(accept, "127.0.0.1", 0) as server:
+        fake.address = f"127.0.0.1:{server.sockets[0].getsockname()[1]}"
+        try:
+            yield fake
+        finally:
+            for each in fake.handlers:
+                each.cancel()
+            await asyncio.gather(*fake.handlers, return_exceptions=True)
