@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING, Any
 from mesos_py import moved, version
 
 if TYPE_CHECKING:
-    from mesos_py.builders.containers import docker_container, plain_container
+    from mesos_py.builders.containers import docker_container, image_container, plain_container
     from mesos_py.builders.offer_matching import Room, match_offers, resources_of
     from mesos_py.builders.reservations import reserve, reserved_for, reserved_in, unreserve
     from mesos_py.builders.tasks import (
@@ -152,7 +152,7 @@ moved.install()
 os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "0")
 
 _HOMES = {
-    "builders.containers": "docker_container plain_container",
+    "builders.containers": "docker_container image_container plain_container",
     "cell.loop": "Job JobLoop",
     "cell.scheduler": "SharedStateScheduler",
     "cell.transaction": "Transaction",
@@ -319,6 +319,7 @@ __all__ = [
     "health_command",
     "health_http",
     "health_tcp",
+    "image_container",
     "is_fault",
     "is_maintenance",
     "is_overdue",

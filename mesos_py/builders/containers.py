@@ -1,4 +1,4 @@
-"""Builders for `ContainerInfo`: Docker containers and containers without an image."""
+"""Builders for `ContainerInfo`: containers with and without an image."""
 
 from __future__ import annotations
 
@@ -7,12 +7,15 @@ from typing import Final, TypeAlias
 
 from mesos_py.config.types import size_bytes
 from mesos_py.errors import InvalidValue
+from mesos_py.model.images import has_image
 from mesos_py.v1.types_pb2 import (
     CommandInfo,
     ContainerInfo,
+    Image,
     NetworkInfo,
     Parameter,
     RLimitInfo,
+    Secret,
     Volume,
 )
 
@@ -46,7 +49,8 @@ def docker_container(
 ) -> ContainerInfo:
     """Build a Docker container for `command_task` or `custom_executor`.
 
-    The agent must run with `--containerizers posix,docker`.
+    The agent must run with `--containerizers posix,docker`. An agent that only has
+    `--image-providers docker` runs it like an `image_container`, or rejects Docker-only settings.
 
     Args:
         image: Docker image name.
@@ -87,6 +91,54 @@ def docker_container(
     return container
 
 
+def image_container(
+    image: str,
+    *,
+    network: str = "host",
+    volumes: Iterable[str] = (),
+    ports: Mapping[int, int] | None = None,
+    hostname: str | None = None,
+    force_pull: bool = False,
+    registry_config: bytes | None = None,
+) -> ContainerInfo:
+    """Build a container that runs an OCI image without dockerd.
+
+    The agent must run with `--image-providers docker`.
+
+    Args:
+        image: Image name, as for `docker pull`.
+        network: "host", "bridge" or "none". The last two need `--isolation network`.
+        volumes: Mounts as for `docker_container`.
+        ports: Map from container port to host port, for the bridge network.
+        hostname: Host name inside the container.
+        force_pull: Ask the registry for the current image even if the agent has one by that name.
+        registry_config: Registry credentials: the content of Docker's `config.json`.
+
+    Raises:
+        InvalidValue: The image is empty, or the network, a port or a volume is invalid.
+    """
+    if not image:
+        raise InvalidValue("image", image, "must not be empty")
+    if network not in _DOCKER_NETWORKS:
+        raise InvalidValue("network", network, "must be host, bridge or none")
+    if ports and network != "bridge":
+        raise InvalidValue("network", network, "must be bridge to map ports")
+    container = ContainerInfo(
+        type=ContainerInfo.MESOS, volumes=map(volume, volumes), hostname=hostname
+    )
+    if network != "host":
+        name = None if network == "bridge" else network
+        container.network_infos.append(_network_info(name, ports or {}, None, None))
+    source = container.mesos.image
+    source.type, source.docker.name = Image.DOCKER, image
+    if force_pull:
+        source.cached = False
+    if registry_config is not None:
+        source.docker.config.type = Secret.VALUE
+        source.docker.config.value.data = registry_config
+    return container
+
+
 def volume(text: str) -> Volume:
     """Parse a mount of the form `SOURCE:TARGET[:ro|:rw]`.
 
@@ -104,14 +156,18 @@ def volume(text: str) -> Volume:
 
 
 def fit(command: CommandInfo, container: ContainerInfo) -> None:
-    """Remove `argv[0]` from `command.arguments` if the command runs in a Docker container.
+    """Rewrite an argument list so that it follows the image's entry point, as for `docker run`.
 
     In Mesos, `arguments` excludes the program name for Docker and includes it everywhere else.
+    Outside Docker, `value` replaces the entry point.
     """
-    if container.type != ContainerInfo.DOCKER or command.shell or not command.HasField("shell"):
+    if not has_image(container) or command.shell or not command.HasField("shell"):
         return
     if command.arguments and command.arguments[0] == command.value:
-        del command.arguments[0]
+        if container.type == ContainerInfo.DOCKER:
+            del command.arguments[0]
+        else:
+            command.ClearField("value")
 
 
 def plain_container(
@@ -202,6 +258,7 @@ __all__ = [
     "Limit",
     "docker_container",
     "fit",
+    "image_container",
     "parse_rlimit",
     "plain_container",
     "rlimit_info",

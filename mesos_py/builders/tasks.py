@@ -79,7 +79,7 @@ def command_task(
         kill_grace_s: Seconds between SIGTERM and SIGKILL. Defaults to the agent's setting.
         labels: Key-value labels for the task.
         uris: Files to fetch into the sandbox first. Strings are passed to `uri`.
-        container: Container from `docker_container` or `plain_container`.
+        container: Container from `docker_container`, `image_container` or `plain_container`.
         health: Health check from `health_command`, `health_http` or `health_tcp`.
         check: General check whose results the agent reports.
         secret_env: Like `env`, but the values are left out of listings and logs.
@@ -172,7 +172,7 @@ def custom_executor(
         data: Payload that the executor receives as `ExecutorInfo.data`.
         shutdown_grace_s: Seconds that the executor may take to shut down before it is killed.
         uris: Files to fetch into the sandbox first.
-        container: Container from `docker_container` or `plain_container`.
+        container: Container from `docker_container`, `image_container` or `plain_container`.
         secret_env: Like `env`, but the values are left out of listings and logs.
         secret_files: File contents by path in the sandbox, readable only by the executor's user.
 

@@ -122,7 +122,7 @@ def volume_on(
 def volume_at(volume: Resources, container_path: str, *, read_only: bool = False) -> Resources:
     """Return `volume` with a different mount path, for use in a task's resources.
 
-    Absolute paths and `read_only` require a Docker container; other tasks fail with TASK_ERROR.
+    Absolute paths and `read_only` require an image; other tasks fail with TASK_ERROR.
     """
     info = _require_volume(volume)
     used = info._replace(container_path=container_path, read_only=read_only)

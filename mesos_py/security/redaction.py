@@ -12,7 +12,9 @@ M = TypeVar("M", pb.TaskInfo, pb.Task, pb.ExecutorInfo)
 def redact(message: pb.TaskInfo | pb.Task | pb.ExecutorInfo) -> None:
     """Clear the data of all secrets in place. Their names and paths remain."""
     if message.HasField("container"):
+        _redact_image(message.container.mesos.image)
         for volume in message.container.volumes:
+            _redact_image(volume.image)
             if volume.source.HasField("secret"):
                 volume.source.secret.ClearField("value")
     if not isinstance(message, pb.Task):
@@ -31,6 +33,11 @@ def redacted(message: M) -> M:
     copy.CopyFrom(message)
     redact(copy)
     return copy
+
+
+def _redact_image(image: pb.Image) -> None:
+    if image.docker.HasField("config"):
+        image.docker.config.ClearField("value")
 
 
 def _redact_command(command: pb.CommandInfo) -> None:

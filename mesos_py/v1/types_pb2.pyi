@@ -3385,22 +3385,31 @@ class Image(_message.Message):
         DESCRIPTOR: _descriptor.Descriptor
 
         NAME_FIELD_NUMBER: _builtins.int
+        CONFIG_FIELD_NUMBER: _builtins.int
         name: _builtins.str
+        @_builtins.property
+        def config(self) -> Global___Secret:
+            """Registry credentials, in the format of Docker's config.json."""
+
         def __init__(
             self,
             *,
             name: _builtins.str = ...,
+            config: Global___Secret | None = ...,
         ) -> None: ...
-        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        _HasFieldArgType: _TypeAlias = _typing.Literal["config", b"config"]  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["name", b"name"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["config", b"config", "name", b"name"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
     TYPE_FIELD_NUMBER: _builtins.int
     APPC_FIELD_NUMBER: _builtins.int
     DOCKER_FIELD_NUMBER: _builtins.int
+    CACHED_FIELD_NUMBER: _builtins.int
     type: Global___Image.Type.ValueType
+    cached: _builtins.bool
+    """Whether the agent may use its copy without asking the registry (default: true)."""
     @_builtins.property
     def appc(self) -> Global___Image.Appc: ...
     @_builtins.property
@@ -3411,12 +3420,15 @@ class Image(_message.Message):
         type: Global___Image.Type.ValueType = ...,
         appc: Global___Image.Appc | None = ...,
         docker: Global___Image.Docker | None = ...,
+        cached: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["appc", b"appc", "docker", b"docker"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_cached", b"_cached", "appc", b"appc", "cached", b"cached", "docker", b"docker"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["appc", b"appc", "docker", b"docker", "type", b"type"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_cached", b"_cached", "appc", b"appc", "cached", b"cached", "docker", b"docker", "type", b"type"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__cached: _TypeAlias = _typing.Literal["cached"]  # noqa: Y015
+    _WhichOneofArgType__cached: _TypeAlias = _typing.Literal["_cached", b"_cached"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__cached) -> _WhichOneofReturnType__cached | None: ...
 
 Global___Image: _TypeAlias = Image  # noqa: Y015
 
@@ -3536,10 +3548,30 @@ class Volume(_message.Message):
             @_typing.overload
             def WhichOneof(self, oneof_group: _WhichOneofArgType__driver_options) -> _WhichOneofReturnType__driver_options | None: ...
 
+        @_typing.final
+        class HostPath(_message.Message):
+            """An absolute path on the agent."""
+
+            DESCRIPTOR: _descriptor.Descriptor
+
+            PATH_FIELD_NUMBER: _builtins.int
+            path: _builtins.str
+            def __init__(
+                self,
+                *,
+                path: _builtins.str = ...,
+            ) -> None: ...
+            _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+            def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+            _ClearFieldArgType: _TypeAlias = _typing.Literal["path", b"path"]  # noqa: Y015
+            def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+            def WhichOneof(self, oneof_group: _Never) -> None: ...
+
         TYPE_FIELD_NUMBER: _builtins.int
         DOCKER_VOLUME_FIELD_NUMBER: _builtins.int
         SANDBOX_PATH_FIELD_NUMBER: _builtins.int
         SECRET_FIELD_NUMBER: _builtins.int
+        HOST_PATH_FIELD_NUMBER: _builtins.int
         type: Global___Volume.Source.Type.ValueType
         @_builtins.property
         def docker_volume(self) -> Global___Volume.Source.DockerVolume: ...
@@ -3547,6 +3579,8 @@ class Volume(_message.Message):
         def sandbox_path(self) -> Global___Volume.Source.SandboxPath: ...
         @_builtins.property
         def secret(self) -> Global___Secret: ...
+        @_builtins.property
+        def host_path(self) -> Global___Volume.Source.HostPath: ...
         def __init__(
             self,
             *,
@@ -3554,13 +3588,16 @@ class Volume(_message.Message):
             docker_volume: Global___Volume.Source.DockerVolume | None = ...,
             sandbox_path: Global___Volume.Source.SandboxPath | None = ...,
             secret: Global___Secret | None = ...,
+            host_path: Global___Volume.Source.HostPath | None = ...,
         ) -> None: ...
-        _HasFieldArgType: _TypeAlias = _typing.Literal["_docker_volume", b"_docker_volume", "_sandbox_path", b"_sandbox_path", "_secret", b"_secret", "_type", b"_type", "docker_volume", b"docker_volume", "sandbox_path", b"sandbox_path", "secret", b"secret", "type", b"type"]  # noqa: Y015
+        _HasFieldArgType: _TypeAlias = _typing.Literal["_docker_volume", b"_docker_volume", "_host_path", b"_host_path", "_sandbox_path", b"_sandbox_path", "_secret", b"_secret", "_type", b"_type", "docker_volume", b"docker_volume", "host_path", b"host_path", "sandbox_path", b"sandbox_path", "secret", b"secret", "type", b"type"]  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["_docker_volume", b"_docker_volume", "_sandbox_path", b"_sandbox_path", "_secret", b"_secret", "_type", b"_type", "docker_volume", b"docker_volume", "sandbox_path", b"sandbox_path", "secret", b"secret", "type", b"type"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["_docker_volume", b"_docker_volume", "_host_path", b"_host_path", "_sandbox_path", b"_sandbox_path", "_secret", b"_secret", "_type", b"_type", "docker_volume", b"docker_volume", "host_path", b"host_path", "sandbox_path", b"sandbox_path", "secret", b"secret", "type", b"type"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         _WhichOneofReturnType__docker_volume: _TypeAlias = _typing.Literal["docker_volume"]  # noqa: Y015
         _WhichOneofArgType__docker_volume: _TypeAlias = _typing.Literal["_docker_volume", b"_docker_volume"]  # noqa: Y015
+        _WhichOneofReturnType__host_path: _TypeAlias = _typing.Literal["host_path"]  # noqa: Y015
+        _WhichOneofArgType__host_path: _TypeAlias = _typing.Literal["_host_path", b"_host_path"]  # noqa: Y015
         _WhichOneofReturnType__sandbox_path: _TypeAlias = _typing.Literal["sandbox_path"]  # noqa: Y015
         _WhichOneofArgType__sandbox_path: _TypeAlias = _typing.Literal["_sandbox_path", b"_sandbox_path"]  # noqa: Y015
         _WhichOneofReturnType__secret: _TypeAlias = _typing.Literal["secret"]  # noqa: Y015
@@ -3569,6 +3606,8 @@ class Volume(_message.Message):
         _WhichOneofArgType__type: _TypeAlias = _typing.Literal["_type", b"_type"]  # noqa: Y015
         @_typing.overload
         def WhichOneof(self, oneof_group: _WhichOneofArgType__docker_volume) -> _WhichOneofReturnType__docker_volume | None: ...
+        @_typing.overload
+        def WhichOneof(self, oneof_group: _WhichOneofArgType__host_path) -> _WhichOneofReturnType__host_path | None: ...
         @_typing.overload
         def WhichOneof(self, oneof_group: _WhichOneofArgType__sandbox_path) -> _WhichOneofReturnType__sandbox_path | None: ...
         @_typing.overload

@@ -13,6 +13,7 @@ from typing import Final
 from agent.core.state.records import CONTAINERS, TASKS
 from mesos_py.base.enums import name_of
 from mesos_py.errors import InvalidValue
+from mesos_py.model.images import has_image
 from mesos_py.v1 import types_pb2 as pb
 
 # Sanity limit on the number of path components.
@@ -21,7 +22,7 @@ MAX_DEPTH: Final = 64
 _RESERVED: Final = re.compile(rf"(std(out|err)(\.\d+)?|{TASKS}|{CONTAINERS})", re.ASCII)
 _VOLUME_NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,254}")
 _SANDBOX_PATH: Final = pb.Volume.Source.SandboxPath
-_NO_MOUNTS: Final = "mounts are only supported in Docker containers"
+_NO_MOUNTS: Final = "mounts are only supported in containers with an image"
 
 
 @dataclass(frozen=True)
@@ -72,7 +73,7 @@ def secrets_of(field: str, container: pb.ContainerInfo) -> list[SecretFile]:
         if secret.type != pb.Secret.VALUE:
             given = name_of(pb.Secret.Type, secret.type)
             raise InvalidValue(f"{where}.source.secret.type", given, "must be VALUE")
-        if container.type != pb.ContainerInfo.DOCKER:
+        if not has_image(container):
             split_link_path(f"{where}.container_path", volume.container_path)
         found.append(SecretFile(where, number, volume.container_path, secret.value.data))
     return found

@@ -20,6 +20,7 @@ from agent.core.state.volume_mounts import (
     volumes_in,
 )
 from mesos_py.errors import Conflict, InvalidValue, MesosPyError
+from mesos_py.model.images import has_image
 from mesos_py.resources import Resources
 from mesos_py.resources.conversions import Conversion, with_volumes_as
 from mesos_py.v1 import types_pb2 as pb
@@ -98,17 +99,16 @@ def unavailable_reason(
 
 def require_attachable(task: pb.TaskInfo) -> None:
     """Raise InvalidValue if a volume of the task or its executor cannot be attached as asked."""
-    in_docker = pb.ContainerInfo.DOCKER
     executor = task.executor
     if not task.HasField("executor"):
-        if task.container.type != in_docker:
+        if not has_image(task.container):
             _require_links(mounts_in(task.resources))
         return
     own = mounts_in(task.resources)
-    if executor.container.type != in_docker:
+    if not has_image(executor.container):
         _require_links([*mounts_in(executor.resources), *own])
     elif own:
-        reason = "cannot be added to a running Docker container: attach it to the executor instead"
+        reason = "cannot be added to a running image container: attach it to the executor instead"
         raise InvalidValue("resources.disk.persistence.id", own[0].key.volume_id, reason)
 
 
@@ -117,5 +117,5 @@ def _require_links(uses: Iterable[VolumeMount]) -> None:
     for each in uses:
         split_link_path(PATH_FIELD, each.container_path)
         if each.read_only:
-            reason = "is supported in Docker containers only: a symlink cannot be read-only"
+            reason = "is supported only with an image: a symlink cannot be read-only"
             raise InvalidValue("resources.disk.volume.mode", "RO", reason)

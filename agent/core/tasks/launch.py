@@ -15,6 +15,7 @@ from mesos_py.base.clock import Now
 from mesos_py.base.ids import check_id
 from mesos_py.errors import InvalidValue, MesosPyError
 from mesos_py.model.executor_equality import same_executor
+from mesos_py.model.images import has_image
 from mesos_py.resources import Resources
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import types_pb2 as pb
@@ -341,8 +342,8 @@ def _spec(
     command: pb.CommandInfo,
     holders: list[pb.TaskInfo | pb.ExecutorInfo],
 ) -> ContainerSpec:
-    # A Docker image may supply the program itself.
-    image = holders[0].container.type == pb.ContainerInfo.DOCKER
+    # An image may supply the program itself.
+    image = has_image(holders[0].container)
     executable, argv = argv_of(command, image=image)
     return _container_spec(s, executor, command, holders, executable, argv)
 

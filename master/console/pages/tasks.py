@@ -14,6 +14,7 @@ from master.core import explain
 from master.core.state.cluster import Cluster
 from master.core.state.records import Framework, Task
 from mesos_py.errors import NotFound
+from mesos_py.model.images import image_name
 from mesos_py.model.job_requests import JOB_LABEL
 from mesos_py.model.precedence import precedence_of
 from mesos_py.model.task_states import (
@@ -148,7 +149,7 @@ def _details(task: pb.Task) -> Json:
         "job": next((each.value for each in task.labels.labels if each.key == JOB_LABEL), None),
         "user": task.user,
         "executor": task.executor_id.value or None,
-        "image": task.container.docker.image,
+        "image": image_name(task.container),
         "all_resources": wording.resources_text(Resources.from_proto("resources", task.resources)),
         "labels": [
             [each.key, each.value]

@@ -15,6 +15,7 @@ from mesos_py.base.ids import check_id
 from mesos_py.errors import InvalidValue, TooLarge
 from mesos_py.model.check_specs import check_plan, health_plan
 from mesos_py.model.executor_equality import same_executor
+from mesos_py.model.images import has_image
 from mesos_py.resources import Resources
 from mesos_py.resources.scalars import to_milli
 from mesos_py.resources.vector import EMPTY
@@ -71,7 +72,7 @@ def check_task(
         _refuse_rounded_away("resources", messages)
     if not resources:
         raise InvalidValue("resources", "", "a task must ask for some resources")
-    user = _check_command("command", task.command) if has_command else ""
+    user = _check_command("command", task) if has_command else ""
     if not basic:
         _check_optional_fields(task, resources)
     _require_role(messages, role)
@@ -134,7 +135,7 @@ def executor_resources(
     if executor.type != pb.ExecutorInfo.DEFAULT:
         if not executor.HasField("command"):
             raise InvalidValue("executor.command", "", "is missing")
-        _check_command("executor.command", executor.command)
+        _check_command("executor.command", executor)
     _refuse_rounded_away("executor.resources", executor.resources)
     _check_volumes("executor.container", executor.container)
     _check_grace_period("executor.shutdown_grace_period", executor, "shutdown_grace_period")
@@ -152,11 +153,15 @@ def executor_resources(
     return Resources.from_proto("executor.resources", executor.resources)
 
 
-def _check_command(field: str, command: pb.CommandInfo) -> str:
+def _check_command(field: str, owner: pb.TaskInfo | pb.ExecutorInfo) -> str:
     """Validate a command and return its user."""
+    command = owner.command
     value, user, arguments = command.value, command.user, command.arguments[:]
-    if not value and (not arguments or command.shell or not command.HasField("shell")):
-        raise InvalidValue(f"{field}.value", value, "must not be empty")
+    if not value:
+        is_shell = command.shell or not command.HasField("shell")
+        # An image may supply the whole command.
+        if is_shell or not (arguments or has_image(owner.container)):
+            raise InvalidValue(f"{field}.value", value, "must not be empty")
     for text in (value, user, *arguments):
         if "\0" in text:
             raise InvalidValue(field, text, "must not contain a NUL character")

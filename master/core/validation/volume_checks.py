@@ -9,6 +9,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from mesos_py.errors import Conflict, InsufficientResources, InvalidValue, MesosPyError
+from mesos_py.model.images import has_image
 from mesos_py.resources import Resources, reservation_keys
 from mesos_py.resources.conversions import Conversion, require_new_volumes, with_volumes_as
 from mesos_py.resources.vector import milli_text
@@ -114,8 +115,8 @@ def resolve_executor_volumes(
 
 
 def _check_mounts(field: str, messages: Iterable[pb.Resource], container: pb.ContainerInfo) -> None:
-    """Reject absolute or read-only mounts outside Docker, where a volume is a symlink."""
-    if container.type == pb.ContainerInfo.DOCKER:
+    """Reject absolute or read-only mounts without an image, where a volume is a symlink."""
+    if has_image(container):
         return
     for message in messages:
         volume = message.disk.volume

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import posixpath
 from collections.abc import Iterator
 from typing import Final
 
 from mesos_py.errors import Forbidden, shown
+from mesos_py.model.images import normalize_path
 from mesos_py.security.authorization.actions import Action
 from mesos_py.security.caller import Caller
 from mesos_py.v1 import types_pb2 as pb
@@ -65,13 +65,14 @@ def _authorize_process(caller: Caller, info: pb.TaskInfo | pb.ExecutorInfo, user
             text = f"{error.message}, which container.{setting} requires"
             raise Forbidden(text, **error.fields) from None
     paths = [volume.host_path for volume in info.container.volumes]
+    paths += (volume.source.host_path.path for volume in info.container.volumes)
     for parameter in info.container.docker.parameters:
         if _option(parameter) in ("v", "volume") and ":" in parameter.value:
             paths.append(parameter.value.partition(":")[0])
     for path in paths:
         # Anything else is inside the sandbox, or names a Docker volume.
         if path.startswith("/"):
-            caller.require(Action.MOUNT_HOST_PATHS, posixpath.normpath("/" + path.lstrip("/")))
+            caller.require(Action.MOUNT_HOST_PATHS, normalize_path(path))
 
 
 def _option(parameter: pb.Parameter) -> str:

@@ -131,7 +131,7 @@ def test_agent_does_not_link_volumes_for_tasks_of_the_default_executor(world):
     [
         ({"path": "/data"}, "not an absolute one"),
         ({"path": "stdout"}, "reserved for the agent"),
-        ({"read_only": True}, "is supported in Docker containers only"),
+        ({"read_only": True}, "is supported only with an image"),
     ],
 )
 @pytest.mark.parametrize("whose", ["command", "task", "executor"])
