@@ -40,17 +40,20 @@ MAX_FAILED_STARTS: Final = 3
 class ExecutorSize:
     """An executor's task slots, the memory its tasks share, and its own memory overhead.
 
-    It gets one CPU per slot unless `cpus` is set.
+    It gets one CPU per slot unless `cpus` is set. `devices` has the amounts of GPUs and custom
+    resources, by name.
     """
 
     slots: int
     mem_mb: int
     overhead_mb: int
     cpus: float | None = None
+    devices: tuple[tuple[str, int], ...] = ()
 
     @property
     def resources(self) -> Resources:
-        return Resources.of(cpus=self.cpus or self.slots, mem=self.mem_mb + self.overhead_mb)
+        size = Resources.of(cpus=self.cpus or self.slots, mem=self.mem_mb + self.overhead_mb)
+        return size + Resources({name: 1000 * count for name, count in self.devices})
 
 
 @dataclass(frozen=True, slots=True)
@@ -270,9 +273,10 @@ class ExecutorPool:
             reason = describe_avoided(hosts.get(each, each) for each in avoided)
             return f"{reason}; no other agent has room"
         shape = self.shape
+        devices = "".join(f", {count} {name}" for name, count in shape.devices)
         return (
             f"{wanted - existing - starting} more {self.PLURAL} are needed, "
-            f"each with {shape.cpus or shape.slots:g} cpus "
+            f"each with {shape.cpus or shape.slots:g} cpus{devices} "
             f"and {shape.mem_mb + shape.overhead_mb} MB: no offer is large enough"
         )
 

@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable, Mapping
 from difflib import get_close_matches
 from typing import Any, Final, TypeVar
 
+from mesos_py.builders.containers import volume
 from mesos_py.config.types import duration_s, duration_text, resource_size
 from mesos_py.errors import InvalidValue
 from mesos_py.resources import Resources
@@ -96,6 +97,16 @@ def name(where: str, value: object) -> str:
     if not is_name(given):
         reason = "must not be empty, start or end with a space, or contain control characters"
         raise InvalidValue(where, value, reason)
+    return given
+
+
+def mount(where: str, value: object) -> str:
+    """Validate a mount of the form `SOURCE:TARGET[:ro]`."""
+    given = name(where, value)
+    try:
+        volume(given)
+    except InvalidValue as error:
+        raise InvalidValue(where, value, error.reason) from None
     return given
 
 

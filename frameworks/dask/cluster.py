@@ -6,7 +6,6 @@ import asyncio
 import json
 import math
 import os
-import sys
 from collections.abc import Awaitable, Callable, Generator, Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, Final, Never, Self
@@ -26,7 +25,12 @@ from frameworks.common.worker_pool import WorkerView
 from frameworks.dask import settings, worker
 from frameworks.dask.sizing import MB, Sizing, whole_number
 from frameworks.runtime.addresses import own_address
-from frameworks.runtime.elastic_workers import ElasticWorkers, WorkerCommand, resolve_master
+from frameworks.runtime.elastic_workers import (
+    ElasticWorkers,
+    WorkerCommand,
+    default_python,
+    resolve_master,
+)
 from frameworks.runtime.task_secrets import is_secure
 from mesos_py.builders.tasks import command_info
 from mesos_py.errors import InvalidValue, MesosPyError
@@ -113,10 +117,14 @@ class MesosCluster(SpecCluster):
         cores: int | None = None,
         memory: float | str | None = None,
         processes: int | None = None,
+        gpus: int = 0,
+        resources: Mapping[str, int] | None = None,
         n_workers: int = 0,
         name: str | None = None,
         role: str | None = None,
         user: str | None = None,
+        image: str | None = None,
+        mounts: Sequence[str] = (),
         python: str | None = None,
         env: Mapping[str, str] | None = None,
         uris: Sequence[str] = (),
@@ -142,11 +150,16 @@ class MesosCluster(SpecCluster):
             memory: dask-jobqueue's name for `mem`. A number is in bytes.
             processes: Workers per task, which divide its threads and memory. Defaults to 1, or
                 with `cores` to dask-jobqueue's choice: one per core up to 4, then about its root.
+            gpus: GPUs per task. Its workers divide them, and have them as the Dask resource `GPU`.
+            resources: Other devices or custom resources per task, such as `{"fpgas": 1}`. They
+                are divided likewise, and keep their names in Dask.
             n_workers: Initial number of workers.
             name: Name of the cluster and its framework.
             role: Role to request resources for. Defaults to the identity's, or else `*`.
             user: Unix user of the workers. Defaults to the current user.
-            python: Interpreter on the agents. Defaults to the path of this one.
+            image: Container image of the workers, which must have mesos-py and Dask.
+            mounts: Paths of the agent to mount in the image, as `SOURCE:TARGET[:ro]`.
+            python: The workers' interpreter. Defaults to this one's path, or an image's `python3`.
             env: Environment variables of the workers.
             uris: Files to fetch into each worker's directory, from which it imports modules.
             upload: Local files and folders to copy there, as they are now.
@@ -171,11 +184,20 @@ class MesosCluster(SpecCluster):
         settings.reject_arguments(unsupported)
         identity = identity or Identity.from_environment()
         self._private = is_secure(identity)
-        self._sizing = Sizing.of(cpus, mem, cores=cores, memory=memory, processes=processes)
+        self._sizing = Sizing.of(
+            cpus,
+            mem,
+            cores=cores,
+            memory=memory,
+            processes=processes,
+            gpus=gpus,
+            resources=resources,
+        )
+        container = settings.container_of(image, _as_list(mounts))
         # The number of tasks.
         self._target = self._sizing.tasks_for("n_workers", n_workers)
         # -P: files in the sandbox must not shadow our modules.
-        self._argv = [python or sys.executable, "-P", "-m", worker.MODULE]
+        self._argv = [python or default_python(in_image=bool(image)), "-P", "-m", worker.MODULE]
         self._env, self._uris = dict(env or {}), _as_list(uris)
         # Report invalid variables and URIs now instead of at the first launch.
         command_info(self._argv, env=self._env, uris=self._uris)
@@ -208,6 +230,7 @@ class MesosCluster(SpecCluster):
             command=self._command,
             failed=self._failed,
             out_of_memory=self._out_of_memory,
+            container=container,
         )
         try:
             super().__init__(
@@ -463,6 +486,7 @@ class MesosCluster(SpecCluster):
         nanny = {**self._settings["nanny"], "scheduler_ip": address}
         nanny = settings.listening_options(address, nanny) | nanny
         given = {**self._settings, "nanny": nanny, "names": self._sizing.worker_names(name)}
+        given["devices"] = dict(size.devices)
         variable = {worker.SETTINGS_VARIABLE: json.dumps(given)}
         if self.security.require_encryption:
             return WorkerCommand(self._argv, self._env, variable, self._uris)

@@ -13,9 +13,12 @@ import dask.config
 from distributed import Nanny, Scheduler, Security, Worker
 from distributed.comm.addressing import get_address_host, unparse_host_port
 
+from frameworks.common import fields
 from frameworks.dask.sizing import Sizing
 from frameworks.runtime.addresses import is_loopback
+from mesos_py.builders.containers import docker_container
 from mesos_py.errors import InvalidValue
+from mesos_py.v1.types_pb2 import ContainerInfo
 
 # Linux allows 128 KiB per environment variable, of which the TLS keys take a few.
 MAX_SETTINGS_BYTES: Final = 100 << 10
@@ -43,8 +46,9 @@ _WORKER_TLS_FIELDS: Final = (
     *("tls_ciphers", "tls_min_version", "tls_max_version"),
 )
 _NANNY_ENVIRONMENTS: Final = ("distributed.nanny.pre-spawn-environ", "distributed.nanny.environ")
+_RESOURCES: Final = "distributed.worker.resources"
 _NO_JOB_SCRIPT: Final = "there is no job script; use env, python or worker_options['preload']"
-_NO_DIRECTIVES: Final = "there are no batch directives; use cores, memory and role"
+_NO_DIRECTIVES: Final = "there are no batch directives; use cores, memory, gpus and role"
 # dask-jobqueue's arguments, and what replaces them.
 _REPLACEMENTS: Final = {
     **dict.fromkeys(("account", "project", "queue"), "use role"),
@@ -74,6 +78,16 @@ def reject_arguments(names: Iterable[str]) -> None:
     found = [f"{n!r} ({_REPLACEMENTS[n]})" if n in _REPLACEMENTS else repr(n) for n in names]
     if found:
         raise TypeError(f"MesosCluster() got unexpected keyword arguments: {', '.join(found)}")
+
+
+def container_of(image: str | None, mounts: list[str]) -> ContainerInfo | None:
+    """Return the workers' container, if they have an image. Raises InvalidValue."""
+    if image is None:
+        if mounts:
+            raise InvalidValue("mounts", mounts, "requires image")
+        return None
+    volumes = [fields.mount("mounts", each) for each in mounts]
+    return docker_container(fields.name("image", image), volumes=volumes)
 
 
 def choose_security(security: Security | bool | None, cluster_is_secure: bool) -> Security:
@@ -130,7 +144,7 @@ def worker_settings(
             raise InvalidValue(field, value, "is not an argument of Nanny or Worker")
         if not _is_json(value):
             raise InvalidValue(field, value, "must be JSON-serializable")
-        if name in ("config", "env") and not isinstance(value, dict | None):
+        if name in ("config", "env", "resources") and not isinstance(value, dict | None):
             raise InvalidValue(field, value, "must be a dict")
     if options.get("listen_address"):
         text = "is ignored by Dask's nanny; use host or interface, and worker_port"
@@ -142,6 +156,10 @@ def worker_settings(
     nanny = {"nthreads": sizing.worker_threads, "memory_limit": sizing.worker_bytes, **options}
     # The nanny would replace whole sections with its `config`, and not apply it to itself.
     config = _worker_config(nanny.pop("config", None) or {}, {**env, **(nanny.get("env") or {})})
+    if assigned := sizing.worker_resources:
+        # The argument replaces the configured resources, so it must repeat them.
+        own = nanny.get("resources") or dask.config.get(_RESOURCES, {}, config=config)
+        nanny["resources"] = assigned | own
     if private:
         dask.config.set(PRIVATE_HTTP, config=config)
         nanny = {"dashboard": False, **nanny}

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final
 
@@ -12,6 +13,7 @@ from distributed.deploy.utils import nprocesses_nthreads
 from frameworks.common.executor_pool import ExecutorSize
 from frameworks.common.worker_pool import MAX_WORKERS
 from mesos_py.errors import InvalidValue
+from mesos_py.resources.scalars import NAME
 
 MB: Final = 2**20
 MEM_PER_THREAD_MB: Final = 1024
@@ -41,6 +43,8 @@ class Sizing:
         cores: int | None = None,
         memory: float | str | None = None,
         processes: int | None = None,
+        gpus: int = 0,
+        resources: Mapping[str, int] | None = None,
     ) -> Sizing:
         """Interpret the arguments of `MesosCluster`. Raises InvalidValue."""
         if cores is not None and cpus is not None:
@@ -54,16 +58,21 @@ class Sizing:
         elif not _is_number(cpus) or cpus < 0.01:
             raise InvalidValue("cpus", cpus, "must be a number of at least 0.01")
         threads = max(1, int(cpus))
+        devices = _devices(gpus, {} if resources is None else resources)
         if processes is None:
             processes = 1 if cores is None else nprocesses_nthreads(cores)[0]
+            processes = math.gcd(processes, *devices.values())
         processes = whole_number("processes", processes, 1, threads)
+        for name, count in devices.items():
+            if count % processes:
+                raise InvalidValue("processes", processes, f"must divide the task's {count} {name}")
         if memory is not None:
             field, mem_mb = "memory", _megabytes("memory", memory, "bytes", processes)
         elif mem is not None:
             field, mem_mb = "mem", _megabytes("mem", mem, "MB", processes)
         else:
             field, mem_mb = "mem" if cores is None else "memory", threads * MEM_PER_THREAD_MB
-        return cls(ExecutorSize(threads, mem_mb, 0, cpus), processes, field)
+        return cls(ExecutorSize(threads, mem_mb, 0, cpus, tuple(devices.items())), processes, field)
 
     @property
     def worker_threads(self) -> int:
@@ -72,6 +81,11 @@ class Sizing:
     @property
     def worker_bytes(self) -> int:
         return self.task.mem_mb * MB // self.processes
+
+    @property
+    def worker_resources(self) -> dict[str, int]:
+        """The Dask resources of each worker."""
+        return {"GPU" if k == "gpus" else k: n // self.processes for k, n in self.task.devices}
 
     @property
     def max_workers(self) -> int:
@@ -92,6 +106,20 @@ def whole_number(field: str, value: float, low: int = 0, high: int = MAX_WORKERS
     if not _is_number(value) or value != int(value) or not low <= value <= high:
         raise InvalidValue(field, value, f"must be a whole number from {low} to {high}")
     return int(value)
+
+
+def _devices(gpus: int, resources: object) -> dict[str, int]:
+    if not isinstance(resources, Mapping):
+        raise InvalidValue("resources", resources, 'must be a dict such as {"fpgas": 1}')
+    counts = {"gpus": whole_number("gpus", gpus)}
+    for name, count in resources.items():
+        if name in ("gpus", "GPU"):
+            raise InvalidValue("resources", name, "is set by the argument gpus")
+        is_name = isinstance(name, str) and NAME.fullmatch(name)
+        if not is_name or name in ("cpus", "mem", "disk", "ports"):
+            raise InvalidValue("resources", name, "is not a valid name for a custom resource")
+        counts[name] = whole_number(f"resources[{name!r}]", count)
+    return {name: count for name, count in counts.items() if count}
 
 
 def _megabytes(field: str, value: float | str, unit: str, processes: int) -> int:

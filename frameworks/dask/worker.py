@@ -15,14 +15,15 @@ import traceback
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
+from frameworks.runtime.worker_devices import divide
 from mesos_py.errors import MesosPyError, shortened
 
 if TYPE_CHECKING:
     from distributed import Nanny, Security
 
 MODULE: Final = "frameworks.dask.worker"
-# A JSON object with "config" for dask.config, "security" for Security, "nanny" for Nanny, and
-# the workers' "names".
+# A JSON object with "config" for dask.config, "security" for Security, "nanny" for Nanny, the
+# workers' "names", and the task's "devices".
 SETTINGS_VARIABLE: Final = "MESOS_PY_DASK_WORKER"
 NOT_INSTALLED: Final = "Dask's distributed package is not installed: pip install 'mesos-py[dask]'"
 # Topics of the events that workers log on the scheduler.
@@ -117,15 +118,17 @@ async def _serve(settings: dict[str, Any]) -> None:
     terminated = asyncio.Event()
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, terminated.set)
 
-    async def run(name: str) -> None:
-        async with TidyNanny(name=name, security=security, **options) as nanny:
+    async def run(name: str, devices: dict[str, str]) -> None:
+        own = options | {"env": (options.get("env") or {}) | devices}
+        async with TidyNanny(name=name, security=security, **own) as nanny:
             ends = (nanny.finished(), _retire(nanny, terminated))
             tasks = [asyncio.create_task(each) for each in ends]
             await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
             for task in tasks:
                 task.cancel()
 
-    await asyncio.gather(*map(run, settings["names"]))
+    shares = divide(settings["devices"], len(settings["names"]), os.environ)
+    await asyncio.gather(*map(run, settings["names"], shares))
 
 
 def _unlink_semaphores() -> None:
@@ -164,6 +167,8 @@ async def _retire(nanny: Nanny, terminated: asyncio.Event) -> None:
 def main() -> None:
     if importlib.util.find_spec("distributed") is None:
         sys.exit(f"{sys.executable}: {NOT_INSTALLED}")
+    # An image may have its own working directory.
+    os.chdir(os.environ.get("MESOS_SANDBOX", "."))
     try:
         asyncio.run(_serve(json.loads(os.environ.pop(SETTINGS_VARIABLE))))
     except MesosPyError as error:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import sys
 import threading
 import time
 from collections.abc import Callable, Collection, Mapping, Sequence
@@ -27,6 +28,7 @@ from mesos_py.operator import OperatorClient
 from mesos_py.security.defaults import default_master, default_user
 from mesos_py.security.identity import Identity
 from mesos_py.telemetry import logs
+from mesos_py.v1.types_pb2 import ContainerInfo
 
 log = logs.get("workers")
 
@@ -70,6 +72,11 @@ def resolve_master(master: str | None) -> str:
     return textfiles.expand_file_uri("master", given)
 
 
+def default_python(*, in_image: bool) -> str:
+    """Return the workers' interpreter if the user names none."""
+    return "python3" if in_image else sys.executable
+
+
 class ElasticWorkers(PoolScheduler[WorkerPool]):
     """Runs a `WorkerPool` on the cluster. Methods may be called from any thread.
 
@@ -91,6 +98,7 @@ class ElasticWorkers(PoolScheduler[WorkerPool]):
         command: Callable[[str, str, ExecutorSize], WorkerCommand],
         failed: Callable[[MesosPyError], None],
         out_of_memory: Callable[[str, str], None],
+        container: ContainerInfo | None = None,
     ) -> None:
         """Create the framework without connecting. Raises InvalidValue."""
         self.view = PoolView()
@@ -106,6 +114,11 @@ class ElasticWorkers(PoolScheduler[WorkerPool]):
         )
         # Lets replacements start while drained workers are still retiring.
         framework.capabilities.add(type=FrameworkInfo.Capability.TASK_KILLING_STATE)
+        if "gpus" in size.resources.scalars:
+            framework.capabilities.add(type=FrameworkInfo.Capability.GPU_RESOURCES)
+        self._container = container
+        # An image's own user could not write to the sandbox.
+        self._user = None if container is None else framework.user
         super().__init__(
             WorkerPool(f"{engine}-worker", size),
             framework,
@@ -233,6 +246,8 @@ class ElasticWorkers(PoolScheduler[WorkerPool]):
             env=command.env,
             secret_env=command.secret_env,
             uris=command.uris,
+            container=self._container,
+            user=self._user,
             kill_grace_s=GRACE_S,
         )
 

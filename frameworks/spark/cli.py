@@ -27,6 +27,8 @@ F = TypeVar("F", bound=Callable[..., Any])
 _PROPERTY_OPTIONS: Final = {
     "--executor-cores": ("spark.executor.cores", "N", "CPUs per worker.  [default: 1]"),
     "--executor-memory": ("spark.executor.memory", "SIZE", "Heap per executor.  [default: 1g]"),
+    "--executor-gpus": ("spark.executor.resource.gpu.amount", "N", "GPUs per worker."),
+    "--image": ("spark.mesos.executor.docker.image", "IMAGE", "Container image of the workers."),
     "--num-executors": (
         "spark.executor.instances",
         "N",
@@ -43,7 +45,11 @@ _PROPERTY_OPTIONS: Final = {
         "USER",
         "Unix user of the workers.  [default: the identity's, or yours]",
     ),
-    "--python": ("spark.mesos_py.python", "PATH", "Python on the agents.  [default: this one]"),
+    "--python": (
+        "spark.mesos_py.python",
+        "PATH",
+        "Python on the agents.  [default: this one, or an image's python3]",
+    ),
 }
 _SIZE_OPTIONS: Final = ("--driver-memory", "--executor-memory")
 # spark-submit options that are passed on.

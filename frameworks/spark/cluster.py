@@ -14,10 +14,10 @@ from typing import Final, Self
 
 from frameworks.common.executor_pool import ExecutorSize
 from frameworks.runtime.addresses import is_loopback, own_address
-from frameworks.runtime.elastic_workers import ElasticWorkers, WorkerCommand
+from frameworks.runtime.elastic_workers import ElasticWorkers, WorkerCommand, default_python
 from frameworks.runtime.task_secrets import is_secure
 from frameworks.spark import worker
-from frameworks.spark.core import settings
+from frameworks.spark.core import containers, settings
 from frameworks.spark.core.replies import Application
 from frameworks.spark.core.scaling import Limits, Scaler, Shortages
 from frameworks.spark.installation import Installation
@@ -118,6 +118,7 @@ class SparkCluster:
             command=self._command,
             failed=self._failed,
             out_of_memory=self._out_of_memory,
+            container=containers.container_of(conf),
         )
 
     def __enter__(self) -> Self:
@@ -207,12 +208,14 @@ class SparkCluster:
             "conf": settings.daemon_conf(self.conf),
             "private": self._private,
             "paths": self._spark.environment,
+            "home": settings.HOME.of(self.conf),
+            "devices": self._sizing.devices,
             "version": self._spark.version,
             "uploads": bool(uris),
             "python_path": self._python_path,
         }
         # -P: files in the sandbox must not shadow our modules.
-        argv = [settings.PYTHON.of(self.conf) or sys.executable, "-P", "-m", worker.MODULE]
+        argv = [_worker_python(self.conf), "-P", "-m", worker.MODULE]
         env = {worker.SETTINGS_VARIABLE: json.dumps(given)}
         if settings.SECRET not in self.conf:
             return WorkerCommand(argv, env, {}, uris)
@@ -231,13 +234,17 @@ class SparkCluster:
         self._failure = error
 
 
+def _worker_python(conf: Mapping[str, str]) -> str:
+    return settings.PYTHON.of(conf) or default_python(in_image=bool(containers.IMAGE.of(conf)))
+
+
 def client_environment(spark: Installation, conf: Mapping[str, str]) -> dict[str, str]:
     """Return the variables that a driver needs in addition to the current ones."""
     variables = spark.environment
     given = {**os.environ, **spark.site}
     if "PYSPARK_PYTHON" not in given:
         # Spark's default, python3, would leave the virtual environment on the agents.
-        variables["PYSPARK_PYTHON"] = settings.PYTHON.of(conf) or sys.executable
+        variables["PYSPARK_PYTHON"] = _worker_python(conf)
         variables["PYSPARK_DRIVER_PYTHON"] = given.get("PYSPARK_DRIVER_PYTHON", sys.executable)
     if is_loopback(host := conf.get("spark.driver.host", "")):
         # Without this variable, the driver's UI listens on all addresses.

@@ -20,7 +20,8 @@ from frameworks.runtime.addresses import own_address
 from frameworks.runtime.java_properties import format_properties
 from frameworks.runtime.liveness import is_alive
 from frameworks.runtime.private_files import write_private
-from frameworks.spark.core import settings
+from frameworks.runtime.worker_devices import addresses
+from frameworks.spark.core import containers, settings
 from frameworks.spark.core.replies import TASK_RESOURCE
 from frameworks.spark.installation import Installation, find_installation
 from mesos_py.errors import MesosPyError
@@ -38,6 +39,8 @@ _CONNECT_S: Final = 10.0
 def _find_spark(given: dict[str, Any]) -> Installation:
     """Use the driver's paths where they exist on this agent, and this agent's own otherwise."""
     paths = {name: path for name, path in given["paths"].items() if Path(path).is_dir()}
+    if given.get("home"):
+        paths["SPARK_HOME"] = given["home"]
     spark = find_installation({**os.environ, **paths})
     if spark.version != given["version"]:
         raise MesosPyError(
@@ -59,18 +62,26 @@ def _check_reachable(url: str) -> None:
         ) from None
 
 
+def _declare_resources(given: dict[str, Any], path: Path) -> dict[str, str]:
+    """Write the addresses of the worker's resources to `path`, and return their properties."""
+    found = {TASK_RESOURCE: [given["name"]]}
+    for name, count in given["devices"].items():
+        found[name] = addresses(containers.cluster_name(name), count, os.environ)
+    entries = [
+        {"id": {"componentName": "spark.worker", "resourceName": name}, "addresses": own}
+        for name, own in found.items()
+    ]
+    write_private(path, json.dumps(entries))
+    amounts = {f"spark.worker.resource.{name}.amount": str(len(own)) for name, own in found.items()}
+    return amounts | {"spark.worker.resourcesFile": str(path)}
+
+
 def _start(given: dict[str, Any], sandbox: Path) -> subprocess.Popen[bytes]:
     spark = _find_spark(given)
     _check_reachable(given["url"])
     host = given["host"] or own_address(given["master_host"], "--host")
-    resource = {"id": {"componentName": "spark.worker", "resourceName": TASK_RESOURCE}}
     own = sandbox / _OWN_DIR
-    resources = own / "resources.json"
-    write_private(resources, json.dumps([resource | {"addresses": [given["name"]]}]))
-    conf = given["conf"] | {
-        f"spark.worker.resource.{TASK_RESOURCE}.amount": "1",
-        "spark.worker.resourcesFile": str(resources),
-    }
+    conf = given["conf"] | _declare_resources(given, own / "resources.json")
     if given["private"] and spark.has_ui_login:
         # The UI serves the executors' logs and cannot be turned off, so discard its key.
         conf |= settings.ui_login_conf(secrets.token_urlsafe(48))
@@ -105,6 +116,8 @@ def _decommission(worker: subprocess.Popen[bytes]) -> None:
 
 
 def main() -> None:
+    # An image may have its own working directory.
+    os.chdir(os.environ.get("MESOS_SANDBOX", "."))
     sandbox = Path.cwd()
     try:
         worker = _start(json.loads(os.environ.pop(SETTINGS_VARIABLE)), sandbox)

@@ -12,6 +12,7 @@ from frameworks.common.executor_pool import ExecutorSize
 from frameworks.common.properties import Property
 from frameworks.common.spark_types import BYTES, DOUBLE, MEBIBYTES
 from frameworks.common.worker_pool import MAX_WORKERS
+from frameworks.spark.core import containers
 from mesos_py.config import types
 from mesos_py.errors import InvalidValue
 
@@ -68,6 +69,7 @@ SHUFFLE_SERVICE: Final = Property("spark.shuffle.service.enabled", types.boolean
 ROLE: Final = Property("spark.mesos.role", types.text, "*", "Role to request resources for")
 USER: Final = Property("spark.mesos_py.user", types.text, "", "Unix user of the workers")
 PYTHON: Final = Property("spark.mesos_py.python", types.text, "", "Interpreter on the agents")
+HOME: Final = Property("spark.mesos.executor.home", types.text, "", "SPARK_HOME of the workers")
 PYTHON_PATH: Final = "spark.executorEnv.PYTHONPATH"
 # Lists the properties that `application_conf` added, so that it can choose them again.
 _ADDED: Final = "spark.mesos_py.added"
@@ -132,6 +134,8 @@ class Sizing:
     min_overhead_mb: int
     extra_mb: int
     python_mb: int
+    # By Spark's names.
+    devices: Mapping[str, int]
 
     @classmethod
     def of(cls, conf: Mapping[str, str], *, python: bool = True) -> Sizing:
@@ -149,6 +153,7 @@ class Sizing:
             (OVERHEAD if fixed else MIN_OVERHEAD).of(conf) // MB,
             math.ceil(extra / MB),
             CORES.of(conf) * PYTHON_PER_CORE_MB if python else 0,
+            containers.devices_of(conf),
         )
 
     def overhead_mb(self, heap_mb: int) -> int:
@@ -162,7 +167,8 @@ class Sizing:
     def task_size(self, heap_mb: int) -> ExecutorSize:
         """Return the size of a worker that can run an executor with this heap."""
         beside_mb = self.overhead_mb(heap_mb) + self.extra_mb + DAEMON_MB
-        return ExecutorSize(self.cores, heap_mb, beside_mb)
+        devices = tuple((containers.cluster_name(name), n) for name, n in self.devices.items())
+        return ExecutorSize(self.cores, heap_mb, beside_mb, devices=devices)
 
 
 def environment_conf(environ: Mapping[str, str]) -> dict[str, str]:
@@ -226,13 +232,17 @@ def shared_conf(base: Mapping[str, str], own: Mapping[str, str], *, python: bool
     conf |= {name: value for name, value in own.items() if name not in daemon_changes(base, own)}
     if INSTANCES.name in own and MAX_CORES.name not in own and _executor_limit(conf):
         conf.pop(MAX_CORES.name, None)
-    for each in (ROLE, USER):
+    for each in (ROLE, USER, HOME, containers.IMAGE, *containers.IMAGE_OPTIONS):
         if each.of(conf) != each.of(base):
             raise InvalidValue(each.name, own[each.name], "must be given to `spark up` instead")
     for size in (CORES, MEMORY):
         if size.of(conf) > size.of(base):
             reason = f"exceeds the shared cluster's workers, which allow {base[size.name]}"
             raise InvalidValue(size.name, own[size.name], reason)
+    for device, count in containers.devices_of(conf).items():
+        if count > (most := containers.devices_of(base).get(device, 0)):
+            reason = f"exceeds the shared cluster's workers, which allow {most}"
+            raise InvalidValue(containers.amount_property(device), count, reason)
     wanted_mb, room_mb = Sizing.of(conf, python=python).executor_mb, Sizing.of(base).executor_mb
     if wanted_mb > room_mb:
         names = (each.name for each in _MEMORY_PROPERTIES)
@@ -321,6 +331,7 @@ def ui_login_conf(key: str) -> dict[str, str]:
 
 def ignored_properties(conf: Mapping[str, str]) -> list[str]:
     """List the properties in `conf` that neither Spark nor this framework reads."""
-    known = (ROLE.name, USER.name, PYTHON.name, _ADDED)
+    options = containers.IMAGE_OPTIONS if containers.IMAGE.of(conf) else ()
+    known = {_ADDED, *(e.name for e in (ROLE, USER, PYTHON, HOME, containers.IMAGE, *options))}
     prefixes = ("spark.mesos.", "spark.mesos_py.", _WORKER_UI_PORT)
     return sorted(name for name in conf if name.startswith(prefixes) and name not in known)

@@ -1,0 +1,42 @@
+"""Read the devices that an agent has assigned to a worker's task."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from typing import Final
+
+from mesos_py.errors import MesosPyError
+
+_CUDA: Final = "CUDA_VISIBLE_DEVICES"
+
+
+def addresses(resource: str, count: int, environ: Mapping[str, str]) -> list[str]:
+    """Return the names by which programs select the task's devices. Raises MesosPyError."""
+    assigned = _listed(environ, _variable(resource))
+    if resource != "gpus":
+        # The units of a plain counter, such as licenses, have no names.
+        return assigned or list(map(str, range(count)))
+    if len(assigned) != count:
+        raise MesosPyError(f"the agent assigned {len(assigned)} of {count} GPUs: upgrade it")
+    # Under enforcement, CUDA numbers the task's GPUs from 0.
+    visible = _listed(environ, _CUDA)
+    return visible if len(visible) == count else assigned
+
+
+def divide(
+    amounts: Mapping[str, int], parts: int, environ: Mapping[str, str]
+) -> list[dict[str, str]]:
+    """Return variables that give each process an equal share. Raises MesosPyError."""
+    lists = {name: _listed(environ, name) for name in map(_variable, amounts) if name in environ}
+    if "gpus" in amounts:
+        lists[_CUDA] = addresses("gpus", amounts["gpus"], environ)
+    return [{k: ",".join(ids[part::parts]) for k, ids in lists.items()} for part in range(parts)]
+
+
+def _variable(resource: str) -> str:
+    return "MESOS_PY_DEVICES_" + re.sub(r"\W", "_", resource.upper())
+
+
+def _listed(environ: Mapping[str, str], name: str) -> list[str]:
+    return environ[name].split(",") if environ.get(name) else []

@@ -1,0 +1,86 @@
+"""The Spark properties that give workers an image and devices."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from typing import Final
+
+from frameworks.common.properties import Property
+from frameworks.spark.core.replies import TASK_RESOURCE
+from mesos_py.builders.containers import docker_container, image_container
+from mesos_py.config import types
+from mesos_py.errors import InvalidValue
+from mesos_py.resources.scalars import NAME
+from mesos_py.v1.types_pb2 import ContainerInfo
+
+_DOCKER: Final = "spark.mesos.executor.docker."
+IMAGE: Final = Property(f"{_DOCKER}image", types.text, "", "Image of the workers")
+VOLUMES: Final = Property(f"{_DOCKER}volumes", types.text, "", "Mounts in the image")
+PARAMETERS: Final = Property(f"{_DOCKER}parameters", types.text, "", "Options of docker run")
+FORCE_PULL: Final = Property(f"{_DOCKER}forcePullImage", types.boolean, False, "Always pull")
+CONTAINERIZER: Final = Property("spark.mesos.containerizer", types.text, "docker", "Or mesos")
+IMAGE_OPTIONS: Final = (VOLUMES, PARAMETERS, FORCE_PULL, CONTAINERIZER)
+
+_AMOUNT: Final = re.compile(r"spark\.executor\.resource\.([^.]+)\.amount")
+_RESERVED: Final = (TASK_RESOURCE, "cpus", "mem", "disk", "ports", "gpus")
+
+
+def container_of(conf: Mapping[str, str]) -> ContainerInfo | None:
+    """Return the workers' container, if they have an image. Raises InvalidValue."""
+    if not (image := IMAGE.of(conf)):
+        return None
+    volumes = [_volume(each, number) for number, each in enumerate(_split(VOLUMES.of(conf)))]
+    parameters = list(map(_parameter, _split(PARAMETERS.of(conf))))
+    pull = FORCE_PULL.of(conf)
+    if (kind := CONTAINERIZER.of(conf)) == "docker":
+        return docker_container(image, volumes=volumes, parameters=parameters, force_pull=pull)
+    if kind != "mesos":
+        raise InvalidValue(CONTAINERIZER.name, kind, "must be docker or mesos")
+    if parameters:
+        reason = f"needs {CONTAINERIZER.name}=docker"
+        raise InvalidValue(PARAMETERS.name, PARAMETERS.of(conf), reason)
+    return image_container(image, volumes=volumes, force_pull=pull)
+
+
+def _split(text: str) -> list[str]:
+    return [each.strip() for each in text.split(",") if each.strip()]
+
+
+def _volume(text: str, number: int) -> str:
+    paths = re.sub(r":r[ow]$", "", text).split(":")
+    if len(paths) > 2 or not all(paths):
+        raise InvalidValue(VOLUMES.name, text, "must be [SOURCE:]TARGET[:ro|:rw]")
+    # Without a source, the volume is an empty directory in the sandbox.
+    return text if len(paths) == 2 else f".spark-volume-{number}:{text}"
+
+
+def _parameter(text: str) -> tuple[str, str]:
+    key, equals, value = text.partition("=")
+    if not key or not equals:
+        raise InvalidValue(PARAMETERS.name, text, "must be OPTION=VALUE")
+    return key, value
+
+
+def amount_property(name: str) -> str:
+    """Return the property with an executor's amount of a Spark resource."""
+    return f"spark.executor.resource.{name}.amount"
+
+
+def cluster_name(name: str) -> str:
+    """Return the agents' name for a Spark resource."""
+    return "gpus" if name == "gpu" else name
+
+
+def devices_of(conf: Mapping[str, str]) -> dict[str, int]:
+    """Return the amounts to request per worker, by Spark's names. Raises InvalidValue."""
+    amounts = {}
+    for key, name in sorted((key, m[1]) for key in conf if (m := _AMOUNT.fullmatch(key))):
+        # The user has set up Spark's own discovery for this one.
+        if f"spark.worker.resource.{name}.amount" in conf:
+            continue
+        if name in _RESERVED or not NAME.fullmatch(name):
+            raise InvalidValue(key, conf[key], "must name gpu or a custom resource of the agents")
+        if count := Property(key, types.integer, 0, "Amount", types.at_least(0)).of(conf):
+            amounts[name] = count
+    return amounts
