@@ -46,7 +46,7 @@ _UPDATE_DEADLINE_S: Final = 600
 def _container(where: str, given: Json, report: Report) -> Json:
     kind = given.get("type", "DOCKER") if "docker" in given else "MESOS"
     if kind == "MESOS" and "docker" in given:
-        report.warn(f"{where}.type", containers.UNDER_DOCKER)
+        report.warn(f"{where}.type", containers.ANY_CONTAINERIZER)
     elif given.get("type", kind) != kind:
         report.refuse(f"{where}.docker", None, "needs an image with the type DOCKER")
     return given | {"type": kind}

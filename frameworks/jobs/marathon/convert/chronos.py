@@ -41,7 +41,7 @@ _HISTORY: Final = (
 _NO_CALLBACKS: Final = refused("needs the Chronos API, which is not provided", False, "false")
 _VARIABLE: Final[Table] = {"name": (text, REQUIRED), "value": (tasks.setting, "")}
 _CONTAINER: Final[Table] = {
-    "type": warned(choice("DOCKER", "MESOS"), containers.UNDER_DOCKER, "DOCKER"),
+    "type": warned(choice("DOCKER", "MESOS"), containers.ANY_CONTAINERIZER, "DOCKER"),
     **{key: containers.DOCKER[key] for key in ("image", "forcePullImage", "parameters")},
     "volumes": containers.VOLUMES,
     "network": containers.DOCKER_NETWORK,
@@ -54,7 +54,7 @@ _JOB: Final[Table] = {
     "arguments": (list_of(tasks.setting), []),
     "shell": (boolean, True),
     **dict.fromkeys(_RESOURCES, number()),
-    "gpus": tasks.GPUS,
+    "gpus": integer(),
     "runAsUser": text,
     "environmentVariables": (list_of(record(_VARIABLE)), []),
     "uris": (list_of(tasks.location), []),

@@ -23,8 +23,12 @@ from mesos_py.errors import InvalidValue
 
 NO_SECRETS: Final = "there is no secret store; use secret_env or secret_files in a job file"
 NO_NETWORKS: Final = "container networks are not supported; use host or bridge networking"
-NO_CREDENTIALS: Final = "is not supported; give the agents --docker-config"
-UNDER_DOCKER: Final = "the image runs under Docker, in the image's working directory"
+NO_CREDENTIALS: Final = (
+    "is not supported; set registry_config in a job file, or --docker-config on the agents"
+)
+ANY_CONTAINERIZER: Final = (
+    'agents that have Docker use it for the image, unless the job file sets containerizer = "runc"'
+)
 
 PRIVILEGED_OPTIONS: Final = ("cap-add", "device", "security-opt")
 # The options that agents accept, by the form of their value. A test compares the two lists.

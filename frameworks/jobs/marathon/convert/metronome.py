@@ -34,7 +34,7 @@ def _constraint(where: str, given: Json, report: Report) -> Any:
 
 
 def _ucr(where: str, given: Json, report: Report) -> Json:
-    report.warn(where, containers.UNDER_DOCKER)
+    report.warn(where, containers.ANY_CONTAINERIZER)
     return given | {"image": given["image"]["id"], "forcePullImage": given["image"]["forcePull"]}
 
 

@@ -22,14 +22,12 @@ from frameworks.jobs.marathon.convert.schema import (
     record,
     refused,
     text,
-    warned,
 )
 from mesos_py.errors import InvalidValue
 
 NO_EXECUTORS: Final = "jobs cannot use custom executors"
 FIXED_BACKOFF: Final = "ignored; the delay after a failure doubles from 1 s to 5 min"
 SECONDS: Final = integer(0, 3650 * 86400)
-GPUS: Final = warned(integer(), "are reserved by count, but no device is assigned to the task", 0)
 _ARTIFACT: Final[Table] = {
     "extract": (boolean, True),
     "executable": (boolean, False),
@@ -63,7 +61,7 @@ PROCESS: Final[Table] = {
     "cpus": (_amount, 1.0),
     "mem": (_amount, 128.0),
     "disk": (number(), 0.0),
-    "gpus": (GPUS, 0),
+    "gpus": (integer(), 0),
     "user": text,
     "env": (map_of(setting), {}),
     "taskKillGracePeriodSeconds": SECONDS,

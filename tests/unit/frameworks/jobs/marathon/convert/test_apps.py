@@ -205,7 +205,6 @@ def test_unsupported_field_is_refused_without_secrets_unless_dropped(fields, fie
     ("fields", "field"),
     [
         ({"mem": 0}, "mem"),
-        ({"gpus": 1}, "gpus"),
         ({"cmd": "ping db.marathon.mesos"}, "cmd"),
         ({"uris": ["file:///etc/docker.tar.gz"]}, "uris[0]"),
         ({"constraints": [["hostname", "UNIQUE"]]}, "upgradeStrategy"),
