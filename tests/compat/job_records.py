@@ -7,6 +7,7 @@ import json
 import sys
 
 from tests.kit.job_world.definitions import FULL_JOBS, FULL_SERVICE, SECRETS
+from tests.kit.job_world.invariants import SECRET
 from tests.kit.job_world.marathon import FULL_APP, Marathon
 from tests.kit.job_world.world import batch, service
 
@@ -25,6 +26,9 @@ def _busy_world():
     world.apply(batch("child", "run_s=1 code=1", after=["array"]))
     world.apply(batch("slow", "run_s=100", instances=3, parallel=1, timeout="1h", paused=True))
     world.post("slow", "start", env={"DAY": "monday"})
+    login = json.dumps({"auths": {"registry.example": {"auth": SECRET}}})
+    private = batch("private", image="i", containerizer="runc", registry_config="c", paused=True)
+    world.apply(private, secrets={"registry_config": login})
     world.put(FULL_APP, "shop/api")
     world.put({"cpus": 99}, "shop/api", force=True)
     world.run_for(110)

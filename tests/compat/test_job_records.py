@@ -13,7 +13,7 @@ from tests.kit.job_world.invariants import SECRET
 from tests.kit.job_world.marathon import Marathon
 
 
-@pytest.fixture(params=[1, 2])
+@pytest.fixture(params=[1, 2, 3])
 def stored(request):
     path = Path(__file__).parents[1] / "fixtures" / f"job-records-format-{request.param}.json"
     return json.loads(path.read_text())
@@ -41,7 +41,7 @@ def test_stored_services_get_service_ports_and_the_current_format(world):
     world.run_for(1)
 
     assert world.app("shop/web")["container"]["portMappings"][0]["servicePort"] == 80
-    assert world.shell.records["jobs/format"] == b"2"
+    assert world.shell.records["jobs/format"] == b"3"
 
 
 def test_stored_jobs_resume_with_their_secrets_and_progress(world):

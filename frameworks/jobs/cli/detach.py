@@ -9,9 +9,11 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
+from frameworks.common.fields import AMOUNTS
 from frameworks.jobs.cli.connection import Json, connect
 from frameworks.jobs.cli.job_file import defaults
 from frameworks.jobs.core.spec import parse_job
+from frameworks.jobs.core.spec.gang import Gang
 from mesos_py.base.ids import check_role
 from mesos_py.cli.commands.tasks.run import spec_of
 from mesos_py.cli.output import printable
@@ -34,11 +36,14 @@ _MAPPED: Final = frozenset(
     {"command", "shell", "name", "instances", "cpus", "mem", "disk", "gpus", "role", "user"}
     | {"env", "secret_env", "secret_files", "uris", "uploads", "upload_exclude", "chdir"}
     | {"image", "volumes", "network", "pull", "own_network", "hosts", "retry", "time_limit_s"}
+    | {"together", "torch", "per_agent", "until_leader_exits", "resources"}
+    | {"containerizer", "registry_config"}
     | {"master", "detach", "quiet"}
 )
 _ADVICE: Final = {
     "ports": "run a service with `mesos-py job apply`",
     "health_cmd": "run a service with `mesos-py job apply`",
+    "gang": "use --together",
     "interactive": "send input with --upload",
     "timeout_s": "use --time-limit",
     "prefix": "pass it to `mesos-py job logs`",
@@ -48,6 +53,8 @@ _OPTION_OF_FIELD: Final = {
     "timeout": "--time-limit",
     "mounts": "--volume",
     "uris": "--uri",
+    "resources": "--resource",
+    "gang": "--per-agent",
     "require": "--host",
     "secret_files": "--secret-file",
     "command": "COMMAND",
@@ -126,7 +133,7 @@ def _request_of(options: dict[str, Any]) -> Json:
     job = {
         "name": f"{stem}-{secrets.token_hex(4)}",
         "type": "batch",
-        "command": _command_of(spec, in_image=options["image"] is not None),
+        "command": _command_of(spec),
         "instances": spec.instances,
         "cpus": options["cpus"],
         "mem": resource_size.read_field("--mem", options["mem"]),
@@ -137,12 +144,16 @@ def _request_of(options: dict[str, Any]) -> Json:
     optional = {
         "disk": resource_size.read_field("--disk", options["disk"]),
         "gpus": options["gpus"],
+        "resources": {k: n / 1000 for k, n in spec.each.scalars.items() if k not in AMOUNTS},
+        "gang": _gang_of(spec),
         "env": {each.name: each.value for each in variables if each.name not in env},
         "secret_env": list(env),
         "secret_files": dict(each.split("=", 1) for each in options["secret_files"]),
         "uris": [_uri_of(each) for each in spec.command.uris],
         "image": options["image"],
-        "docker": _docker_of(spec),
+        "docker": _docker_of(spec, pull=options["pull"]),
+        "containerizer": options.get("containerizer"),
+        "registry_config": str(options.get("registry_config") or ""),
         "mounts": list(options["volumes"]),
         "network": "bridge" if options["own_network"] else options["network"],
         "require": options["hosts"] and {"hostname": "|".join(map(re.escape, options["hosts"]))},
@@ -158,23 +169,34 @@ def _request_of(options: dict[str, Any]) -> Json:
         field = re.split(r"[.\[]", error.field)[0]
         option = f"--{field.replace('_', '-')}" if field in _MAPPED else error.field
         raise InvalidValue(_OPTION_OF_FIELD.get(field, option), error.value, error.reason) from None
-    return {"job": job, "secrets": {"env": env, "files": files}, "if_version": 0}
+    values: Json = {"env": env, "files": files}
+    if spec.container is not None and "registry_config" in job:
+        content = spec.container.mesos.image.docker.config.value.data
+        values["registry_config"] = content.decode("utf-8-sig", errors="replace")
+    return {"job": job, "secrets": values, "if_version": 0}
 
 
-def _command_of(spec: Spec, *, in_image: bool) -> str | list[str]:
+def _command_of(spec: Spec) -> str | list[str]:
     command = spec.command
     if command.shell:
         return command.value
     # Only Docker's arguments lack the program's name.
-    return [command.value, *command.arguments[0 if in_image else 1 :]]
+    is_docker = spec.container is not None and spec.container.HasField("docker")
+    return [command.value, *command.arguments[0 if is_docker else 1 :]]
 
 
-def _docker_of(spec: Spec) -> Json:
+def _gang_of(spec: Spec) -> Json | bool:
+    if spec.together is None:
+        return False
+    return {key: value for key in Gang._fields if (value := getattr(spec.together, key))} or True
+
+
+def _docker_of(spec: Spec, *, pull: bool) -> Json:
     if spec.container is None:
         return {}
     docker = spec.container.docker
     parameters = [f"{each.key}={each.value}" for each in docker.parameters]
-    fields = {"force_pull": docker.force_pull_image, "parameters": parameters}
+    fields = {"force_pull": pull, "parameters": parameters}
     return {key: value for key, value in fields.items() if value}
 
 

@@ -93,7 +93,15 @@ def _request(job: Json, file: str) -> tuple[Json, list[str]]:
             missing.append(f"secret_files.{target}: {path} does not exist")
         else:
             files[target] = base64.b64encode(content).decode()
-    return {"job": job, "secrets": {"env": env, "files": files}, "defaults": defaults()}, missing
+    secrets: Json = {"env": env, "files": files}
+    if task.has_registry_config:
+        path = Path(file).parent / os.path.expanduser(job["registry_config"])  # noqa: PTH111
+        if (content := _read_secret("registry_config", path)) is None:
+            missing.append(f"registry_config: {path} does not exist")
+        else:
+            text = textfiles.decode_text("registry_config", content, source=str(path))
+            secrets["registry_config"] = text
+    return {"job": job, "secrets": secrets, "defaults": defaults()}, missing
 
 
 def defaults() -> Json:

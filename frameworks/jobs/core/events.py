@@ -6,7 +6,7 @@ import heapq
 import math
 from typing import Final
 
-from frameworks.jobs.core.control import attempts, runs, services, yielding
+from frameworks.jobs.core.control import attempts, gangs, runs, services, yielding
 from frameworks.jobs.core.control.rollout import is_movable
 from frameworks.jobs.core.placement.demand import precedence
 from frameworks.jobs.core.spec.job import BATCH
@@ -138,7 +138,9 @@ def _on_end(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> None:
     if outcomes.is_handed_back(status):
         # Give the view time to show that the agent takes no tasks.
         job.pace.not_before_s = s.now_s + ELSEWHERE_S
-    if not attempt.stopping:
+    if (run := gangs.run_of(job, attempt)) is not None:
+        gangs.on_end(s, job, run, attempt, status)
+    elif not attempt.stopping:
         (runs if job.type == BATCH else services).on_end(s, job, attempt, status)
     if job.type != BATCH:
         yielding.keep_place(s, job, attempt)
@@ -171,15 +173,20 @@ def on_result(s: State, framework: Framework, link: Link, result: CommitResult) 
         # Otherwise all instances would go to the first agent whose refusal expires.
         job.pace.on_accepted(commit.claimed)
     s.wake(job)
+    # A commit that is refused as a whole says nothing about its tasks, unless it is a gang with
+    # an invalid claim.
+    blames_tasks = not result.reason or result.field.startswith("claims[")
     for rejection in result.rejections:
         if (attempt := job.attempts.get(rejection.task_id)) is None:
             continue
-        # A commit that is refused as a whole says nothing about its tasks.
-        if rejection.reason == Rejection.INVALID and not result.reason:
+        if rejection.reason == Rejection.INVALID and blames_tasks:
             _on_end(s, job, attempt, TaskStatus(state=states.TASK_ERROR, message=rejection.message))
         else:
             attempts.remove(s, job, attempt)
-            attempts.retry(s, job, attempt, attempt.failures)
+            if (run := gangs.run_of(job, attempt)) is not None:
+                gangs.abort(s, job, run)
+            else:
+                attempts.retry(s, job, attempt, attempt.failures)
         s.journal.seal()
 
 

@@ -91,6 +91,14 @@ FULL_JOBS = [
         **WITH_SECRETS,
     ),
     batch(
+        "train",
+        "run_s=70 code=1",
+        instances=2,
+        retries=5,
+        gang={"per_agent": 2, "torch": True, "until_leader_exits": True},
+        **WITH_SECRETS,
+    ),
+    batch(
         "ticks",
         schedule={"every": "1m", "start": "2027-01-15T08:01:00", "count": 9},
         **WITH_SECRETS,

@@ -256,6 +256,8 @@ class Invariants(Unchecked):
     def on_call(self, call):
         for claim in call.commit.claims:
             self._check_claim(claim.task.task_id.value, call.commit.transaction_id)
+        if call.commit.claims:
+            self._check_gang(call.commit)
         if call.type == Call.KILL:
             self._check_kill(call.kill.task_id.value)
         elif call.type == Call.ACKNOWLEDGE and call.acknowledge.uuid in self._successes:
@@ -279,9 +281,23 @@ class Invariants(Unchecked):
         for key, most in rules.job.get("max_per", {}).items():
             count = sum(each.attributes.get(key) == host.attributes[key] for each in peers)
             self._check(count <= most, "placement", task_id, "exceeds max_per", key)
-        if job["type"] == "batch":
+        if job["type"] == "batch" and not rules.job.get("gang"):
             self._check(_slot(task_id) not in self._finished, "no-rerun", task_id)
             self._check(len(peers) <= rules.job.get("parallel", len(peers)), "parallel", task_id)
+
+    def _check_gang(self, commit):
+        """Check that a gang is claimed whole, and only after its earlier members have ended."""
+        ids = [claim.task.task_id.value for claim in commit.claims]
+        job, task = self._tasks[ids[0]]
+        definition = self._rules_of(job, task["version"]).job
+        if not (gang := definition.get("gang")):
+            return
+        self._check(commit.gang and len(ids) == definition.get("instances", 1), "gang", ids)
+        prefix = f"{job['task_prefix']}{task['run']}."
+        earlier = {p.task_id for p in self._world.alive() if p.task_id.startswith(prefix)}
+        self._check(earlier <= self._lost, "gang", ids, "would run beside", earlier)
+        most = max(Counter(claim.task.agent_id.value for claim in commit.claims).values())
+        self._check(gang is True or most <= gang.get("per_agent", most), "gang", ids, "are crowded")
 
     def _check_kill(self, task_id):
         self._world.log(f"the scheduler kills {task_id}")

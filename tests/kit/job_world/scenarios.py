@@ -26,6 +26,8 @@ class Scenario:
             world.create_volume(host, "db", f"db-{number}")
         kinds = [self._service] * 3 + [self._exclusive, self._system, self._batch, self._periodic]
         self._kinds = {f"j{n}": self._pick(*kinds) for n in range(self._pick(1, 1, 2, 3))}
+        if seed % 3 == 2:
+            self._kinds["gang"] = self._gang
         self._jobs = {}
         # The guarantee holds only if every version of a job asks for it.
         self._at_most_once = seed % 4 == 0
@@ -105,6 +107,12 @@ class Scenario:
         schedule = self._pick({"every": "25s"}, {"cron": "* * * * *"}) | self._some(late="5s")
         schedule["overlap"] = self._pick("skip", "allow", "replace")
         return self._batch(name) | {"schedule": schedule, "instances": self._pick(1, 2)}
+
+    def _gang(self, name):
+        job = self._pick(self._batch, self._batch, self._periodic)(name)
+        job.pop("parallel", None)
+        gang = self._some(per_agent=self._pick(1, 2), torch=True, until_leader_exits=True)
+        return job | {"instances": self._pick(2, 3), "gang": gang or True}
 
     def _apply(self, name, job=None):
         job = self._jobs[name] = dict(job or self._kinds[name](name))

@@ -37,7 +37,15 @@ def lost_agent(world):
     assert (len(world.launches("web")), len(world.launches("logs"))) == (3, 2)
 
 
-@pytest.mark.parametrize("scenario", [update_and_rollback, runs_and_dependencies, lost_agent])
+def failing_gang(world):
+    world.apply(batch(command="run_s=3 code=1", instances=3, gang=True, retries=1))
+    assert world.finish_run()["state"] == "failed"
+    assert sorted(each.index for each in world.launches()) == [0, 0, 1, 1, 2, 2]
+
+
+@pytest.mark.parametrize(
+    "scenario", [update_and_rollback, runs_and_dependencies, lost_agent, failing_gang]
+)
 @pytest.mark.parametrize("stride", [29, pytest.param(1, marks=pytest.mark.extended)])
 def test_crash_before_any_effect_does_not_change_the_outcome(scenario, stride):
     def run(crash_at):

@@ -7,7 +7,7 @@ import pytest
 
 from frameworks.jobs.core import events
 from frameworks.jobs.core.api import definitions
-from frameworks.jobs.core.control import attempts, runs, services, triggers
+from frameworks.jobs.core.control import attempts, gangs, runs, services, triggers
 from frameworks.jobs.core.control.rollout import Rollout
 from frameworks.jobs.core.spec.rules import Rules
 from frameworks.jobs.core.state.records import Attempt, Run
@@ -19,7 +19,7 @@ CHUNK = 100
 CHECKS = {
     *("stored-first", "unique-id", "durable", "availability", "surge", "at-most-once", "placement"),
     *("parallel", "no-rerun", "one-run-per-time", "endpoints", "drain", "bounded", "secret"),
-    "failures",
+    *("failures", "gang"),
 }
 
 
@@ -77,7 +77,7 @@ MUTATIONS = [
     ("quiet-restart", events, "_on_progress", stop_after_restart),
     ("availability", Rollout, "__init__", with_policy(unavailable=2)),
     ("surge", Rollout, "__init__", with_policy(surge=3)),
-    ("at-most-once", attempts, "_may_give_up", lambda *_: True),
+    ("at-most-once", attempts, "may_give_up", lambda *_: True),
     ("placement", Rules, "mismatch", lambda *_: ""),
     (
         "no-rerun",
@@ -85,6 +85,7 @@ MUTATIONS = [
         "on_end",
         lambda _, s, job, attempt, status: attempts.retry(s, job, attempt, 0),
     ),
+    ("gang", gangs, "plan", lambda original, s, job, run, _: original(s, job, run, 0)),
     ("one-run-per-time", triggers, "_on_schedule", run_twice),
     ("failures", services, "is_fault", lambda *_: True),
     ("drain", attempts, "_kill_when_drained", kill_early),

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from base64 import b64decode
 from collections.abc import Collection, Iterable, Mapping
 from typing import Any, Final
@@ -32,13 +33,14 @@ def version_from(
     role = spec.role or parse_role("defaults.role", defaults.get("role") or "*")
     user = spec.task.user or fields.name("defaults.user", defaults.get("user") or default_user)
     secrets = body.get("secrets", {})
-    if not isinstance(secrets, dict) or secrets.keys() - {"env", "files"}:
-        raise InvalidValue("secrets", "***", "must be a table with env and files")
+    if not isinstance(secrets, dict) or secrets.keys() - {"env", "files", "registry_config"}:
+        raise InvalidValue("secrets", "***", "must be a table with env, files and registry_config")
     version = Version(0, 0, body["job"], owner, role, check_id("user", user))
     version.secret_env = _secrets("env", secrets, spec.task.secret_env, (old or version).secret_env)
     version.secret_files = _secrets(
         "files", secrets, spec.task.secret_files, (old or version).secret_files
     )
+    version.registry_config = _registry_config(secrets, spec, (old or version).registry_config)
     unchanged = old.annotations if old is not None and old.document == version.document else {}
     version.annotations = body.get("annotations", unchanged)
     _check_contents(version)
@@ -60,6 +62,28 @@ def _secrets(
     if missing := set(names) - values.keys():
         raise InvalidValue(f"secret_{kind}", min(missing), "has no value, and none is stored")
     return {name: values[name] for name in names}
+
+
+def _registry_config(secrets: Mapping[str, object], spec: JobSpec, stored: str) -> str:
+    given = secrets.get("registry_config")
+    if not spec.task.has_registry_config:
+        if given is not None:
+            raise InvalidValue("secrets.registry_config", "***", "needs registry_config in the job")
+        return ""
+    if given is None:
+        if not stored:
+            raise InvalidValue("registry_config", "***", "has no value, and none is stored")
+        return stored
+    try:
+        config = json.loads(given) if isinstance(given, str) else None
+    except (ValueError, RecursionError):
+        config = None
+    auths = config.get("auths") if isinstance(config, dict) else None
+    if not isinstance(auths, dict) or not any(auths.values()):
+        reason = 'must be JSON with credentials under "auths"; credential helpers are not supported'
+        raise InvalidValue("registry_config", "***", reason)
+    # Other settings of the Docker client must not restart the job when they change.
+    return json.dumps({"auths": auths}, sort_keys=True)
 
 
 def _check_contents(version: Version) -> None:
@@ -112,6 +136,8 @@ def diff(old: Version | None, new: Version) -> list[dict[str, object]]:
         for name, value in getattr(new, kind).items():
             if getattr(old, kind).get(name, value) != value:
                 changes.append({"field": f"{kind}.{name}", "old": "***", "new": "*** (changed)"})
+    if old and new.registry_config and old.registry_config not in ("", new.registry_config):
+        changes.append({"field": "registry_config.auths", "old": "***", "new": "*** (changed)"})
     return changes
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from frameworks.jobs.core.api.changes import supersedes_runs
+from frameworks.jobs.core.placement import gangs
 from frameworks.jobs.core.placement.placer import Placer
 from frameworks.jobs.core.spec.job import BATCH, SYSTEM
 from frameworks.jobs.core.state.records import Attempt, Job, Slot, Version
@@ -62,6 +63,9 @@ def unplaced(s: State, job: Job, version: Version) -> tuple[int, str | None]:
     room = Room(watched.view, version.role, (), watched)
     for attempt in ended:
         _release(room, job, attempt)
+    if spec.task.gang:
+        obstacle = gangs.plan(s, job, version, room, ended).obstacle
+        return (spec.instances, obstacle) if obstacle else (0, None)
     kept = [each for each in job.attempts.values() if each not in ended and not each.stopping]
     if job.type == SYSTEM:
         used, rules = {each.agent_id for each in kept}, spec.task.rules

@@ -133,6 +133,7 @@ def _run(run: Run) -> Json:
         "failed_indices": waits.indices_text(run.failed_indices) + ",..." * (listed < run.failed),
         "message": run.message,
         "times": run.times or 1,
+        "restarts": run.restarts,
     }
 
 

@@ -8,6 +8,7 @@ from itertools import islice
 from typing import Any, Final
 
 from frameworks.jobs.core.control import triggers
+from frameworks.jobs.core.placement import gangs
 from frameworks.jobs.core.placement.placer import Placer
 from frameworks.jobs.core.spec.job import SYSTEM
 from frameworks.jobs.core.state.records import Job, Slot, Wait, Want
@@ -68,7 +69,11 @@ def _unplaced(s: State, job: Job, want: Want) -> Iterator[Wait]:
         placer = Placer(s, job, want.version, framework.room)
         refused = next((each.message for each in reversed(job.pace.refusals.values())), "")
         otherwise = job.pace.limit or refused or "being placed"
-        reasons = {kind: placer.explain(kind) or otherwise for kind in islice(kinds, MAX_WAITS)}
+        if want.version.spec.task.gang:
+            obstacle = gangs.plan(s, job, want.version, framework.room).obstacle
+            reasons = dict.fromkeys(kinds, obstacle or otherwise)
+        else:
+            reasons = {kind: placer.explain(kind) or otherwise for kind in islice(kinds, MAX_WAITS)}
     for kind, indices in kinds.items():
         yield Wait(want.run.number if want.run else 0, indices, reasons.get(kind, _OTHER))
 

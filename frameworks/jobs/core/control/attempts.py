@@ -44,7 +44,7 @@ def tend(s: State, job: Job) -> None:
     """Kill the attempts that have drained, and give up those that are lost for too long."""
     for attempt in [each for each in job.attempts.values() if each.lost_s or each.stopping]:
         if attempt.lost_s:
-            if _may_give_up(s, job, attempt):
+            if may_give_up(s, job, attempt):
                 _give_up(s, job, attempt)
         elif attempt.stopped_round == s.round:
             # The drain time starts when the withdrawal is stored, and so becomes visible.
@@ -78,13 +78,17 @@ def kill(framework: Framework, task_id: str, agent_id: str, grace_s: float | Non
     framework.link.session.kill(call)
 
 
-def _may_give_up(s: State, job: Job, attempt: Attempt) -> bool:
+def may_give_up(s: State, job: Job, attempt: Attempt) -> bool:
+    """Return whether the wait for a lost attempt is over."""
     if job.deleting:
         return True
     if (wait_s := job.spec.replace_after_s) == math.inf:
         # An agent that the master has forgotten cannot be marked gone.
         return attempt.reported == TASK_UNKNOWN and (job.stopped or job.type == "system")
-    return bool(attempt.stopping) or (attempt.confirmed and is_due(s, job, attempt.lost_s + wait_s))
+    # The stopped members of an active gang are replaced, so `replace_after` applies to them.
+    if attempt.stopping and all(run.number != attempt.run for run in job.active_runs):
+        return True
+    return attempt.confirmed and is_due(s, job, attempt.lost_s + wait_s)
 
 
 def _give_up(s: State, job: Job, attempt: Attempt) -> None:
@@ -95,7 +99,8 @@ def _give_up(s: State, job: Job, attempt: Attempt) -> None:
     attempt.message = f"{agent_name(attempt.host)} is unreachable"
     remove(s, job, attempt)
     record_end(s, job, attempt, "lost", None)
-    retry(s, job, attempt, attempt.failures)
+    if not job.version_of(attempt).spec.task.gang:
+        retry(s, job, attempt, attempt.failures)
     s.journal.seal()
 
 

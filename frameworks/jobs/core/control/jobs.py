@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from frameworks.jobs.core.control import (
     attempts,
+    gangs,
     runs,
     service_ports,
     services,
@@ -21,12 +22,14 @@ from frameworks.jobs.core.state.store import Part
 def reconcile(s: State, job: Job, has_room: HasRoom) -> None:
     """Stop the attempts that the job should not have, and set `job.wants` to those it lacks."""
     service_ports.backfill(s, job)
+    gangs.check_lost(s, job)
     attempts.tend(s, job)
     if job.stopped:
         job.wants, job.waits = [], []
         clear(s, job)
     elif job.type == BATCH:
         job.wants, job.waits = [], []
+        runs.settle_gangs(s, job)
         triggers.fire(s, job)
         runs.reconcile(s, job)
     else:

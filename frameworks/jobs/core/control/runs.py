@@ -6,14 +6,13 @@ import math
 from collections import Counter
 from typing import Final
 
-from frameworks.jobs.core.control import attempts, dependencies
+from frameworks.jobs.core.control import attempts, dependencies, gangs
 from frameworks.jobs.core.state.pace import MAX_CLAIMS
 from frameworks.jobs.core.state.records import Attempt, Job, Run, Slot, Wait, Want
 from frameworks.jobs.core.state.state import State
 from mesos_py.model.task_states import TASK_FINISHED
 from mesos_py.resources import ranges
 from mesos_py.scheduler.outcomes import is_maintenance
-from mesos_py.scheduler.retry import RetryPolicy
 from mesos_py.v1.types_pb2 import TaskStatus
 
 MAX_RUNS: Final = 20
@@ -57,6 +56,14 @@ def end(s: State, job: Job, run: Run, state: str, message: str = "") -> None:
     s.wake(job)
 
 
+def settle_gangs(s: State, job: Job) -> None:
+    """Stop the members of aborted gangs, and end the runs that have a result."""
+    for run in job.active_runs:
+        if job.versions[run.version].spec.task.gang and (result := gangs.settle(s, job, run)):
+            job.last_result = result
+            end(s, job, run, result)
+
+
 def reconcile(s: State, job: Job) -> None:
     """Stop what is left of ended runs, and add the wants and waits of the others."""
     active = {run.number: run for run in job.active_runs}
@@ -67,11 +74,13 @@ def reconcile(s: State, job: Job) -> None:
     _kill_overdue_and_evicted(s, job)
     live = Counter(each.run for each in job.attempts.values())
     for run in active.values():
-        if leftovers and not run.next_index:
+        if leftovers and not (run.next_index or run.verdict or run.restarts):
             reason = "waits for the tasks of a stopped run to end"
             job.waits.append(Wait(run.number, [(0, run.instances - 1)], reason))
-        else:
+        elif not job.versions[run.version].spec.task.gang:
             _plan(s, job, run, live[run.number])
+        else:
+            gangs.plan(s, job, run, live[run.number])
 
 
 def deadline_s(s: State, job: Job, attempt: Attempt) -> float | None:
@@ -116,8 +125,7 @@ def on_end(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> None:
     run = job.runs.get(attempt.run)
     if run is None or run.end_s is not None:
         return
-    spec = job.versions[run.version].spec
-    policy = RetryPolicy(spec.retries, restartable=spec.replace_after_s < math.inf)
+    policy = job.versions[run.version].spec.retry_policy
     ran = attempt.ran or status.HasField("exit_status")
     if status.state == TASK_FINISHED:
         run.succeeded += 1

@@ -12,7 +12,7 @@ from mesos_py.builders.tasks import command_task
 from mesos_py.model.job_requests import JOB_LABEL
 from mesos_py.model.task_output import PIPED_LABEL, needs_pipes
 from mesos_py.resources import Resources
-from mesos_py.v1.types_pb2 import TaskInfo
+from mesos_py.v1.types_pb2 import Secret, TaskInfo
 
 
 def template_of(version: Version) -> TaskInfo:
@@ -34,6 +34,9 @@ def template_of(version: Version) -> TaskInfo:
         secret_files={path: b64decode(data) for path, data in version.secret_files.items()},
         max_completion_s=spec.hard_limit_s,
     )
+    if version.registry_config:
+        secret = info.container.mesos.image.docker.config
+        secret.type, secret.value.data = Secret.VALUE, version.registry_config.encode()
     if task.command is None:
         info.command.ClearField("value")
         info.command.shell = False
@@ -70,21 +73,26 @@ def _variables(version: Version, run: Run | None, attempt: Attempt) -> dict[str,
     if run is not None:
         env |= run.env
         env["MESOS_PY_INSTANCES"], env["MESOS_PY_RUN"] = str(run.instances), str(run.number)
-        env["MESOS_PY_ATTEMPT"] = str(attempt.failures)
+        env["MESOS_PY_ATTEMPT"] = str(run.restarts if task.gang else attempt.failures)
         if run.scheduled_s is not None:
             time = datetime.fromtimestamp(run.scheduled_s, UTC)
             env["MESOS_PY_SCHEDULED_TIME"] = f"{time:%Y-%m-%dT%H:%M:%SZ}"
     return env
 
 
+def map_port(info: TaskInfo, host: int, inside: int, protocol: str) -> None:
+    """Forward a host port to a bridged task."""
+    container = info.container
+    owner = container.docker if container.HasField("docker") else container.network_infos[0]
+    owner.port_mappings.add(host_port=host, container_port=inside, protocol=protocol)
+
+
 def _add_ports(info: TaskInfo, task: TaskSpec, numbers: list[int]) -> None:
     for position, (port, number) in enumerate(zip(task.ports, numbers, strict=True)):
         inside = port.container or number
         if task.bridged:
-            container = info.container
-            owner = container.docker if container.HasField("docker") else container.network_infos[0]
             for protocol in port.protocols:
-                owner.port_mappings.add(host_port=number, container_port=inside, protocol=protocol)
+                map_port(info, number, inside, protocol)
         # The agent probes from inside the task's network.
         if task.health is not None and task.health.port == position:
             check = info.health_check

@@ -33,12 +33,17 @@ class Holder(NamedTuple):
         """The scalar resources that it holds."""
         return self.job.version_of(self.attempt).spec.task.size
 
+    @property
+    def in_gang(self) -> bool:
+        """Whether its end stops other tasks too."""
+        return self.job.version_of(self.attempt).spec.task.gang is not None
+
 
 def evictable(framework: Framework) -> dict[str, list[Holder]]:
-    """Return the running batch tasks by agent, youngest first."""
+    """Return the running batch tasks by agent, youngest first and members of gangs last."""
     found: dict[str, list[Holder]] = {}
     holders = (Holder(job, job.attempts[task]) for task, job in framework.tasks.items())
-    for each in sorted(holders, key=lambda each: -each.attempt.start_s):
+    for each in sorted(holders, key=lambda each: (each.in_gang, -each.attempt.start_s)):
         attempt = each.attempt
         if each.job.type == BATCH and attempt.ready and attempt.confirmed and not attempt.evicted:
             found.setdefault(attempt.agent_id, []).append(each)

@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+import copy
 import math
+from collections.abc import Iterator
 from typing import Final
 
-from frameworks.jobs.core.control import rights, tasks
+from frameworks.jobs.core.control import rights, runs, tasks
+from frameworks.jobs.core.placement import gangs
 from frameworks.jobs.core.placement.placer import Placer
 from frameworks.jobs.core.spec.job import BATCH
 from frameworks.jobs.core.state.framework import Framework
 from frameworks.jobs.core.state.pace import MAX_CLAIMS, Pace
-from frameworks.jobs.core.state.records import Attempt, Job, Retry, Run, Slot, Want
+from frameworks.jobs.core.state.records import Attempt, Job, Retry, Run, Slot, Version, Want
 from frameworks.jobs.core.state.room import Room
 from frameworks.jobs.core.state.state import State
 from mesos_py.cell.refusals import AGAIN_S
@@ -19,9 +22,13 @@ from mesos_py.resources import Resources
 from mesos_py.resources.usable import usable
 from mesos_py.resources.vector import EMPTY
 from mesos_py.scheduler.avoidance import REVIEW_S
+from mesos_py.scheduler.gangs import GangLayout, Member
+from mesos_py.v1.types_pb2 import TaskInfo
 
 # Larger commits delay the master's other work.
 MAX_COMMIT_BYTES: Final = 2 * 1024 * 1024
+# A gang's commit cannot be split, and must fit in one message of 32 MiB.
+MAX_GANG_BYTES: Final = 28 * 1024 * 1024
 _CLAIM_OVERHEAD_BYTES: Final = 8 * 1024
 
 
@@ -36,6 +43,10 @@ def place(s: State, job: Job) -> None:
         room, framework = s.watch(want.version, job), s.framework_for(want.version)
         s.demand_changed(framework)
         if not rights.may_launch(s, job, want.version) or room is None:
+            continue
+        if want.version.spec.task.gang:
+            if _may_commit(s, job, want, framework):
+                _commit_gang(s, job, want, framework)
             continue
         placer = Placer(s, job, want.version, room)
         if want.run is not None:
@@ -107,11 +118,10 @@ def _commit(s: State, job: Job, want: Want, framework: Framework, placer: Placer
             continue
         task_id = s.new_task_id(job, want.run.number if want.run else 0, slot.instance)
         claim = placer.take(agent, slot, task_id)
-        attempt = _add_attempt(s, job, want, slot.instance, task_id, agent)
+        attempt = _new_attempt(s, want, slot.instance, task_id, agent, room)
         attempt.ports = claim.ports
-        counted = want.version.spec.task.rules.max_per
-        attempt.attributes = {key: room.attributes(agent)[key] for key in counted} or None
-        s.journal.seal()
+        _take_index(s, job, want, attempt)
+        _store(s, job, attempt)
         info = transaction.message.claims.add(task=template).task
         tasks.fill_in(info, want.version, want.run, attempt, claim.resources)
         task_ids.append(task_id)
@@ -126,8 +136,70 @@ def _commit(s: State, job: Job, want: Want, framework: Framework, placer: Placer
             s.wake(job)
 
 
-def _add_attempt(
-    s: State, job: Job, want: Want, index: int, task_id: str, agent: CellAgent
+def _commit_gang(s: State, job: Job, want: Want, framework: Framework) -> None:
+    link, room, run, version = framework.link, framework.room, want.run, want.version
+    assert link is not None
+    assert room is not None
+    assert run is not None
+    if run.instances > (most := room.view.max_claims):
+        _fail(s, job, want, f"a gang may have at most {most} instances (--max-commit-claims)")
+        return
+    if not (plan := gangs.plan(s, job, version, room)).members:
+        return
+    members = [
+        _new_attempt(s, want, rank, s.new_task_id(job, run.number, rank), agent, room)
+        for rank, (agent, _) in enumerate(plan.members)
+    ]
+    transaction = link.commits.begin(room.view, job.name)
+    transaction.message.gang = True
+    for info in _gang_tasks(version, run, members, plan):
+        transaction.message.claims.add(task=info)
+    if (size := transaction.message.ByteSize()) > MAX_GANG_BYTES:
+        reason = f"the gang's tasks have {size} bytes, but at most {MAX_GANG_BYTES} are allowed"
+        _fail(s, job, want, f"{reason}; shorten its command, variables or secrets")
+        return
+    claimed: dict[str, Resources] = {}
+    for attempt, (agent, claim) in zip(members, plan.members, strict=True):
+        room.take(agent, claim.taken)
+        claimed[agent.id] = claimed.get(agent.id, EMPTY) + claim.taken
+        _store(s, job, attempt)
+    # Stored last, so that a restart discards an incomplete set of members.
+    run.next_index, run.message, want.slots = run.instances, "", []
+    s.save(job, run)
+    link.commits.add(transaction, [each.task_id for each in members], claimed)
+    link.session.commit(transaction.message)
+
+
+def _gang_tasks(
+    version: Version, run: Run, members: list[Attempt], plan: gangs.Plan
+) -> Iterator[TaskInfo]:
+    task, template = version.spec.task, tasks.template_of(version)
+    assert task.gang is not None
+    [port] = plan.members[0][1].ports
+    layout = GangLayout(
+        [Member(each.agent_id, each.host) for each in members],
+        task.size,
+        leader_port=port,
+        attempt=run.restarts,
+        torch=task.gang.torch,
+    )
+    for attempt, (_, claim) in zip(members, plan.members, strict=True):
+        info = copy.deepcopy(template)
+        tasks.fill_in(info, version, run, attempt, claim.resources)
+        if task.bridged and attempt.index == 0:
+            tasks.map_port(info, port, port, "tcp")
+        layout.apply(attempt.index, info)
+        yield info
+
+
+def _fail(s: State, job: Job, want: Want, reason: str) -> None:
+    assert want.run is not None
+    job.last_result, want.slots = "failed", []
+    runs.end(s, job, want.run, "failed", reason)
+
+
+def _new_attempt(
+    s: State, want: Want, index: int, task_id: str, agent: CellAgent, room: Room
 ) -> Attempt:
     version, run, framework = want.version, want.run, s.framework_for(want.version)
     attempt = Attempt(
@@ -140,9 +212,17 @@ def _add_attempt(
         start_s=round(s.now.wall_s, 3),
         run=run.number if run else 0,
         index=index,
+        attributes={key: room.attributes(agent)[key] for key in version.spec.task.rules.max_per}
+        or None,
         healthy=None if version.spec.task.health else True,
     )
     attempt.confirmed = True
+    return attempt
+
+
+def _take_index(s: State, job: Job, want: Want, attempt: Attempt) -> None:
+    """Record that the index of a new attempt no longer waits."""
+    version, run, index = want.version, want.run, attempt.index
     if (retry := job.retries.pop((attempt.run, version.revision, index), None)) is not None:
         attempt.failures = retry.failures
         s.erase(job, retry)
@@ -155,6 +235,10 @@ def _add_attempt(
             job.retries[retry.slot] = retry
             s.save(job, retry)
             s.journal.seal()
-    job.attempts[task_id], framework.tasks[task_id] = attempt, job
+
+
+def _store(s: State, job: Job, attempt: Attempt) -> None:
+    job.attempts[attempt.task_id] = attempt
+    s.frameworks[attempt.framework_id].tasks[attempt.task_id] = job
     s.save(job, attempt)
-    return attempt
+    s.journal.seal()

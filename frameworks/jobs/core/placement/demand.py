@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import math
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from dataclasses import replace
 from itertools import groupby, islice
 from operator import attrgetter
 from typing import Final
 
-from frameworks.jobs.core.placement import displacement
+from frameworks.jobs.core.placement import displacement, gangs
 from frameworks.jobs.core.placement.placer import Placer
 from frameworks.jobs.core.spec.job import BATCH, SYSTEM
 from frameworks.jobs.core.state.framework import Framework
@@ -18,6 +18,7 @@ from frameworks.jobs.core.state.records import Job, Slot, Want
 from frameworks.jobs.core.state.room import Room
 from frameworks.jobs.core.state.state import State
 from mesos_py.cell.demand import Running, total_needs
+from mesos_py.constraints import HOSTNAME
 from mesos_py.resources import Resources
 from mesos_py.resources.usable import usable
 from mesos_py.resources.vector import EMPTY
@@ -60,7 +61,7 @@ def declare(s: State, framework: Framework) -> None:
     if room is not None:
         items += len(wants) * (_ITEMS_PER_WANT + len(room.view.agents))
         for job, want in wants:
-            own = list(_needs(s, job, want, room))
+            own = list((_gang_need if want.version.spec.task.gang else _needs)(s, job, want, room))
             # Nothing is revoked for a system job, except to return its own vacancy.
             (reported if job.type == SYSTEM else needs).extend(own)
             if not own:
@@ -80,9 +81,12 @@ def declare(s: State, framework: Framework) -> None:
 def _merged(needs: list[Need]) -> Iterator[Need]:
     """Join neighbours that differ only in name and count, as in a queue of similar jobs."""
     for _, group in groupby(
-        needs, attrgetter("resources", "max_task_s", "agent_id", "hosts", "avoid")
+        needs, attrgetter("resources", "max_task_s", "agent_id", "hosts", "avoid", "gang")
     ):
         first, *others = group
+        if first.gang:
+            yield from (first, *others)
+            continue
         name = f"{first.name} and {len(others)} more" if others else first.name
         yield replace(first, name=name, count=first.count + sum(each.count for each in others))
 
@@ -126,27 +130,56 @@ def _needs(s: State, job: Job, want: Want, room: Room) -> Iterator[Need]:
             # A need cannot state these limits, so room for a second instance might be useless.
             need = replace(need, count=1)
         placer = placer or Placer(s, job, want.version, room)
-        agents = {a.id: a.hostname for a in placer.agents_for(slot) if not placer.mismatch(a, slot)}
-        if len(agents) == 1:
-            yield replace(need, agent_id=next(iter(agents)))
-        elif agents:
-            hosts = set(agents.values()) if 2 * len(agents) < len(room.view.agents) else set()
-            others = (each for each in room.view if each.id not in agents)
-            avoid = [each.id for each in others if not hosts or each.hostname in hosts]
-            yield replace(need, hosts=hosts, avoid=avoid)
+        agents = {a.id for a in placer.agents_for(slot) if not placer.mismatch(a, slot)}
+        if agents:
+            yield _restricted(need, agents, room)
+
+
+def _gang_need(s: State, job: Job, want: Want, room: Room) -> Iterator[Need]:
+    spec, task = want.version.spec, want.version.spec.task
+    assert task.gang is not None
+    limits = task.gang.per_agent, task.rules.max_per.get(HOSTNAME)
+    need = Need(job.name, task.size, len(want), gang=True, max_task_s=spec.hard_limit_s)
+    need = replace(need, per_agent=min(filter(None, limits), default=0))
+    if task.volume or task.rules.max_per.keys() - {HOSTNAME}:
+        # A need cannot state these rules, so name the agents of one valid placement.
+        if counts := gangs.plan(s, job, want.version, room.idle()).counts:
+            yield _restricted(replace(need, per_agent=max(counts.values())), counts, room)
+    elif task.rules:
+        placer = Placer(s, job, want.version, room)
+        if agents := {a.id for a in room.view if not placer.mismatch(a, want.slots[-1])}:
+            yield _restricted(need, agents, room)
+    else:
+        yield need
+
+
+def _restricted(need: Need, agent_ids: Collection[str], room: Room) -> Need:
+    """Limit a need to some agents, by listing either them or the others."""
+    if len(agent_ids) == 1:
+        return replace(need, agent_id=next(iter(agent_ids)))
+    are_few = 2 * len(agent_ids) < len(room.view.agents)
+    hosts = {room.view.agents[each].hostname for each in agent_ids} if are_few else set()
+    others = (each for each in room.view if each.id not in agent_ids)
+    avoid = [each.id for each in others if not hosts or each.hostname in hosts]
+    return replace(need, hosts=hosts, avoid=avoid)
 
 
 def _review_hold(s: State, framework: Framework, wants: list[tuple[Job, Want]], room: Room) -> None:
-    """Keep an agent for a job whose place the framework's smaller batch tasks keep taking."""
+    """Keep agents for a job whose place the framework's smaller batch tasks keep taking."""
     hold = None
     arrays = {job for job, _ in wants if job.type == BATCH}
     sizes = {want.version.spec.task.size for job, want in wants if job in arrays}
     for job, want in wants:
         if arrays <= {job} or not want.slots or s.now_s < job.starved_s + PATIENCE_S:
             continue
+        if want.version.spec.task.gang:
+            if agent_ids := gangs.agents_to_hold(s, job, want.version, room):
+                hold = job, agent_ids
+                break
+            continue
         overtaken = not all(each.contains(want.version.spec.task.size) for each in sizes)
         if overtaken and (agent_id := _agent_to_hold(s, framework, job, want, room)):
-            hold = job, agent_id
+            hold = job, frozenset({agent_id})
             break
     if hold != framework.hold:
         framework.hold = hold
@@ -169,4 +202,6 @@ def _agent_to_hold(s: State, framework: Framework, job: Job, want: Want, room: R
         and (usable(room.free(agent)) + ending[agent.id]).contains(size)
         and not placer.unsuitable(agent, slot)
     ]
-    return max(found, key=lambda agent_id: (job, agent_id) == framework.hold, default="")
+    return max(
+        found, key=lambda agent_id: (job, frozenset({agent_id})) == framework.hold, default=""
+    )

@@ -46,10 +46,11 @@ class Placer:
         framework = s.framework_for(version)
         self._kept = framework.kept_agents(s.now_s) if job.type == BATCH else {}
         if (hold := framework.hold) and hold[0] is not job and job.type == BATCH:
-            self._kept[hold[1]] = hold[0]
+            self._kept |= dict.fromkeys(hold[1], hold[0])
         # Instances by attribute and value: all of them, and those that are not being replaced.
         self._present: Counter[tuple[str, str | None]] = Counter()
         self._staying: Counter[tuple[str, str | None]] = Counter()
+        self._placed: Counter[str] = Counter()
         self._heap: list[tuple[tuple[float, ...], str]] | None = None
         others = [each for each in job.attempts.values() if each not in ended]
         for each in others:
@@ -88,7 +89,10 @@ class Placer:
     def take(self, agent: CellAgent, slot: Slot, seed: str) -> Claim:
         """Deduct an instance from the chosen agent. `seed` selects its ports."""
         task, free = self._task, self._room.free(agent)
-        ports = self._pick_ports(usable(free), seed) if task.ports else []
+        ports = self._pick_ports(usable(free), seed) if task.ports or self._leads(slot) else []
+        if self._leads(slot):
+            # The other members can use the agents that were dropped for lack of a port.
+            self._heap = None
         wanted = (
             task.size + Resources.of(ports=[(p, p) for p in set(ports)]) if ports else task.size
         )
@@ -101,6 +105,7 @@ class Placer:
             resources += volume_at(volume, task.volume.path) if task.volume.path else volume
         self._room.take(agent, taken)
         self._count(agent, 1, True)
+        self._placed[agent.id] += 1
         return Claim(taken, resources, ports)
 
     def agents_for(self, slot: Slot) -> Iterable[CellAgent]:
@@ -130,6 +135,8 @@ class Placer:
             for key, limit in rules.max_per.items():
                 if self._present[key, attributes[key]] >= limit:
                     return f"max_per.{key} = {limit} is reached"
+        if (gang := self._task.gang) and 0 < gang.per_agent <= self._placed[agent.id]:
+            return f"gang.per_agent = {gang.per_agent} is reached"
         return _excluded(agent, slot) or self._lacks_port_or_volume(agent, slot)
 
     def explain(self, slot: Slot) -> str:
@@ -159,10 +166,15 @@ class Placer:
             return f"less than {amount} {'in total' if too_small else 'free'}"
         if agent.id in self._kept:
             return f"kept for job {self._kept[agent.id].name!r}"
-        return self._job.pace.refusal(agent, self._s.now_s)
+        return self._job.pace.refusal(agent, self._s.now_s, self._placed[agent.id])
+
+    def _leads(self, slot: Slot) -> bool:
+        return self._task.gang is not None and slot.instance == 0
 
     def _lacks_port_or_volume(self, agent: CellAgent, slot: Slot) -> str:
         task, room = self._task, self._room
+        if self._leads(slot) and not usable(room.free(agent)).ranges.get("ports"):
+            return "no free port for the gang's leader"
         if task.ports:
             free = usable(room.free(agent)).ranges.get("ports", ())
             if missing := ranges.difference(self._fixed, free):
@@ -199,6 +211,8 @@ class Placer:
         spans = ranges.difference(free.ranges["ports"], self._fixed)
         skipped = zlib.crc32(seed.encode()) % max(1, ranges.count(spans))
         numbers = islice(chain(*(range(a, b + 1) for a, b in spans * 2)), skipped, None)
+        if self._task.gang:
+            return [next(numbers)]
         return [port.host or next(numbers) for port in self._task.ports]
 
 

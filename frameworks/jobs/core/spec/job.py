@@ -9,12 +9,14 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from frameworks.common import fields
+from frameworks.jobs.core.spec.gang import MAX_MEMBERS
 from frameworks.jobs.core.spec.rules import MAX_RULES
 from frameworks.jobs.core.spec.schedule import Schedule, parse_schedule
 from frameworks.jobs.core.spec.task import INDEX, TaskSpec, parse_task
 from mesos_py.base.ids import check_role
 from mesos_py.errors import InvalidValue
 from mesos_py.scheduler.needs import MIN_TIME_LIMIT_S
+from mesos_py.scheduler.retry import RetryPolicy
 
 SERVICE: Final = "service"
 SYSTEM: Final = "system"
@@ -27,12 +29,15 @@ MAX_LABEL_BYTES: Final = 16 * 1024 * 1024
 
 _NAME_PART: Final = re.compile(r"[A-Za-z0-9_][A-Za-z0-9._-]*")
 _SERVICE_FIELDS: Final = ("ports", "health", "drain", "update")
-_BATCH_FIELDS: Final = ("parallel", "retries", "timeout", "schedule", "paused", "delete_after")
+_BATCH_FIELDS: Final = (
+    *("parallel", "retries", "timeout", "schedule", "paused", "delete_after"),
+    "gang",
+)
 _COUNTED_FIELDS: Final = ("instances", "max_per", "spread", "replace_after")
 _FIELDS: Final = (
     *("name", "type", "command", *fields.AMOUNTS, "resources", "role", "user", "env", "labels"),
     *("uris", "image", "docker", "network", "mounts", "volume", "secret_env", "secret_files"),
-    *("kill_grace", "after", "require", "avoid", "compat_env"),
+    *("kill_grace", "after", "require", "avoid", "compat_env", "containerizer", "registry_config"),
     *(*_COUNTED_FIELDS, *_SERVICE_FIELDS, *_BATCH_FIELDS),
 )
 _INAPPLICABLE: Final = {
@@ -87,6 +92,11 @@ class JobSpec:
     def hard_limit_s(self) -> float | None:
         """When the agent sends SIGKILL, even if the scheduler could not act on `timeout`."""
         return None if self.timeout_s is None else self.timeout_s + self.kill_grace_s
+
+    @property
+    def retry_policy(self) -> RetryPolicy:
+        """The rules for repeating a batch task."""
+        return RetryPolicy(self.retries, restartable=self.replace_after_s < math.inf)
 
 
 def parse_job(document: object) -> JobSpec:
@@ -157,6 +167,12 @@ def _check_combinations(job: Mapping[str, Any], spec: JobSpec) -> None:
         fields.refuse(job, ("schedule", "delete_after"), "cannot be combined with after")
     if spec.schedule:
         fields.refuse(job, ("delete_after",), "cannot be combined with schedule")
+    if spec.task.gang:
+        fields.refuse(job, ("parallel",), "cannot be combined with gang")
+        if spec.instances > MAX_MEMBERS:
+            raise InvalidValue(
+                "instances", spec.instances, f"a gang may have at most {MAX_MEMBERS}"
+            )
     if (volume := spec.task.volume) is None:
         return
     if spec.instances > 1 and INDEX not in volume.pattern:

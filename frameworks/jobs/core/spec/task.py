@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import Any, Final, NamedTuple
 
 from frameworks.common import fields
+from frameworks.jobs.core.spec.gang import Gang, parse_gang
 from frameworks.jobs.core.spec.network import Health, Port, parse_health, parse_ports
 from frameworks.jobs.core.spec.rules import Rules, parse_rules
 from mesos_py.base.ids import check_id
@@ -47,10 +48,12 @@ class TaskSpec:
     volume: Volume | None
     secret_env: tuple[str, ...]
     secret_files: tuple[str, ...]
+    has_registry_config: bool
     ports: tuple[Port, ...]
     health: Health | None
     rules: Rules
     compat_env: str | None
+    gang: Gang | None
 
     @property
     def fixed_ports(self) -> set[int]:
@@ -69,6 +72,8 @@ def parse_task(job: Mapping[str, Any]) -> TaskSpec:
     ports = parse_ports(job.get("ports", []))
     network = _network(job, ports)
     env = parse_variables("env", job.get("env", {}), ports)
+    if "registry_config" in job:
+        _check_registry_config(job["registry_config"])
     has_command = "command" in job or "image" not in job
     return TaskSpec(
         command=fields.command("command", job.get("command")) if has_command else None,
@@ -76,7 +81,7 @@ def parse_task(job: Mapping[str, Any]) -> TaskSpec:
         user=check_id("user", fields.name("user", job["user"])) if "user" in job else None,
         env=env,
         uris=fields.items("uris", job.get("uris", []), _MAX_ENTRIES, _uri),
-        container=_docker(job, network) if "image" in job else _plain(job, network),
+        container=_image(job, network) if "image" in job else _plain(job, network),
         bridged=network not in ("host", "none"),
         volume=_volume(job) if "volume" in job else None,
         secret_env=_secret_env(job.get("secret_env", []), env, ports),
@@ -84,10 +89,12 @@ def parse_task(job: Mapping[str, Any]) -> TaskSpec:
             _path("secret_files", path, job)
             for path in sorted(fields.texts("secret_files", job.get("secret_files", {})))
         ),
+        has_registry_config="registry_config" in job,
         ports=ports,
         health=parse_health(job["health"], ports) if "health" in job else None,
         rules=parse_rules(job),
         compat_env=_compat_env(job["compat_env"]) if "compat_env" in job else None,
+        gang=parse_gang(job.get("gang", False), network),
     )
 
 
@@ -115,6 +122,12 @@ def _secret_env(value: object, env: Mapping[str, str], ports: Sequence[Port]) ->
     return tuple(names)
 
 
+def _check_registry_config(value: object) -> None:
+    # A mistaken value may hold the credentials themselves.
+    if not fields.is_name(value) or "{" in str(value):
+        raise InvalidValue("registry_config", "***", "must be the path of a Docker config.json")
+
+
 def _network(job: Mapping[str, Any], ports: Sequence[Port]) -> str:
     mapped = any(port.container for port in ports)
     network = fields.name("network", job.get("network", "bridge" if mapped else "host"))
@@ -126,34 +139,36 @@ def _network(job: Mapping[str, Any], ports: Sequence[Port]) -> str:
 
 
 def _plain(job: Mapping[str, Any], network: str) -> ContainerInfo | None:
-    fields.refuse(job, ("docker", "mounts"), "applies only with image")
+    keys = ("docker", "mounts", "containerizer", "registry_config")
+    fields.refuse(job, keys, "applies only with image")
     if fields.choice("network", network, "host", "bridge", "none") == "host":
         return None
     return containers.plain_container(network="mesos-py" if network == "bridge" else network)
 
 
-def _docker(job: Mapping[str, Any], network: str) -> ContainerInfo:
+def _image(job: Mapping[str, Any], network: str) -> ContainerInfo:
     given = fields.table(
         "docker", job.get("docker", {}), ("force_pull", "privileged", "parameters")
     )
+    image = fields.name("image", job["image"])
+    volumes = fields.items("mounts", job.get("mounts", []), _MAX_ENTRIES, fields.mount)
+    force_pull = fields.boolean("docker.force_pull", given.get("force_pull", False))
+    if "containerizer" in job or "registry_config" in job:
+        fields.choice("containerizer", job.get("containerizer", "runc"), "runc")
+        reason = "needs Docker, but containerizer or registry_config selects runc"
+        fields.refuse(given, filter(given.get, ("privileged", "parameters")), reason, "docker.")
+        return containers.image_container(
+            image, network=network, volumes=volumes, force_pull=force_pull
+        )
     parameters = given.get("parameters", [])
     return containers.docker_container(
-        fields.name("image", job["image"]),
+        image,
         network=network,
-        volumes=fields.items("mounts", job.get("mounts", []), _MAX_ENTRIES, _mount),
+        volumes=volumes,
         parameters=fields.items("docker.parameters", parameters, _MAX_ENTRIES, _parameter),
         privileged=fields.boolean("docker.privileged", given.get("privileged", False)),
-        force_pull=fields.boolean("docker.force_pull", given.get("force_pull", False)),
+        force_pull=force_pull,
     )
-
-
-def _mount(where: str, value: object) -> str:
-    mount = fields.name(where, value)
-    try:
-        containers.volume(mount)
-    except InvalidValue as error:
-        raise InvalidValue(where, value, error.reason) from None
-    return mount
 
 
 def _parameter(where: str, value: object) -> tuple[str, str]:

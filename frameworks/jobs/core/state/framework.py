@@ -69,8 +69,8 @@ class Framework:
     watchers: dict[Job, bool] = field(default_factory=dict)
     # Jobs that wait because too many commits are open.
     queued: dict[Job, None] = field(default_factory=dict)
-    # The job for which the framework's other batch jobs leave an agent alone, and that agent.
-    hold: tuple[Job, str] | None = None
+    # The job for which the framework's other batch jobs leave agents alone, and those agents.
+    hold: tuple[Job, frozenset[str]] | None = None
     # By job and index.
     vacancies: dict[tuple[Job, int], Vacancy] = field(default_factory=dict)
     watch_until_s: float = -math.inf

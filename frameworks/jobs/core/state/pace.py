@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from collections import Counter
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
@@ -26,13 +27,15 @@ _MAX_STRETCH: Final = 8.0
 # A refusal's lifetime per refusing agent.
 _PER_AGENT_S: Final = 0.25
 _QUOTAS: Final = (Rejection.LIMIT, Rejection.GUARANTEE)
-_OWN_FAULTS: Final = (Rejection.INVALID, Rejection.WITHDRAWN)
+_OWN_FAULTS: Final = (Rejection.INVALID, Rejection.WITHDRAWN, Rejection.GANG)
 
 
 class _Refusal(NamedTuple):
     time_s: float
     free: Resources
     message: str
+    # How many members of a gang the agent would have accepted.
+    accepted: int
 
 
 @dataclass(slots=True)
@@ -69,12 +72,13 @@ class Pace:
         if result.launched:
             self._denied_s = math.inf
         self.limit, pause_s, denied = "", 0.0, False
+        valid = Counter(e.agent_id for e in result.rejections if e.reason == Rejection.GANG)
         for each in result.rejections:
             agent = view.agents.get(each.agent_id) if view is not None else None
             if each.reason in CONFLICTS:
                 pause_s = max(pause_s, min(AGAIN_S, backoff_s(self._fruitless, 1.0)))
             elif each.reason in REFUSALS and agent is not None:
-                self.refusals[agent.id] = _Refusal(now_s, agent.free, each.message)
+                self.refusals[agent.id] = _Refusal(now_s, agent.free, each.message, valid[agent.id])
                 pause_s, denied = max(pause_s, ELSEWHERE_S), True
             elif result.reason or each.reason not in _OWN_FAULTS:
                 self.limit = each.message
@@ -91,10 +95,10 @@ class Pace:
         lifted = {self.refusals[each].message for each in agent_ids if each in self.refusals}
         self.refusals = {k: each for k, each in self.refusals.items() if each.message not in lifted}
 
-    def refusal(self, agent: CellAgent, now_s: float) -> str:
+    def refusal(self, agent: CellAgent, now_s: float, placed: int = 0) -> str:
         """Return why an agent refused a claim, unless that was long ago or it has more room now."""
         found = self.refusals.get(agent.id)
-        if found is None or not found.free.contains(agent.free):
+        if found is None or placed < found.accepted or not found.free.contains(agent.free):
             return ""
         lifetime_s = max(AGAIN_S, _PER_AGENT_S * len(self.refusals)) * self._stretch(now_s)
         return found.message if now_s < found.time_s + lifetime_s else ""

@@ -43,6 +43,8 @@ class Version:
     secret_env: dict[str, str] = field(default_factory=dict, repr=False)
     # Base64 by path.
     secret_files: dict[str, str] = field(default_factory=dict, repr=False)
+    # The text of a Docker config.json.
+    registry_config: str = field(default="", repr=False)
     uploads: list[str] = field(default_factory=list)
     time_s: float = 0.0
     author: str | None = None
@@ -72,6 +74,7 @@ class Version:
             (self.spec.task, self.account) == (other.spec.task, other.account)
             and self.secret_env == other.secret_env
             and self.secret_files == other.secret_files
+            and self.registry_config == other.registry_config
         )
 
 
@@ -174,6 +177,13 @@ class Run:
     message: str = ""
     # The number of missed or skipped times that this record stands for.
     times: int = 0
+    # Only for a gang: what follows once its members have ended, and the index that caused that.
+    verdict: str = ""
+    culprit: int = 0
+    # The gang's earlier attempts, how many of them used a retry, and the end of its backoff.
+    restarts: int = 0
+    failures: int = 0
+    not_before_s: float = 0.0
     avoidance: Avoidance = field(default_factory=Avoidance, init=False)
 
 
@@ -280,7 +290,7 @@ class Job:
     starved_s: float = field(default=math.inf, init=False)
     # Whether an instance may be on an agent with scheduled maintenance.
     vacating: bool = field(default=False, init=False)
-    # When a service's instance last failed early on each agent.
+    # When a service's instance last failed early, or a gang's member failed, on each agent.
     suspects: dict[str, float] = field(default_factory=dict, init=False)
     pace: Pace = field(default_factory=Pace, init=False)
     pins: frozenset[str] = field(default=frozenset(), init=False)

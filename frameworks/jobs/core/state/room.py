@@ -40,6 +40,18 @@ class Room:
                 if agent_id in view.agents:
                     self.take(view.agents[agent_id], claimed)
 
+    def copy(self) -> Room:
+        """Return a room for tentative claims."""
+        other = Room(self.view, self.role, (), self)
+        other._free = dict(self._free)
+        return other
+
+    def idle(self) -> Room:
+        """Return the room that there would be without any tasks."""
+        other = Room(self.view, self.role, (), self)
+        other._free = {agent.id: self.total(agent) for agent in self.view}
+        return other
+
     def attributes(self, agent: CellAgent) -> Mapping[str, str]:
         """Return the values that placement rules compare."""
         found = self._attributes.get(agent.id)

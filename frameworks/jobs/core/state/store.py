@@ -12,7 +12,7 @@ from typing import Any, Final, TypeAlias
 from frameworks.jobs.core.state.records import Attempt, Job, Retry, Run, Update, Version
 from mesos_py.errors import InvalidValue
 
-FORMAT: Final = 2
+FORMAT: Final = 3
 FORMAT_KEY: Final = "jobs/format"
 JOB: Final = "jobs/job/"
 FRAMEWORK: Final = "jobs/framework/"
@@ -66,8 +66,8 @@ def encode(record: object) -> bytes:
 
 def load_jobs(records: Mapping[str, bytes]) -> list[Job]:
     """Decode all jobs. Raises InvalidValue for another format or a corrupt record."""
-    # Format 2 only added fields.
-    if (found := records.get(FORMAT_KEY, encode(FORMAT))) not in map(encode, (1, FORMAT)):
+    # Formats 2 and 3 only added fields.
+    if (found := records.get(FORMAT_KEY, encode(FORMAT))) not in map(encode, (1, 2, FORMAT)):
         reason = f"this release reads formats up to {FORMAT}; upgrade the master"
         raise InvalidValue(FORMAT_KEY, found.decode(errors="replace"), reason)
     jobs: dict[str, Job] = {}

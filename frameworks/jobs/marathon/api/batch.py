@@ -71,7 +71,11 @@ class Batch:
             {
                 "job": version.document,
                 "annotations": version.annotations,
-                "secrets": {"env": version.secret_env, "files": version.secret_files},
+                "secrets": {
+                    "env": version.secret_env,
+                    "files": version.secret_files,
+                    "registry_config": version.registry_config or None,
+                },
                 "defaults": {"role": version.role, "user": version.user},
             }
         )

@@ -174,12 +174,14 @@ def _container_and_ports(document: Json, task: TaskSpec) -> Json:
 
 def _docker(task: TaskSpec) -> Json:
     assert task.container is not None
-    docker = task.container.docker
+    docker, image = task.container.docker, task.container.mesos.image
+    on_runc = task.container.HasField("mesos")
     return {
-        "type": "DOCKER",
+        "type": "MESOS" if on_runc else "DOCKER",
         "docker": {
-            "image": docker.image,
-            "forcePullImage": docker.force_pull_image,
+            "image": image.docker.name if on_runc else docker.image,
+            "forcePullImage": docker.force_pull_image
+            or (image.HasField("cached") and not image.cached),
             "privileged": docker.privileged,
             "parameters": [{"key": each.key, "value": each.value} for each in docker.parameters],
         },

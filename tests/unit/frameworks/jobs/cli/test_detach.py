@@ -29,6 +29,7 @@ def submit(cli, scheduler):
         "--cpus 0 --chdir /tmp --uri 'http://h/a.tgz keep cache as=b' --uri '/c executable' true",
         "--mem 0 --own-network --secret-env HOME --secret-file k=/dev/null true",
         "--image i --pull --volume /a:/b:ro --network none --chdir w -- echo echo",
+        "--resource fpgas=2 --resource licenses=0.5 true",
         "--image i --secret-file /k=/dev/null true",
     ],
 )
@@ -50,6 +51,12 @@ def test_scheduling_options_become_job_fields(submit):
     wanted |= {"role": "r", "user": "u", "env": {"A": "b"}, "delete_after": "7d"}
     assert wanted.items() <= submit(line).document.items()
     assert submit("true").document["replace_after"] == "never"
+
+
+def test_gang_options_become_the_gang_field(submit):
+    gang = submit("-n 4 --torch --per-agent 2 --until-leader-exits true").document["gang"]
+    assert gang == {"torch": True, "per_agent": 2, "until_leader_exits": True}
+    assert submit("--together true").document["gang"] is True
 
 
 @pytest.mark.parametrize("name", ["日本", "..", "a b/c", "x" * 100])

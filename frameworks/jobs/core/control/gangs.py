@@ -1,0 +1,122 @@
+"""The runs of a gang, whose members start, fail and restart together.
+
+A gang is intact while `Run.next_index` is its size. Otherwise that is 0, and every member is
+stopped. One record thus commits or aborts a launch, although the members take several writes.
+
+The run acts on its `verdict` only after all members have ended. Peers of a preempted or lost member
+often crash before the cause is reported, and that must not use a retry.
+"""
+
+from __future__ import annotations
+
+import math
+from typing import Final
+
+from frameworks.jobs.core.control import attempts
+from frameworks.jobs.core.state.records import Attempt, Job, Run, Slot, Wait, Want
+from frameworks.jobs.core.state.state import State
+from mesos_py.base.local_hosts import agent_name
+from mesos_py.model.task_states import TASK_FINISHED, TASK_UNREACHABLE
+from mesos_py.scheduler.outcomes import is_fault
+from mesos_py.v1.types_pb2 import TaskStatus
+
+# Verdicts. Unlike RESTART, RETRY counts a failure.
+SUCCEEDED: Final = "succeeded"
+FAILED: Final = "failed"
+RETRY: Final = "retry"
+RESTART: Final = "restart"
+_UNREACHABLE: Final = TaskStatus(state=TASK_UNREACHABLE)
+
+
+def run_of(job: Job, attempt: Attempt) -> Run | None:
+    """Return the run of an attempt, if it is an active gang."""
+    run = job.runs.get(attempt.run)
+    return run if run and run.end_s is None and job.versions[run.version].spec.task.gang else None
+
+
+def on_end(s: State, job: Job, run: Run, attempt: Attempt, status: TaskStatus) -> None:
+    """Update the verdict after a member has ended or was lost."""
+    spec = job.versions[run.version].spec
+    assert spec.task.gang is not None
+    if status.state == TASK_FINISHED:
+        if run.next_index:
+            run.succeeded += 1
+            decides = spec.task.gang.until_leader_exits and attempt.index == 0
+            if decides or run.succeeded == run.instances:
+                run.verdict, run.succeeded, run.message = SUCCEEDED, run.instances, ""
+                abort(s, job, run)
+            s.save(job, run)
+        return
+    ran = attempt.ran or status.HasField("exit_status")
+    again = spec.retry_policy.after(status, run.failures, ran=ran)
+    verdict = FAILED if again is None else RETRY if again.failures > run.failures else RESTART
+    if run.next_index or (verdict == RESTART and run.verdict in (FAILED, RETRY)):
+        run.verdict, run.culprit = verdict, attempt.index
+        run.message = f"index {attempt.index}: {attempt.message}"
+        run.not_before_s = s.now.wall_s + again.delay_s if again and again.delay_s else 0.0
+        if is_fault(status):
+            job.suspects[attempt.agent_id] = s.now_s
+        abort(s, job, run)
+
+
+def abort(s: State, job: Job, run: Run) -> None:
+    """Have the next round stop all members."""
+    run.next_index = 0
+    s.save(job, run)
+    s.wake(job)
+
+
+def check_lost(s: State, job: Job) -> None:
+    """Abort the gangs with a lost member. Call this before `attempts.tend` forgets that member."""
+    for attempt in job.attempts.values():
+        if not attempt.lost_s or (run := run_of(job, attempt)) is None:
+            continue
+        # With "never", the other members would hold their resources indefinitely.
+        is_final = attempt.confirmed and job.spec.replace_after_s == math.inf
+        if is_final or attempts.may_give_up(s, job, attempt):
+            attempt.message = f"{agent_name(attempt.host)} is unreachable"
+            on_end(s, job, run, attempt, _UNREACHABLE)
+
+
+def settle(s: State, job: Job, run: Run) -> str:
+    """Stop the members of an aborted gang. Return the run's result once it has one."""
+    if run.next_index:
+        return ""
+    members = [each for each in job.attempts.values() if each.run == run.number]
+    reason = "instance 0 has finished" if run.verdict == SUCCEEDED else "its gang was stopped"
+    for each in members:
+        attempts.stop(s, job, each, reason)
+    if run.verdict == SUCCEEDED:
+        return SUCCEEDED
+    awaited = any(not each.lost_s or job.spec.replace_after_s < math.inf for each in members)
+    if run.verdict == FAILED and not awaited:
+        run.failed, run.failed_indices = 1, [[run.culprit, run.culprit]]
+        s.count(job, "failures")
+        return FAILED
+    if run.verdict and not members:
+        _reset(s, job, run)
+    return ""
+
+
+def plan(s: State, job: Job, run: Run, live: int) -> None:
+    """Add the want or the wait of a gang that has to start."""
+    if run.next_index or run.verdict == FAILED:
+        return
+    if live:
+        reason = "waits for the gang's earlier tasks to end"
+    elif not attempts.is_due(s, job, run.not_before_s):
+        reason = f"backoff after failure {run.failures}: {run.message}"
+    else:
+        job.wants.append(Want(job.versions[run.version], run, [*map(Slot, range(run.instances))]))
+        return
+    job.waits.append(Wait(run.number, [(0, run.instances - 1)], reason))
+
+
+def _reset(s: State, job: Job, run: Run) -> None:
+    if run.verdict == RETRY:
+        run.failures += 1
+        s.count(job, "failures")
+    run.restarts += 1
+    run.verdict, run.succeeded = "", 0
+    s.save(job, run)
+    s.log(job, f"run {run.number} restarts its gang: {run.message}")

@@ -1,0 +1,39 @@
+"""The `gang` setting of a batch job."""
+
+from __future__ import annotations
+
+from typing import Final, NamedTuple
+
+from frameworks.common import fields
+from mesos_py.errors import InvalidValue
+
+# All members are stored and claimed in one round, during which no request is answered.
+MAX_MEMBERS: Final = 1024
+
+
+class Gang(NamedTuple):
+    """The options of a gang. `per_agent` is 0 for no limit."""
+
+    per_agent: int
+    torch: bool
+    until_leader_exits: bool
+
+
+def parse_gang(value: object, network: str) -> Gang | None:
+    """Validate `gang`, which is a boolean or a table."""
+    if value is False:
+        return None
+    if not isinstance(value, bool | dict):
+        raise InvalidValue("gang", value, "must be true, false or a table such as { torch = true }")
+    given = fields.table("gang", {} if value is True else value, Gang._fields)
+    per_agent = 0
+    if "per_agent" in given:
+        per_agent = fields.integer("gang.per_agent", given["per_agent"], 1, MAX_MEMBERS)
+    gang = Gang(
+        per_agent,
+        fields.boolean("gang.torch", given.get("torch", False)),
+        fields.boolean("gang.until_leader_exits", given.get("until_leader_exits", False)),
+    )
+    if gang.torch and network != "host":
+        raise InvalidValue("network", network, "must be host, because PyTorch uses random ports")
+    return gang

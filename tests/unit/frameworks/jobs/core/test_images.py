@@ -1,0 +1,79 @@
+"""Jobs that select runc or have registry credentials."""
+
+import json
+
+import pytest
+
+from frameworks.jobs.cli.job_file import as_toml, read_requests
+from frameworks.jobs.core.control.tasks import template_of
+from mesos_py.errors import InvalidValue
+from tests.kit.job_world.invariants import SECRET
+from tests.kit.job_world.marathon import Marathon
+from tests.kit.job_world.world import World, service
+
+PRIVATE = service(image="registry.example/web", registry_config="config.json")
+
+
+def login(password=SECRET):
+    return {"registry_config": json.dumps({"auths": {"registry.example": {"auth": password}}})}
+
+
+def stored_image(world):
+    return template_of(world.shell.load().state.jobs["web"].current).container.mesos.image
+
+
+def test_credentials_survive_edits_and_appear_in_no_view():
+    world = Marathon(0)
+    world.apply(PRIVATE, secrets=login())
+    rotated = world.apply(PRIVATE, secrets=login(SECRET + "2"))
+    world.apply(PRIVATE | {"cpus": 2})
+    world.put({"instances": 2}, "web", force=True)
+
+    assert [each["new"] for each in rotated["diff"]] == ["*** (changed)"]
+    assert f"{SECRET}2".encode() in stored_image(world).docker.config.value.data
+    views = [world.status(), world.history(), world.definition(), world.app("web"), world.audit]
+    assert SECRET not in repr([views, world.shell.core.state.jobs])
+
+
+@pytest.mark.parametrize("pull", [False, True])
+def test_runc_job_is_a_mesos_container_for_marathon_clients(pull):
+    world = Marathon(0)
+    world.apply(service(image="web:1", containerizer="runc", docker={"force_pull": pull}))
+    container = world.app("web")["container"]
+
+    assert (container["type"], container["docker"]["forcePullImage"]) == ("MESOS", pull)
+    assert container["docker"]["image"] == stored_image(world).docker.name == "web:1"
+
+
+def test_registry_config_is_read_relative_to_the_job_file(tmp_path):
+    (path := tmp_path / "web.toml").write_text(as_toml(PRIVATE))
+    assert "config.json does not exist" in read_requests(str(path))[0][1][0]
+    (tmp_path / "config.json").write_text(login()["registry_config"], encoding="utf-8-sig")
+
+    assert login().items() <= read_requests(str(path))[0][0]["secrets"].items()
+
+
+@pytest.mark.parametrize(
+    ("job", "secrets", "field"),
+    [
+        (PRIVATE, {}, "registry_config"),
+        (PRIVATE, {"registry_config": SECRET}, "registry_config"),
+        (
+            PRIVATE,
+            {"registry_config": '{"auths": {"r": {}}, "credsStore": "x"}'},
+            "registry_config",
+        ),
+        (PRIVATE | login(), {}, "registry_config"),
+        (PRIVATE | {"registry_config": {"password": SECRET}}, {}, "registry_config"),
+        (PRIVATE | {"docker": {"privileged": True}}, login(), "docker.privileged"),
+        (PRIVATE | {"network": "overlay"}, login(), "network"),
+        (PRIVATE | {"containerizer": "docker"}, login(), "containerizer"),
+        (service(containerizer="runc"), {}, "containerizer"),
+        (service(image="web"), login(), "secrets.registry_config"),
+    ],
+)
+def test_invalid_image_setting_is_refused_without_showing_credentials(job, secrets, field):
+    with pytest.raises(InvalidValue) as raised:
+        World(0).apply(job, secrets=secrets)
+    assert raised.value.field == field
+    assert SECRET not in raised.value.message
