@@ -16,6 +16,7 @@ from agent.api.operator import AgentOperator
 from agent.api.v0.metrics import RecoveryStats, snapshot
 from agent.api.v0.pages import Pages, ProcessInfo
 from agent.api.virtual_files import VirtualFiles
+from agent.containers.images.store.manager import ImageStore
 from agent.containers.launcher import Launcher
 from agent.containers.nested.manager import NestedContainers
 from agent.core.agent import AgentCore
@@ -56,6 +57,7 @@ def serve_operator_api(
     startup: StartupInfo,
     *,
     nested: NestedContainers,
+    images: ImageStore | None = None,
 ) -> None:
     """Serve the operator API (gRPC and HTTP) and metrics until `stack` is closed."""
     clock = SystemClock()
@@ -87,6 +89,7 @@ def serve_operator_api(
         files,
         nested,
         http.logins,
+        images=images,
     )
     stack.callback(operator.close)
     agent_operator_pb2_grpc.add_AgentOperatorServiceServicer_to_server(operator, server)

@@ -14,6 +14,7 @@ from agent.api.access.calls import authorize
 from agent.api.access.logins import Logins
 from agent.api.access.visibility import Visibility
 from agent.api.virtual_files import VirtualFiles
+from agent.containers.images.store.manager import ImageStore
 from agent.containers.nested.manager import NestedContainers
 from agent.core import operator_views
 from agent.core.state.agent_state import AgentState
@@ -41,7 +42,7 @@ _NS: Final = 10**9
 class AgentOperator(AgentOperatorServiceServicer):
     """Handlers for unary operator calls.
 
-    All are read-only except SET_LOGGING_LEVEL and the calls that manage containers.
+    All are read-only except SET_LOGGING_LEVEL, PRUNE_IMAGES and the calls that manage containers.
     """
 
     def __init__(
@@ -53,6 +54,8 @@ class AgentOperator(AgentOperatorServiceServicer):
         files: VirtualFiles,
         nested: NestedContainers,
         logins: Logins | None = None,
+        *,
+        images: ImageStore | None = None,
     ) -> None:
         """Create the service. `metric_values` feeds GET_METRICS and `flags` feeds GET_FLAGS."""
         self._s = state
@@ -62,6 +65,7 @@ class AgentOperator(AgentOperatorServiceServicer):
         self._files = files
         self.nested = nested
         self._logins = logins or Logins()
+        self._images = images
         self._verbosity = Verbosity()
 
     async def Execute(self, request: Call, context: Context) -> Response:
@@ -169,8 +173,15 @@ class AgentOperator(AgentOperatorServiceServicer):
         none = Response.GetResourceProviders()
         return Response(type=Response.GET_RESOURCE_PROVIDERS, get_resource_providers=none)
 
-    def prune_images(self, _: Call, caller: Caller) -> Response:
-        """Do nothing: the agent has no image store, and leaves Docker images to the operator."""
+    async def prune_images(self, call: Call, caller: Caller) -> Response:
+        """Remove unused images from the agent's own store, if it has one, but not from dockerd."""
+        if self._images is not None:
+            excluded = call.prune_images.excluded_images
+            for index, image in enumerate(excluded):
+                if not image.docker.name:
+                    field = f"prune_images.excluded_images[{index}].docker.name"
+                    raise InvalidValue(field, "", "is required")
+            await self._images.prune(image.docker.name for image in excluded)
         return Response(type=Response.DONE)
 
     # --- Nested containers -----------------------------------------------------------------------

@@ -561,12 +561,17 @@ class Call(_message.Message):
     class PruneImages(_message.Message):
         DESCRIPTOR: _descriptor.Descriptor
 
+        EXCLUDED_IMAGES_FIELD_NUMBER: _builtins.int
+        @_builtins.property
+        def excluded_images(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.Image]: ...
         def __init__(
             self,
+            *,
+            excluded_images: _abc.Iterable[_types_pb2.Image] | None = ...,
         ) -> None: ...
         _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["excluded_images", b"excluded_images"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -49,6 +49,7 @@ class Action(StrEnum):
     GET_MAINTENANCE_STATUSES = auto()
     START_MAINTENANCES = auto()
     STOP_MAINTENANCES = auto()
+    PRUNE_IMAGES = auto()
     # mesos-py extensions.
     USE_PRECEDENCE = auto()
     WATCH_CELL_STATE = auto()
@@ -72,6 +73,7 @@ _KEYS: Final = {
     "flags": "view_flags",
     "logs": "access_mesos_logs",
     "level": "set_log_level",
+    "images": "prune_images",
     "agents": "register_agents drain_agents deactivate_agents reactivate_agents mark_agents_gone",
     "machines": "get_maintenance_schedules update_maintenance_schedules get_maintenance_statuses"
     " start_maintenances stop_maintenances",
@@ -79,11 +81,14 @@ _KEYS: Final = {
 # The key that names the objects in each action's rules.
 OBJECT_KEY: Final = {Action(name): key for key, names in _KEYS.items() for name in names.split()}
 
+# The actions that make an administrator. Policies written by 0.2.0 do not grant prune_images.
+ADMINISTRATIVE: Final = tuple(action for action in Action if action is not Action.PRUNE_IMAGES)
+
 # Actions without individual objects. Their rules take only ANY or NONE.
 IMPLICIT: Final = frozenset(
     action
     for action, key in OBJECT_KEY.items()
-    if key in ("flags", "logs", "level", "agents", "machines")
+    if key in ("flags", "logs", "level", "images", "agents", "machines")
 )
 # Actions whose values may end in /% to cover everything below a role or directory.
 HIERARCHICAL: Final = frozenset(
@@ -123,5 +128,4 @@ UNUSED: Final = {
     "modify_resource_provider_configs": "resource_providers",
     "mark_resource_providers_gone": "resource_providers",
     "view_resource_providers": "resource_providers",
-    "prune_images": "images",
 }

@@ -11,7 +11,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
-from mesos_py.security.authorization.actions import Action
+from mesos_py.security.authorization.actions import ADMINISTRATIVE, Action
 
 # Clients choose the objects, so the cache must be bounded.
 _MAX_CACHED: Final = 50_000
@@ -91,14 +91,16 @@ class Authorizer:
 
         A grant by name counts although an earlier rule denies something, such as root, to everyone.
         """
-        return all(self.allows_all(principal, action) for action in Action) or all(
-            self._grants_by_name(principal, action) for action in Action
+        return all(self.allows_all(principal, action) for action in ADMINISTRATIVE) or all(
+            self._grants_by_name(principal, action) for action in ADMINISTRATIVE
         )
 
     def has_administrator(self) -> bool:
         """Return whether any principal is an administrator."""
         # The empty name stands for the principals that no rule names.
-        denied = next((action for action in Action if not self.allows_all("", action)), None)
+        denied = next(
+            (action for action in ADMINISTRATIVE if not self.allows_all("", action)), None
+        )
         if denied is None:
             return True
         rules = (rule for rule in self.rules.get(denied, ()) if rule.objects.values is None)

@@ -152,7 +152,9 @@ def test_invalid_acls_are_rejected_with_a_specific_message(text, message):
 
 
 def test_acls_for_unimplemented_mesos_actions_are_accepted():
-    text = json.dumps({"permissive": "false", **json.loads(rule("prune_images", "images", ANY))})
+    text = json.dumps(
+        {"permissive": "false", **json.loads(rule("create_block_disks", "roles", ANY))}
+    )
     assert not parse_acls(text, "acls.json").decide("p", Action.VIEW_FLAGS).allowed
 
 
