@@ -65,6 +65,8 @@ def check_host(host: Host) -> Iterator[Finding]:
     read_only = Verdict(PROBLEM, "the file system is read-only", _HEALTH_FIXES["work_dir"])
     yield Finding("disk", host.work_dir, *(read_only if host.read_only else _disk(host.disk)))
     yield Finding("descriptors", HERE, *_fd_limit(host.max_fds))
+    for verdict in _image_support(host):
+        yield Finding("images", HERE, *verdict)
 
 
 def check_identity(expires_s: float, now_s: float) -> Finding:
@@ -304,6 +306,18 @@ def _isolation(metrics: Values) -> Verdict:
         return Verdict(OK, "uses the cgroups isolator")
     fix = "Add cgroups to the agent's --isolation."
     return Verdict(WARNING, "no cgroups limit the CPU and memory of tasks outside Docker", fix)
+
+
+def _image_support(host: Host) -> Iterator[Verdict]:
+    # Only warnings, because images are optional.
+    if missing := host.missing_image_tools:
+        fix = f"To use --image-providers, run `apt-get install {' '.join(missing.values())}`."
+        yield Verdict(WARNING, f"not installed: {', '.join(missing)}", fix)
+    if not host.has_overlayfs:
+        fix = "To use --image-providers, install and load the kernel's overlay module."
+        yield Verdict(WARNING, "the kernel has no overlayfs", fix)
+    elif not missing:
+        yield Verdict(OK, "has overlayfs and the tools to run images without dockerd")
 
 
 def _controllers(writable: Mapping[str, bool] | Unknown) -> Verdict:

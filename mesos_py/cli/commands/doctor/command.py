@@ -60,7 +60,7 @@ def command(
     """Check the cluster or this host, and say what to fix.
 
     The checks cover reachability in both directions, agent health, clocks, certificates, versions,
-    security policies, cgroups, disk space and descriptor limits. They change nothing.
+    security policies, cgroups, disk space, descriptor limits and image tools. They change nothing.
 
     Exits with 1 if there is a problem, or else with 5 if a check could not run. Warnings do not
     affect the exit code.

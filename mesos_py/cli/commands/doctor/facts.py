@@ -84,3 +84,6 @@ class Host:
     max_fds: int
     controllers: Mapping[str, bool] | Unknown
     read_only: bool = False
+    # The packages of the programs that images need and that are not on PATH, by program.
+    missing_image_tools: Mapping[str, str] = field(default_factory=dict)
+    has_overlayfs: bool = True

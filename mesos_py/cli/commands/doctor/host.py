@@ -5,13 +5,23 @@ from __future__ import annotations
 import contextlib
 import os
 import resource
+import shutil
 import socket
 from pathlib import Path
+from typing import Final
 
 import psutil
 
 from mesos_py.cli.commands.doctor.facts import Host, Unknown, Values
 from mesos_py.telemetry.host import disk_values
+
+_IMAGE_TOOLS: Final = {
+    "runc": "runc",
+    "skopeo": "skopeo",
+    "umoci": "umoci",
+    "tini-static": "tini",
+    "setpriv": "util-linux",
+}
 
 
 def inspect_host(work_dir: Path) -> Host:
@@ -19,7 +29,15 @@ def inspect_host(work_dir: Path) -> Host:
     # An agent keeps the soft limit that it inherits.
     soft_limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
     path = work_dir.absolute()
-    return Host(str(work_dir), _disk(path), soft_limit, _controllers(), _is_read_only(path))
+    return Host(
+        str(work_dir),
+        _disk(path),
+        soft_limit,
+        _controllers(),
+        _is_read_only(path),
+        _missing_image_tools(),
+        _has_overlayfs(),
+    )
 
 
 def own_names() -> set[str]:
@@ -41,6 +59,21 @@ def _is_read_only(path: Path) -> bool:
     for each in (path, *path.parents):
         with contextlib.suppress(OSError):
             return bool(os.statvfs(each).f_flag & os.ST_RDONLY)
+    return False
+
+
+def _missing_image_tools() -> dict[str, str]:
+    # The agent runs as root, whose PATH has more than the caller's.
+    path = f"{os.environ.get('PATH', os.defpath)}:/usr/local/sbin:/usr/sbin:/sbin"
+    return {tool: name for tool, name in _IMAGE_TOOLS.items() if not shutil.which(tool, path=path)}
+
+
+def _has_overlayfs() -> bool:
+    with contextlib.suppress(OSError):
+        if "overlay" in Path("/proc/filesystems").read_text().split():
+            return True
+        # The first mount loads the module.
+        return "/overlay.ko" in Path("/lib/modules", os.uname().release, "modules.dep").read_text()
     return False
 
 

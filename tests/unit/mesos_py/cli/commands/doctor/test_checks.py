@@ -137,3 +137,11 @@ def test_report_of_500_faulty_agents_is_short_unless_verbose():
 def test_read_only_work_directory_is_a_problem():
     host = Host("/data", METRICS, 65536, {"cpu": True, "memory": True}, read_only=True)
     assert faults(list(check_host(host))) == "disk problem"
+
+
+def test_missing_image_tools_and_overlayfs_are_warnings_that_name_the_package():
+    controllers, tools = {"cpu": True, "memory": True}, {"tini-static": "tini"}
+    host = Host("/", METRICS, 65536, controllers, missing_image_tools=tools, has_overlayfs=False)
+    findings = list(check_host(host))
+    assert faults(findings) == "images warning, images warning"
+    assert "`apt-get install tini`" in findings[-2].fix
