@@ -7,6 +7,8 @@
 # deploy/wheels exists, packages are installed only from there, which allows offline builds:
 #
 #   pip wheel --constraint constraints.txt --wheel-dir deploy/wheels '.[docker,network]'
+#
+# For `--image-providers docker`, the base image also needs runc, skopeo, umoci and tini.
 ARG BASE=python:3.11-slim
 
 FROM ${BASE} AS build

@@ -20,7 +20,10 @@ TEST_PACKAGES=(
     apache2-bin busybox-static chromium default-jre-headless docker-compose docker.io e2fsprogs haproxy
     hpcc httperf iproute2 libmpich-dev libopenmpi-dev mpich munge nftables openmpi-bin
     prometheus python3-http-parser python3-marathon runc slurm-wlm slurm-wlm-torque systemd wrk zookeeper
+    docker-registry skopeo tini umoci zstd
 )
+# Debian enables and starts these on all interfaces, but the tests start their own.
+SERVICES=(docker-registry prometheus)
 # What `make test-current` and `make test-vm` need to build and run their image.
 VM_PACKAGES=(debian-archive-keyring debootstrap e2fsprogs git iproute2 qemu-system-x86)
 
@@ -66,23 +69,24 @@ missing_packages() {
     done
 }
 
-# Debian enables and starts Prometheus on all interfaces, but the tests start their own.
-stop_prometheus() {
+stop_service() {
     local sudo
-    sudo=$(root_prefix) && [ -z "$(missing_packages prometheus)" ] || return 0
-    { $sudo update-rc.d prometheus disable && $sudo invoke-rc.d prometheus stop; } >/dev/null 2>&1 ||
-        say "could not turn off the prometheus service; please run: systemctl disable --now prometheus"
+    sudo=$(root_prefix) && [ -z "$(missing_packages "$1")" ] || return 0
+    { $sudo update-rc.d "$1" disable && $sudo invoke-rc.d "$1" stop; } >/dev/null 2>&1 ||
+        say "could not turn off the $1 service; please run: systemctl disable --now $1"
 }
 
 install_test_packages() {
-    local missing
+    local missing service
     command -v dpkg-query >/dev/null || { say "not a Debian system; tests use: $*"; return 0; }
     mapfile -t missing < <(missing_packages "$@")
     [ "${#missing[@]}" -gt 0 ] || return 0
     # Without the packages the tests that need them skip, each naming its tool; CI fails instead.
     apt_install "${missing[@]}" || [ "${CI:-}" != true ] || die "test packages are missing: ${missing[*]}"
-    # A Prometheus that was installed before is not ours to stop.
-    [[ " ${missing[*]} " != *' prometheus '* ]] || stop_prometheus
+    # A service that was installed before is not ours to stop.
+    for service in "${SERVICES[@]}"; do
+        [[ " ${missing[*]} " != *" $service "* ]] || stop_service "$service"
+    done
 }
 
 pymesos_fingerprint() { { pwd; "$DEBIAN_PYTHON" --version; cat "$PYMESOS_PINS"; } | sha256sum; }

@@ -13,11 +13,11 @@ readonly PACKAGES=(
     nftables ca-certificates git make gcc libc6-dev netbase openssl python3 python3-venv
     docker.io docker-cli docker-buildx docker-compose busybox-static zookeeper default-jre-headless
     slurm-wlm slurm-wlm-torque munge openmpi-bin libopenmpi-dev mpich libmpich-dev hpcc
-    haproxy apache2-bin httperf wrk nghttp2-client
+    haproxy apache2-bin httperf wrk nghttp2-client runc skopeo umoci tini docker-registry zstd
 )
 # Tests start these daemons themselves.
 readonly DISABLED=(docker.service docker.socket containerd.service haproxy.service munge.service
-                   slurmctld.service slurmd.service)
+                   slurmctld.service slurmd.service docker-registry.service)
 
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 mkdir -p "$1"

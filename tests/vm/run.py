@@ -26,7 +26,7 @@ VM_TESTS: Final = (
 # Tests that need only the image's programs.
 CHROOT_TESTS: Final = (
     *("tests/system/docker", "tests/system/deploy", "tests/system/torque", "tests/system/mpi"),
-    *("tests/integration/mpi", "tests/integration/webfarm"),
+    *("tests/integration/mpi", "tests/integration/webfarm", "tests/integration/agent/image_store"),
     "tests/unit",
     # The image lacks the packages that these need.
     *("--ignore=tests/unit/frameworks/flow", "--ignore=tests/unit/frameworks/dask"),
