@@ -66,6 +66,7 @@ nav:
       - operations/limits.md
       - operations/networks.md
       - operations/docker.md
+      - operations/image-store.md
       - operations/migrating-from-mesos.md
       - operations/marathon-clients.md
   - Tasks:

@@ -159,7 +159,8 @@ job wants no instances, and has neither `job_update` nor `job_last_run_failed`. 
 ## Agent
 
 The prefix is `mesos_py_agent_`. The `docker_` metrics exist only on agents that run Docker
-containers. The `http_` gauges and the cache's hits and misses count from the agent's start.
+containers, and the `image` metrics only with an [image store](../operations/image-store.md). The
+`http_` gauges and the fetcher cache's hits and misses count from the agent's start.
 
 {_table(agent_metrics())}
 

@@ -90,9 +90,9 @@ def docker_config(address: str, user: str, password: str) -> bytes:
 class Registry:
     """A context manager that runs a registry. With `users` (name to password), it is private."""
 
-    def __init__(self, users: Mapping[str, str] | None = None, *, host: str = "127.0.0.1") -> None:
+    def __init__(self, users: Mapping[str, str] | None = None) -> None:
         self.users = dict(users or {})
-        self.address = f"{host}:0"
+        self.address = "127.0.0.1:0"
         # By the reference that `push` returned.
         self.manifests: dict[str, bytes] = {}
 

@@ -37,7 +37,7 @@ def _check_registries(urls: tuple[str, ...]) -> None:
 
 def _parse_gc_config(given: str) -> GcConfig:
     if not given.lstrip().startswith("{"):
-        given = textfiles.read_text("image-gc-config", given.removeprefix("file://"))
+        given = textfiles.read_text("image-gc-config", flags.path.parse(given))
     return parse_gc_config(textfiles.parse_json("image-gc-config", given))
 
 

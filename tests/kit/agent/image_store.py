@@ -1,9 +1,13 @@
-"""An image store outside an agent, and a registry that misbehaves."""
+"""An image store outside an agent, and a registry that misbehaves.
+
+`python -m tests.kit.agent.image_store WORK_DIR IMAGE...` pulls images and prints the outcomes.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import json
+import sys
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
@@ -11,6 +15,7 @@ from pathlib import Path
 from agent.containers.images.store.manager import Image, ImageStore
 from agent.flags import ENV_PREFIX, AgentFlags
 from mesos_py.config import flags
+from mesos_py.errors import MesosPyError
 from mesos_py.telemetry.metrics import Metrics
 from tests.kit.registry import Registry
 
@@ -53,9 +58,10 @@ class Store(ImageStore):
 class FakeRegistry:
     """Serves one manifest under every name, and the blobs of `source` once `resume` is set."""
 
-    def __init__(self, manifest: bytes, source: Registry | None) -> None:
+    def __init__(self, manifest: bytes, source: Registry) -> None:
         self.manifest, self.source, self.address = manifest, source, ""
         self.blob_requested, self.resume = asyncio.Event(), asyncio.Event()
+        self.withheld: set[str] = set()
         self.handlers: list[asyncio.Task] = []
 
     async def handle(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -67,10 +73,10 @@ class FakeRegistry:
             if "/blobs/" in path:
                 self.blob_requested.set()
                 await self.resume.wait()
-                if self.source is None:
+                if (digest := path.rpartition("/")[2]) in self.withheld:
                     status, body = 404, b""
                 else:
-                    body = self.source.blob_file(path.rpartition("/")[2]).read_bytes()
+                    body = self.source.blob_file(digest).read_bytes()
             head = (
                 f"HTTP/1.0 {status} -\r\nContent-Length: {len(body)}\r\n"
                 f"Content-Type: {json.loads(self.manifest)['mediaType']}\r\n\r\n"
@@ -80,7 +86,7 @@ class FakeRegistry:
 
 @asynccontextmanager
 async def fake_registry(
-    manifest: bytes, source: Registry | None = None, *, stall: bool = False
+    manifest: bytes, source: Registry, *, stall: bool = False
 ) -> AsyncIterator[FakeRegistry]:
     fake = FakeRegistry(manifest, source)
     if not stall:
@@ -98,3 +104,18 @@ async def fake_registry(
             for each in fake.handlers:
                 each.cancel()
             await asyncio.gather(*fake.handlers, return_exceptions=True)
+
+
+async def _main(work_dir: str, *names: str) -> None:
+    async with Store(Path(work_dir), image_gc_config="{}") as store:
+        for name in names:
+            try:
+                await store.get(name)
+                store.release("c")
+                sys.stdout.write(f"{len(store.digests())} stored\n")
+            except MesosPyError as error:
+                sys.stdout.write(f"{error}\n")
+
+
+if __name__ == "__main__":
+    asyncio.run(_main(*sys.argv[1:]))

@@ -89,10 +89,9 @@ class ImageStore:
         )
         for result in ("downloaded", "verified", "failed"):
             self._results.labels(result)
-        self._durations = metrics.histogram(
-            "image_pull_seconds",
-            "Time to download and unpack an image",
-            buckets=(1, 5, 15, 60, 180, 600),
+        self._pull_time = metrics.counter(
+            "image_pull_seconds_total",
+            "Time that downloaded images took to queue, download and unpack",
         )
         metrics.watch("image_pulls_active", "Running and queued pulls", lambda: len(self._pulls))
 
@@ -241,7 +240,7 @@ class ImageStore:
             started = time.monotonic()
             async with self._puller.staged(manifest, pull.proof, pull.login) as (record, staging):
                 record = await self._cache.add(record, self._proof_to_store(pull), staging)
-        self._durations.observe(time.monotonic() - started)
+        self._pull_time.inc(time.monotonic() - started)
         self._results.labels("downloaded").inc()
         log.info("pulled", image=str(reference), size_bytes=record.size_bytes)
         return record

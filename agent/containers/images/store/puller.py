@@ -18,7 +18,7 @@ from agent.containers.images.store.core.catalog import Proof, Record
 from agent.containers.images.store.core.logins import Login
 from agent.containers.images.store.core.manifests import ImageConfig, Manifest
 from agent.containers.images.store.core.references import Reference
-from agent.containers.images.store.directory import LAYOUT, blob_path, disk_usage
+from agent.containers.images.store.directory import LAYOUT, ROOTFS, blob_path, disk_usage
 from agent.containers.images.store.tools import Tools
 from mesos_py.base.human_units import format_size
 from mesos_py.errors import InvalidValue, TooLarge, Unavailable
@@ -80,7 +80,7 @@ class Puller:
                 config = await in_thread(self._read_config, staging)
                 # Even if the tree exists: only this shows that every layer has arrived.
                 await self._supervise(self._tools.unpack(staging), staging)
-                self._check_size(size := await in_thread(disk_usage, staging))
+                self._check_size(size := await in_thread(_unpacked_size, staging))
                 await self._check_space()
                 await in_thread(self._directory.flush)
                 yield Record(manifest.digest, config, size), staging
@@ -130,3 +130,10 @@ class Puller:
         if size_bytes > self._max_bytes:
             limit = format_size(self._max_bytes)
             raise TooLarge(f"it needs more than {limit} of disk space (--image-max-size)")
+
+
+def _unpacked_size(staging: Path) -> int:
+    rootfs = staging / ROOTFS
+    if rootfs.is_symlink() or not rootfs.is_dir():
+        raise InvalidValue("layers", "/", "a layer deletes or replaces the root directory")
+    return disk_usage(staging)
