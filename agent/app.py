@@ -38,6 +38,8 @@ from agent.checkpoint.history import AgentHistory
 from agent.checkpoint.store import Checkpoint, CheckpointUnwritable, DiskFull, boot_id
 from agent.containers import containerizers
 from agent.containers.credentials import ExecutorCredentials
+from agent.containers.images.bundle import bundle_ids
+from agent.containers.images.runtime import ImageRuntime
 from agent.containers.launcher import Launcher
 from agent.containers.nested.manager import NestedContainers
 from agent.containers.probe_routing import create_prober
@@ -251,7 +253,6 @@ class AgentDaemon:
     ) -> None:
         flags = self.flags
         executor_server = ExecutorServer(self.work_dir)
-        on_loss = OnAgentLoss.WAIT if flags.tasks_on_exit == "keep" else OnAgentLoss.KILL
         stack.push_async_callback(executor_server.close)
         metrics = self._metrics
         sandboxes, sandbox_files = self._sandboxes(stack, metrics)
@@ -284,11 +285,7 @@ class AgentDaemon:
             metrics,
             partial(from_leader, detector, self._identity),
         )
-        launcher = self._launcher = Launcher(
-            work_dir, shell, fetcher, on_loss, flags.recovery_timeout_s
-        )
-        launcher.users = Users(switch=flags.switch_user)
-        launcher.private_volumes = bool(flags.isolate_users)
+        launcher = self._launcher = self._posix_launcher(shell, fetcher)
         link = self._link = MasterLink(
             detector,
             shell,
@@ -307,13 +304,17 @@ class AgentDaemon:
         prober = create_prober(stack, core, shell, launcher, self._docker)
         nested = self._nested(shell, launcher)
         shell.wire(link, self._router(launcher), executors, files, prober, nested, volumes)
-        docker_saved, others = containerizers.split(saved, flags.containerizers)
+        docker_saved, others = containerizers.split(
+            saved, flags.containerizers, bundle_ids(work_dir), runc=bool(flags.image_providers)
+        )
         if self._docker is not None:
             # A recovering agent has other tasks to manage, so it starts even without dockerd.
             await self._docker.start(required=not self._agent_id)
         await launcher.start(others)
         sandboxes.start(core.state.containers)
         await executor_server.start(ExecutorService(executors, self._logins.executors))
+        if launcher.images is not None:
+            launcher.images.link_sockets(executor_server.endpoint)
         if self._docker is not None and self._agent_id:
             self._docker.recover(self._agent_id, docker_saved)
         shell.accept_executors()
@@ -332,6 +333,16 @@ class AgentDaemon:
             info, listening, detector, self._registered, self._guard.identity
         )
         stack.push_async_callback(_cancel_and_wait, asyncio.create_task(check))
+
+    def _posix_launcher(self, shell: Shell, fetcher: Fetcher) -> Launcher:
+        flags, work_dir = self.flags, str(self.work_dir)
+        on_loss = OnAgentLoss.WAIT if flags.tasks_on_exit == "keep" else OnAgentLoss.KILL
+        launcher = Launcher(work_dir, shell, fetcher, on_loss, flags.recovery_timeout_s)
+        launcher.users = Users(switch=flags.switch_user)
+        launcher.private_volumes = bool(flags.isolate_users)
+        if flags.image_providers:
+            launcher.images = ImageRuntime(dataclasses.asdict(flags), work_dir, self._metrics)
+        return launcher
 
     def _start_health(
         self,
@@ -462,7 +473,7 @@ class AgentDaemon:
             boot_id=boot_id(),
             origin=clones.origin_of(self.work_dir),
             provided=isolation.provided(isolation.resolve(flags.isolation))
-            | containerizers.provided(flags.containerizers),
+            | containerizers.provided(flags.containerizers, runc=bool(flags.image_providers)),
             default_executor=command_line(
                 flags.fetcher_limits(), str(self.work_dir), switch_user=flags.switch_user
             ),

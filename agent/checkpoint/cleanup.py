@@ -16,6 +16,7 @@ from agent.checkpoint.store import Checkpoint, CheckpointUnwritable, delete_chec
 from agent.checks.command import kill_orphaned_probes
 from agent.containers import containerizers
 from agent.containers.docker.settings import docker_settings
+from agent.containers.images.bundle import Bundle, bundle_ids
 from agent.containers.recovery import pidfd_watcher
 from agent.containers.warden.client import WardenClient, attach, remove_results
 from agent.core.agent import AgentCore
@@ -67,6 +68,8 @@ async def clean_up(
             from agent.containers.docker import cleanup
 
             ended += await cleanup.clean_up(docker_settings(flags), str(work_dir), agent_id)
+        for container_id in bundle_ids(str(work_dir)):
+            Bundle(str(work_dir), container_id, flags.get("image_runtime", "runc")).remove()
         remove_results(str(work_dir))
         SecretStore(str(work_dir)).remove_all_but(())
         _forget(work_dir, keep_reserved)

@@ -90,7 +90,7 @@ class CommandProbes:
 
     def stop_probe(self, container_id: str, kind: str) -> None:
         """Queue a kill of the running probe. The caller must flush the launcher."""
-        probe = _id(container_id, kind)
+        probe = probe_id(container_id, kind)
         running = self._running.get(probe)
         if running is None:
             return
@@ -181,7 +181,7 @@ def _has_command(task: pb.TaskInfo) -> bool:
     return task.health_check.HasField("command") or task.check.HasField("command")
 
 
-def _id(container_id: str, kind: str) -> str:
+def probe_id(container_id: str, kind: str) -> str:
     return f"{container_id}.{kind}"
 
 
@@ -192,7 +192,7 @@ def _request(
 
     If `base` is None, the sandbox is left empty and the warden fills in its saved copy.
     """
-    probe = _id(container_id, kind)
+    probe = probe_id(container_id, kind)
     executable, argv = argv_of(command)
     given = command_variables(command)
     own = {MARKER.decode().rstrip("="): probe}

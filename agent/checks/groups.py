@@ -1,7 +1,7 @@
-"""Command probes for tasks started by the default executor.
+"""Command probes for tasks that the default executor or runc started.
 
-The warden only knows how the executor was started, so this module supplies each task's user,
-directory and environment.
+The warden only knows how it started those two, so this module supplies each task's user, directory
+and environment.
 """
 
 from __future__ import annotations
@@ -10,13 +10,16 @@ import asyncio
 from collections.abc import Mapping
 from typing import Final, Protocol
 
-from agent.checks.command import CommandProbes
+from agent.checks.command import CommandProbes, probe_id
 from agent.checks.prober import ProbeEvents, cancel_and_wait
 from agent.core.state.agent_state import AgentState
 from agent.core.state.check_state import Outcome
 from agent.core.state.records import Executor, Task
 from agent.core.tasks import check_schedule, environment
+from agent.core.tasks.launch import argv_of
+from agent.core.tasks.nested import NestedSpec
 from agent.default_executor import description
+from agent.isolation.base import Preparation
 from agent.isolation.runner import IsolatorRunner
 from agent.os_level.spawn import StartRequest
 from agent.os_level.users import User, Users
@@ -31,6 +34,16 @@ log = logs.get("agent.checks")
 MAX_LOOKUPS: Final = 3
 
 
+class Images(Protocol):
+    """The part of ImageRuntime that GroupProbes uses."""
+
+    def __contains__(self, container_id: str) -> bool: ...
+
+    def exec_request(
+        self, container_id: str, request: StartRequest, command: NestedSpec
+    ) -> StartRequest: ...
+
+
 class Host(Protocol):
     """The part of the launcher that GroupProbes uses."""
 
@@ -38,11 +51,14 @@ class Host(Protocol):
     isolator_runner: IsolatorRunner
     probes: CommandProbes
 
+    @property
+    def images(self) -> Images | None: ...
+
     def flush(self) -> None: ...
 
 
 class GroupProbes:
-    """Runs command probes for task group members, and delegates others to CommandProbes."""
+    """Runs command probes for task groups and images, and delegates others to CommandProbes."""
 
     def __init__(self, state: AgentState, host: Host, events: ProbeEvents) -> None:
         self._s = state
@@ -58,7 +74,7 @@ class GroupProbes:
         self, container_id: str, kind: str, number: int, command: pb.CommandInfo, timeout_s: float
     ) -> None:
         executor = self._s.containers.get(container_id)
-        if executor is None or not executor.default:
+        if executor is None or not (executor.default or container_id in (self._host.images or ())):
             self._host.probes.probe(container_id, kind, number, command, timeout_s)
             return
         key = (container_id, kind)
@@ -84,7 +100,13 @@ class GroupProbes:
         self, container_id: str, kind: str, number: int, command: pb.CommandInfo, timeout_s: float
     ) -> None:
         try:
-            template = await self._task_template(container_id, kind, timeout_s)
+            if self._s.containers[container_id].default:
+                template = await self._task_template(container_id, kind, timeout_s)
+            else:
+                template = await self._runc_request(container_id, kind, command)
+                command = pb.CommandInfo(
+                    shell=False, value=template["exe"], arguments=template["argv"]
+                )
         except Exception as error:
             if not isinstance(error, MesosPyError | OSError):
                 log.exception("probe failed", container=container_id, kind=kind)
@@ -95,6 +117,16 @@ class GroupProbes:
             return
         self._host.probes.probe(container_id, kind, number, command, timeout_s, template)
         self._host.flush()
+
+    async def _runc_request(
+        self, container_id: str, kind: str, command: pb.CommandInfo
+    ) -> StartRequest:
+        executor, images = self._s.containers[container_id], self._host.images
+        assert images is not None
+        extra = await self._host.isolator_runner.join(container_id, executor.pid or 0)
+        request = _template(probe_id(container_id, kind), executor.sandbox, User(0, 0, None), extra)
+        spec = NestedSpec(*argv_of(command), environment.command_variables(command), "", None)
+        return await asyncio.to_thread(images.exec_request, container_id, request, spec)
 
     async def _task_template(self, container_id: str, kind: str, timeout_s: float) -> StartRequest:
         """Build a start request with the user, directory and environment of the checked task."""
@@ -109,18 +141,10 @@ class GroupProbes:
         name = description.user_of(task.info, executor.framework.info)
         user = await self._user(name, timeout_s)
         extra = await self._host.isolator_runner.join(container_id, executor.pid or 0)
-        return StartRequest(
-            id=container_id,
-            exe="",
-            argv=[],
-            env=self._environment(executor, task, extra.environment),
-            sandbox=[*executor.sandbox, *description.sandbox_of(task.info)],
-            owner=(user.uid, user.gid),
-            user=user.switch,
-            enter=list(extra.enter),
-            namespaces=list(extra.namespaces),
-            rlimits=list(extra.rlimits),
-        )
+        where = (*executor.sandbox, *description.sandbox_of(task.info))
+        template = _template(container_id, where, user, extra)
+        template["env"] = self._environment(executor, task, extra.environment)
+        return template
 
     async def _user(self, name: str, timeout_s: float) -> User:
         """Look up a user, raising Unavailable after half of the probe's timeout.
@@ -155,3 +179,18 @@ class GroupProbes:
         return description.environment_of(
             task.info, {**given, **isolator_env}, info, self._s.info.ip
         )
+
+
+def _template(name: str, sandbox: tuple[str, ...], user: User, extra: Preparation) -> StartRequest:
+    return StartRequest(
+        id=name,
+        exe="",
+        argv=[],
+        env={},
+        sandbox=list(sandbox),
+        owner=(user.uid, user.gid),
+        user=user.switch,
+        enter=list(extra.enter),
+        namespaces=list(extra.namespaces),
+        rlimits=list(extra.rlimits),
+    )

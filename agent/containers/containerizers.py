@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import importlib.util
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping, Sequence, Set
 from typing import TYPE_CHECKING, Any, Final
 
 from agent.containers.docker.settings import docker_settings
 from agent.core.recovery import SavedContainer
 from agent.core.state.agent_state import Settings
+from agent.core.tasks import images
 from mesos_py.errors import InvalidValue
+from mesos_py.model.images import has_image
 from mesos_py.telemetry.metrics import Metrics
 from mesos_py.v1 import types_pb2 as pb
 
@@ -40,23 +42,36 @@ def check(names: tuple[str, ...]) -> None:
 
 
 def split(
-    saved: Sequence[SavedContainer], names: tuple[str, ...]
+    saved: Sequence[SavedContainer],
+    names: tuple[str, ...],
+    bundles: Set[str] = frozenset(),
+    *,
+    runc: bool = False,
 ) -> tuple[list[SavedContainer], list[SavedContainer]]:
-    """Split checkpointed containers into (Docker, posix).
+    """Split checkpointed containers into (Docker, posix). Those in `bundles` belong to runc.
 
-    Raises InvalidValue if there are Docker containers but Docker is disabled.
+    Raises InvalidValue if the containerizer of one of them is disabled.
     """
-    docker = [each for each in saved if each.info is not None and each.info.type == _TYPE]
-    others = [each for each in saved if each not in docker]
+    docker, others = [], []
+    for each in saved:
+        was_pulling = runc and DOCKER not in names and each.pid is None
+        on_runc = each.container_id in bundles or was_pulling
+        if each.info is not None and each.info.type == _TYPE and not on_runc:
+            docker.append(each)
+        else:
+            others.append(each)
     if docker and DOCKER not in names:
         text = "must include docker: Docker containers from a previous run may still exist"
         raise InvalidValue(FLAG, ",".join(names), text)
+    if not runc and any(has_image(each.info) for each in others):
+        text = "must include docker: containers with images from a previous run may still exist"
+        raise InvalidValue("image-providers", "", text)
     return docker, others
 
 
-def provided(names: tuple[str, ...]) -> frozenset[str]:
+def provided(names: tuple[str, ...], *, runc: bool = False) -> frozenset[str]:
     """Return the features that these containerizers add to `Settings.provided`."""
-    return frozenset({DOCKER} & {*names})
+    return frozenset({DOCKER} & {*names} | ({images.FEATURE} if runc else set()))
 
 
 def docker_launcher(

@@ -1,6 +1,6 @@
 """The posix containerizer, which runs containers as host processes through the warden.
 
-    fetch URIs -> prepare (user, sandbox, isolators) -> warden starts the process
+    fetch URIs -> pull an image -> prepare (user, sandbox, isolators) -> warden starts the process
     -> isolate and watch -> exit -> end isolation -> report exit -> clean up
 
 Preparation and isolator calls run in threads. Preparation is skipped if there are no isolators or
@@ -19,11 +19,13 @@ import signal
 from collections import deque
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 from agent.checks.command import CommandProbes, kill_orphaned_probes
 from agent.containers.events import ProbedContainerEvents
+from agent.containers.images.runtime import ImageRuntime
 from agent.containers.nested.nested_processes import NestedProcesses
 from agent.containers.recovery import pidfd_watcher, reconcile
 from agent.containers.recovery.orphans import Orphans, find_started_pid
@@ -33,7 +35,6 @@ from agent.containers.warden import protocol
 from agent.containers.warden.client import WardenClient, attach, remove_results
 from agent.containers.warden.server import OnAgentLoss
 from agent.core.recovery import SavedContainer
-from agent.core.resources.sandbox_paths import links_of, named_volumes_of, secrets_of
 from agent.core.state.check_state import Outcome
 from agent.core.state.effects import ContainerSpec, Signal
 from agent.core.state.records import Exit
@@ -41,15 +42,14 @@ from agent.core.tasks.nested import is_nested_id, terminal_size
 from agent.fetcher.fetcher import Fetcher
 from agent.isolation.base import NOTHING, Limitation, Preparation
 from agent.isolation.runner import IsolatorRunner, isolator_container
-from agent.os_level import sandbox, volume_links
+from agent.os_level import sandbox
 from agent.os_level.processes import become_subreaper, start_ticks
 from agent.os_level.spawn import StartRequest
 from agent.os_level.users import User, Users
 from agent.os_level.volume_links import SandboxDir
 from agent.volumes.links import VolumeLinks
-from agent.volumes.named import link_named_volumes
-from agent.volumes.secrets import SecretStore
 from mesos_py.errors import MesosPyError, Refused
+from mesos_py.model.images import has_image
 from mesos_py.model.task_input import STDIN_LABEL
 from mesos_py.model.task_output import PIPED_LABEL
 from mesos_py.resources import Resources
@@ -112,6 +112,7 @@ class Launcher:
         self.users = Users()
         # Whether named volumes are closed to other users.
         self.private_volumes = False
+        self.images: ImageRuntime | None = None
         self.stdin = StdinSockets(work_dir)
         self._volumes = VolumeLinks(work_dir)
         self._containers: dict[str, TrackedContainer] = {}
@@ -142,6 +143,8 @@ class Launcher:
             self._containers[each.container_id] = TrackedContainer(each.container_id, each.sandbox)
         self._fetcher.start()
         self.stdin.recover(self._containers)
+        if self.images is not None:
+            await self.images.start(saved)
         attached = await asyncio.to_thread(attach, self._work_dir)
         since: list[list[Any]] = []
         if attached is None:
@@ -209,6 +212,10 @@ class Launcher:
     def __len__(self) -> int:
         return len(self._containers)
 
+    def _images_of(self, container_id: str) -> ImageRuntime | None:
+        """Return the image runtime if it runs the container."""
+        return self.images if self.images is not None and container_id in self.images else None
+
     # --- Commands --------------------------------------------------------------------------------
 
     def launch(self, spec: ContainerSpec) -> None:
@@ -232,6 +239,11 @@ class Launcher:
             self._abort_launch(container, reason)
 
     def _continue_launch(self, container: TrackedContainer, spec: ContainerSpec) -> None:
+        if has_image(spec.container):
+            assert self.images is not None  # the core rejects such tasks otherwise
+            pulling = self.images.prepare(spec, self._prepare_in_thread)
+            pulling.add_done_callback(partial(self._prepared, container, spec))
+            return
         user = self.users.known(spec.user)
         plain = not (spec.volumes or spec.has_label(STDIN_LABEL)) and (
             spec.container is None
@@ -240,14 +252,17 @@ class Launcher:
         if user is not None and not self.isolator_runner.active and plain:
             self._request(container, spec, user, NOTHING)
             return
-        future = self.isolator_runner.run(spec.container_id, lambda: self._prepare(spec))
-        future.add_done_callback(lambda done: self._prepared(container, spec, done))
+        self._prepare_in_thread(spec).add_done_callback(partial(self._prepared, container, spec))
 
     def kill(self, container_id: str, number: Signal) -> None:
         """Signal all of a container's processes. Call `flush` afterwards."""
         container = self._containers.get(container_id)
         if container is None:
             return
+        if images := self._images_of(container_id):
+            images.stop(container_id)
+            if images.is_starting(container_id):
+                number = Signal.KILL  # no process could handle SIGTERM yet
         container.signal = number
         self._fetcher.stop(container_id)
         if container_id in self._orphans:
@@ -263,6 +278,8 @@ class Launcher:
 
     def forget(self, container_id: str) -> None:
         """Let the warden drop an exit status that is now checkpointed. Call `flush` afterwards."""
+        if images := self._images_of(container_id):
+            images.forget(container_id)
         if self._warden is not None:
             self._warden.forget(container_id)
         else:
@@ -297,9 +314,7 @@ class Launcher:
 
     async def close(self) -> None:
         """Kill all containers and stop the warden."""
-        await self._fetcher.close()
-        if self._restart is not None:
-            self._restart.cancel()
+        await self._cancel_launches()
         self._orphans.kill_all()
         if self._warden is not None:
             await self._warden.close()
@@ -307,18 +322,30 @@ class Launcher:
         for container_id in self._containers:
             self.isolator_runner.cleanup(container_id)
         await self.isolator_runner.close()
+        if self.images is not None:
+            await self.images.close(keep=False)
 
     async def detach(self) -> None:
         """Disconnect, leaving containers running for the next agent run to recover."""
-        await self._fetcher.close()
-        if self._restart is not None:
-            self._restart.cancel()
+        await self._cancel_launches()
         if self._warden is not None:
             await self._warden.detach()
         self._orphans.detach()
         await self.isolator_runner.close()
+        if self.images is not None:
+            await self.images.close(keep=True)
+
+    async def _cancel_launches(self) -> None:
+        await self._fetcher.close()
+        if self.images is not None:
+            await self.images.cancel_launches()
+        if self._restart is not None:
+            self._restart.cancel()
 
     # ---- Preparing ----------------------------------------------------------------
+
+    def _prepare_in_thread(self, spec: ContainerSpec) -> asyncio.Future[tuple[User, Preparation]]:
+        return self.isolator_runner.run(spec.container_id, lambda: self._prepare(spec))
 
     def _prepare(self, spec: ContainerSpec) -> tuple[User, Preparation]:
         """Resolve the user, link volumes and prepare the isolators.
@@ -334,21 +361,16 @@ class Launcher:
             if self._warden_version < protocol.STDIN_SINCE:
                 raise Refused("the warden is too old to forward stdin; drain and restart the agent")
             self.stdin.prepare()
-        if not self.isolator_runner.active and not info.volumes and not spec.volumes:
+        if not (self.isolator_runner.active or info.volumes or spec.volumes or has_image(info)):
             return user, NOTHING
         where = "/".join((self._work_dir, *spec.sandbox))
         with (
             sandbox.open_root(self._work_dir) as root,
             sandbox.closing(sandbox.create(root, spec.sandbox, user.uid, user.gid)) as here,
         ):
-            directory = SandboxDir(here, where, user.uid, user.gid)
-            # Persistent volumes go first, because other volumes may be inside them.
-            self._volumes.link(spec.volumes, directory)
-            named = named_volumes_of("container", info)
-            link_named_volumes(named, self._work_dir, directory, private=self.private_volumes)
-            volume_links.link_all(links_of("container", info), directory)
-            secrets = secrets_of("container", info)
-            SecretStore(self._work_dir).link([spec.container_id], secrets, directory)
+            if not has_image(info):
+                directory = SandboxDir(here, where, user.uid, user.gid)
+                self._volumes.link_all(spec, directory, private=self.private_volumes)
         if not self.isolator_runner.active:
             return user, NOTHING
         return user, self.isolator_runner.prepare(
@@ -361,9 +383,9 @@ class Launcher:
         spec: ContainerSpec,
         done: asyncio.Future[tuple[User, Preparation]],
     ) -> None:
-        if done.cancelled():
+        if done.cancelled() and container.signal is None:
             return  # the agent is shutting down
-        error = done.exception()
+        error = None if done.cancelled() else done.exception()
         if error is None and container.signal is None:
             self._request(container, spec, *done.result())
             self.flush()
@@ -408,8 +430,11 @@ class Launcher:
                 log.warning("warden is too old for piped output", container=spec.container_id)
         if spec.has_label(STDIN_LABEL):
             request["stdin"] = self.stdin.reserve(spec.container_id)
+        if images := self._images_of(spec.container_id):
+            request = images.run_request(request)
+        else:
+            self.probes.about_to_start(request, spec.holders)
         container.request = request
-        self.probes.about_to_start(request, spec.holders)
         self._send(["start", request])
 
     def _send(self, message: list[Any]) -> None:
@@ -454,7 +479,14 @@ class Launcher:
                 exceeded(Limitation(reason, text, Resources()))
 
             self.isolator_runner.isolate(container_id, pid, exceeded, failed)
-        self._events.container_started(container_id, pid, container.start_ticks)
+        if images := self._images_of(container_id):
+            images.when_started(container_id, partial(self._image_started, container))
+        else:
+            self._events.container_started(container_id, pid, container.start_ticks)
+
+    def _image_started(self, container: TrackedContainer) -> None:
+        self._events.container_started(container.container_id, container.pid, container.start_ticks)
+        self._events.flush_container_events()
 
     def _report_addresses(self, container_id: str) -> None:
         addresses = self.isolator_runner.addresses(container_id)
@@ -503,6 +535,9 @@ class Launcher:
 
     def _finish(self, container_id: str, exit: Exit, limitation: Limitation | None) -> None:
         """Clean up an exited container and report its exit, after any isolator `limitation`."""
+        images = self._images_of(container_id)
+        if images and (failure := images.start_failure(container_id)) and limitation is None:
+            self._fail(container_id, failure)
         if self._containers.pop(container_id, None) is None:
             return
         self.probes.forget(container_id)

@@ -263,6 +263,9 @@ class Processes:
                     _kill_group(group.pid, number)
                     break
         for pid in group.orphans:
+            # In another PID namespace, its children would not be reparented to this process.
+            if number == signal.SIGKILL and leads_session(pid):
+                _kill_group(pid, number)
             _kill(pid, number)
 
 

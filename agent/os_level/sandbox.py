@@ -24,6 +24,9 @@ LATEST: Final = "latest"
 # Sandbox subdirectories for task group members and for nested containers.
 TASKS: Final = "tasks"
 CONTAINERS: Final = "containers"
+# What a container writes to its image is in WORK_DIR/BUNDLES/CONTAINER_ID/UPPER.
+BUNDLES: Final = "bundles"
+UPPER: Final = "upper"
 
 _CREATE_TRIES: Final = 5
 

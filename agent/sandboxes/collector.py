@@ -297,3 +297,22 @@ def _move_to_trash(root: int, trash: Trash, each: SandboxInfo) -> None:
                 os.rmdir(each.parts[length - 1], dir_fd=parent)
             except OSError:
                 return
+
+
+def remove_directory(work_dir: str, parts: tuple[str, ...]) -> None:
+    """Delete a directory that a task could write to, if it exists. Blocks; raises OSError."""
+    with sandbox.open_root(work_dir) as root:
+        try:
+            above = sandbox.open_directory(root, parts[:-1])
+        except FileNotFoundError:
+            return
+        with sandbox.closing(above):
+            trash = Trash(root, TRASH)
+            try:
+                trash.take(above, parts[-1])
+                if problems := trash.empty_taken():
+                    raise problems[0]
+            except FileNotFoundError:
+                pass
+            finally:
+                trash.close()

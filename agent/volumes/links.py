@@ -1,4 +1,4 @@
-"""Symlinks that attach persistent volumes to sandboxes."""
+"""Symlinks that attach volumes to sandboxes."""
 
 from __future__ import annotations
 
@@ -6,10 +6,18 @@ import contextlib
 import os
 from collections.abc import Iterable
 
-from agent.core.resources.sandbox_paths import split_link_path
+from agent.core.resources.sandbox_paths import (
+    links_of,
+    named_volumes_of,
+    secrets_of,
+    split_link_path,
+)
+from agent.core.state.effects import ContainerSpec
 from agent.core.state.volume_mounts import PATH_FIELD, VolumeMount
 from agent.os_level.sandbox import closing, open_directory, open_root
-from agent.os_level.volume_links import SandboxDir, is_link_to, link_volume
+from agent.os_level.volume_links import SandboxDir, is_link_to, link_all, link_volume
+from agent.volumes.named import link_named_volumes
+from agent.volumes.secrets import SecretStore
 from agent.volumes.store import VolumeStore
 from mesos_py.errors import MesosPyError, Unavailable
 
@@ -31,6 +39,17 @@ class VolumeLinks:
             target = self._store.path_of(use.key)
             path = use.container_path
             link_volume(directory.fd, path, target, directory.uid, directory.gid, field=PATH_FIELD)
+
+    def link_all(self, spec: ContainerSpec, directory: SandboxDir, *, private: bool) -> None:
+        """Link a new container's volumes of every kind. `private` applies to named volumes."""
+        # Persistent volumes go first, because other volumes may be inside them.
+        self.link(spec.volumes, directory)
+        if (info := spec.container) is not None:
+            named = named_volumes_of("container", info)
+            link_named_volumes(named, self._work_dir, directory, private=private)
+            link_all(links_of("container", info), directory)
+            secrets = secrets_of("container", info)
+            SecretStore(self._work_dir).link([spec.container_id], secrets, directory)
 
     def link_beneath(self, uses: Iterable[VolumeMount], sandbox: tuple[str, ...]) -> None:
         """Open an existing sandbox by path and link volumes into it. Raises MesosPyError."""

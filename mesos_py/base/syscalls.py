@@ -10,18 +10,28 @@ The warden imports this module, so it may only depend on the standard library.
 
 from __future__ import annotations
 
+import contextlib
 import ctypes
 import errno
 import os
 import signal
+import struct
 from typing import Final
 
-# These two have the same numbers on all architectures except Alpha and MIPS.
+# These have the same numbers on all architectures except Alpha and MIPS.
 _SYS_PIDFD_SEND_SIGNAL: Final = 424
 _SYS_PIDFD_OPEN: Final = 434
+_SYS_OPENAT2: Final = 437
+_SYS_MOUNT_SETATTR: Final = 442
 # For glibc before 2.27, which has no wrapper.
 _SYS_MEMFD_CREATE: Final = {"x86_64": 319, "aarch64": 279, "ppc64le": 360}
 _MFD_CLOEXEC: Final = 1
+_AT_FDCWD: Final = -100
+_AT_RECURSIVE: Final = 0x8000
+# Modes of `open_path`.
+RESOLVE_NO_SYMLINKS: Final = 0x04
+RESOLVE_IN_ROOT: Final = 0x10
+_OPEN_TRIES: Final = 100
 
 # The kernel, a seccomp filter or the file system refuses to copy.
 _NO_KERNEL_COPY: Final = frozenset(
@@ -80,6 +90,34 @@ def copy_file_range(
 def syncfs(fd: int) -> None:
     """Flush the file system that contains `fd` to disk. Raises OSError."""
     _checked(_libc.syncfs(fd))
+
+
+def open_path(directory: int, path: str, resolve: int) -> int:
+    """Return an O_PATH descriptor, with the path restrictions of openat2(2). Raises OSError."""
+    how = struct.pack("3Q", os.O_PATH | os.O_CLOEXEC, 0, resolve)
+    call = (_SYS_OPENAT2, directory, os.fsencode(path), how, len(how))
+    for _ in range(_OPEN_TRIES):
+        # Any concurrent mount or rename can interrupt the resolution of "..".
+        with contextlib.suppress(BlockingIOError):
+            return _syscall(*call)
+    return _syscall(*call)
+
+
+def unshare(flags: int) -> None:
+    """Move the calling thread into new namespaces. Raises OSError."""
+    _checked(_libc.unshare(flags))
+
+
+def mount(source: str, target: str, kind: str, flags: int, options: str = "") -> None:
+    """Call mount(2). Raises OSError."""
+    names = map(os.fsencode, (source, target, kind))
+    _checked(_libc.mount(*names, ctypes.c_ulong(flags), os.fsencode(options)))
+
+
+def restrict_mounts(path: str, attributes: int) -> None:
+    """Set MOUNT_ATTR flags on a mount and all mounts below it (Linux 5.12). Raises OSError."""
+    change = struct.pack("4Q", attributes, 0, 0, 0)
+    _syscall(_SYS_MOUNT_SETATTR, _AT_FDCWD, os.fsencode(path), _AT_RECURSIVE, change, len(change))
 
 
 def _syscall(*arguments: int | bytes) -> int:

@@ -13,6 +13,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from typing import Final, Protocol
 
+from agent.containers.images.runtime import ImageRuntime
 from agent.containers.nested.nested_processes import NestedProcesses
 from agent.containers.nested.session import Session
 from agent.core.state.agent_state import AgentState
@@ -21,11 +22,9 @@ from agent.core.state.records import Executor, Exit
 from agent.core.tasks import nested
 from agent.core.tasks.nested import ContainerPath, NestedPolicy, NestedSpec, ParentContext
 from agent.isolation.runner import IsolatorRunner
-from agent.os_level import sandbox
 from agent.os_level.spawn import StartRequest
-from agent.os_level.tree_removal import Trash
 from agent.os_level.users import User, Users
-from agent.sandboxes.collector import TRASH
+from agent.sandboxes.collector import remove_directory
 from mesos_py.errors import Conflict, InvalidValue, MesosPyError, NotFound, Refused, Unavailable
 from mesos_py.security.authorization.launches import effective_user
 from mesos_py.telemetry import logs
@@ -81,6 +80,7 @@ class Host(Protocol):
     users: Users
     isolator_runner: IsolatorRunner
     nested_processes: NestedProcesses
+    images: ImageRuntime | None
 
     def flush(self) -> None: ...
 
@@ -404,7 +404,13 @@ class NestedContainers:
         )
         if spec.terminal is not None:
             request["terminal"] = True
-        return request
+        if (images := self._launcher.images) is None or names[0] not in images:
+            return request
+        own_user = user if spec.user or effective_user(parent.user) != executor.user else None
+        beneath = parts[len(executor.sandbox) :]
+        return await asyncio.to_thread(
+            images.exec_request, names[0], request, spec, own_user, beneath
+        )
 
     def _user(self, spec: str, parent: str) -> User:
         """Resolve the user to run as. Blocks; raises Refused, or InvalidValue if not allowed."""
@@ -523,22 +529,3 @@ def _busy(names: ContainerPath, reason: str) -> Conflict:
 
 def _failed(names: ContainerPath, reason: str) -> InvalidValue:
     return InvalidValue(_FIELD, nested.format_path(names), f"cannot be launched: {reason}")
-
-
-def remove_directory(work_dir: str, parts: tuple[str, ...]) -> None:
-    """Delete a nested container's directory if it exists. Blocks; raises OSError."""
-    with sandbox.open_root(work_dir) as root:
-        try:
-            above = sandbox.open_directory(root, parts[:-1])
-        except FileNotFoundError:
-            return
-        with sandbox.closing(above):
-            trash = Trash(root, TRASH)
-            try:
-                trash.take(above, parts[-1])
-                if problems := trash.empty_taken():
-                    raise problems[0]
-            except FileNotFoundError:
-                pass
-            finally:
-                trash.close()

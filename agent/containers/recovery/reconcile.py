@@ -14,8 +14,10 @@ from agent.containers.recovery import pidfd_watcher
 from agent.containers.warden.client import Attached, read_results
 from agent.core.recovery import SavedContainer
 from agent.core.state.volume_mounts import without_volumes
+from agent.core.tasks.images import as_mesos
 from agent.core.tasks.returns import RESTARTED
 from agent.isolation.base import Recovered
+from mesos_py.model.images import has_image
 from mesos_py.telemetry import logs
 
 log = logs.get("agent.containers")
@@ -116,7 +118,7 @@ def recovered(saved: Iterable[SavedContainer], outcomes: Mapping[str, Outcome]) 
             executor_id=each.executor_id,
             pid=outcome.pid,
             resources=without_volumes(each.resources),
-            info=each.info,
+            info=as_mesos(each.info) if each.info and has_image(each.info) else each.info,
         )
         for each in saved
         if isinstance(outcome := outcomes[each.container_id], Alive)

@@ -98,18 +98,24 @@ def _is_named(volume: pb.Volume) -> bool:
     return volume.source.type == pb.Volume.Source.DOCKER_VOLUME and not other
 
 
-def _named_volume(where: str, volume: pb.Volume) -> NamedVolume:
+def local_volume(where: str, volume: pb.Volume) -> NamedVolume:
+    """Read a DOCKER_VOLUME that the agent provides itself. Raises InvalidValue."""
     source, field = volume.source.docker_volume, f"{where}.source.docker_volume"
-    docker_only = "requires a container of type DOCKER"
+    docker_only = "requires the Docker containerizer"
     if not _VOLUME_NAME.fullmatch(source.name):
         raise InvalidValue(f"{field}.name", source.name, f"must match {_VOLUME_NAME.pattern}")
     if source.driver not in ("", "local"):
         raise InvalidValue(f"{field}.driver", source.driver, docker_only)
     if options := source.driver_options.parameter:
         raise InvalidValue(f"{field}.driver_options", options[0].key, docker_only)
+    return NamedVolume(where, source.name, volume.container_path)
+
+
+def _named_volume(where: str, volume: pb.Volume) -> NamedVolume:
+    named = local_volume(where, volume)
     if volume.mode != pb.Volume.RW:
-        raise InvalidValue(f"{where}.mode", name_of(pb.Volume.Mode, volume.mode), docker_only)
-    named = NamedVolume(where, source.name, volume.container_path)
+        mode = name_of(pb.Volume.Mode, volume.mode)
+        raise InvalidValue(f"{where}.mode", mode, "requires a container with an image")
     split_link_path(f"{where}.container_path", named.link_path)
     return named
 
@@ -134,7 +140,7 @@ def _link(where: str, volume: pb.Volume, in_group: bool) -> Link:
         has = "both" if volume.HasField("source") else "neither"
         raise InvalidValue(where, has, "must have either a host_path or a source")
     if volume.HasField("source"):
-        path_field, path, in_parent = _sandbox_path(f"{where}.source", volume.source, in_group)
+        path_field, path, in_parent = sandbox_path(f"{where}.source", volume.source, in_group)
     else:
         # Legacy Mesos form, which predates Volume.source.
         path_field, path, in_parent = f"{where}.host_path", volume.host_path, False
@@ -149,7 +155,8 @@ def _link(where: str, volume: pb.Volume, in_group: bool) -> Link:
     return Link(where, path_field, volume.container_path, path, in_parent)
 
 
-def _sandbox_path(field: str, source: pb.Volume.Source, in_group: bool) -> tuple[str, str, bool]:
+def sandbox_path(field: str, source: pb.Volume.Source, in_group: bool) -> tuple[str, str, bool]:
+    """Return a SANDBOX_PATH's field name, its path, and whether it is in the parent's sandbox."""
     if source.type != pb.Volume.Source.SANDBOX_PATH:
         given = name_of(pb.Volume.Source.Type, source.type)
         raise InvalidValue(f"{field}.type", given, f"must be SANDBOX_PATH: {_NO_MOUNTS}")

@@ -6,7 +6,9 @@ from collections.abc import Set
 from typing import Final
 
 from agent.core.resources.sandbox_paths import is_secret, links_of, named_volumes_of, secrets_of
+from agent.core.tasks import images
 from mesos_py.errors import InvalidValue
+from mesos_py.model.images import has_image, image_name
 from mesos_py.v1 import types_pb2 as pb
 
 _NO_IMAGE: Final = pb.ContainerInfo.MesosInfo()
@@ -73,25 +75,42 @@ def _missing_volume(container: pb.ContainerInfo, *, in_group: bool = False) -> s
 def _missing_for_container(container: pb.ContainerInfo, provided: Set[str]) -> str | None:
     if (problem := _missing_for_any(container)) is not None:
         return problem
-    if container.type == pb.ContainerInfo.DOCKER:
-        if "docker" in provided:
-            return None  # the Docker containerizer validates the rest
-        return f"Docker containers are not enabled on this agent (image {container.docker.image!r})"
-    if (problem := _missing_volume(container)) is not None:
-        return problem
+    if has_image(container):
+        return _missing_for_image(container, provided)
+    if container.hostname:
+        return "container hostnames are only supported for containers with an image"
+    return _missing_volume(container) or _missing_isolator(container, provided)
+
+
+def _missing_for_image(container: pb.ContainerInfo, provided: Set[str]) -> str | None:
+    is_docker = container.type == pb.ContainerInfo.DOCKER
+    if is_docker and "docker" in provided:
+        return None  # the Docker containerizer validates the rest
+    if images.FEATURE not in provided:
+        kind = "Docker containers" if is_docker else "images without Docker"
+        flags = "--image-providers docker" + " or --containerizers posix,docker" * is_docker
+        name = image_name(container)
+        return f"{kind} are not enabled on this agent (image {name!r}); it needs {flags}"
+    try:
+        container = images.as_mesos(container)
+        images.validate(container)
+    except InvalidValue as error:
+        return error.message
+    return _missing_isolator(container, provided)
+
+
+def _missing_isolator(container: pb.ContainerInfo, provided: Set[str]) -> str | None:
     if _asks_for_network(container) and "networks" not in provided:
         return "container networks are not enabled on this agent (--isolation network)"
     if container.HasField("rlimit_info") and "rlimits" not in provided:
         return "rlimits are not enabled on this agent (--isolation rlimits)"
-    if container.hostname:
-        return "container hostnames are only supported for Docker containers"
     return None
 
 
 def _missing_for_any(container: pb.ContainerInfo) -> str | None:
     """Return a message if the container uses a feature that no containerizer supports."""
-    if container.mesos.HasField("image"):
-        return "images require a container of type DOCKER"
+    if container.mesos.HasField("image") and container.type == pb.ContainerInfo.DOCKER:
+        return "mesos.image requires a container of type MESOS"
     if container.HasField("linux_info"):
         return "linux_info is not supported: the agent's isolators determine the namespaces"
     in_docker = container.volumes if container.type == pb.ContainerInfo.DOCKER else ()

@@ -146,9 +146,20 @@ class DiskIsolator(Isolator):
         return next_check_s(self._interval_s, now_s - began_s, found.bytes, limit, growth)
 
     def _measure(self, state: _DiskState) -> DiskUsage:
+        """Measure the sandbox and, for an image, the writable layer."""
+        found = self._measure_directory(state, state.sandbox)
+        try:
+            layer = self._measure_directory(
+                state, (sandbox.BUNDLES, state.sandbox[-1], sandbox.UPPER)
+            )
+        except FileNotFoundError:
+            return found
+        return DiskUsage(found.bytes + layer.bytes, found.skipped + layer.skipped)
+
+    def _measure_directory(self, state: _DiskState, parts: tuple[str, ...]) -> DiskUsage:
         with (
             sandbox.open_root(self.facts.work_dir) as root,
-            sandbox.closing(sandbox.open_directory(root, state.sandbox)) as top,
+            sandbox.closing(sandbox.open_directory(root, parts)) as top,
         ):
             return measure_tree(top, lambda: state.gone)
 

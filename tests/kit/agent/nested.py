@@ -34,6 +34,7 @@ class Host:
 
     def __init__(self) -> None:
         self.users = Users()
+        self.images = None
         self.isolator_runner = IsolatorRunner([])
         self.nested_processes = NestedProcesses(self._take)
         # The messages for the warden.

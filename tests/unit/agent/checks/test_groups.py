@@ -75,6 +75,7 @@ class Scene:
     def __init__(self) -> None:
         self.world = AgentWorld(default_executor=("/program",), python_path="/modules")
         self.users: Any = Users()
+        self.images = None
         self.isolator_runner = IsolatorRunner([Cgroup(AgentFacts("A1", "/nowhere", Resources()))])
         self.sent: list[list[Any]] = []
         self.flushed = asyncio.Event()

@@ -1,0 +1,107 @@
+"""Find the host files and directories that a container mounts, creating those that it owns."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from agent.containers.conventions import AGENT, CA
+from agent.containers.images.oci import INIT
+from agent.core.resources.sandbox_paths import NamedVolume, SecretFile
+from agent.core.state.effects import ContainerSpec
+from agent.core.state.volume_mounts import PATH_FIELD
+from agent.core.tasks.images import SANDBOX, HostPath, SandboxPath, Source, mount_target, volumes_of
+from agent.os_level.sandbox import open_root
+from agent.os_level.users import User
+from agent.os_level.volume_links import make_source
+from agent.volumes.named import create_named_volume
+from agent.volumes.secrets import SecretStore
+from agent.volumes.store import VolumeStore
+from mesos_py.errors import InvalidValue
+from mesos_py.v1 import types_pb2 as pb
+
+
+@dataclass(frozen=True)
+class Bind:
+    """The source of a bind mount, which `field` requested.
+
+    The agent or the operator controls `base`. A task may control `beneath`, so symbolic links are
+    not followed there.
+    """
+
+    field: str
+    base: Path
+    beneath: str = ""
+    read_only: bool = False
+
+
+@dataclass(frozen=True)
+class Binds:
+    """The agent's rules for volumes. `host_paths` are the prefixes that tasks may mount."""
+
+    work_dir: str
+    host_paths: Sequence[Path]
+    private_volumes: bool
+
+    def prepare(self, spec: ContainerSpec, user: User) -> dict[str, Bind]:
+        """Return the sandbox and the volumes by target. Blocks; raises MesosPyError or OSError."""
+        found = {SANDBOX: Bind("sandbox", Path(self.work_dir, *spec.sandbox))}
+        store = VolumeStore(self.work_dir)
+        for use in spec.volumes:
+            store.chown(use.key, user.uid, user.gid)
+            bind = Bind(PATH_FIELD, Path(store.path_of(use.key)), read_only=use.read_only)
+            _add(found, PATH_FIELD, mount_target(PATH_FIELD, use.container_path), bind)
+        owned = dict(found)
+        for volume in volumes_of(spec.container or pb.ContainerInfo()):
+            bind = self._source(volume.source, spec.container_id, user, owned)
+            bind = replace(bind, read_only=bind.read_only or volume.read_only)
+            _add(found, f"{volume.where}.container_path", volume.target, bind)
+        return found
+
+    def _source(
+        self, source: Source, container_id: str, user: User, owned: dict[str, Bind]
+    ) -> Bind:
+        match source:
+            case HostPath():
+                return self._host_path(source)
+            case SandboxPath():
+                return _sandbox_path(source, user, owned)
+            case NamedVolume():
+                owner = user.uid, user.gid
+                made = create_named_volume(
+                    source, self.work_dir, owner, private=self.private_volumes
+                )
+                return Bind(source.where, Path(made))
+            case SecretFile():
+                path = SecretStore(self.work_dir).write([container_id], source, user.uid, user.gid)
+                return Bind(source.where, path)
+
+    def _host_path(self, source: HostPath) -> Bind:
+        path = Path(source.path)
+        prefix = max(filter(path.is_relative_to, self.host_paths), default=None)
+        if prefix is None:
+            allowed = ", ".join(map(str, self.host_paths)) or "none are set"
+            text = f"is not below this agent's --image-host-paths ({allowed})"
+            raise InvalidValue(source.field, source.path, text)
+        beneath = path.relative_to(prefix)
+        if (prefix.resolve() / beneath).is_relative_to(Path(self.work_dir).resolve()):
+            raise InvalidValue(source.field, source.path, "is inside the agent's work directory")
+        return Bind(source.field, prefix, "/".join(beneath.parts))
+
+
+def _sandbox_path(source: SandboxPath, user: User, owned: dict[str, Bind]) -> Bind:
+    """Resolve a path as the task sees it: it may lead into a persistent volume."""
+    path = Path(SANDBOX, *source.parts)
+    target = max(filter(path.is_relative_to, owned), key=len)
+    parent, beneath = owned[target], "/".join(path.relative_to(target).parts)
+    if beneath and not parent.read_only:
+        with open_root(str(parent.base)) as root:
+            make_source(root, beneath, user.uid, user.gid, field=source.field)
+    return replace(parent, field=source.field, beneath=beneath)
+
+
+def _add(found: dict[str, Bind], field: str, target: str, bind: Bind) -> None:
+    if target in found or target in ("/", "/dev", "/proc", INIT, AGENT, CA):
+        raise InvalidValue(field, target, "is already mounted")
+    found[target] = bind

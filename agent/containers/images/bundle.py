@@ -1,0 +1,114 @@
+"""A container's runc bundle: its configuration, runtime state and writable layer."""
+
+from __future__ import annotations
+
+import contextlib
+import hashlib
+import json
+import subprocess
+import time
+from pathlib import Path
+from typing import Final
+
+from agent.containers.images.oci import Json
+from agent.os_level import sandbox
+from agent.sandboxes.collector import remove_directory
+from mesos_py.errors import InvalidValue
+from mesos_py.telemetry import logs
+
+log = logs.get("agent.images")
+
+FORMAT: Final = "1"
+_FORMAT_KEY: Final = "mesos_py.format"
+_DIGEST_KEY: Final = "mesos_py.image_digest"
+_DELETE_TIMEOUT_S: Final = 30.0
+# Far longer than runc takes to read the description of a process.
+_EXEC_FILE_AGE_S: Final = 600.0
+_MAX_ERROR_CHARS: Final = 1000
+
+
+class Bundle:
+    """The directory WORK_DIR/bundles/CONTAINER_ID, which only root can enter. Methods block."""
+
+    def __init__(self, work_dir: str, container_id: str, runtime: str) -> None:
+        self._work_dir = work_dir
+        self.path = Path(work_dir, sandbox.BUNDLES, sandbox.check_part(container_id))
+        # runc derives a cgroup path from this name, which must not be that of the task's cgroup.
+        self._name = f"runc-{container_id}"
+        # With --rootless, runc accepts that it cannot create cgroups.
+        self._runc = [runtime, "--root", f"{self.path}/state", "--rootless=true"]
+
+    @property
+    def socket_dir(self) -> Path:
+        return self.path / "agent"
+
+    def create(self) -> None:
+        self.path.parent.mkdir(0o700, exist_ok=True)
+        self.path.mkdir(0o700)
+
+    def write_config(self, config: Json, digest: str) -> None:
+        """Write config.json. It is not synced, because no container survives a reboot."""
+        annotations = {_FORMAT_KEY: FORMAT, _DIGEST_KEY: digest}
+        (self.path / "config.json").write_text(json.dumps(config | {"annotations": annotations}))
+
+    def read_config(self) -> Json:
+        config: Json = json.loads((self.path / "config.json").read_bytes())
+        return config
+
+    def digest(self) -> str:
+        """Return the digest of the image, or "" if the bundle was never completed."""
+        try:
+            annotations = self.read_config()["annotations"]
+        except (FileNotFoundError, ValueError):
+            return ""
+        if (version := annotations.get(_FORMAT_KEY)) != FORMAT:
+            reason = f"has format {version}, and this release reads format {FORMAT}"
+            raise InvalidValue("bundle", str(self.path), reason)
+        return str(annotations[_DIGEST_KEY])
+
+    def run_command(self) -> list[str]:
+        """Return the command that runs the container, relays its streams and exits as it does."""
+        logging = ["--log", f"{self.path}/log", "--log-format", "json"]
+        files = ["--bundle", str(self.path), "--pid-file", f"{self.path}/pid"]
+        return [*self._runc, *logging, "run", *files, self._name]
+
+    def exec_command(self, process_id: str, process: Json) -> list[str]:
+        """Return the command that runs another process. A file keeps its secrets out of `ps`."""
+        for old in self.path.glob("exec-*"):
+            with contextlib.suppress(FileNotFoundError):
+                if old.stat().st_mtime < time.time() - _EXEC_FILE_AGE_S:
+                    old.unlink()
+        file = self.path / f"exec-{hashlib.sha256(process_id.encode()).hexdigest()}"
+        file.write_text(json.dumps(process))
+        return [*self._runc, "exec", "--process", str(file), self._name]
+
+    def has_started(self) -> bool:
+        """Return whether runc has started the container's first process."""
+        return (self.path / "pid").exists()
+
+    def error(self) -> str:
+        """Return the last error that runc logged, or ""."""
+        with contextlib.suppress(OSError, ValueError):
+            for line in reversed((self.path / "log").read_bytes().splitlines()):
+                if (entry := json.loads(line)).get("level") in ("error", "fatal"):
+                    return str(entry.get("msg"))[:_MAX_ERROR_CHARS]
+        return ""
+
+    def remove(self) -> None:
+        """Delete the bundle. Errors are logged, and the agent's next start tries again."""
+        try:
+            if (self.path / "state" / self._name).exists():
+                # runc was killed, so it neither stopped a half-started process nor ran the hooks.
+                command = [*self._runc, "delete", "--force", self._name]
+                subprocess.run(command, capture_output=True, timeout=_DELETE_TIMEOUT_S, check=True)
+        except (OSError, subprocess.SubprocessError) as error:
+            log.warning("runc delete failed", bundle=str(self.path), error=error)
+        try:
+            remove_directory(self._work_dir, (sandbox.BUNDLES, self.path.name))
+        except OSError as error:
+            log.error("cannot delete bundle", bundle=str(self.path), error=error)
+
+
+def bundle_ids(work_dir: str) -> set[str]:
+    """Return the ids of the containers that have a bundle."""
+    return {each.name for each in Path(work_dir, sandbox.BUNDLES).glob("*")}

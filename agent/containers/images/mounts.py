@@ -1,0 +1,107 @@
+"""Assemble a container's mounts in a mount namespace of its own.
+
+Nothing is ever mounted in the agent's namespace. The kernel removes the mounts when the container's
+last process exits, so no crash can leave one behind.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import io
+import os
+import threading
+from collections.abc import Callable, Mapping
+from concurrent.futures import Future
+from pathlib import Path
+from typing import Final
+
+from agent.containers.images.binds import Bind
+from agent.containers.images.oci import ROOTFS
+from agent.os_level.sandbox import UPPER, closing, open_root
+from mesos_py.base import syscalls
+from mesos_py.errors import InvalidValue, Unavailable
+
+CGROUPS: Final = Path("/sys/fs/cgroup")
+_CLONE_NEWNS: Final = 0x20000
+# The first two have the same values for mount_setattr(2).
+_READ_ONLY: Final = 0x1
+_NODEV: Final = 0x4
+_RBIND: Final = 0x5000
+_RSLAVE: Final = 0x84000
+
+
+async def in_new_namespace(work: Callable[[], None]) -> io.FileIO:
+    """Run `work` in a new mount namespace, and return a file that keeps the namespace alive.
+
+    It gets a thread of its own, which cannot return to the agent's namespace. A hung file server
+    therefore delays no other launch.
+    """
+    done: Future[io.FileIO] = Future()
+
+    def run() -> None:
+        if not done.set_running_or_notify_cancel():
+            return
+        try:
+            syscalls.unshare(_CLONE_NEWNS)
+            syscalls.mount("", "/", "", _RSLAVE)
+            # The isolators own the cgroups. If runc cannot create any, it stays in the task's.
+            syscalls.restrict_mounts(str(CGROUPS), _READ_ONLY)
+            work()
+            done.set_result(io.FileIO("/proc/thread-self/ns/mnt"))
+        except Exception as error:
+            done.set_exception(error)
+
+    threading.Thread(target=run, name="mounts", daemon=True).start()
+    return await asyncio.wrap_future(done)
+
+
+def mount_root(bundle: Path, image: Path) -> None:
+    """Mount a writable overlay of `image`. Call this only through `in_new_namespace`."""
+    # The thread has its own working directory, and relative paths need no escaping.
+    os.chdir(bundle)
+    Path("lower").symlink_to(image)
+    for name in (UPPER, "work", ROOTFS):
+        Path(name).mkdir()
+    Path(UPPER).chmod(0o755)
+    # Without `volatile`, unmounting would sync the whole file system of the work directory.
+    options = f"lowerdir=lower,upperdir={UPPER},workdir=work,volatile"
+    try:
+        syscalls.mount("overlay", ROOTFS, "overlay", _NODEV, options)
+    except OSError as error:
+        text = f"cannot mount an overlay file system in {bundle.parent}: {error.strerror}"
+        raise Unavailable(text) from None
+    # The kernel falls back to a read-only overlay if it cannot create its work directory.
+    if os.statvfs(ROOTFS).f_flag & os.ST_RDONLY:
+        raise Unavailable(f"cannot mount a writable overlay: {bundle.parent} may be full")
+
+
+def mount_binds(bundle: Path, binds: Mapping[str, Bind]) -> list[tuple[str, str]]:
+    """Mount each source inside the bundle, and return (that place, target) for runc.
+
+    Unlike the source's path, no task can redirect that place before runc uses it. Call this only
+    through `in_new_namespace`.
+    """
+    found = []
+    for number, (target, bind) in enumerate(binds.items()):
+        place = bundle / f"bind{number}"
+        with closing(_open(bind)) as fd:
+            source = Path(f"/proc/self/fd/{fd}")
+            (place.mkdir if source.is_dir() else place.touch)()
+            syscalls.mount(str(source), str(place), "", _RBIND)
+        syscalls.restrict_mounts(str(place), _NODEV | (_READ_ONLY if bind.read_only else 0))
+        found.append((str(place), target))
+    return found
+
+
+def _open(bind: Bind) -> int:
+    try:
+        if not bind.beneath:
+            return os.open(bind.base, os.O_PATH | os.O_CLOEXEC)
+        with open_root(str(bind.base)) as root:
+            return syscalls.open_path(root, bind.beneath, syscalls.RESOLVE_NO_SYMLINKS)
+    except OSError as error:
+        reason = f"cannot be mounted: {error.strerror}"
+        if error.errno == errno.ELOOP:
+            reason = "leads through a symbolic link; name the link's target instead"
+        raise InvalidValue(bind.field, str(bind.base / bind.beneath), reason) from None

@@ -1,0 +1,174 @@
+"""Build the OCI runtime configuration of a container. No I/O."""
+
+from __future__ import annotations
+
+import resource
+from collections.abc import Iterable, Mapping
+from typing import Any, Final, NamedTuple, TypeAlias
+
+from agent.containers import conventions
+from agent.containers.images.store.core.manifests import ImageConfig
+from agent.core.state.effects import ContainerSpec
+from agent.core.tasks.environment import CONTAINER_ID, DEFAULT_PATH
+from agent.core.tasks.images import SANDBOX, overrides_of
+from agent.core.tasks.launch import SHELL
+from agent.core.tasks.nested import NestedSpec
+from agent.devices.oci import apply_edits
+from agent.isolation.base import Preparation
+from mesos_py.errors import InvalidValue
+from mesos_py.model.images import normalize_path
+from mesos_py.v1 import types_pb2 as pb
+
+Json: TypeAlias = dict[str, Any]
+
+INIT: Final = "/dev/init"
+ROOTFS: Final = "rootfs"
+_MIN_SHM_MB: Final = 64
+# Docker's defaults without MKNOD, so that a container has only the device nodes that it was given.
+_CAPABILITIES: Final = [
+    f"CAP_{name}"
+    for name in (
+        *("AUDIT_WRITE", "CHOWN", "DAC_OVERRIDE", "FOWNER", "FSETID", "KILL", "NET_BIND_SERVICE"),
+        *("NET_RAW", "SETFCAP", "SETGID", "SETPCAP", "SETUID", "SYS_CHROOT"),
+    )
+]
+_MASKED: Final = [
+    *("/proc/acpi", "/proc/kcore", "/proc/keys", "/proc/latency_stats", "/proc/sched_debug"),
+    *("/proc/scsi", "/proc/timer_list", "/sys/devices/virtual/powercap", "/sys/firmware"),
+]
+_READ_ONLY: Final = [
+    f"/proc/{name}" for name in ("asound", "bus", "fs", "irq", "sys", "sysrq-trigger")
+]
+# Python lacks RLIMIT_LOCKS, and runc lacks the alias RLIMIT_OFILE.
+_RLIMITS: Final = {10: "RLIMIT_LOCKS"} | {
+    number: name
+    for name, number in vars(resource).items()
+    if name.startswith("RLIMIT_") and name != "RLIMIT_OFILE"
+}
+
+
+class Identity(NamedTuple):
+    """The user of a process. `name` is set if it is an account of the host."""
+
+    uid: int
+    gid: int
+    groups: tuple[int, ...] = ()
+    name: str = ""
+
+    def to_json(self) -> Json:
+        return {"uid": self.uid, "gid": self.gid, "additionalGids": list(self.groups)}
+
+
+def main_process(
+    spec: ContainerSpec, image: ImageConfig, user: Identity, extra: Preparation, *, confined: bool
+) -> Json:
+    """Describe the container's first process. A `confined` one cannot use setuid programs."""
+    info = spec.container or pb.ContainerInfo()
+    overrides, terminal = overrides_of(info), info.HasField("tty_info")
+    environment = {
+        "PATH": DEFAULT_PATH,
+        **({"TERM": "xterm"} if terminal else {}),
+        **image.env,
+        **({"USER": user.name, "LOGNAME": user.name} if user.name else {}),
+        **conventions.agent_variables(spec),
+        **extra.environment,
+        **spec.command_environment,
+        **overrides.env,
+        # The warden finds the container's processes by this variable.
+        CONTAINER_ID: spec.container_id,
+    }
+    is_docker = info.type == pb.ContainerInfo.DOCKER
+    arguments = _arguments(spec.command, image, overrides.entrypoint, is_docker=is_docker)
+    directory = overrides.workdir or image.working_dir or ("/" if is_docker else SANDBOX)
+    return {
+        "args": [INIT, "-g", "--", *arguments],
+        "env": _env(environment),
+        "cwd": normalize_path(directory),
+        "terminal": terminal,
+        **_credentials(user),
+        "noNewPrivileges": confined,
+        "rlimits": [
+            {"type": _RLIMITS[number], "soft": soft % 2**64, "hard": hard % 2**64}
+            for number, soft, hard in {each[0]: each for each in extra.rlimits}.values()
+        ],
+    }
+
+
+def _arguments(
+    command: pb.CommandInfo, image: ImageConfig, entrypoint: list[str] | None, *, is_docker: bool
+) -> list[str]:
+    """Combine the command with the image's, by the rules that Mesos has for the container type."""
+    if command.shell or not command.HasField("shell"):
+        return [*(entrypoint or [SHELL]), "-c", conventions.TERM_TRAP + command.value]
+    if command.value and not is_docker:
+        return [*(entrypoint or ()), command.value, *command.arguments[1:]]
+    given = [command.value, *command.arguments] if command.value else list(command.arguments)
+    found = [*image.entrypoint, *(given or image.cmd)] if entrypoint is None else entrypoint + given
+    if not found:
+        raise InvalidValue("command.value", "", "is required: the image has no default command")
+    return found
+
+
+def exec_process(main: Json, command: NestedSpec, user: Identity | None, directory: str) -> Json:
+    """Describe another process in the container, which inherits what is not given from `main`."""
+    inherited = dict(each.split("=", 1) for each in main["env"])
+    return {
+        **main,
+        **(_credentials(user) if user is not None else {}),
+        "args": [command.executable, *command.argv[1:]],
+        "env": _env({**inherited, **command.environment}),
+        "cwd": directory or main["cwd"],
+        "terminal": command.terminal is not None,
+    }
+
+
+def _credentials(user: Identity) -> Json:
+    sets = ("bounding",) if user.uid else ("bounding", "effective", "permitted")
+    return {"user": user.to_json(), "capabilities": dict.fromkeys(sets, _CAPABILITIES)}
+
+
+def _env(variables: Mapping[str, str]) -> list[str]:
+    return [f"{name}={value}" for name, value in variables.items()]
+
+
+def configuration(
+    spec: ContainerSpec, process: Json, binds: Iterable[tuple[str, str]], *, cgroup_v2: bool
+) -> Json:
+    """Build config.json. `binds` are (source, target), and keep their sources' mount flags.
+
+    The network namespace and the cgroups are missing, because the container inherits runc's.
+    """
+    shm_mb = max(_MIN_SHM_MB, int(spec.resources().scalar("mem")))
+    mounts = [
+        _mount("proc", "/proc", "nosuid,noexec,nodev"),
+        _mount("tmpfs", "/dev", "nosuid,mode=755,size=64m"),
+        _mount("devpts", "/dev/pts", "nosuid,noexec,newinstance,ptmxmode=0666,mode=0620,gid=5"),
+        _mount("tmpfs", "/dev/shm", f"nosuid,noexec,nodev,mode=1777,size={shm_mb}m"),
+        _mount("mqueue", "/dev/mqueue", "nosuid,noexec,nodev"),
+        _mount("sysfs", "/sys", "nosuid,noexec,nodev,ro"),
+        _mount("cgroup", "/sys/fs/cgroup", "nosuid,noexec,nodev,ro"),
+    ]
+    # A parent that is mounted later would hide its children.
+    for source, target in sorted(binds, key=lambda each: each[1].count("/")):
+        mounts.append(_mount("bind", target, "rbind") | {"source": source})
+    namespaces = ["mount", "pid", "ipc", "uts", *(["cgroup"] if cgroup_v2 else [])]
+    config = {
+        "ociVersion": "1.0.2",
+        "root": {"path": ROOTFS},
+        "hostname": spec.container.hostname if spec.container is not None else "",
+        "process": process,
+        "mounts": mounts,
+        "linux": {
+            "namespaces": [{"type": name} for name in namespaces],
+            "maskedPaths": _MASKED,
+            "readonlyPaths": _READ_ONLY,
+            # Otherwise a later mount on the host would appear, writable, in a read-only volume.
+            "rootfsPropagation": "rprivate",
+        },
+    }
+    apply_edits(config, spec.device_edits)
+    return config
+
+
+def _mount(kind: str, target: str, options: str) -> Json:
+    return {"type": kind, "source": kind, "destination": target, "options": options.split(",")}

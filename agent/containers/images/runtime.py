@@ -1,0 +1,300 @@
+"""Run images on runc, as ordinary containers of the posix launcher.
+
+    pull -> prepare the isolators -> mount and write the bundle -> the warden starts `runc run`
+
+runc stays in the foreground as the container's main process, inside the task's cgroups and network.
+Signals, exit codes, terminals and recovery therefore work as they do for any other process.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import io
+import os
+import shutil
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any, Final, TypeAlias
+
+from agent.containers import conventions
+from agent.containers.images import mounts, oci
+from agent.containers.images.accounts import image_user
+from agent.containers.images.binds import Bind, Binds
+from agent.containers.images.bundle import Bundle, bundle_ids
+from agent.containers.images.store.manager import Image, ImageStore
+from agent.core.recovery import SavedContainer
+from agent.core.state.effects import ContainerSpec
+from agent.core.tasks.environment import CONTAINER_ID, DEFAULT_PATH
+from agent.core.tasks.images import SANDBOX, as_mesos
+from agent.core.tasks.nested import NestedSpec
+from agent.isolation.base import Preparation
+from agent.os_level.spawn import StartRequest
+from agent.os_level.users import User
+from mesos_py.errors import InvalidValue
+from mesos_py.executor.environment import CA_FILE, ENDPOINT
+from mesos_py.model.images import has_image
+from mesos_py.telemetry import logs
+from mesos_py.telemetry.metrics import Metrics
+
+log = logs.get("agent.images")
+
+Prepared: TypeAlias = tuple[User, Preparation]
+
+INIT_PROGRAM: Final = "tini-static"
+# Bounds of the delay between checks that runc has started a container.
+_MIN_POLL_S: Final = 0.003
+_MAX_POLL_S: Final = 0.25
+_MOUNT_GRACE_S: Final = 10.0
+
+
+@dataclass
+class _Container:
+    bundle: Bundle
+    preparing: asyncio.Task[Prepared] | None = None
+    pulled: bool = False
+    # Holds the mounts until runc has entered their namespace.
+    namespace: io.FileIO | None = None
+    # Reports the start. Set while runc is running but the container is not.
+    on_started: Callable[[], None] | None = None
+
+    def close_namespace(self) -> None:
+        if self.namespace is not None:
+            self.namespace.close()
+
+
+class ImageRuntime:
+    """The launcher's containers with an image. Use it on the event loop unless a method blocks."""
+
+    def __init__(self, flags: Mapping[str, Any], work_dir: str, metrics: Metrics) -> None:
+        """Create the runtime. Raise MesosPyError if this host cannot run images."""
+        if os.geteuid():
+            raise InvalidValue("image-providers", "docker", "needs an agent that runs as root")
+        self._runc = _find("image-runtime", str(flags["image_runtime"]), "runc")
+        self._init = Path(_find("image-providers", INIT_PROGRAM, "tini"))
+        self._work_dir = work_dir
+        self._switch_user: bool = flags["switch_user"]
+        self._isolate_users = bool(flags["isolate_users"])
+        prefixes = [Path(each) for each in flags["image_host_paths"]]
+        self._binds = Binds(work_dir, prefixes, self._isolate_users)
+        self._containers: dict[str, _Container] = {}
+        self._removals = ThreadPoolExecutor(2, thread_name_prefix="bundles")
+        self.store = ImageStore(flags, work_dir, metrics)
+
+    def __contains__(self, container_id: str) -> bool:
+        return container_id in self._containers
+
+    def _bundle(self, container_id: str) -> Bundle:
+        return Bundle(self._work_dir, container_id, self._runc)
+
+    async def start(self, saved: Sequence[SavedContainer]) -> None:
+        """Pin the images of checkpointed containers, and delete all other bundles."""
+        kept = {e.container_id: self._bundle(e.container_id) for e in saved if has_image(e.info)}
+        self._containers = {name: _Container(bundle) for name, bundle in kept.items()}
+        try:
+            (await mounts.in_new_namespace(lambda: None)).close()
+        except OSError as error:
+            reason = f"needs Linux 5.12, cgroups and the right to mount: {error.strerror}"
+            raise InvalidValue("image-providers", "docker", reason) from None
+        for container_id in bundle_ids(self._work_dir) - kept.keys():
+            self._removals.submit(self._bundle(container_id).remove)
+        await self.store.start({name: d for name, each in kept.items() if (d := each.digest())})
+
+    def link_sockets(self, endpoint: str) -> None:
+        """Give recovered executors the socket of the restarted agent."""
+        for container_id, container in self._containers.items():
+            try:
+                if container.bundle.socket_dir.exists():
+                    conventions.link_socket(endpoint, container.bundle.socket_dir)
+            except OSError as error:
+                log.error("cannot link the executor socket", container=container_id, error=error)
+
+    async def cancel_launches(self) -> None:
+        tasks = [each.preparing for each in self._containers.values() if each.preparing]
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
+
+    async def close(self, *, keep: bool) -> None:
+        """Stop the store. Unless `keep` is set, the containers must have exited."""
+        for container_id, container in list(self._containers.items()):
+            container.on_started = None
+            if not keep:
+                self.forget(container_id)
+        self._containers.clear()
+        await asyncio.to_thread(self._removals.shutdown)
+        await self.store.close()
+
+    # --- Launching -------------------------------------------------------------------------------
+
+    def prepare(
+        self, spec: ContainerSpec, isolate: Callable[[ContainerSpec], Awaitable[Prepared]]
+    ) -> asyncio.Task[Prepared]:
+        """Pull the image, call `isolate` and build the bundle. `stop` cancels the task."""
+        container = self._containers[spec.container_id] = _Container(
+            self._bundle(spec.container_id)
+        )
+
+        async def work() -> Prepared:
+            assert spec.container is not None
+            info = as_mesos(spec.container)
+            source, secret = info.mesos.image, info.mesos.image.docker.config
+            image = await self.store.acquire(
+                spec.container_id,
+                source.docker.name,
+                credentials=secret.value.data if source.docker.HasField("config") else None,
+                cached=source.cached or not source.HasField("cached"),
+            )
+            container.pulled = True
+            user, extra = await isolate(replace(spec, container=info))
+            container.bundle.create()
+            container.namespace = await mounts.in_new_namespace(
+                lambda: self._build(container.bundle, spec, image, user, extra)
+            )
+            return user, extra
+
+        container.preparing = asyncio.create_task(work())
+        return container.preparing
+
+    def _build(
+        self, bundle: Bundle, spec: ContainerSpec, image: Image, user: User, extra: Preparation
+    ) -> None:
+        confined = self._isolate_users and self._switch_user and user.uid != 0
+        as_host_user = confined or bool(spec.command.user and self._switch_user)
+        identity = image_user(image.rootfs, "" if as_host_user else image.config.user)
+        identity = _identity(user) if as_host_user else identity
+        process = oci.main_process(spec, image.config, identity, extra, confined=confined)
+        binds = self._agent_binds(bundle, spec) | self._binds.prepare(spec, user)
+        mounts.mount_root(bundle.path, image.rootfs)
+        mounted = mounts.mount_binds(bundle.path, binds)
+        cgroup_v2 = (mounts.CGROUPS / "cgroup.controllers").exists()
+        config = oci.configuration(spec, process, mounted, cgroup_v2=cgroup_v2)
+        bundle.write_config(config, image.digest)
+
+    def _agent_binds(self, bundle: Bundle, spec: ContainerSpec) -> dict[str, Bind]:
+        """Return the files that the agent provides, by target."""
+        hosts, resolver = Path("/etc/hosts"), Path("/etc/resolv.conf")
+        found = {str(each): each for each in (hosts, resolver) if each.exists()}
+        if spec.container is not None and spec.container.hostname:
+            own = found[str(hosts)] = bundle.path / "hosts"
+            known = hosts.read_bytes() if hosts.exists() else b""
+            own.write_bytes(known + f"\n127.0.1.1 {spec.container.hostname}\n".encode())
+        if ENDPOINT in spec.environment:
+            bundle.socket_dir.mkdir(0o711)
+            conventions.link_socket(spec.environment[ENDPOINT], bundle.socket_dir)
+            found[conventions.AGENT] = bundle.socket_dir
+        if CA_FILE in spec.environment:
+            found[conventions.CA] = Path(spec.environment[CA_FILE])
+        found[oci.INIT] = self._init
+        return {target: Bind("agent file", path, read_only=True) for target, path in found.items()}
+
+    def run_request(self, request: StartRequest) -> StartRequest:
+        """Turn the request for a prepared container's process into one that starts runc."""
+        container = self._containers[request["id"]]
+        assert container.namespace is not None
+        request = self._runc_request(request, container.bundle.run_command())
+        namespace = f"/proc/{os.getpid()}/fd/{container.namespace.fileno()}"
+        request["namespaces"] = [*request["namespaces"], namespace]
+        # runc gives the container pipes in any case.
+        request.pop("piped", None)
+        return request
+
+    def exec_request(
+        self,
+        container_id: str,
+        request: StartRequest,
+        command: NestedSpec,
+        user: User | None = None,
+        beneath: Sequence[str] = (),
+    ) -> StartRequest:
+        """Turn `request` into one that runs `command` inside the container. Blocks.
+
+        `user` replaces the container's user. `beneath` is the path of a nested sandbox.
+        """
+        bundle = self._bundle(container_id)
+        directory = "/".join((SANDBOX, *beneath)) if beneath else ""
+        variables = {"MESOS_SANDBOX": directory} if directory else {}
+        variables |= {**command.environment, CONTAINER_ID: request["id"]}
+        process = oci.exec_process(
+            bundle.read_config()["process"],
+            replace(command, environment=variables),
+            _identity(user) if user is not None and self._switch_user else None,
+            directory,
+        )
+        return self._runc_request(request, bundle.exec_command(request["id"], process))
+
+    def _runc_request(self, given: StartRequest, argv: list[str]) -> StartRequest:
+        request = given.copy()
+        request.update({"exe": argv[0], "argv": argv, "user": None, "rlimits": []})
+        # runc runs as root on the host, so it must get none of the task's variables.
+        request["env"] = {
+            "PATH": DEFAULT_PATH,
+            CONTAINER_ID: given["id"],
+            "MESOS_DIRECTORY": "/".join((self._work_dir, *given["sandbox"])),
+            # Its threads count against the task's limit of processes.
+            "GOMAXPROCS": "2",
+        }
+        return request
+
+    # --- Launcher events -------------------------------------------------------------------------
+
+    def when_started(self, container_id: str, report: Callable[[], None]) -> None:
+        """Call `report` once runc, which is now running, has started the container."""
+        container, loop = self._containers[container_id], asyncio.get_running_loop()
+        container.close_namespace()
+        container.on_started, began_s = report, loop.time()
+
+        def poll() -> None:
+            if container.on_started is not None and not self._report_start(container):
+                loop.call_later(min(_MIN_POLL_S + (loop.time() - began_s) / 20, _MAX_POLL_S), poll)
+
+        loop.call_later(_MIN_POLL_S, poll)
+
+    def _report_start(self, container: _Container) -> bool:
+        if not container.bundle.has_started():
+            return False
+        report, container.on_started = container.on_started, None
+        if report is not None:
+            report()
+        return True
+
+    def is_starting(self, container_id: str) -> bool:
+        return not self._containers[container_id].bundle.has_started()
+
+    def start_failure(self, container_id: str) -> str:
+        """Return why runc exited without starting the container, or "" if it did start it."""
+        container = self._containers[container_id]
+        if self._report_start(container):
+            return ""
+        container.on_started = None
+        return f"cannot start the container: {container.bundle.error() or 'runc exited early'}"
+
+    def stop(self, container_id: str) -> None:
+        """Cancel the container's preparation, if that is still in progress."""
+        container = self._containers[container_id]
+        if container.preparing is not None and not container.preparing.done():
+            # Threads cannot be cancelled, so let them finish creating files unless they hang.
+            if container.pulled:
+                asyncio.get_running_loop().call_later(_MOUNT_GRACE_S, container.preparing.cancel)
+            else:
+                container.preparing.cancel()
+
+    def forget(self, container_id: str) -> None:
+        """Unpin an exited container's image, and delete its bundle in the background."""
+        container = self._containers.pop(container_id)
+        self.store.release(container_id)
+        self._removals.submit(container.close_namespace)
+        self._removals.submit(container.bundle.remove)
+
+
+def _identity(user: User) -> oci.Identity:
+    groups = user.switch[2] if user.switch is not None else ()
+    return oci.Identity(user.uid, user.gid, tuple(groups), user.name)
+
+
+def _find(flag: str, program: str, package: str) -> str:
+    found = shutil.which(program) or shutil.which(program, path=DEFAULT_PATH)
+    if found is None:
+        raise InvalidValue(flag, program, f"is not installed; install the package {package}")
+    return str(Path(found).absolute())
