@@ -341,7 +341,7 @@ class AgentDaemon:
         launcher.users = Users(switch=flags.switch_user)
         launcher.private_volumes = bool(flags.isolate_users)
         if flags.image_providers:
-            launcher.images = ImageRuntime(dataclasses.asdict(flags), work_dir, self._metrics)
+            launcher.images = ImageRuntime(vars(flags), work_dir, self._metrics)
         return launcher
 
     def _start_health(

@@ -61,10 +61,13 @@ class Framework(Scheduler):
         failover_s: float = 3600.0,
         partition_aware: bool = True,
         reports_killing: bool = False,
+        checkpoint: bool = False,
         driver: dict[str, Any] | None = None,
     ) -> None:
         self.info = FrameworkInfo(name=name, failover_timeout=failover_s, roles=roles)
         self.info.priority = priority
+        if checkpoint:
+            self.info.checkpoint = True
         if framework_id:
             self.info.id.value = framework_id
         if partition_aware:
