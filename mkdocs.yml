@@ -79,6 +79,7 @@ nav:
       - tasks/task-groups.md
       - tasks/nested-containers.md
       - tasks/volumes.md
+      - tasks/images.md
       - tasks/gpus.md
       - tasks/services.md
       - tasks/batch.md
@@ -146,6 +147,7 @@ nav:
           - internals/decisions/0013-plan-allocator.md
           - internals/decisions/0014-console.md
           - internals/decisions/0015-jobs.md
+          - internals/decisions/0016-images.md
   - Benchmarks:
       - benchmarks/index.md
       - benchmarks/published.md
