@@ -39,6 +39,7 @@ BENCHES: Final = {
     "console": "bench.console",
     "revocation": "bench.revocation",
     "sharing": "bench.sharing",
+    "images": "bench.isolation.images",
     "jobs": "bench.jobs",
     "marathon": "bench.jobs.marathon",
     "mapreduce": "bench.mapreduce",

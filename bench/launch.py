@@ -6,7 +6,7 @@ import asyncio
 import itertools
 import os
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -38,6 +38,9 @@ class Launch:
     starting_at_agent: float = 0.0
     running_at_agent: float = 0.0
     running: float = 0.0
+    finished: float = 0.0
+    # The wall-clock time at which the offer was accepted.
+    accepted_s: float = 0.0
 
 
 @dataclass
@@ -88,7 +91,13 @@ def start_directly() -> float:
 class Launcher:
     """A scheduler that runs one task at a time."""
 
-    def __init__(self, client: SchedulerClient, container: ContainerInfo | None = None) -> None:
+    def __init__(
+        self,
+        client: SchedulerClient,
+        container: ContainerInfo | None = None,
+        argv: Sequence[str] = ARGV,
+    ) -> None:
+        self._argv = argv
         self._client = client
         self._container = container
         self._events = aiter(client)
@@ -111,7 +120,7 @@ class Launcher:
         while not self._offers:
             await self._event()
         _, offer = self._offers.popitem()
-        task = command_task("bench", task_id, offer, ARGV, resources=NEED)
+        task = command_task("bench", task_id, offer, self._argv, resources=NEED)
         if self._container is not None:
             task.container.CopyFrom(self._container)
         one = Launch()
@@ -128,6 +137,7 @@ class Launcher:
             elif status.state == TASK_RUNNING:
                 one.running, one.running_at_agent = took * 1e3, at_agent * 1e3
             elif status.state == TASK_FINISHED and one.running:
+                one.finished, one.accepted_s = took * 1e3, began_wall
                 return one
             elif status.reason == TaskStatus.REASON_INVALID_OFFERS:
                 return None

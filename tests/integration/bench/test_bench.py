@@ -21,6 +21,7 @@ APART = (
     "flow",
     "flow_figures",
     "http",
+    "images",
     "isolation",
     "jobs",
     "mapreduce",
@@ -69,6 +70,12 @@ def test_http_api_benchmark_runs_and_saves_its_result(tmp_path):
 @pytest.mark.extended
 def test_isolation_benchmark_runs_and_saves_its_result(tmp_path):
     run_and_check(tmp_path, ["isolation"])
+
+
+@pytest.mark.needs("root", "docker", "dockerd", "skopeo", "umoci", "tini-static", "docker-registry")
+@pytest.mark.extended
+def test_images_benchmark_runs_and_saves_its_result(tmp_path):
+    run_and_check(tmp_path, ["images"])
 
 
 @pytest.mark.needs("apache2", "haproxy")
