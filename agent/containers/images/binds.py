@@ -68,14 +68,21 @@ class Binds:
             case SandboxPath():
                 return _sandbox_path(source, user, owned)
             case NamedVolume():
-                owner = user.uid, user.gid
-                made = create_named_volume(
-                    source, self.work_dir, owner, private=self.private_volumes
-                )
-                return Bind(source.where, Path(made))
+                return self._named_volume(source, user)
             case SecretFile():
                 path = SecretStore(self.work_dir).write([container_id], source, user.uid, user.gid)
                 return Bind(source.where, path)
+
+    def _named_volume(self, source: NamedVolume, user: User) -> Bind:
+        private = self.private_volumes
+        path = Path(
+            create_named_volume(source, self.work_dir, (user.uid, user.gid), private=private)
+        )
+        # The mode alone is not enough: runc creates mount points and enters directories as root.
+        if private and user.uid not in (0, path.stat().st_uid):
+            field = f"{source.where}.source.docker_volume.name"
+            raise InvalidValue(field, source.name, "belongs to another user")
+        return Bind(source.where, path)
 
     def _host_path(self, source: HostPath) -> Bind:
         path = Path(source.path)
@@ -85,8 +92,9 @@ class Binds:
             text = f"is not below this agent's --image-host-paths ({allowed})"
             raise InvalidValue(source.field, source.path, text)
         beneath = path.relative_to(prefix)
-        if (prefix.resolve() / beneath).is_relative_to(Path(self.work_dir).resolve()):
-            raise InvalidValue(source.field, source.path, "is inside the agent's work directory")
+        real, work_dir = prefix.resolve() / beneath, Path(self.work_dir).resolve()
+        if real.is_relative_to(work_dir) or work_dir.is_relative_to(real):
+            raise InvalidValue(source.field, source.path, "overlaps the agent's work directory")
         return Bind(source.field, prefix, "/".join(beneath.parts))
 
 

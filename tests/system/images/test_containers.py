@@ -43,6 +43,17 @@ def test_image_supplies_entry_point_variables_directory_and_user(host):
     assert output == "word image task /app 65534\n"
 
 
+def test_task_without_a_command_runs_that_of_the_image(host):
+    image = host.registry.push("default", config={"Cmd": ["echo", "default"]})
+    host.framework.revive()
+    offer = host.framework.gather("cpus:8")
+    task = host.framework.task("unused", offer, container=image_container(image))
+    task.command.CopyFrom(pb.CommandInfo(shell=False))
+    host.framework.driver.launch_tasks(offer, task, filters=0)
+    host.framework.status(task.task_id.value, TASK_FINISHED)
+    assert host.read(task.task_id.value) == "default\n"
+
+
 def test_writes_to_the_image_are_private(host):
     host.output("echo changed > /etc/group; rm /bin/ls")
     assert host.output("head -1 /etc/group; ls /bin/ls") == "root:x:0:\n/bin/ls\n"
@@ -127,7 +138,8 @@ def test_private_image_needs_credentials_even_when_cached(host):
         image, config = private.push("private"), private.credentials("ann")
         assert host.output("echo in", image_container(image, registry_config=config)) == "in\n"
         assert image in host.failure("true", image_container(image))
-    listed = b"".join(each.SerializeToString() for each in host.cluster.operator.tasks())
+    with mesos_py.OperatorClient(host.cluster.address) as operator:
+        listed = b"".join(each.SerializeToString() for each in operator.tasks())
     assert image.encode() in listed
     assert config not in listed
 

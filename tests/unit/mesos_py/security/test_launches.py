@@ -78,6 +78,10 @@ def test_task_without_a_user_requires_permission_to_run_as_root():
         ),
         ("container { volumes { host_path: '//data/../etc/' } }", "mount_host_paths /etc"),
         ("container { volumes { host_path: 'in-sandbox' } }", None),
+        (
+            "container { volumes { source { host_path { path: '/etc' } } } }",
+            "mount_host_paths /etc",
+        ),
         (option("-v", "/etc:/x:ro"), "mount_host_paths /etc"),
         (option("volume", "named:/x"), None),
         ("container { network_infos { name: 'container:other' } }", PRIVILEGED),

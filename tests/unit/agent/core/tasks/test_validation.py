@@ -20,7 +20,7 @@ def task(container: str, *, executor: bool = False) -> pb.TaskInfo:
     [
         (
             '{"type":"MESOS","mesos":{"image":{"type":"DOCKER","docker":{"name":"b"}}}}',
-            "container of type DOCKER",
+            "it needs --image-providers docker",
         ),
         ('{"type":"MESOS","linux_info":{"share_pid_namespace":true}}', "linux_info"),
         (
