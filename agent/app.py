@@ -50,6 +50,7 @@ from agent.core.recovery import SavedContainer, agent_record, require_compatible
 from agent.core.state.agent_state import Settings
 from agent.core.tasks.nested import NestedPolicy
 from agent.default_executor.program import command_line, python_path
+from agent.devices.manager import DeviceManager
 from agent.executor_key import ExecutorSigner, load_key
 from agent.fetcher.fetcher import Fetcher
 from agent.fetcher.uploads import from_leader
@@ -158,7 +159,6 @@ class AgentDaemon:
             )
             stack.push_async_callback(detector.close)
             stack.callback(DirectoryLock(self.work_dir).release)
-            self._resources = offered(flags.resources, self.work_dir, flags.default_role)
             self._health = HealthMonitor(Disk(self.work_dir, flags), flags, self._metrics)
             if (checkpoint := await self._open_checkpoint()) is None:
                 return
@@ -166,7 +166,7 @@ class AgentDaemon:
             stack.callback(self._close_checkpoint)
             self._history = AgentHistory(self.work_dir, flags.history_max_size_bytes)
             stack.push_async_callback(self._history.close)
-            warn_of_ephemeral_ports(self._resources)
+            self._detect_resources()
             if flags.isolate_users:
                 await asyncio.to_thread(hide_ids, str(self.work_dir))
             self._policy = PolicyKeeper(self._guard, self.work_dir)
@@ -199,6 +199,14 @@ class AgentDaemon:
             offers=self._resources,
             version=VERSION,
         )
+
+    def _detect_resources(self) -> None:
+        flags = self.flags
+        self._devices = DeviceManager(flags, enforced="cgroups" in flags.isolation)
+        counts = self._devices.detect(self._checkpoint.read)
+        self._resources = offered(flags.resources, self.work_dir, flags.default_role, counts)
+        self._devices.check(self._resources)
+        warn_of_ephemeral_ports(self._resources)
 
     async def _open_checkpoint(self) -> Checkpoint | None:
         """Open the checkpoint, waiting while the disk is full. Return None if told to exit."""
@@ -364,6 +372,10 @@ class AgentDaemon:
             checks["docker"] = self._docker.check
         host = Host(checks, lambda: self._agent_id, launcher.replace_warden, changed)
         self._run_essential(stack, "health monitor", health.run(host))
+        assert self._shell is not None
+        self._shell.scan_devices = self._devices.scan
+        watch = self._devices.watch(self.flags.health_interval_s, self._shell.refresh_devices)
+        self._run_essential(stack, "device monitor", watch)
 
     def _run_essential(
         self, stack: contextlib.AsyncExitStack, name: str, work: Coroutine[None, None, None]
@@ -478,6 +490,7 @@ class AgentDaemon:
                 flags.fetcher_limits(), str(self.work_dir), switch_user=flags.switch_user
             ),
             python_path=python_path(),
+            devices=self._devices.settings,
         )
 
     def _core(
@@ -487,6 +500,7 @@ class AgentDaemon:
         store = VolumeStore(settings.work_dir)
         core = AgentCore(settings, info, self._signer or RandomIds(), store)
         core.state.archive = self._history
+        core.on_devices(self._devices.scan())
         saved = self._restore(core, info, store)
         self._history.start(recovered=bool(self._agent_id))
         self._logins.executors.open(core.state)

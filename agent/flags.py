@@ -9,6 +9,7 @@ from typing import Final
 from agent.api.http.flags import HttpFlags
 from agent.containers.docker.flags import DockerFlags
 from agent.containers.images.flags import ImageFlags
+from agent.devices.flags import DeviceFlags
 from agent.health.flags import HealthFlags
 from agent.isolation.network.addresses import check_range
 from agent.sandboxes.flags import SandboxFlags
@@ -26,7 +27,9 @@ def _check_sample_interval(seconds: float) -> None:
 
 
 @dataclass(frozen=True)
-class AgentFlags(DockerFlags, ImageFlags, HealthFlags, SandboxFlags, HttpFlags, AgentSecurityFlags):
+class AgentFlags(
+    DeviceFlags, DockerFlags, ImageFlags, HealthFlags, SandboxFlags, HttpFlags, AgentSecurityFlags
+):
     """The agent's full configuration, with one field per flag."""
 
     master: str = flag(

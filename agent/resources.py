@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 import re
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
@@ -44,14 +45,17 @@ def detect(work_dir: Path) -> Resources:
     )
 
 
-def offered(text: str, work_dir: Path, default_role: str = "*") -> Resources:
+def offered(
+    text: str, work_dir: Path, default_role: str = "*", devices: Mapping[str, int] | None = None
+) -> Resources:
     """Return the agent's resources: those in `text`, plus detected values for the rest.
 
     `text` is a Mesos JSON list or a string like "cpus:4;cpus(ads):2;ports:[31000-31099]". A zero or
-    empty value disables a resource. Resources without a role get `default_role`. Raises
-    InvalidResources.
+    empty value disables a resource. Resources without a role get `default_role`. `devices` has the
+    detected number of each device resource. Raises InvalidResources.
     """
-    found = detect(work_dir).renamed(
+    counted = Resources({name: count * MILLI for name, count in (devices or {}).items()})
+    found = (detect(work_dir) + counted).renamed(
         lambda name: key_from("default-role", pb.Resource(name=name, role=default_role))
     )
     absent, named = agent_flag.parse(text, default_role)

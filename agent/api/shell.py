@@ -18,7 +18,9 @@ from agent.checks.prober import Prober
 from agent.containers.nested.manager import NestedContainers
 from agent.containers.router import Containerizer
 from agent.core.agent import AgentCore
+from agent.core.resources import devices
 from agent.core.state.check_state import Outcome
+from agent.core.state.device_pool import Inventory
 from agent.core.state.effects import (
     CloseExecutor,
     Drop,
@@ -105,6 +107,7 @@ class Shell:
         health: HealthMonitor,
     ) -> None:
         self.core = core
+        self.scan_devices: Callable[[], Inventory] = Inventory
         self._health = health
         self._clock = clock
         self._checkpoint = checkpoint
@@ -212,6 +215,8 @@ class Shell:
         for event in events:
             if event.type == agent_pb2.Event.RUN_TASKS:
                 self._health.check_space()
+                if devices.are_requested(self.core.state, event.run_tasks.tasks):
+                    self._read_devices()
             self._guarded("master event", self.core.on_master_event, event, now)
             if event.type == agent_pb2.Event.SHUTDOWN:
                 self._log_master_shutdown(event.shutdown.message)
@@ -298,6 +303,8 @@ class Shell:
         self._sandboxes.ended(sandbox)
 
     def container_ended(self, container_id: str, exit: Exit) -> None:
+        if self.core.state.devices.waiting:
+            self._read_devices()
         sandbox = self._sandbox_of(container_id)
         self._guarded("end", self.core.on_container_ended, container_id, exit, self._now())
         self._notify_nested(container_id, exit)
@@ -335,6 +342,16 @@ class Shell:
         self.core.on_kill_requested(container_id, signal, self._now())
         self._run_effects()
 
+    # --- Devices ---------------------------------------------------------------------------------
+
+    def refresh_devices(self) -> None:
+        """Scan the devices, and report any change to the master."""
+        self._read_devices()
+        self._run_effects()
+
+    def _read_devices(self) -> None:
+        self._guarded("devices", lambda: self.core.on_devices(self.scan_devices()))
+
     # --- Effects ---------------------------------------------------------------------------------
 
     def _now(self) -> Now:
@@ -352,6 +369,8 @@ class Shell:
 
     def _take_effects(self) -> list[Effect]:
         """Checkpoint pending changes and return the effects that are now safe to run."""
+        if self.core.state.devices.counts:
+            self._guarded("devices", self.core.settle_devices, self._now())
         self._held.extend(self.core.take_effects())
         self._unwritten.extend(self.core.take_changes())
         if self._unwritten:

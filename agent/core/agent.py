@@ -8,9 +8,10 @@ from __future__ import annotations
 
 from agent.core import draining, recovery, registration
 from agent.core.recovery import Record, Restored, SavedContainer
-from agent.core.resources import operations
+from agent.core.resources import devices, operations
 from agent.core.state.agent_state import AgentState, Ids, Settings
 from agent.core.state.check_state import Outcome
+from agent.core.state.device_pool import Inventory
 from agent.core.state.effects import (
     Effect,
     ExecutorKey,
@@ -97,6 +98,8 @@ class AgentCore:
                 executors.on_task_deadline(s, executor, task_ids[0], now)
             elif kind == "overtime end":
                 executors.on_kill_timeout(s, executor, task_ids[0], now)
+            elif kind == "devices":
+                devices.on_timeout(s, executor, now)
             elif kind == "drain":
                 draining.on_timeout(s, executor, now)
             elif kind in check_schedule.DUE or kind in check_schedule.LIMIT:
@@ -130,6 +133,18 @@ class AgentCore:
     def withdraw_launch(self, effect: Effect, reason: str, now: Now) -> bool:
         """Return the tasks that `effect` would launch. If there are any, it must not be run."""
         return returns.withdraw(self.state, effect, reason, now)
+
+    # --- Devices ---------------------------------------------------------------------------------
+
+    def on_devices(self, inventory: Inventory) -> None:
+        """Replace the discovered devices. Running containers keep theirs."""
+        if inventory != self.state.devices.inventory:
+            self.state.devices.inventory = inventory
+            devices.adopt(self.state)
+
+    def settle_devices(self, now: Now) -> None:
+        """Act on what the last events mean for devices. Call this before taking the effects."""
+        devices.settle(self.state, now)
 
     # --- Recovery --------------------------------------------------------------------------------
 

@@ -13,6 +13,7 @@ from typing import Final, NamedTuple, TypeVar
 
 from google.protobuf.message import DecodeError, Message
 
+from agent.core.resources import devices
 from agent.core.state.agent_state import AgentState
 from agent.core.state.effects import TaskKey, sum_of
 from agent.core.state.history import record_completion, record_status
@@ -136,6 +137,7 @@ def restore(s: AgentState, records: list[Record], now: Now) -> Restored:
                 restorer.try_restore(record, load)
     restorer.updates([record for record in records if record.kind is Kind.UPDATE])
     restorer.repair()
+    devices.adopt(s)
     return restored
 
 
@@ -230,6 +232,8 @@ class _Restorer:
             killed=saved.killed,
             abandoned=saved.abandoned,
             knows_volumes=saved.knows_volumes,
+            devices={name: tuple(saved.devices[name].names) for name in sorted(saved.devices)},
+            device_env=dict(saved.device_env),
         )
         if executor.info is not None:
             executor.resources = Resources.from_proto("executor", executor.info.resources)
@@ -273,6 +277,8 @@ class _Restorer:
     def _put(self, executor: Executor) -> None:
         self.s.executors[executor.key] = executor
         self.s.containers[executor.container_id] = executor
+        if executor.devices:
+            self.s.devices.holders[executor.container_id] = executor
 
     def _launched(self, saved: checkpoint_pb2.Task) -> Now:
         if saved.HasField("launched_monotonic"):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from agent.core.resources import devices
 from agent.core.state.agent_state import AgentState
 from agent.core.state.effects import Stop
 from agent.core.state.records import task_message
@@ -22,6 +23,7 @@ CAPABILITIES: Final = (
 
 def register_call(s: AgentState, version: str, protocol_version: int) -> agent_pb2.Call:
     """Build a REGISTER call with all the state that a newly elected master needs."""
+    s.devices.reported = devices.report(s)
     register = agent_pb2.Call.Register(
         agent_info=s.info,
         tasks=[
@@ -44,6 +46,7 @@ def register_call(s: AgentState, version: str, protocol_version: int) -> agent_p
         reserved=s.reserved.to_proto(),
         operations=s.operations,
         not_done=s.operations.dropped(),
+        devices=s.devices.reported,
     )
     if s.archive is not None:
         register.has_history = s.archive.existed or bool(s.agent_id)
@@ -96,6 +99,8 @@ def registered(s: AgentState, event: agent_pb2.Event.Registered, now: Now) -> No
     # The master now has the agent's actual resources.
     s.blocked_volumes.clear()
     s.master = event.master_info
+    if not event.accepts_devices:
+        s.devices.reported = None
     s.updates.resume(now)
     s.operations.resume(now)
 

@@ -50,10 +50,13 @@ def _add_node(linux: dict[str, Any], node: Node, user: dict[str, Any]) -> None:
 
 
 def _mount(mount: Mount) -> dict[str, Any]:
+    options = list(mount.options)
+    if mount.is_bind and {"bind", "rbind"}.isdisjoint(options):
+        options.append("bind")
     entry = {
         "destination": mount.container_path,
         "source": mount.host_path,
-        "options": list(mount.options),
+        "options": options,
     }
     return entry | {"type": mount.type} if mount.type else entry
 

@@ -15,6 +15,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, ClassVar, Final
 
+from agent.core.state.device_edits import DeviceNumber
 from mesos_py.base import plugins
 from mesos_py.errors import InvalidValue
 from mesos_py.resources import Resources
@@ -67,6 +68,7 @@ class Container:
         resources: Total resources of the executor and its initial tasks.
         info: The framework's ContainerInfo, or None if it set none.
         labels: The labels of the first task.
+        denied_devices: The `(type, major, minor)` of the agent's devices that it must not open.
     """
 
     container_id: str
@@ -78,6 +80,7 @@ class Container:
     resources: Resources
     info: pb.ContainerInfo | None
     labels: Mapping[str, str]
+    denied_devices: tuple[DeviceNumber, ...] = ()
 
 
 @dataclass(frozen=True)

@@ -296,4 +296,5 @@ def isolator_container(spec: ContainerSpec, where: str, uid: int, gid: int) -> C
         resources=spec.resources(),
         info=spec.container,
         labels={label.key: label.value for label in labels},
+        denied_devices=spec.device_edits.denied,
     )

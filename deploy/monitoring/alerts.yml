@@ -84,6 +84,14 @@ groups:
           summary: "Agent {{ $labels.hostname }} fails its {{ $labels.check }} check"
           description: "It takes no new tasks. `mesos-py doctor` gives the reason."
 
+      - alert: MesosPyDeviceMissing
+        expr: max by (hostname, resource) (mesos_py_master_agent_devices_missing) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "Agent {{ $labels.hostname }} is missing {{ $value }} of its {{ $labels.resource }}"
+          description: "They are not offered. `mesos-py agents` gives their names and the reason."
+
       - alert: MesosPyAgentScrapeFailing
         expr: up{job="mesos-py-agent"} == 0 unless on (hostname) mesos_py_master_agent_down
         for: 5m

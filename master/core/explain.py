@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from master.core.agents import recovery
+from master.core.agents import devices, recovery
 from master.core.frameworks import rights
 from master.core.offers import revocation
 from master.core.roles import need_findings, needs, plans
@@ -53,6 +53,8 @@ def findings(c: Cluster, framework: Framework, now: Now) -> list[str]:
     found.extend(dict.fromkeys(why_unmet))
     if uncovered:
         found.extend(c.allocator.explain_needs(framework.framework_id, c.ledger, now.monotonic_s))
+    if uncovered or not framework.requests:
+        found.extend(devices.findings(c))
     found.extend(plans.findings(c, framework, now))
     running = sum(not is_terminal(task.state) for task in framework.tasks.values())
     if running and not uncovered:

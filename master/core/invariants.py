@@ -28,6 +28,9 @@ def check(c: Cluster) -> None:
     for agent in c.agents.values():
         present = c.ledger.has(agent.agent_id)
         _require(present == (agent.unreachable is None), "agent row", agent.agent_id)
+        if present and agent.devices:
+            whole = c.ledger.total(agent.agent_id) + c.ledger.withheld(agent.agent_id)
+            _require(whole == agent.total, "withheld devices", agent.agent_id)
         _require(not (agent.deactivated and agent.offers), "offers deactivated", agent.agent_id)
 
 

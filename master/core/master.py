@@ -21,7 +21,15 @@ from typing import Final
 
 from master.allocator.engine import Engine
 from master.core import scheduler_calls, security_policy
-from master.core.agents import decommission, health, liveness, network_usage, recovery, registration
+from master.core.agents import (
+    decommission,
+    devices,
+    health,
+    liveness,
+    network_usage,
+    recovery,
+    registration,
+)
 from master.core.frameworks import (
     executor_messages,
     framework_lifecycle,
@@ -156,6 +164,8 @@ class Master:
                     )
             case agent_pb2.Call.UPDATE_HEALTH:
                 health.on_update(c, agent, call.update_health.problems, now)
+            case agent_pb2.Call.UPDATE_DEVICES:
+                devices.on_update(c, agent, call.update_devices.devices, now)
             case agent_pb2.Call.UPDATE_NETWORK:
                 network_usage.on_update(c, agent, call.update_network)
             case agent_pb2.Call.UPDATE_SECURITY_POLICY:

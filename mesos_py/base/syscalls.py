@@ -32,6 +32,7 @@ _AT_RECURSIVE: Final = 0x8000
 RESOLVE_NO_SYMLINKS: Final = 0x04
 RESOLVE_IN_ROOT: Final = 0x10
 _OPEN_TRIES: Final = 100
+_SYS_BPF: Final = {"x86_64": 321, "aarch64": 280, "riscv64": 280, "ppc64le": 361, "s390x": 351}
 
 # The kernel, a seccomp filter or the file system refuses to copy.
 _NO_KERNEL_COPY: Final = frozenset(
@@ -66,6 +67,11 @@ def memfd_create(name: str) -> int:
     # -1 fails with ENOSYS.
     number = _SYS_MEMFD_CREATE.get(os.uname().machine, -1)
     return _syscall(number, os.fsencode(name), _MFD_CLOEXEC)
+
+
+def bpf(command: int, attributes: bytes) -> int:
+    """Call bpf(2) with a packed `bpf_attr`, and return its result. Raises OSError."""
+    return _syscall(_SYS_BPF.get(os.uname().machine, -1), command, attributes, len(attributes))
 
 
 def copy_file_range(

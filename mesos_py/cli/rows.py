@@ -6,9 +6,11 @@ are objects such as `{"cpus": 1.0, "ports": "[31000-31001]"}`.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable, Mapping
 from typing import Any
 
+from mesos_py.model.task_devices import devices_of
 from mesos_py.model.task_states import TASK_RUNNING
 from mesos_py.resources import vector as res
 from mesos_py.v1 import operator_pb2 as pb
@@ -22,7 +24,7 @@ def resources(messages: Iterable[types_pb2.Resource]) -> Json:
 
 
 def free(agent: pb.Response.GetAgents.Agent) -> Json:
-    """Return the agent's resources that are neither allocated nor offered."""
+    """Return the agent's resources that are not allocated, offered or withheld."""
     left = res.Resources.from_proto("total", agent.total_resources)
     for name, part in (
         ("allocated", [*agent.allocated_resources, *agent.allocated_to_others]),
@@ -33,7 +35,11 @@ def free(agent: pb.Response.GetAgents.Agent) -> Json:
             # The agent re-registered with fewer resources than its tasks use.
             return {}
         left = left - taken
-    return dict(left.plain.to_json())
+    left = left.plain
+    for name, count in Counter(each.resource for each in agent.devices if each.withheld).items():
+        if milli := min(count * res.MILLI, left.scalars.get(name, 0)):
+            left = left - res.Resources({name: milli})
+    return dict(left.to_json())
 
 
 def agent_row(agent: pb.Response.GetAgents.Agent) -> Json:
@@ -47,6 +53,7 @@ def agent_row(agent: pb.Response.GetAgents.Agent) -> Json:
         "deactivated": agent.deactivated,
         "drain": _drain(agent),
         "problems": {each.check: each.message for each in agent.problems},
+        "devices": [_device(each) for each in agent.devices],
         "version": agent.version,
         "policy": _policy(agent),
         "attributes": {each.name: _attribute(each) for each in info.attributes},
@@ -58,6 +65,16 @@ def agent_row(agent: pb.Response.GetAgents.Agent) -> Json:
         "registered": _timestamp(agent, "registered_time"),
         "reregistered": _timestamp(agent, "reregistered_time"),
         "unreachable": _timestamp(agent, "unreachable_time"),
+    }
+
+
+def _device(device: types_pb2.AgentDevice) -> Json:
+    return {
+        "resource": device.resource,
+        "name": device.name,
+        "assigned": device.assigned,
+        "withheld": device.withheld,
+        "problem": device.problem or None,
     }
 
 
@@ -173,6 +190,7 @@ def task_row(task: types_pb2.Task) -> Json:
         "exit_code": ended.exit_code if ended.HasField("exit_code") else None,
         "signal": ended.signal if ended.HasField("signal") else None,
         "pid": _pid(task),
+        "devices": devices_of(task.statuses),
         "resources": resources(task.resources),
         "launched": task.launched_time if task.HasField("launched_time") else None,
         "started": _started(task),

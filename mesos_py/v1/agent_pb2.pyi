@@ -88,6 +88,7 @@ class Call(_message.Message):
         UPDATE_NETWORK: Call._Type.ValueType  # 8
         UPDATE_SECURITY_POLICY: Call._Type.ValueType  # 9
         UPDATE_HEALTH: Call._Type.ValueType  # 10
+        UPDATE_DEVICES: Call._Type.ValueType  # 11
 
     class Type(_Type, metaclass=_TypeEnumTypeWrapper): ...
     UNKNOWN: Call.Type.ValueType  # 0
@@ -101,6 +102,7 @@ class Call(_message.Message):
     UPDATE_NETWORK: Call.Type.ValueType  # 8
     UPDATE_SECURITY_POLICY: Call.Type.ValueType  # 9
     UPDATE_HEALTH: Call.Type.ValueType  # 10
+    UPDATE_DEVICES: Call.Type.ValueType  # 11
 
     @_typing.final
     class Register(_message.Message):
@@ -128,6 +130,7 @@ class Call(_message.Message):
         OWNERS_FIELD_NUMBER: _builtins.int
         SECURITY_POLICY_FIELD_NUMBER: _builtins.int
         PROBLEMS_FIELD_NUMBER: _builtins.int
+        DEVICES_FIELD_NUMBER: _builtins.int
         ORIGIN_FIELD_NUMBER: _builtins.int
         MOVED_FIELD_NUMBER: _builtins.int
         HAS_HISTORY_FIELD_NUMBER: _builtins.int
@@ -191,6 +194,8 @@ class Call(_message.Message):
         @_builtins.property
         def problems(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.AgentProblem]: ...
         @_builtins.property
+        def devices(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.AgentDevice]: ...
+        @_builtins.property
         def executor_launches(self) -> _containers.RepeatedCompositeFieldContainer[Global___Call.ExecutorLaunch]: ...
         def __init__(
             self,
@@ -213,6 +218,7 @@ class Call(_message.Message):
             owners: _abc.Iterable[Global___Call.Owner] | None = ...,
             security_policy: _security_pb2.Status | None = ...,
             problems: _abc.Iterable[_types_pb2.AgentProblem] | None = ...,
+            devices: _abc.Iterable[_types_pb2.AgentDevice] | None = ...,
             origin: _builtins.str = ...,
             moved: _builtins.bool = ...,
             has_history: _builtins.bool | None = ...,
@@ -220,7 +226,7 @@ class Call(_message.Message):
         ) -> None: ...
         _HasFieldArgType: _TypeAlias = _typing.Literal["_has_history", b"_has_history", "agent_info", b"agent_info", "has_history", b"has_history", "security_policy", b"security_policy"]  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["_has_history", b"_has_history", "access_token", b"access_token", "agent_info", b"agent_info", "attempt", b"attempt", "capabilities", b"capabilities", "draining", b"draining", "epoch", b"epoch", "executor_launches", b"executor_launches", "executors", b"executors", "frameworks", b"frameworks", "has_history", b"has_history", "instance", b"instance", "moved", b"moved", "not_done", b"not_done", "operations", b"operations", "origin", b"origin", "owners", b"owners", "problems", b"problems", "protocol_version", b"protocol_version", "reserved", b"reserved", "security_policy", b"security_policy", "tasks", b"tasks", "version", b"version"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["_has_history", b"_has_history", "access_token", b"access_token", "agent_info", b"agent_info", "attempt", b"attempt", "capabilities", b"capabilities", "devices", b"devices", "draining", b"draining", "epoch", b"epoch", "executor_launches", b"executor_launches", "executors", b"executors", "frameworks", b"frameworks", "has_history", b"has_history", "instance", b"instance", "moved", b"moved", "not_done", b"not_done", "operations", b"operations", "origin", b"origin", "owners", b"owners", "problems", b"problems", "protocol_version", b"protocol_version", "reserved", b"reserved", "security_policy", b"security_policy", "tasks", b"tasks", "version", b"version"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         _WhichOneofReturnType__has_history: _TypeAlias = _typing.Literal["has_history"]  # noqa: Y015
         _WhichOneofArgType__has_history: _TypeAlias = _typing.Literal["_has_history", b"_has_history"]  # noqa: Y015
@@ -475,6 +481,26 @@ class Call(_message.Message):
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
     @_typing.final
+    class UpdateDevices(_message.Message):
+        """Requires `Registered.accepts_devices`. Replaces the devices reported before."""
+
+        DESCRIPTOR: _descriptor.Descriptor
+
+        DEVICES_FIELD_NUMBER: _builtins.int
+        @_builtins.property
+        def devices(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.AgentDevice]: ...
+        def __init__(
+            self,
+            *,
+            devices: _abc.Iterable[_types_pb2.AgentDevice] | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["devices", b"devices"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    @_typing.final
     class Unregister(_message.Message):
         DESCRIPTOR: _descriptor.Descriptor
 
@@ -502,6 +528,7 @@ class Call(_message.Message):
     UPDATE_NETWORK_FIELD_NUMBER: _builtins.int
     UPDATE_SECURITY_POLICY_FIELD_NUMBER: _builtins.int
     UPDATE_HEALTH_FIELD_NUMBER: _builtins.int
+    UPDATE_DEVICES_FIELD_NUMBER: _builtins.int
     type: Global___Call.Type.ValueType
     @_builtins.property
     def register(self) -> Global___Call.Register: ...
@@ -525,6 +552,8 @@ class Call(_message.Message):
 
     @_builtins.property
     def update_health(self) -> Global___Call.UpdateHealth: ...
+    @_builtins.property
+    def update_devices(self) -> Global___Call.UpdateDevices: ...
     def __init__(
         self,
         *,
@@ -539,10 +568,11 @@ class Call(_message.Message):
         update_network: Global___Call.UpdateNetwork | None = ...,
         update_security_policy: _security_pb2.Status | None = ...,
         update_health: Global___Call.UpdateHealth | None = ...,
+        update_devices: Global___Call.UpdateDevices | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["executor_exited", b"executor_exited", "executor_message", b"executor_message", "pong", b"pong", "register", b"register", "unregister", b"unregister", "update", b"update", "update_health", b"update_health", "update_network", b"update_network", "update_operation", b"update_operation", "update_security_policy", b"update_security_policy"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["executor_exited", b"executor_exited", "executor_message", b"executor_message", "pong", b"pong", "register", b"register", "unregister", b"unregister", "update", b"update", "update_devices", b"update_devices", "update_health", b"update_health", "update_network", b"update_network", "update_operation", b"update_operation", "update_security_policy", b"update_security_policy"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["executor_exited", b"executor_exited", "executor_message", b"executor_message", "pong", b"pong", "register", b"register", "type", b"type", "unregister", b"unregister", "update", b"update", "update_health", b"update_health", "update_network", b"update_network", "update_operation", b"update_operation", "update_security_policy", b"update_security_policy"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["executor_exited", b"executor_exited", "executor_message", b"executor_message", "pong", b"pong", "register", b"register", "type", b"type", "unregister", b"unregister", "update", b"update", "update_devices", b"update_devices", "update_health", b"update_health", "update_network", b"update_network", "update_operation", b"update_operation", "update_security_policy", b"update_security_policy"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -608,6 +638,7 @@ class Event(_message.Message):
         ACCEPTS_NETWORK_USAGE_FIELD_NUMBER: _builtins.int
         ACCEPTS_SECURITY_STATUS_FIELD_NUMBER: _builtins.int
         ACCEPTS_HEALTH_FIELD_NUMBER: _builtins.int
+        ACCEPTS_DEVICES_FIELD_NUMBER: _builtins.int
         ping_timeout_seconds: _builtins.float
         """The agent reconnects if it receives no ping within this time."""
         protocol_version: _builtins.int
@@ -617,6 +648,8 @@ class Event(_message.Message):
         """Whether the master handles UPDATE_SECURITY_POLICY."""
         accepts_health: _builtins.bool
         """Whether the master handles UPDATE_HEALTH."""
+        accepts_devices: _builtins.bool
+        """Whether the master handles UPDATE_DEVICES."""
         @_builtins.property
         def agent_id(self) -> _types_pb2.AgentID: ...
         @_builtins.property
@@ -631,10 +664,11 @@ class Event(_message.Message):
             accepts_network_usage: _builtins.bool = ...,
             accepts_security_status: _builtins.bool = ...,
             accepts_health: _builtins.bool = ...,
+            accepts_devices: _builtins.bool = ...,
         ) -> None: ...
         _HasFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "master_info", b"master_info"]  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["accepts_health", b"accepts_health", "accepts_network_usage", b"accepts_network_usage", "accepts_security_status", b"accepts_security_status", "agent_id", b"agent_id", "master_info", b"master_info", "ping_timeout_seconds", b"ping_timeout_seconds", "protocol_version", b"protocol_version"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["accepts_devices", b"accepts_devices", "accepts_health", b"accepts_health", "accepts_network_usage", b"accepts_network_usage", "accepts_security_status", b"accepts_security_status", "agent_id", b"agent_id", "master_info", b"master_info", "ping_timeout_seconds", b"ping_timeout_seconds", "protocol_version", b"protocol_version"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -95,6 +95,65 @@ class Container(_message.Message):
 
     DESCRIPTOR: _descriptor.Descriptor
 
+    @_typing.final
+    class Devices(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        NAMES_FIELD_NUMBER: _builtins.int
+        @_builtins.property
+        def names(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+        def __init__(
+            self,
+            *,
+            names: _abc.Iterable[_builtins.str] | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["names", b"names"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    @_typing.final
+    class DevicesEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        @_builtins.property
+        def value(self) -> Global___Container.Devices: ...
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: Global___Container.Devices | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _typing.Literal["value", b"value"]  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    @_typing.final
+    class DeviceEnvEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     CONTAINER_ID_FIELD_NUMBER: _builtins.int
     FRAMEWORK_ID_FIELD_NUMBER: _builtins.int
     EXECUTOR_ID_FIELD_NUMBER: _builtins.int
@@ -116,6 +175,8 @@ class Container(_message.Message):
     LAUNCHED_FIELD_NUMBER: _builtins.int
     LAUNCHED_MONOTONIC_FIELD_NUMBER: _builtins.int
     ROLE_FIELD_NUMBER: _builtins.int
+    DEVICES_FIELD_NUMBER: _builtins.int
+    DEVICE_ENV_FIELD_NUMBER: _builtins.int
     container_id: _builtins.str
     pid: _builtins.int
     """Unset until the first process starts. The start time (field 22 of /proc/PID/stat) detects
@@ -162,6 +223,14 @@ class Container(_message.Message):
     def owner(self) -> Global___Owner:
         """Unset in records of 0.2.0 and earlier, for which the framework's record applies."""
 
+    @_builtins.property
+    def devices(self) -> _containers.MessageMap[_builtins.str, Global___Container.Devices]:
+        """The assigned devices by resource, and the variables that name them. Empty in records of 0.2.0
+        and earlier.
+        """
+
+    @_builtins.property
+    def device_env(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
     def __init__(
         self,
         *,
@@ -186,10 +255,12 @@ class Container(_message.Message):
         launched: _builtins.float | None = ...,
         launched_monotonic: _builtins.float = ...,
         role: _builtins.str = ...,
+        devices: _abc.Mapping[_builtins.str, Global___Container.Devices] | None = ...,
+        device_env: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_deadline_monotonic", b"_deadline_monotonic", "_launched", b"_launched", "_pid", b"_pid", "_start_ticks", b"_start_ticks", "cause", b"cause", "deadline_monotonic", b"deadline_monotonic", "executor", b"executor", "executor_id", b"executor_id", "framework_id", b"framework_id", "launched", b"launched", "owner", b"owner", "pid", b"pid", "start_ticks", b"start_ticks"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_deadline_monotonic", b"_deadline_monotonic", "_launched", b"_launched", "_pid", b"_pid", "_start_ticks", b"_start_ticks", "abandoned", b"abandoned", "cause", b"cause", "container_id", b"container_id", "deadline", b"deadline", "deadline_monotonic", b"deadline_monotonic", "ending", b"ending", "executor", b"executor", "executor_id", b"executor_id", "forced", b"forced", "framework_id", b"framework_id", "killed", b"killed", "knows_volumes", b"knows_volumes", "launched", b"launched", "launched_monotonic", b"launched_monotonic", "owner", b"owner", "pid", b"pid", "role", b"role", "sandbox", b"sandbox", "start_ticks", b"start_ticks", "subscribed", b"subscribed", "unhealthy", b"unhealthy"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_deadline_monotonic", b"_deadline_monotonic", "_launched", b"_launched", "_pid", b"_pid", "_start_ticks", b"_start_ticks", "abandoned", b"abandoned", "cause", b"cause", "container_id", b"container_id", "deadline", b"deadline", "deadline_monotonic", b"deadline_monotonic", "device_env", b"device_env", "devices", b"devices", "ending", b"ending", "executor", b"executor", "executor_id", b"executor_id", "forced", b"forced", "framework_id", b"framework_id", "killed", b"killed", "knows_volumes", b"knows_volumes", "launched", b"launched", "launched_monotonic", b"launched_monotonic", "owner", b"owner", "pid", b"pid", "role", b"role", "sandbox", b"sandbox", "start_ticks", b"start_ticks", "subscribed", b"subscribed", "unhealthy", b"unhealthy"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__deadline_monotonic: _TypeAlias = _typing.Literal["deadline_monotonic"]  # noqa: Y015
     _WhichOneofArgType__deadline_monotonic: _TypeAlias = _typing.Literal["_deadline_monotonic", b"_deadline_monotonic"]  # noqa: Y015

@@ -1071,6 +1071,7 @@ class Response(_message.Message):
             PROBLEMS_FIELD_NUMBER: _builtins.int
             ALLOCATED_TO_OTHERS_FIELD_NUMBER: _builtins.int
             OFFERED_TO_OTHERS_FIELD_NUMBER: _builtins.int
+            DEVICES_FIELD_NUMBER: _builtins.int
             active: _builtins.bool
             version: _builtins.str
             pid: _builtins.str
@@ -1114,6 +1115,10 @@ class Response(_message.Message):
 
             @_builtins.property
             def offered_to_others(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.Resource]: ...
+            @_builtins.property
+            def devices(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.AgentDevice]:
+                """`total_resources` includes the withheld devices."""
+
             def __init__(
                 self,
                 *,
@@ -1137,10 +1142,11 @@ class Response(_message.Message):
                 problems: _abc.Iterable[_types_pb2.AgentProblem] | None = ...,
                 allocated_to_others: _abc.Iterable[_types_pb2.Resource] | None = ...,
                 offered_to_others: _abc.Iterable[_types_pb2.Resource] | None = ...,
+                devices: _abc.Iterable[_types_pb2.AgentDevice] | None = ...,
             ) -> None: ...
             _HasFieldArgType: _TypeAlias = _typing.Literal["_deactivated", b"_deactivated", "_pid", b"_pid", "_security_policy_current", b"_security_policy_current", "agent_info", b"agent_info", "deactivated", b"deactivated", "drain_info", b"drain_info", "pid", b"pid", "registered_time", b"registered_time", "reregistered_time", b"reregistered_time", "security_policy", b"security_policy", "security_policy_current", b"security_policy_current", "unreachable_time", b"unreachable_time"]  # noqa: Y015
             def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-            _ClearFieldArgType: _TypeAlias = _typing.Literal["_deactivated", b"_deactivated", "_pid", b"_pid", "_security_policy_current", b"_security_policy_current", "active", b"active", "agent_info", b"agent_info", "allocated_resources", b"allocated_resources", "allocated_to_others", b"allocated_to_others", "capabilities", b"capabilities", "deactivated", b"deactivated", "drain_info", b"drain_info", "offered_resources", b"offered_resources", "offered_to_others", b"offered_to_others", "pid", b"pid", "problems", b"problems", "registered_time", b"registered_time", "reregistered_time", b"reregistered_time", "running_tasks", b"running_tasks", "security_policy", b"security_policy", "security_policy_current", b"security_policy_current", "state", b"state", "total_resources", b"total_resources", "unreachable_time", b"unreachable_time", "version", b"version"]  # noqa: Y015
+            _ClearFieldArgType: _TypeAlias = _typing.Literal["_deactivated", b"_deactivated", "_pid", b"_pid", "_security_policy_current", b"_security_policy_current", "active", b"active", "agent_info", b"agent_info", "allocated_resources", b"allocated_resources", "allocated_to_others", b"allocated_to_others", "capabilities", b"capabilities", "deactivated", b"deactivated", "devices", b"devices", "drain_info", b"drain_info", "offered_resources", b"offered_resources", "offered_to_others", b"offered_to_others", "pid", b"pid", "problems", b"problems", "registered_time", b"registered_time", "reregistered_time", b"reregistered_time", "running_tasks", b"running_tasks", "security_policy", b"security_policy", "security_policy_current", b"security_policy_current", "state", b"state", "total_resources", b"total_resources", "unreachable_time", b"unreachable_time", "version", b"version"]  # noqa: Y015
             def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
             _WhichOneofReturnType__deactivated: _TypeAlias = _typing.Literal["deactivated"]  # noqa: Y015
             _WhichOneofArgType__deactivated: _TypeAlias = _typing.Literal["_deactivated", b"_deactivated"]  # noqa: Y015

@@ -3059,6 +3059,7 @@ class ContainerStatus(_message.Message):
     CGROUP_INFO_FIELD_NUMBER: _builtins.int
     EXECUTOR_PID_FIELD_NUMBER: _builtins.int
     CONTAINER_ID_FIELD_NUMBER: _builtins.int
+    DEVICES_FIELD_NUMBER: _builtins.int
     executor_pid: _builtins.int
     """PID of the task's first process in the host's PID namespace."""
     @_builtins.property
@@ -3067,6 +3068,10 @@ class ContainerStatus(_message.Message):
     def cgroup_info(self) -> Global___CgroupInfo: ...
     @_builtins.property
     def container_id(self) -> Global___ContainerID: ...
+    @_builtins.property
+    def devices(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """mesos-py extension: the names of the container's devices, as in AgentDevice."""
+
     def __init__(
         self,
         *,
@@ -3074,10 +3079,11 @@ class ContainerStatus(_message.Message):
         cgroup_info: Global___CgroupInfo | None = ...,
         executor_pid: _builtins.int | None = ...,
         container_id: Global___ContainerID | None = ...,
+        devices: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_executor_pid", b"_executor_pid", "cgroup_info", b"cgroup_info", "container_id", b"container_id", "executor_pid", b"executor_pid"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_executor_pid", b"_executor_pid", "cgroup_info", b"cgroup_info", "container_id", b"container_id", "executor_pid", b"executor_pid", "network_infos", b"network_infos"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_executor_pid", b"_executor_pid", "cgroup_info", b"cgroup_info", "container_id", b"container_id", "devices", b"devices", "executor_pid", b"executor_pid", "network_infos", b"network_infos"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__executor_pid: _TypeAlias = _typing.Literal["executor_pid"]  # noqa: Y015
     _WhichOneofArgType__executor_pid: _TypeAlias = _typing.Literal["_executor_pid", b"_executor_pid"]  # noqa: Y015
@@ -5343,3 +5349,42 @@ class AgentProblem(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___AgentProblem: _TypeAlias = AgentProblem  # noqa: Y015
+
+@_typing.final
+class AgentDevice(_message.Message):
+    """mesos-py extension: one unit of a device resource, such as a GPU."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    RESOURCE_FIELD_NUMBER: _builtins.int
+    NAME_FIELD_NUMBER: _builtins.int
+    PROBLEM_FIELD_NUMBER: _builtins.int
+    ASSIGNED_FIELD_NUMBER: _builtins.int
+    WITHHELD_FIELD_NUMBER: _builtins.int
+    resource: _builtins.str
+    name: _builtins.str
+    """Its CDI name, such as "nvidia.com/gpu=0", or RESOURCE=INDEX on an agent without CDI files."""
+    problem: _builtins.str
+    """Why the device is missing. Empty if it is present."""
+    assigned: _builtins.bool
+    """Whether a container holds it."""
+    withheld: _builtins.bool
+    """Whether it is neither allocated nor available: it is missing, or an executor still holds it
+    after its task has ended.
+    """
+    def __init__(
+        self,
+        *,
+        resource: _builtins.str = ...,
+        name: _builtins.str = ...,
+        problem: _builtins.str = ...,
+        assigned: _builtins.bool = ...,
+        withheld: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["assigned", b"assigned", "name", b"name", "problem", b"problem", "resource", b"resource", "withheld", b"withheld"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___AgentDevice: _TypeAlias = AgentDevice  # noqa: Y015

@@ -11,6 +11,7 @@ import asyncio
 import contextlib
 import copy
 import json
+import os
 import threading
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
@@ -99,6 +100,7 @@ class Engine:
             api_version=negotiate(version),
             cgroup_driver=str(info.get("CgroupDriver", "")),
             has_init=bool(info.get("InitBinary")),
+            cdi_spec_dirs=tuple(map(os.path.realpath, info.get("CDISpecDirs") or ())),
         )
         self._session = aiohttp.ClientSession(
             connector=aiohttp.UnixConnector(str(self._settings.socket), limit=0),

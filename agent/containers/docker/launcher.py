@@ -24,6 +24,7 @@ from typing import Any, Final
 from agent.containers.docker.cgroups import remove_parent
 from agent.containers.docker.cleanup import known_agents
 from agent.containers.docker.control import ContainerControl
+from agent.containers.docker.devices import reads_cdi
 from agent.containers.docker.engine import Engine, EngineError
 from agent.containers.docker.execs import ExecResult, ExecRunner
 from agent.containers.docker.exit_status import ContainerState
@@ -307,6 +308,9 @@ class DockerLauncher:
         try:
             await unless_killed(container, self._connected.wait())
             request = await self._starter.prepare(container, spec)
+            if spec.device_edits.hooks and not reads_cdi(self._engine.dockerd, spec.device_edits):
+                text = "dockerd does not read the CDI files, so their hooks are skipped"
+                log.warning(text, container=spec.container_id)
             create_sent = True
             self._identify(container, await self._starter.create(container, request))
             await self.stdin.attach(container, request)

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from pathlib import PurePosixPath
 from typing import Any, Final
 
-from agent.containers.docker import parameters
+from agent.containers.docker import devices, parameters
 from agent.containers.docker import settings as known
 from agent.containers.docker.limits import limits_of
 from agent.containers.docker.request import CreateRequest, MountPoint, Ulimit
@@ -113,6 +113,7 @@ def create_request(
     if docker.privileged:
         request.host["privileged"] = True
     parameters.apply(request, docker.parameters, privileged=settings.privileged)
+    devices.apply(request, spec, dockerd)
     _bound_pids(request, settings)
     if confined:
         _confine(request, info, host)

@@ -2,18 +2,17 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Protocol
 
 from agent.core.state.archive import Archive, executor_record, task_record
+from agent.core.state.device_pool import DevicePool, DeviceSettings
 from agent.core.state.effects import (
-    ContainerSpec,
     Drop,
     Effect,
     ExecutorKey,
     ForgetContainer,
     KillContainer,
-    LaunchContainer,
     MasterShutdown,
     SendMaster,
     Signal,
@@ -77,6 +76,7 @@ class Settings:
     # Command line and PYTHONPATH of the default executor. Empty if it is unavailable.
     default_executor: tuple[str, ...] = ()
     python_path: str = ""
+    devices: DeviceSettings = field(default_factory=DeviceSettings)
 
 
 class Ids(Protocol):
@@ -121,6 +121,7 @@ class AgentState:
         # Total resources with current reservations, and pending operation statuses.
         self.total = Resources.from_proto("resources", info.resources)
         self.operations = OperationUpdates(self.send, self.journal)
+        self.devices = DevicePool(settings.devices, self.total)
         # Volume storage, and a counter of the operations that changed volumes.
         self.directories = directories
         self.generation = 0
@@ -176,11 +177,10 @@ class AgentState:
 
     # ---- Containers ---------------------------------------------------------------
 
-    def launch(self, executor: Executor, spec: ContainerSpec) -> None:
+    def add_container(self, executor: Executor) -> None:
         self.executors[executor.key] = executor
         self.containers[executor.container_id] = executor
         self.journal.container(executor)
-        self.effects.append(LaunchContainer(spec))
 
     def terminate(
         self, executor: Executor, grace_s: float, now: Now, *, send_term: bool = True
@@ -216,9 +216,11 @@ class AgentState:
         """Remove an exited container once its tasks have terminal updates."""
         del self.containers[executor.container_id]
         del self.executors[executor.key]
+        self.devices.holders.pop(executor.container_id, None)
+        self.devices.waiting.pop(executor.container_id, None)
         self.journal.remove(Kind.CONTAINER, (executor.container_id,))
         self.effects.append(ForgetContainer(executor.container_id))
-        for kind in ("force", "completion", "registration", "drain"):
+        for kind in ("force", "completion", "registration", "drain", "devices"):
             self.timers.cancel((kind, executor.container_id))
         self.counters.executors_ended += 1
         self.completed_executors.add(executor)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
@@ -43,6 +43,12 @@ class Mount:
     container_path: str
     options: tuple[str, ...] = ()
     type: str = ""
+    # The names of a library's symbolic links in its directory on the host.
+    links: tuple[str, ...] = ()
+
+    @property
+    def is_bind(self) -> bool:
+        return self.type in ("", "bind") or not {"bind", "rbind"}.isdisjoint(self.options)
 
 
 @dataclass(frozen=True)
@@ -67,6 +73,20 @@ class Edits:
     groups: tuple[int, ...] = ()
     # The agent's other devices, which a process that sees the host's /dev must not open.
     denied: tuple[DeviceNumber, ...] = ()
+    # The directories of the CDI files that these edits come from.
+    spec_dirs: tuple[str, ...] = ()
 
 
 NO_EDITS: Final = Edits()
+
+
+def merge(parts: Sequence[Edits]) -> Edits:
+    """Combine edits without duplicates. For one path or variable, the last wins."""
+    return Edits(
+        nodes=tuple({n.path: n for each in parts for n in each.nodes}.values()),
+        mounts=tuple({m.container_path: m for each in parts for m in each.mounts}.values()),
+        env={name: value for each in parts for name, value in each.env.items()},
+        hooks=tuple(dict.fromkeys(hook for each in parts for hook in each.hooks)),
+        groups=tuple(dict.fromkeys(group for each in parts for group in each.groups)),
+        spec_dirs=tuple(dict.fromkeys(path for each in parts for path in each.spec_dirs)),
+    )

@@ -44,7 +44,7 @@ class ContainerSpec:
     as_agent: bool = False
     # Persistent volumes to attach at launch.
     volumes: Sequence[VolumeMount] = ()
-    # The names of the assigned devices, and their edits, which the shell reads at launch.
+    # The CDI names of the assigned devices, and the edits that grant access to them.
     devices: tuple[str, ...] = ()
     device_edits: Edits = NO_EDITS
 

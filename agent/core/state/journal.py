@@ -154,6 +154,10 @@ def _container(executor: Executor) -> bytes:
         knows_volumes=executor.knows_volumes,
     )
     _set_owner(record.owner, executor)
+    for resource, names in executor.devices.items():
+        record.devices[resource].names.extend(names)
+    if executor.device_env:
+        record.device_env.update(executor.device_env)
     record.framework_id.value, record.executor_id.value = executor.key
     if executor.info is not None:
         record.executor.CopyFrom(executor.info)

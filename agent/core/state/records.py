@@ -254,11 +254,14 @@ class Executor:
     predates_boot: bool = False
     # None until the first sample. It is not checkpointed.
     usage: UsageSeries | None = None
+    # The names of its devices by resource, and the variables that it got for them.
+    devices: dict[str, tuple[str, ...]] = field(default_factory=dict)
+    device_env: dict[str, str] = field(default_factory=dict)
 
     def fill(
         self, status: pb.ContainerStatus, task: pb.TaskInfo, agent_ip: str, *, networks: bool
     ) -> None:
-        """Set the container id, pid and IP addresses in a task's container status.
+        """Set the container id, pid, devices and IP addresses in a task's container status.
 
         Containers on the host network report `agent_ip`. `networks` is whether the agent supports
         container networks.
@@ -266,6 +269,10 @@ class Executor:
         status.container_id.value = self.container_id
         if self.pid is not None:
             status.executor_pid = self.pid
+        status.ClearField("devices")
+        # Without variables, the devices were only set aside for it during recovery.
+        if self.device_env:
+            status.devices.extend(name for names in self.devices.values() for name in names)
         addresses = self.addresses
         if not addresses and agent_ip and not status.network_infos:
             holder = self.info if self.info is not None else task

@@ -174,4 +174,5 @@ def common(state: AgentState, executor: Executor) -> dict[str, str]:
         "MESOS_DIRECTORY": directory,
         "MESOS_SANDBOX": directory,
         CONTAINER_ID: executor.container_id,
+        **executor.device_env,
     }

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from agent.core.resources import volumes
+from agent.core.resources import devices, volumes
 from agent.core.state.agent_state import AgentState
 from agent.core.state.effects import ContainerSpec, TaskKey
 from agent.core.state.records import Executor, Exit, Framework, Reason, State, Task, role_of
@@ -131,6 +131,7 @@ def _run_command(
     _refuse_unsupported(s, info)
     variables = environment.command_variables(info.command)
     check_schedule.require_checks(info)
+    devices.require_valid(s, [info], None)
     executor = _executor(s, framework, key[1], None)
     spec = _spec(s, executor, info.command, [info])
     spec.volumes = mounts_in(info.resources)
@@ -140,7 +141,7 @@ def _run_command(
     task = _task(s, key, info, executor, now)
     task.checks = check_schedule.create_checks(task)
     s.report(task, pb.TASK_STARTING, now)
-    s.launch(executor, spec)
+    devices.launch(s, executor, spec)
 
 
 # ---- Custom executors ---------------------------------------------------------------
@@ -156,6 +157,7 @@ def _run_in_executor(
         info.executor.framework_id.value = key[0]
     executor = _running(s, framework, info.executor)
     resources = Resources.from_proto("resources", info.resources)
+    devices.require_valid(s, [info], executor)
     if executor is None:
         _refuse_unsupported(s, info)
         executor = _start_executor(s, framework, executor_id, [info])
@@ -213,7 +215,7 @@ def _start_executor(
     spec.environment |= environment.for_executor(s, executor, info, first)
     spec.command_environment = variables
     spec.container = info.container if info.HasField("container") else None
-    s.launch(executor, spec)
+    devices.launch(s, executor, spec)
     return executor
 
 
@@ -280,6 +282,7 @@ def _start_group(
             check_schedule.require_checks(info)
         found.append(Resources.from_proto("resources", info.resources))
     executor = _running(s, framework, executor_info)
+    devices.require_valid(s, infos, executor)
     if executor is None:
         if executor_id not in {each.value for each in event.new_executors}:
             # The executor exited while the launch was in flight, and its resources were freed.

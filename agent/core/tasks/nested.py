@@ -200,7 +200,7 @@ def parent_context(s: AgentState, executor: Executor) -> ParentContext:
         raise InvalidValue("container_id.parent", executor.container_id, text)
     return ParentContext(
         user=command.user or executor.framework.info.user,
-        environment={**found, **environment.command_variables(command)},
+        environment={**found, **environment.command_variables(command), **executor.device_env},
         sandbox=executor.sandbox,
     )
 

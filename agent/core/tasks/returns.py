@@ -1,4 +1,4 @@
-"""Return launches that an unhealthy or restarted agent did not start, to be placed again."""
+"""Return launches that the agent did not start, to be placed again."""
 
 from __future__ import annotations
 
@@ -15,6 +15,15 @@ RESTARTED: Final = "the agent restarted before the container was started"
 
 
 def return_container(s: AgentState, container_id: str, why: str, now: Now) -> None:
+    """Return the tasks of a container that a fault of this host kept from starting."""
+    return_unstarted(s, container_id, _describe_fault(why), now)
+
+
+def _describe_fault(why: str) -> str:
+    return why if why == RESTARTED else f"the agent is unhealthy: {why}"
+
+
+def return_unstarted(s: AgentState, container_id: str, why: str, now: Now) -> None:
     """Return the tasks of a container whose process never started."""
     executor = s.containers.get(container_id)
     if executor is not None and not executor.killed:
@@ -34,7 +43,7 @@ def withdraw(s: AgentState, effect: Effect, why: str, now: Now) -> bool:
     infos = [event.launch.task] if event.HasField("launch") else event.launch_group.task_group.tasks
     for info in infos:
         if (task := executors.take_back(s, effect.key, info.task_id.value)) is not None:
-            _report(s, task, why, now)
+            _report(s, task, _describe_fault(why), now)
     return bool(infos)
 
 
@@ -45,6 +54,6 @@ def _report(s: AgentState, task: Task, why: str, now: Now) -> None:
         now,
         source=pb.TaskStatus.SOURCE_AGENT,
         reason=pb.TaskStatus.REASON_CONTAINER_LAUNCH_FAILED,
-        message=why if why == RESTARTED else f"the agent is unhealthy: {why}",
+        message=why,
         returned=True,
     )

@@ -27,6 +27,7 @@ from agent.isolation.cgroups.cpu import Cpu
 from agent.isolation.cgroups.cpuacct import CpuAccounting
 from agent.isolation.cgroups.cpuset import LABEL as CORES_LABEL
 from agent.isolation.cgroups.cpuset import Cpuset, requested_cores
+from agent.isolation.cgroups.devices import Devices
 from agent.isolation.cgroups.files import (
     MOUNTINFO,
     PROCS,
@@ -49,7 +50,7 @@ from mesos_py.telemetry import logs
 log = logs.get("agent.isolation.cgroups")
 
 CONTROLLERS: Final[dict[str, type[Controller]]] = {
-    each.name: each for each in (Cpu, CpuAccounting, Memory, Pids, Cpuset, Io, Freezer)
+    each.name: each for each in (Cpu, CpuAccounting, Memory, Pids, Cpuset, Io, Freezer, Devices)
 }
 # Task label -> the controller without which the launch fails.
 _BY_LABEL: Final = {CORES_LABEL: "cpuset", WEIGHT_LABEL: "io", MAX_LABEL: "io"}

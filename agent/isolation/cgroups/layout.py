@@ -74,9 +74,8 @@ class Layout:
         for hierarchy in self.distinct:
             _make_chain(hierarchy.chain)
             if hierarchy.version == 2:
-                _enable_controllers(
-                    hierarchy, [n for n, p in self.hierarchies.items() if p == hierarchy]
-                )
+                names = [n for n in V2_CONTROLLERS if self.hierarchies.get(n) == hierarchy]
+                _enable_controllers(hierarchy, names)
 
     def containers(self) -> set[str]:
         """Return the ids of all containers that have a cgroup under the agent's."""
@@ -119,7 +118,15 @@ def find(
         places.update(
             (name, unified) for name in V2_CONTROLLERS if name not in places and name in available
         )
-    for name in REQUIRED:
+    has_devices = any("=" in each for each in options.devices)
+    if "devices" in mounted:
+        devices = _hierarchy(group(mounted["devices"].point), options, agent_id, 1)
+        # Groups from a run with --devices must still be joined and removed.
+        if has_devices or devices.agent.read_or_none(PROCS) is not None:
+            places["devices"] = devices
+    elif has_devices and unified is not None:
+        places["devices"] = unified
+    for name in (*REQUIRED, "devices") if has_devices else REQUIRED:
         if name not in places:
             where = f"v2 at {unified.top.path} lacks it" if unified else "no cgroup v2 is mounted"
             text = f"needs the {name} controller: no v1 hierarchy has it, and {where}"

@@ -30,6 +30,8 @@ class Options:
     io_max: str = ""
     # The device "*" in I/O limits is this directory's disk.
     work_dir: str = "/"
+    # The value of --devices.
+    devices: tuple[str, ...] = ()
 
     @classmethod
     def of(cls, flags: Mapping[str, object], work_dir: str) -> Options:
@@ -42,6 +44,7 @@ class Options:
                 ("limit_swap", "cgroups_limit_swap"),
                 ("pids_limit", "cgroups_pids_limit"),
                 ("io_max", "cgroups_io_max"),
+                ("devices", "devices"),
             )
             if flag in flags
         }

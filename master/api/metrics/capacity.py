@@ -22,6 +22,10 @@ def capacity_families(c: Cluster) -> list[Metric]:
     for offer in c.offers.values():
         offered.update(offer.resources.plain.scalars)
     for agent in c.agents.values():
+        if agent.devices:
+            withheld = c.ledger.withheld(agent.agent_id).plain.scalars
+            total.update(withheld)
+            unavailable.update(withheld)
         if agent.why_inactive:
             unavailable.update(c.ledger.free(agent.agent_id).plain.scalars)
     states = {

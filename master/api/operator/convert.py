@@ -75,6 +75,8 @@ def agent_message(c: Cluster, agent: Agent) -> op.Response.GetAgents.Agent:
         state=state,
         running_tasks=sum(_is_active_task(c, *key) for key in agent.tasks),
     )
+    for device in agent.devices:
+        message.devices.add(**device._asdict())
     for check, text in agent.problems.items():
         message.problems.add(check=check, message=text)
     if (current := security_policy.is_current(c, agent)) is not None:

@@ -16,6 +16,8 @@ from master.core.state.cluster import Cluster
 from master.core.state.records import Agent
 from mesos_py.base.local_hosts import agent_name
 from mesos_py.errors import NotFound
+from mesos_py.model.task_devices import devices_of
+from mesos_py.model.task_states import is_terminal
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import MILLI
 from mesos_py.security.authorization.actions import Action
@@ -56,7 +58,7 @@ def _allocated(c: Cluster, agent: Agent, name: str) -> int:
     if agent.unreachable is not None or not c.ledger.has(agent.agent_id):
         return 0
     unallocated = c.ledger.unallocated(agent.agent_id).plain.scalars.get(name, 0)
-    return agent.total.plain.scalars.get(name, 0) - unallocated
+    return c.capacity(agent).plain.scalars.get(name, 0) - unallocated
 
 
 def _load(c: Cluster, agent: Agent, metric: str) -> float | None:
@@ -180,6 +182,28 @@ async def agent(query: Query) -> Json:
         "resources": wording.resources_text(
             Resources.from_proto("resources", message.total_resources)
         ),
+        "devices": _devices(query, found) if found.devices else [],
         "offered": amounts(c.ledger.offered(agent_id).plain.scalars),
         "group": book.group.name if book is not None else "",
     }
+
+
+def _devices(query: Query, agent: Agent) -> list[Json]:
+    """Describe the agent's devices, with those of their tasks that the caller may view."""
+    users: dict[str, list[Json]] = {}
+    for framework_id, task_id in sorted(agent.tasks):
+        framework = query.cluster.frameworks[framework_id]
+        task = framework.tasks[task_id]
+        visible = query.view.framework(framework.info) and query.view.task(framework, task)
+        if visible and not is_terminal(task.state):
+            for name in devices_of(task.statuses):
+                users.setdefault(name, []).append({"framework": framework_id, "id": task_id})
+    return [
+        {
+            "name": each.name,
+            "state": "missing" if each.problem else "assigned" if each.assigned else "free",
+            "problem": each.problem,
+            "tasks": users.get(each.name, []),
+        }
+        for each in agent.devices
+    ]

@@ -17,6 +17,7 @@ from mesos_py.errors import NotFound
 from mesos_py.model.images import image_name
 from mesos_py.model.job_requests import JOB_LABEL
 from mesos_py.model.precedence import precedence_of
+from mesos_py.model.task_devices import devices_of
 from mesos_py.model.task_states import (
     STORED,
     TASK_FINISHED,
@@ -150,6 +151,7 @@ def _details(task: pb.Task) -> Json:
         "user": task.user,
         "executor": task.executor_id.value or None,
         "image": image_name(task.container),
+        "devices": devices_of(task.statuses),
         "all_resources": wording.resources_text(Resources.from_proto("resources", task.resources)),
         "labels": [
             [each.key, each.value]

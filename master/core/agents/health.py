@@ -18,13 +18,17 @@ MAX_MESSAGE_CHARS: Final = 300
 _CHECK_NAME: Final = re.compile(r"[a-z_]{1,32}")
 
 
+def printable(text: str) -> str:
+    """Shorten an agent's text, and replace its control characters."""
+    return "".join(c if c.isprintable() else " " for c in shortened(text, MAX_MESSAGE_CHARS))
+
+
 def parse(problems: Sequence[pb.AgentProblem]) -> dict[str, str]:
     """Convert reported problems to short, printable messages by check name."""
     found = {}
     for each in problems[:MAX_PROBLEMS]:
         name = each.check if _CHECK_NAME.fullmatch(each.check) else "other"
-        text = shortened(each.message or name, MAX_MESSAGE_CHARS)
-        found[name] = "".join(char if char.isprintable() else " " for char in text)
+        found[name] = printable(each.message or name)
     return found
 
 

@@ -17,6 +17,7 @@ from google.protobuf.message import Message
 from master.core import security_policy
 from master.core.agents import (
     clones,
+    devices,
     draining,
     health,
     liveness,
@@ -361,6 +362,7 @@ def _complete(c: Cluster, admission: Admission, checked: _Validated, now: Now) -
     # The agent may have restarted with sampling turned off.
     agent.network = None
     agent.origin, agent.problems = call.origin, health.parse(call.problems)
+    devices.record(c, agent, call.devices)
     c.timers.cancel(("unreachable", agent_id))
     c.timers.cancel(("expected", agent_id))
     liveness.schedule_ping(c, agent_id, now)
@@ -388,7 +390,7 @@ def _send_registered(c: Cluster, agent: Agent) -> None:
     registered.master_info.CopyFrom(c.info)
     registered.protocol_version = c.options.protocol_version
     registered.accepts_network_usage = registered.accepts_security_status = True
-    registered.accepts_health = True
+    registered.accepts_health = registered.accepts_devices = True
     c.to_agent(agent, event)
 
 

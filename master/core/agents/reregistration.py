@@ -70,7 +70,8 @@ def charges(
             role = lingers.role
         if resources:
             charged[Holder(framework_id, role, "executor", executor_id)] = resources
-    converted = reserved_part(c.ledger.total(agent_id)) != reserved_part(amount)
+    before = c.ledger.total(agent_id) + c.ledger.withheld(agent_id)
+    converted = reserved_part(before) != reserved_part(amount)
     for holder, resources in c.ledger.allocations(agent_id).items():
         framework_id, _, kind, name, _ = holder
         named = kind != "task" or (framework_id, name) in report.tasks

@@ -217,7 +217,7 @@ def _newest(offer: Offer) -> tuple[float, str]:
 
 def publish_total(c: Cluster, agent: Agent, now: Now) -> None:
     """Propagate the agent's new total from the ledger to its record and the allocator."""
-    agent.total = c.ledger.total(agent.agent_id)
+    agent.total = c.ledger.total(agent.agent_id) + c.ledger.withheld(agent.agent_id)
     c.publish_agent(agent, now)
 
 

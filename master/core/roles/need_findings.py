@@ -44,7 +44,11 @@ def unmet(c: Cluster, framework: Framework, need: Need) -> list[str]:
     what = f"{need.name!r} needs" if need.name else "it needs"
     agents = [
         AgentRow(
-            agent.agent_id, agent.host, agent.total, not agent.why_inactive, agent.why_inactive
+            agent.agent_id,
+            agent.host,
+            c.capacity(agent),
+            not agent.why_inactive,
+            agent.why_inactive,
         )
         for agent in c.agents.values()
         if agent.connected

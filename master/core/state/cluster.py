@@ -43,6 +43,7 @@ from mesos_py.base.ids import IdSource
 from mesos_py.base.timers import Timers
 from mesos_py.errors import MesosPyError, shortened
 from mesos_py.policy import DEFAULT_POLICY, RolePolicy
+from mesos_py.resources import Resources
 from mesos_py.security.caller import UNRESTRICTED, Caller
 from mesos_py.v1 import agent_pb2, scheduler_pb2
 from mesos_py.v1 import types_pb2 as pb
@@ -338,11 +339,16 @@ class Cluster:
             self.transactions.touched[agent_id] = None
             self.timers.set(("earmarks", agent_id), now.monotonic_s)
 
+    def capacity(self, agent: Agent) -> Resources:
+        """Return the agent's resources without its unavailable devices."""
+        withheld = self.ledger.withheld(agent.agent_id)
+        return self.ledger.total(agent.agent_id) if withheld else agent.total
+
     def publish_agent(self, agent: Agent, now: Now, attributes_changed: bool = False) -> None:
         """Publish the agent's current state to the allocator and the observer."""
         why = agent.why_inactive
         reachable = agent.connected and not agent.leaving
-        row = AgentRow(agent.agent_id, agent.host, agent.total, not why, why, reachable)
+        row = AgentRow(agent.agent_id, agent.host, self.capacity(agent), not why, why, reachable)
         self.allocator.tell(alloc.AgentChanged(row, attributes_changed))
         if agent.agent_id in self.revocations.agents:
             self.revocations.touched.add(agent.agent_id)
@@ -395,6 +401,8 @@ class Cluster:
     def release(self, agent_id: str, holder: Holder, now: Now) -> None:
         """Free the resources of a task or executor that has exited."""
         if self.ledger.release(agent_id, holder):
+            if self.ledger.withhold(agent_id):
+                self.publish_agent(self.agents[agent_id], now)
             self.freed(agent_id, now)
 
     def linger(self, agent_id: str, holder: Holder) -> None:

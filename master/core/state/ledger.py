@@ -4,6 +4,8 @@ Every method preserves this invariant for each agent, and `check` verifies it:
 
     free + offered + allocated == total
 
+The total excludes what is withheld because the agent's devices are unavailable.
+
 Resources are allocated through `claim`, either from offers or from the free pool. Each claim
 increments the agent's version, so that a claim based on a stale view can be rejected.
 """
@@ -19,6 +21,7 @@ from mesos_py.errors import Conflict, InternalError, NotFound
 from mesos_py.policy import ancestors
 from mesos_py.resources import Resources
 from mesos_py.resources.conversions import Conversion
+from mesos_py.resources.reservation_keys import plain_name
 from mesos_py.resources.vector import EMPTY, total
 
 _NOTHING: Mapping[str, int] = {}
@@ -57,6 +60,9 @@ class Row:
     allocated: dict[Holder, Resources] = field(default_factory=dict)
     # Offered and allocated scalars, excluding the short-task share. None until first needed.
     long: dict[str, int] | None = None
+    # The scalars to keep out of `total`, if any, and the resources taken for them so far.
+    unavailable: Mapping[str, int] | None = None
+    withheld: Resources = EMPTY
 
     def sum_long(self) -> dict[str, int]:
         """Compute `long` from the offers and allocations."""
@@ -228,6 +234,42 @@ class Ledger:
         del self._rows[agent_id]
         self.touch(agent_id)
         self._first_version = max(self._first_version, row.version + 1)
+
+    def withhold(self, agent_id: str, unavailable: Mapping[str, int] | None = None) -> bool:
+        """Keep scalars out of the agent's total, as far as they are free, unreserved ones first.
+
+        `unavailable` replaces the earlier amounts. Without it, those are taken again, from what is
+        free now. Returns whether the total has changed.
+        """
+        row = self._rows[agent_id]
+        if unavailable is not None:
+            row.unavailable = unavailable or None
+        elif row.unavailable is None:
+            return False
+        left, pool, taken = dict(row.unavailable or {}), row.free + row.withheld, {}
+        for key in sorted(pool.scalars, key=lambda key: (key != plain_name(key), key)):
+            if milli := min(pool.scalars[key], left.get(plain_name(key), 0)):
+                taken[key] = milli
+                left[plain_name(key)] -= milli
+        if (withheld := Resources(taken)) == row.withheld:
+            return False
+        _add(self._cluster, row.withheld.plain)
+        _subtract(self._cluster, withheld.plain)
+        row.total = row.total + row.withheld - withheld
+        row.free, row.withheld = pool - withheld, withheld
+        row.version += 1
+        self.touch(agent_id)
+        return True
+
+    def withheld(self, agent_id: str) -> Resources:
+        row = self._rows.get(agent_id)
+        return row.withheld if row is not None else EMPTY
+
+    def owed(self, agent_id: str) -> set[str]:
+        """Return the names of unavailable resources that are still offered or allocated."""
+        row = self._row(agent_id)
+        taken = row.withheld.plain.scalars
+        return {name for name, n in (row.unavailable or {}).items() if n > taken.get(name, 0)}
 
     # --- Offers ----------------------------------------------------------------------------------
 

@@ -438,6 +438,16 @@ class PolicyDistribution:
     not_before_s: float = 0.0
 
 
+class Device(NamedTuple):
+    """One of an agent's devices, with the fields of `AgentDevice`."""
+
+    resource: str
+    name: str
+    problem: str
+    assigned: bool
+    withheld: bool
+
+
 @dataclass(slots=True)
 class Agent:
     agent_id: str
@@ -492,6 +502,7 @@ class Agent:
     has_history: bool | None = None
     # Its failing health checks: name -> message.
     problems: dict[str, str] = field(default_factory=dict)
+    devices: tuple[Device, ...] = ()
     # The cores and MB that its containers used at its last ping reply.
     usage: tuple[float, float] | None = None
     # Both are set by `set_info`. A message object would take ten times the memory.

@@ -18,6 +18,7 @@ from agent.core.agent import AgentCore
 from agent.core.recovery import Record, Restored
 from agent.core.state.agent_state import Settings
 from agent.core.state.check_state import Outcome
+from agent.core.state.device_pool import Inventory
 from agent.core.state.effects import (
     ContainerSpec,
     Drop,
@@ -64,7 +65,12 @@ class AgentWorld:
     """An agent core, registered by default, and the effects that it has produced."""
 
     def __init__(
-        self, *, registered: bool = True, directories: VolumeStorage = NO_STORAGE, **settings: Any
+        self,
+        *,
+        registered: bool = True,
+        directories: VolumeStorage = NO_STORAGE,
+        gpus: int = 0,
+        **settings: Any,
     ) -> None:
         self.clock = ManualClock()
         created = Settings(
@@ -72,7 +78,8 @@ class AgentWorld:
         )
         self._settings, self._ids = created, CountingIds()
         self.directories = directories
-        self.core = AgentCore(created, agent_info(), self._ids, directories)
+        self.gpus, self.inventory = gpus, Inventory()
+        self.core = AgentCore(created, agent_info(gpus), self._ids, directories)
         self.effects: list[Effect] = []
         # The contents of the checkpoint.
         self.records: dict[tuple[Kind, RecordKey], bytes] = {}
@@ -89,7 +96,8 @@ class AgentWorld:
         """
         self.effects.clear()
         self._settings = replace(self._settings, **settings)
-        self.core = AgentCore(self._settings, agent_info(), self._ids, self.directories)
+        self.core = AgentCore(self._settings, agent_info(self.gpus), self._ids, self.directories)
+        self.core.on_devices(self.inventory)
         found = [
             Record(kind, key, None if (kind, key) in damaged else data)
             for (kind, key), data in sorted(self.records.items(), key=lambda each: each[0][1])
@@ -111,6 +119,7 @@ class AgentWorld:
 
     def collect(self) -> list[Effect]:
         """Return the effects since the last call, and append them to `effects`."""
+        self.core.settle_devices(self.clock.now())
         for kind, key, data in self.core.take_changes():
             if data is None:
                 self.records.pop((kind, key), None)
@@ -121,7 +130,7 @@ class AgentWorld:
         return new
 
     def register(self, agent_id: str = "A1") -> None:
-        registered = Event.Registered(agent_id=pb.AgentID(value=agent_id))
+        registered = Event.Registered(agent_id=pb.AgentID(value=agent_id), accepts_devices=True)
         self.master(Event(type=Event.REGISTERED, registered=registered))
 
     def master(self, event: Event) -> list[Effect]:
@@ -299,8 +308,10 @@ class AgentWorld:
         return [str(each.resources) for each in self.of(UpdateContainer)]
 
 
-def agent_info() -> pb.AgentInfo:
-    return pb.AgentInfo(hostname="host", resources=Resources.of(cpus=8, mem=1024).to_proto())
+def agent_info(gpus: int = 0) -> pb.AgentInfo:
+    return pb.AgentInfo(
+        hostname="host", resources=Resources.of(cpus=8, mem=1024, gpus=gpus).to_proto()
+    )
 
 
 def framework_info(*capabilities: int, user: str = "root") -> pb.FrameworkInfo:

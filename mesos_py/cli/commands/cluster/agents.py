@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Sequence
+from functools import partial
 from typing import TYPE_CHECKING
 
 import click
@@ -28,7 +29,8 @@ def command(client: OperatorClient, *, with_gone: bool, as_json: bool) -> None:
 
     CPUS and MEM (in MB) show allocated/total. --json adds offered and free resources. On a secure
     cluster, POLICY is the version of the security policy that the agent enforces. VERSION appears
-    while the agents run different releases. The problems of unhealthy agents follow the table.
+    while the agents run different releases. Device resources, such as GPUS, show assigned/total.
+    Missing devices and the problems of unhealthy agents follow the table.
     """
     from mesos_py.cli import rows
 
@@ -36,7 +38,10 @@ def command(client: OperatorClient, *, with_gone: bool, as_json: bool) -> None:
     listed = [row for row in listed if with_gone or row["state"] != "gone"]
     output.show(listed, columns(listed, time.time()), as_json=as_json, empty="no agents")
     for row in () if as_json else listed:
-        for problem in row["problems"].values():
+        missing = [
+            f"{d['name']} is missing: {d['problem']}" for d in row["devices"] if d["problem"]
+        ]
+        for problem in (*row["problems"].values(), *missing):
             click.echo(output.printable(f"{agent_name(row['hostname'])}: {problem}"), err=True)
 
 
@@ -44,6 +49,7 @@ def columns(listed: Sequence[Row], now: float) -> list[Column]:
     """Return the columns of the agent table, with ages relative to `now`."""
     ids = short_ids([row["id"] for row in listed])
     has_policies = any(row.get("policy") for row in listed)
+    kinds = sorted({each["resource"] for row in listed for each in row.get("devices", ())})
     mixed = len({row["version"] for row in listed if row["version"]}) > 1
     return [
         Column("ID", lambda row: row["id"], lambda row: ids[row["id"]]),
@@ -52,6 +58,7 @@ def columns(listed: Sequence[Row], now: float) -> list[Column]:
         Column("TASKS", lambda row: str(row["tasks"]), right=True),
         Column("CPUS", lambda row: _format_usage(row, "cpus"), right=True),
         Column("MEM", lambda row: _format_usage(row, "mem"), right=True),
+        *(Column(name.upper(), partial(_format_devices, name), right=True) for name in kinds),
         *([Column("POLICY", policy)] if has_policies else []),
         *([Column("VERSION", lambda row: row["version"] or "-")] if mixed else []),
         Column("ATTRIBUTES", lambda row: output.amounts(row["attributes"]), loose=True),
@@ -79,6 +86,15 @@ def policy(row: Row) -> str:
     if not found["current"]:
         return f"{name} (outdated)" if found["version"] else "files (differ)"
     return f"{name} (problem)" if found["problem"] else name
+
+
+def _format_devices(name: str, row: Row) -> str:
+    devices = [each for each in row["devices"] if each["resource"] == name]
+    if not devices:
+        return _format_usage(row, name)
+    text = f"{sum(each['assigned'] for each in devices)}/{len(devices)}"
+    missing = sum(bool(each["problem"]) for each in devices)
+    return f"{text} ({missing} missing)" if missing else text
 
 
 def _format_usage(row: Row, name: str) -> str:

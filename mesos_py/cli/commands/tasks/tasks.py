@@ -188,6 +188,7 @@ def columns(listed: Sequence[Row], now: float) -> list[Column]:
     agents = short_ids([row["agent_id"] for row in listed])
     # Most tasks have no health check, so show the column only when needed.
     health = [Column("HEALTH", _health)] if any(_health(row) for row in listed) else []
+    devices = [Column("DEVICES", _devices, _short_devices)] if any(map(_devices, listed)) else []
     return [
         Column("ID", lambda row: row["id"]),
         Column("STATE", lambda row: row["state"].removeprefix(_PREFIX)),
@@ -199,10 +200,20 @@ def columns(listed: Sequence[Row], now: float) -> list[Column]:
         ),
         Column("CPUS", lambda row: output.amount(row["resources"].get("cpus")), right=True),
         Column("MEM", lambda row: output.amount(row["resources"].get("mem")), right=True),
+        *devices,
         Column("AGE", lambda row: output.age(row["started"] or row["launched"], now), right=True),
         Column("EXIT", _exit, right=True),
         Column("MESSAGE", lambda row: row["message"] or "", loose=True),
     ]
+
+
+def _devices(row: Row) -> str:
+    return ",".join(row.get("devices", ()))
+
+
+def _short_devices(row: Row) -> str:
+    # Twelve characters cover "GPU-" and the first group of a UUID.
+    return ",".join(name.partition("=")[2][:12] for name in row.get("devices", ()))
 
 
 def _health(row: Row) -> str:

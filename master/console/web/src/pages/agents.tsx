@@ -16,7 +16,7 @@ import {
 } from "../components/basics";
 import { Copyable } from "../components/copy";
 import { Action, Field } from "../components/dialog";
-import { PagedTable, useListParams, type Column } from "../components/table";
+import { PagedTable, Table, useListParams, type Column } from "../components/table";
 import { amounts, number, percent, plural } from "../format";
 import { href, route } from "../router";
 import type { Agent, Amounts, Page } from "../types";
@@ -31,6 +31,13 @@ type Cell = [
   inactive: number,
 ];
 
+interface Device {
+  name: string;
+  state: string;
+  problem: string;
+  tasks: { framework: string; id: string }[];
+}
+
 interface Details extends Agent {
   revision: string;
   why_undrainable: string;
@@ -41,6 +48,7 @@ interface Details extends Agent {
   resources: string;
   offered: Amounts;
   group: string;
+  devices: Device[];
 }
 
 const meter = (agent: Agent, name: string) => (
@@ -59,6 +67,21 @@ export const AGENT_COLUMNS: Column<Agent>[] = [
   { title: "CPUs allocated", sort: "-cpus", cell: (row) => meter(row, "cpus") },
   { title: "Memory allocated", sort: "-mem", cell: (row) => meter(row, "mem") },
   { title: "Registered", class: "nowrap", cell: (row) => <Time at={row.registered} /> },
+];
+
+const DEVICE_COLUMNS: Column<Device>[] = [
+  { title: "Device", cell: (row) => row.name },
+  { title: "State", cell: (row) => <Badge state={row.state} /> },
+  {
+    title: "Tasks",
+    cell: (row) =>
+      row.tasks.map((task) => (
+        <div>
+          <a href={href("task", task)}>{task.id}</a>
+        </div>
+      )),
+  },
+  { title: "Problem", cell: (row) => row.problem },
 ];
 
 const drainNote = (agent: Agent) =>
@@ -298,6 +321,11 @@ export function AgentPage() {
               ]}
             />
           </Card>
+          {agent.devices.length > 0 && (
+            <Card title="Devices">
+              <Table rows={agent.devices} columns={DEVICE_COLUMNS} />
+            </Card>
+          )}
           <TaskList filter={{ agent: agent.id }} />
         </>
       )}

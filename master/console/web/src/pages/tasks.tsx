@@ -38,6 +38,7 @@ interface Details extends Task {
   executor: string | null;
   image: string;
   all_resources: string;
+  devices: string[];
   labels: [string, string][];
   reclaim: { deadline: number } | null;
   history: {
@@ -231,6 +232,7 @@ const Summary = ({ task, where }: { task: Details; where: Where }) => (
           ["Started", <Time at={task.started} />],
           ["Run time", runTime(task)],
           ["Resources", task.all_resources],
+          ["Devices", task.devices.join(", ")],
           ["Executor", task.executor],
           ["Precedence", task.precedence || ""],
           ["Image", task.image],

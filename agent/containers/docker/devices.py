@@ -1,0 +1,46 @@
+"""Add a container's devices to its Docker create request."""
+
+from __future__ import annotations
+
+from pathlib import PurePosixPath
+
+from agent.containers.docker.request import CreateRequest, MountPoint
+from agent.containers.docker.settings import Dockerd
+from agent.core.state.device_edits import Edits
+from agent.core.state.effects import ContainerSpec
+from mesos_py.errors import InvalidValue
+
+
+def reads_cdi(dockerd: Dockerd, edits: Edits) -> bool:
+    """Return whether dockerd reads the CDI files that `edits` come from."""
+    return set(edits.spec_dirs) <= set(dockerd.cdi_spec_dirs)
+
+
+def apply(request: CreateRequest, spec: ContainerSpec, dockerd: Dockerd) -> None:
+    """Add the devices, overriding the task's variables and parameters. Raises InvalidValue."""
+    request.config["environment"].update(spec.device_edits.env)
+    if not reads_cdi(dockerd, spec.device_edits):
+        _apply_edits(request, spec.device_edits)
+    elif spec.devices:
+        request.host["device_requests"] = [{"Driver": "cdi", "DeviceIDs": list(spec.devices)}]
+
+
+def _apply_edits(request: CreateRequest, edits: Edits) -> None:
+    """Apply all edits but hooks, for which the Engine API has no field."""
+    request.host.setdefault("devices", []).extend(
+        {"PathOnHost": n.host_path, "PathInContainer": n.path, "CgroupPermissions": n.permissions}
+        for n in edits.nodes
+        if n.permissions
+    )
+    request.host.setdefault("group_add", []).extend(map(str, edits.groups))
+    points: dict[str, MountPoint] = {}
+    for mount in edits.mounts:
+        if not mount.is_bind:
+            reason = "needs a dockerd that reads the agent's CDI files"
+            raise InvalidValue("containerEdits.mounts.type", mount.type, reason)
+        # Programs load libraries through links, such as libcuda.so.1, that a hook would create.
+        path = PurePosixPath(mount.container_path)
+        for target in map(str, (path, *map(path.with_name, mount.links))):
+            points[target] = MountPoint(mount.host_path, target, "ro" in mount.options)
+    for point in points.values():
+        request.mount("containerEdits.mounts.containerPath", point)

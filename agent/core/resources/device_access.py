@@ -1,0 +1,48 @@
+"""The variables and edits through which a container reaches its devices."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+from agent.core.state.device_edits import Edits, merge
+from agent.core.state.device_pool import Device, DevicePool, id_of, is_uuid
+from mesos_py.v1 import types_pb2 as pb
+
+
+def edits_for(pool: DevicePool, devices: Sequence[Device], container: pb.ContainerInfo) -> Edits:
+    """Return the edits that grant `devices` and deny all others."""
+    edits = merge([*(each.shared for each in devices), *(each.own for each in devices)])
+    env = {**edits.env, **_gpu_variables(pool, devices, container)}
+    if devices:
+        env["MESOS_PY_DEVICES"] = ",".join(each.name for each in devices)
+    for resource in pool.counts:
+        if ids := [id_of(each.name) for each in devices if each.resource == resource]:
+            env[f"MESOS_PY_DEVICES_{resource.upper()}"] = ",".join(ids)
+    denied = pool.inventory.numbers - {node.number for node in edits.nodes}
+    return replace(edits, env=env, denied=tuple(sorted(denied)))
+
+
+def _gpu_variables(
+    pool: DevicePool, devices: Sequence[Device], container: pb.ContainerInfo
+) -> dict[str, str]:
+    kinds = {n: kind for n, kind in pool.kinds.items() if n == "gpus" or kind == "nvidia.com/gpu"}
+    if not kinds:
+        return {}
+    gpus = [each for each in devices if each.resource in kinds]
+    on_host = ",".join(_host_id(pool, each) for each in gpus)
+    has_cdi = all(kinds.values())
+    is_image = container.type == pb.ContainerInfo.DOCKER or container.mesos.HasField("image")
+    confined = not container.docker.privileged if is_image else pool.enforced and has_cdi
+    return {
+        # CUDA numbers only the devices that it can open.
+        "CUDA_VISIBLE_DEVICES": ",".join(map(str, range(len(gpus)))) if confined else on_host,
+        # NVIDIA's container runtime adds the devices named here, unless it reads "void".
+        "NVIDIA_VISIBLE_DEVICES": "void" if (is_image and has_cdi) or not gpus else on_host,
+    }
+
+
+def _host_id(pool: DevicePool, device: Device) -> str:
+    """Return the UUID or index that selects a GPU among all of the host's."""
+    usable = [*filter(is_uuid, device.ids), *filter(str.isdigit, device.ids)]
+    return usable[0] if usable else str(pool.known(device.resource).index(device))

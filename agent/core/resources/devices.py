@@ -1,0 +1,182 @@
+"""Assignment of devices to containers.
+
+The master only counts devices, and frees them when a task ends. A container keeps its devices
+until its last process has exited. The agent covers the difference by delaying launches, and by
+telling the master which units to withhold.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from typing import Final
+
+from agent.core.resources.device_access import edits_for
+from agent.core.state.agent_state import AgentState
+from agent.core.state.device_pool import Device
+from agent.core.state.effects import ContainerSpec, LaunchContainer
+from agent.core.state.records import Executor
+from agent.core.tasks import executors, returns
+from mesos_py.base.clock import Now
+from mesos_py.errors import InvalidValue
+from mesos_py.v1 import agent_pb2
+from mesos_py.v1 import types_pb2 as pb
+
+# How long a launch waits for exiting containers to free its devices.
+WAIT_S: Final = 60.0
+
+
+def _count(resource: str, holders: Iterable[pb.TaskInfo | pb.ExecutorInfo]) -> float:
+    values = (r.scalar.value for each in holders for r in each.resources if r.name == resource)
+    return round(sum(values), 3)
+
+
+def _charged(resource: str, executor: Executor) -> int:
+    """Return the number of a container's devices that the master counts as allocated."""
+    own = [executor.info] if executor.info is not None else []
+    return int(_count(resource, [*own, *(task.info for task in executor.tasks.values())]))
+
+
+def _surplus(resource: str, executor: Executor) -> int:
+    return len(executor.devices.get(resource, ())) - _charged(resource, executor)
+
+
+def are_requested(s: AgentState, tasks: Sequence[pb.TaskInfo]) -> bool:
+    """Return whether a launch asks for any resource in `--devices`."""
+    return any(_count(name, [each, each.executor]) for name in s.devices.kinds for each in tasks)
+
+
+def require_valid(s: AgentState, tasks: Sequence[pb.TaskInfo], running: Executor | None) -> None:
+    """Raise InvalidValue for part of a device, or for more than a `running` executor has."""
+    for resource in s.devices.kinds:
+        holders: list[pb.TaskInfo | pb.ExecutorInfo] = [*tasks, tasks[0].executor]
+        for holder in holders:
+            if (count := _count(resource, [holder])) % 1:
+                raise InvalidValue(f"resources.{resource}", count, "must be a whole number")
+        count = _count(resource, tasks)
+        if running is not None and count and count > _surplus(resource, running):
+            reason = f"cannot be added to the running executor {running.key[1]!r}; use a new one"
+            raise InvalidValue(f"resources.{resource}", int(count), reason)
+
+
+def launch(s: AgentState, executor: Executor, spec: ContainerSpec) -> None:
+    """Add a container, and start it now or, through `settle`, once its devices are free."""
+    s.add_container(executor)
+    if not s.devices.counts or _assign(s, executor, spec):
+        s.effects.append(LaunchContainer(spec))
+    else:
+        s.devices.waiting[executor.container_id] = spec
+
+
+def _assign(s: AgentState, executor: Executor, spec: ContainerSpec) -> bool:
+    """Give a container all of its devices, or none. Return whether it has them."""
+    pool = s.devices
+    chosen: dict[str, list[Device]] = {}
+    for resource in pool.counts:
+        if count := int(_count(resource, spec.holders)):
+            chosen[resource] = pool.free(resource)[:count]
+            if len(chosen[resource]) < count and resource in pool.kinds:
+                return False
+    for resource, some in chosen.items():
+        _hold(s, executor, resource, [each.name for each in some])
+    devices = [each for some in chosen.values() for each in some]
+    spec.devices = tuple(each.name for each in devices if pool.kinds.get(each.resource))
+    spec.device_edits = edits_for(pool, devices, spec.container or pb.ContainerInfo())
+    executor.device_env = dict(spec.device_edits.env)
+    spec.command_environment |= executor.device_env
+    return True
+
+
+def _hold(s: AgentState, executor: Executor, resource: str, names: Sequence[str]) -> None:
+    executor.devices[resource] = tuple(names)
+    s.devices.holders[executor.container_id] = executor
+    s.journal.container(executor)
+    for task in executor.tasks.values():
+        task.status_template = None
+
+
+def adopt(s: AgentState) -> None:
+    """Set devices aside for containers that an agent started without assigning them.
+
+    Which ones they use is unknown. The first are the most likely.
+    """
+    pool = s.devices
+    for resource in pool.counts:
+        for executor in s.containers.values():
+            lacking = -_surplus(resource, executor)
+            if lacking > 0 and executor.container_id not in pool.waiting:
+                more = [each.name for each in pool.free(resource)[:lacking]]
+                _hold(s, executor, resource, [*executor.devices.get(resource, ()), *more])
+
+
+def settle(s: AgentState, now: Now) -> None:
+    """Reclaim unused devices, advance the waiting launches, and report any change."""
+    pool = s.devices
+    for executor in pool.holders.values():
+        for resource, names in executor.devices.items():
+            if not executor.custom or (surplus := _surplus(resource, executor)) <= 0:
+                continue
+            if resource not in pool.kinds:
+                _hold(s, executor, resource, names[:-surplus])
+            elif not executor.tasks:
+                # Only an exit proves that the devices are closed.
+                executors.shut_down(s, executor, now)
+    for container_id, spec in list(pool.waiting.items()):
+        _advance(s, s.containers[container_id], spec, now)
+    if s.registered and pool.reported is not None and (current := report(s)) != pool.reported:
+        pool.reported = current
+        update = agent_pb2.Call.UpdateDevices(devices=current)
+        s.send(agent_pb2.Call(type=agent_pb2.Call.UPDATE_DEVICES, update_devices=update))
+
+
+def _advance(s: AgentState, executor: Executor, spec: ContainerSpec, now: Now) -> None:
+    container_id = executor.container_id
+    timer = ("devices", container_id)
+    if executor.terminating:
+        returns.return_unstarted(s, container_id, "stopped while waiting for devices", now)
+    elif _assign(s, executor, spec):
+        del s.devices.waiting[container_id]
+        s.timers.cancel(timer)
+        s.effects.append(LaunchContainer(spec))
+    elif why := _shortage(s, spec):
+        returns.return_unstarted(s, container_id, why, now)
+    elif s.timers.at_s(timer) is None:
+        s.timers.set(timer, now.monotonic_s + WAIT_S)
+
+
+def _shortage(s: AgentState, spec: ContainerSpec) -> str:
+    """Return why a launch cannot start even after the exiting containers are gone, or ""."""
+    for resource in s.devices.kinds:
+        slots = s.devices.slots(resource)
+        soon = [each for each, holder in slots if holder is None or holder.terminating]
+        missing = [f"{each.name} is missing: {each.problem}" for each in soon if each.problem]
+        if (usable := len(soon) - len(missing)) < (count := _count(resource, spec.holders)):
+            why = "; ".join(missing[:3]) or "running containers hold the others"
+            return f"{count:g} {resource} requested, {usable} available: {why}"
+    return ""
+
+
+def on_timeout(s: AgentState, executor: Executor, now: Now) -> None:
+    why = f"the previous holder of its devices did not exit within {WAIT_S:g} s"
+    returns.return_unstarted(s, executor.container_id, why, now)
+
+
+def report(s: AgentState) -> list[pb.AgentDevice]:
+    """Describe each unit of the device resources for the master."""
+    found = []
+    for resource in s.devices.counts:
+        kept = {
+            container_id: _surplus(resource, each)
+            for container_id, each in s.devices.holders.items()
+            # A default executor exits promptly after its last task, so launches wait for it.
+            if each.custom and (each.tasks or each.forced or not each.default)
+        }
+        for device, holder in s.devices.slots(resource):
+            item = pb.AgentDevice(resource=resource, name=device.name, problem=device.problem)
+            item.assigned = holder is not None
+            if holder is None:
+                item.withheld = bool(device.problem)
+            elif kept.get(holder.container_id, 0) > 0:
+                kept[holder.container_id] -= 1
+                item.withheld = True
+            found.append(item)
+    return found

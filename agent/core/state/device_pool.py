@@ -1,0 +1,107 @@
+"""The agent's devices and the containers that hold them."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Final, NamedTuple
+
+from agent.core.state.device_edits import NO_EDITS, DeviceNumber, Edits
+from agent.core.state.effects import ContainerSpec
+from agent.core.state.records import Executor
+from mesos_py.resources import Resources
+from mesos_py.resources.vector import MILLI
+from mesos_py.v1 import types_pb2 as pb
+
+# Per resource.
+MAX_DEVICES: Final = 256
+UNLISTED: Final = "no CDI file describes it"
+
+
+@dataclass(frozen=True)
+class DeviceSettings:
+    """The CDI kind, or "", of each resource in `--devices`, and whether cgroups enforce access."""
+
+    kinds: Mapping[str, str] = field(default_factory=dict)
+    enforced: bool = False
+
+
+@dataclass(frozen=True)
+class Device:
+    """One unit of a resource. `name` is KIND=ID, or RESOURCE=INDEX without CDI."""
+
+    resource: str
+    name: str
+    # All of its IDs, such as a UUID and an index.
+    ids: tuple[str, ...] = ()
+    # Why it cannot be assigned, or "".
+    problem: str = ""
+    # The edits of its CDI file and of its entry in that file.
+    shared: Edits = NO_EDITS
+    own: Edits = NO_EDITS
+
+
+class Inventory(NamedTuple):
+    """The discovered devices, and the numbers of all their nodes."""
+
+    devices: tuple[Device, ...] = ()
+    numbers: frozenset[DeviceNumber] = frozenset()
+
+
+def id_of(name: str) -> str:
+    return name.partition("=")[2]
+
+
+def is_uuid(device_id: str) -> bool:
+    return device_id.startswith(("GPU-", "MIG-"))
+
+
+class DevicePool:
+    """The assignment state.
+
+    `gpus` without `--devices` is advisory: containers are told indices, but nothing is hidden,
+    delayed or refused, because existing programs choose their GPUs themselves.
+    """
+
+    def __init__(self, settings: DeviceSettings, total: Resources) -> None:
+        self.kinds, self.enforced = settings.kinds, settings.enforced
+        scalars = total.plain.scalars
+        advisory = ["gpus"] if 0 < scalars.get("gpus", 0) <= MAX_DEVICES * MILLI else []
+        self.counts = {name: scalars.get(name, 0) // MILLI for name in (*self.kinds, *advisory)}
+        self.inventory = Inventory()
+        # By container id. `waiting` has the launches whose devices are not free yet.
+        self.holders: dict[str, Executor] = {}
+        self.waiting: dict[str, ContainerSpec] = {}
+        # What the master knows, or None if it takes no updates.
+        self.reported: list[pb.AgentDevice] | None = None
+        self._numbered = {
+            name: [Device(name, f"{name}={index}", (str(index),)) for index in range(count)]
+            for name, count in self.counts.items()
+            if not self.kinds.get(name)
+        }
+
+    def known(self, resource: str) -> list[Device]:
+        """Return a resource's devices, including those beyond its count."""
+        discovered = [each for each in self.inventory.devices if each.resource == resource]
+        return self._numbered.get(resource, discovered)
+
+    def slots(self, resource: str) -> list[tuple[Device, Executor | None]]:
+        """Return the device and holder of each unit of a resource."""
+        known, count = self.known(resource), self.counts[resource]
+        # Match by ID: an index that was assigned without CDI is the same device with CDI.
+        by_id = {each: device for device in known for each in device.ids}
+        held: dict[str, tuple[Device, Executor]] = {}
+        for executor in self.holders.values():
+            for name in executor.devices.get(resource, ()):
+                device = by_id.get(id_of(name)) or Device(resource, name, problem=UNLISTED)
+                held[device.name] = device, executor
+        spare = max(0, count - len(held))
+        others = [each for each in known if each.name not in held][:spare]
+        others += [Device(resource, f"{resource}=?", problem=UNLISTED)] * (spare - len(others))
+        order = {each.name: index for index, each in enumerate(known)}
+        found = [*held.values(), *((each, None) for each in others)]
+        return sorted(found, key=lambda slot: order.get(slot[0].name, len(order)))
+
+    def free(self, resource: str) -> list[Device]:
+        slots = self.slots(resource)
+        return [each for each, holder in slots if holder is None and not each.problem]

@@ -1,0 +1,161 @@
+"""Read the CDI directories, and check the devices that they describe against the host."""
+
+from __future__ import annotations
+
+import functools
+import os
+import re
+import stat
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from agent.core.state.device_edits import DeviceNumber, Edits, Mount, Node
+from agent.core.state.device_pool import UNLISTED, Device, Inventory
+from agent.devices import cdi, documents
+from mesos_py.errors import InvalidValue
+
+MAX_FILES: Final = 256
+_LIBRARY: Final = re.compile(r"(.+\.so)\.\d+\.[\d.]+")
+
+
+class _File(NamedTuple):
+    stamp: tuple[int, ...] = ()
+    kind: str = ""
+    entries: Sequence[cdi.Entry] = ()
+    error: str = ""
+
+
+class Discovery:
+    """Finds devices, parsing only the files that have changed.
+
+    Attributes:
+        errors: Why the last scan skipped files or entries.
+    """
+
+    def __init__(self, kinds: Mapping[str, str], directories: Sequence[str]) -> None:
+        """Look for the CDI kind of each resource in `kinds`."""
+        self.errors: list[str] = []
+        self._kinds = kinds
+        self._directories = directories
+        self._files: dict[Path, _File] = {}
+        # Both outlast a device, which is then reported and stays closed to other tasks.
+        self._devices: dict[str, Device] = {}
+        self._numbers: dict[str, DeviceNumber] = {}
+
+    def scan(self) -> Inventory:
+        """Return every device seen so far, in order of discovery, with its current problem."""
+        self.errors = []
+        listings = [self._list(Path(each).resolve()) for each in self._directories]
+        self._files = {path: self._read(path) for paths in listings for path in paths}
+        self.errors += [f"{path}: {file.error}" for path, file in self._files.items() if file.error]
+        found: dict[str, Device] = {}
+        _check_mount.cache_clear()
+        for resource, kind in self._kinds.items():
+            entries: dict[str, cdi.Entry] = {}
+            for paths in listings:
+                entries |= self._entries(kind, paths)
+            for entry in entries.values():
+                self._remember_numbers(entry)
+            for group in cdi.distinct(entries.values(), os.path.realpath):
+                # Keep the name under which the device may already be assigned.
+                group.sort(key=lambda each: f"{kind}={each.name}" not in self._devices)
+                device = _device(resource, kind, group)
+                found[device.name] = device
+        why = "; ".join([UNLISTED, *self.errors[:1]])
+        self._devices = {n: replace(each, problem=why) for n, each in self._devices.items()} | found
+        return Inventory(tuple(self._devices.values()), frozenset(self._numbers.values()))
+
+    def _list(self, directory: Path) -> list[Path]:
+        try:
+            paths = [each for each in directory.iterdir() if each.suffix in (".json", ".yaml")]
+        except FileNotFoundError:
+            return []
+        except OSError as error:
+            self.errors.append(f"{directory}: {error.strerror}")
+            return []
+        if len(paths) > MAX_FILES:
+            self.errors.append(f"{directory}: has more than {MAX_FILES} CDI files")
+            return []
+        return sorted(paths)
+
+    def _read(self, path: Path) -> _File:
+        try:
+            status = path.stat()
+            stamp = (status.st_ino, status.st_size, status.st_ctime_ns)
+            if (cached := self._files.get(path)) is not None and cached.stamp == stamp:
+                return cached
+            document = documents.load(path)
+            kind = cdi.kind_of(document)
+            return _File(stamp, kind, cdi.parse(document) if kind in self._kinds.values() else ())
+        except OSError as error:
+            return _File(error=error.strerror or str(error))
+        except (InvalidValue, ValueError) as error:
+            return _File(stamp, error=str(error))
+
+    def _entries(self, kind: str, paths: Sequence[Path]) -> dict[str, cdi.Entry]:
+        """Return one directory's entries by name, except those that it defines twice."""
+        entries: dict[str, cdi.Entry] = {}
+        origins: dict[str, Path] = {}
+        for path in paths:
+            file = self._files[path]
+            for entry in file.entries if file.kind == kind else ():
+                if (name := entry.name) in origins:
+                    self.errors.append(f"{path}: {kind}={name} is also defined in {origins[name]}")
+                    entries.pop(name, None)
+                else:
+                    own = replace(entry.own, spec_dirs=(str(path.parent),))
+                    entries[name], origins[name] = replace(entry, own=own), path
+        return entries
+
+    def _remember_numbers(self, entry: cdi.Entry) -> None:
+        for node in entry.own.nodes:
+            try:
+                self._numbers[node.host_path] = _check_node(node).number
+            except OSError:
+                if node.major != cdi.UNSET:
+                    self._numbers.setdefault(node.host_path, node.number)
+
+
+def _device(resource: str, kind: str, group: Sequence[cdi.Entry]) -> Device:
+    first = group[0]
+    device = Device(resource, f"{kind}={first.name}", tuple(each.name for each in group))
+    try:
+        return replace(device, shared=_check(first.shared), own=_check(first.own))
+    except OSError as error:
+        return replace(device, problem=f"{error.filename}: {error.strerror}")
+
+
+def _check(edits: Edits) -> Edits:
+    """Complete the edits from the host. Raises OSError if something is missing."""
+    nodes, mounts = map(_check_node, edits.nodes), map(_check_mount, edits.mounts)
+    return replace(edits, nodes=tuple(nodes), mounts=tuple(mounts))
+
+
+def _check_node(node: Node) -> Node:
+    status = Path(node.host_path).stat()
+    if not (stat.S_ISCHR(status.st_mode) or stat.S_ISBLK(status.st_mode)):
+        raise OSError(0, "Not a device node", node.host_path)
+    # The file's numbers may be stale: some drivers get a new major number at each boot.
+    return replace(
+        node,
+        type="b" if stat.S_ISBLK(status.st_mode) else "c",
+        major=os.major(status.st_rdev),
+        minor=os.minor(status.st_rdev),
+        file_mode=(status.st_mode if node.file_mode == cdi.UNSET else node.file_mode) & 0o777,
+    )
+
+
+# Cached during a scan, because all GPUs share dozens of libraries.
+@functools.cache
+def _check_mount(mount: Mount) -> Mount:
+    if not mount.is_bind:
+        return mount
+    source = Path(mount.host_path)
+    source.stat()
+    if (library := _LIBRARY.fullmatch(source.name)) is None:
+        return mount
+    names = (library[1], *(f"{library[1]}.{version}" for version in range(10)))
+    links = [each for each in map(source.with_name, names) if each.exists()]
+    return replace(mount, links=tuple(each.name for each in links if each.samefile(source)))

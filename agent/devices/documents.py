@@ -1,0 +1,52 @@
+"""Read a JSON or YAML file within fixed limits."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+from typing import Final
+
+MAX_BYTES: Final = 1024 * 1024
+MAX_DEPTH: Final = 32
+MAX_VALUES: Final = 100_000
+
+
+def load(path: Path) -> object:
+    """Parse a file according to its suffix. Raises OSError or ValueError."""
+    if not path.is_file():
+        raise ValueError("is not a regular file")
+    with path.open("rb") as file:
+        data = file.read(MAX_BYTES + 1)
+    if len(data) > MAX_BYTES:
+        raise ValueError(f"is larger than {MAX_BYTES} bytes")
+    if path.suffix != ".json":
+        return _load_yaml(data)
+    try:
+        return json.loads(data)
+    except (ValueError, RecursionError) as error:
+        raise ValueError(f"is not valid JSON: {error}") from None
+
+
+def _load_yaml(data: bytes) -> object:
+    # Most agents have no devices, and need not pay for the import.
+    import yaml
+
+    loader = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
+    count = 0
+    sizes: dict[str | None, int] = {}
+    parents: list[tuple[str | None, int]] = []
+    try:
+        # Measure first: deep nesting overflows the C loader's stack, and aliases can multiply.
+        for event in yaml.parse(data, loader):
+            count += sizes.get(event.anchor, 1) if isinstance(event, yaml.AliasEvent) else 1
+            if isinstance(event, yaml.CollectionStartEvent):
+                parents.append((event.anchor, count))
+            elif isinstance(event, yaml.CollectionEndEvent):
+                anchor, start = parents.pop()
+                sizes[anchor] = count - start
+            if len(parents) > MAX_DEPTH or count > MAX_VALUES:
+                raise ValueError(f"has more than {MAX_DEPTH} levels or {MAX_VALUES} values")
+        return yaml.load(data, loader)
+    # A value that does not fit its explicit tag raises one of the built-in errors.
+    except (yaml.YAMLError, LookupError, AttributeError, TypeError) as error:
+        raise ValueError(f"is not valid YAML: {' '.join(str(error).split())}") from None
