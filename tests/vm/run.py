@@ -21,6 +21,7 @@ from tests.kit import vm
 VM_TESTS: Final = (
     "tests/vm",
     "tests/system/agent/test_cgroups.py",
+    "tests/system/agent/test_devices.py",
     "tests/system/torque/test_torque.py::test_slurm_job_wider_than_the_running_nodes_completes",
 )
 # Tests that need only the image's programs.

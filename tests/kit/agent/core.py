@@ -79,13 +79,18 @@ class AgentWorld:
         self._settings, self._ids = created, CountingIds()
         self.directories = directories
         self.gpus, self.inventory = gpus, Inventory()
-        self.core = AgentCore(created, agent_info(gpus), self._ids, directories)
+        self.core = AgentCore(created, self._info(), self._ids, directories)
         self.effects: list[Effect] = []
         # The contents of the checkpoint.
         self.records: dict[tuple[Kind, RecordKey], bytes] = {}
         self.framework = framework_info()
         if registered:
             self.register()
+
+    def _info(self) -> pb.AgentInfo:
+        info = agent_info()
+        info.resources.extend(Resources.of(gpus=self.gpus).to_proto() if self.gpus else ())
+        return info
 
     def restart(
         self, *, damaged: Collection[tuple[Kind, RecordKey]] = (), **settings: Any
@@ -96,7 +101,7 @@ class AgentWorld:
         """
         self.effects.clear()
         self._settings = replace(self._settings, **settings)
-        self.core = AgentCore(self._settings, agent_info(self.gpus), self._ids, self.directories)
+        self.core = AgentCore(self._settings, self._info(), self._ids, self.directories)
         self.core.on_devices(self.inventory)
         found = [
             Record(kind, key, None if (kind, key) in damaged else data)
@@ -308,10 +313,8 @@ class AgentWorld:
         return [str(each.resources) for each in self.of(UpdateContainer)]
 
 
-def agent_info(gpus: int = 0) -> pb.AgentInfo:
-    return pb.AgentInfo(
-        hostname="host", resources=Resources.of(cpus=8, mem=1024, gpus=gpus).to_proto()
-    )
+def agent_info() -> pb.AgentInfo:
+    return pb.AgentInfo(hostname="host", resources=Resources.of(cpus=8, mem=1024).to_proto())
 
 
 def framework_info(*capabilities: int, user: str = "root") -> pb.FrameworkInfo:
@@ -360,3 +363,8 @@ def for_executor(task_id: str, executor: pb.ExecutorInfo | None = None, **info: 
 
 def status(task_id: str, state: int, uuid: bytes = b"u" * 16, **more: Any) -> pb.TaskStatus:
     return pb.TaskStatus(task_id=pb.TaskID(value=task_id), state=state, uuid=uuid, **more)  # type: ignore[arg-type]
+
+
+def with_gpus(task: pb.TaskInfo, count: int = 1) -> pb.TaskInfo:
+    task.resources.extend(Resources.of(gpus=count).to_proto() if count else ())
+    return task

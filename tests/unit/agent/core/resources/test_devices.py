@@ -1,0 +1,214 @@
+"""Device assignment in the agent core."""
+
+from dataclasses import replace
+
+import pytest
+
+from agent.core.resources import devices
+from agent.core.state.device_edits import Edits, Node
+from agent.core.state.device_pool import Device, DeviceSettings, Inventory
+from agent.core.state.journal import Kind
+from mesos_py.resources import Resources
+from mesos_py.v1 import checkpoint_pb2
+from mesos_py.v1 import types_pb2 as pb
+from tests.kit.agent.core import AgentWorld, Call, command, for_executor, status, with_gpus
+from tests.kit.agent.docker_tasks import container_info
+
+KIND = "nvidia.com/gpu"
+NODES = [Node(f"/dev/gpu{n}", f"/dev/gpu{n}", "c", 195, n) for n in range(2)]
+GPUS = [
+    Device("gpus", f"{KIND}=GPU-{n}", (f"GPU-{n}", str(n)), own=Edits(nodes=(node,)))
+    for n, node in enumerate(NODES)
+]
+A, B = (each.name for each in GPUS)
+DEFAULT = pb.ExecutorInfo(type=pb.ExecutorInfo.DEFAULT, executor_id={"value": "ex"})
+
+
+def make(kinds=None, *, enforced=True, gpus=2):
+    settings = DeviceSettings({"gpus": KIND} if kinds is None else kinds, enforced)
+    world = AgentWorld(gpus=gpus, devices=settings, default_executor=("x",), provided={"docker"})
+    if kinds is None:
+        discover(world)
+    world.core.register_call("1", 1)
+    return world
+
+
+def discover(world, *missing):
+    found = tuple(replace(each, problem="gone" * (each.name in missing)) for each in GPUS)
+    world.inventory = Inventory(found, frozenset(each.number for each in NODES))
+    world.core.on_devices(world.inventory)
+    world.collect()
+
+
+def assigned(world):
+    return {each.executor_id: each.devices for each in world.specs()}
+
+
+def withheld(world):
+    last = world.calls(Call.UPDATE_DEVICES)[-1]
+    return [each.name for each in last.update_devices.devices if each.withheld]
+
+
+def final(world, task_id):
+    world.acknowledge_all(task_id)
+    return world.last(task_id)
+
+
+@pytest.fixture
+def waiting():
+    """Return an agent on which task "next" waits for the executor of a finished group."""
+    world = make()
+    world.run_group(*(with_gpus(command(name, executor=DEFAULT)) for name in "ab"))
+    world.started("ex")
+    world.subscribe("ex")
+    for name in "ab":
+        world.report("ex", status(name, pb.TASK_FINISHED))
+    world.run(with_gpus(command("next")))
+    assert assigned(world) == {"ex": (A, B)}
+    return world
+
+
+def test_tasks_get_disjoint_devices_that_are_reused_after_an_exit():
+    world = make()
+    world.run(with_gpus(command("a")), with_gpus(command("b")), command("cpu"))
+    world.started("b")
+    world.ended("b")
+    world.run(with_gpus(command("c")))
+    assert assigned(world) == {"a": (A,), "b": (B,), "cpu": (), "c": (B,)}
+    denied = [[each.minor for each in spec.device_edits.denied] for spec in world.specs()]
+    assert denied == [[1], [0], [0, 1], [0]]
+    assert final(world, "b").container_status.devices == [B]
+
+
+@pytest.mark.parametrize(
+    ("kinds", "enforced", "container", "expected"),
+    [
+        (None, True, None, ["0", "GPU-1"]),
+        (None, False, None, ["GPU-1", "GPU-1"]),
+        (None, False, container_info(), ["0", "void"]),
+        (None, True, container_info(privileged=True), ["GPU-1", "void"]),
+        ({"gpus": ""}, True, None, ["1", "1"]),
+        ({"gpus": ""}, True, container_info(), ["0", "1"]),
+        ({}, True, None, ["all", "all"]),
+    ],
+)
+def test_gpu_variables_override_the_tasks_only_with_the_devices_flag(
+    kinds, enforced, container, expected
+):
+    world, names = (
+        make(kinds, enforced=enforced),
+        ["CUDA_VISIBLE_DEVICES", "NVIDIA_VISIBLE_DEVICES"],
+    )
+    task = with_gpus(command("b", container=container))
+    for name in names:
+        task.command.environment.variables.add(name=name, value="all")
+    world.run(with_gpus(command("a")), task)
+    assert [world.specs()[1].command_environment[name] for name in names] == expected
+
+
+def test_launch_starts_when_the_previous_holder_has_exited(waiting):
+    waiting.ended("ex")
+    waiting.advance(devices.WAIT_S)
+    waiting.started("next")
+    assert assigned(waiting)["next"] == (A,)
+    assert final(waiting, "next").container_status.devices == [A]
+
+
+def test_waiting_launch_can_be_killed(waiting):
+    waiting.kill("next")
+    assert final(waiting, "next").state == pb.TASK_KILLED
+    waiting.ended("ex")
+    assert "next" not in assigned(waiting)
+
+
+def test_stuck_holder_returns_the_launch_and_withholds_its_devices(waiting):
+    assert withheld(waiting) == []
+    waiting.advance(devices.WAIT_S)
+    assert final(waiting, "next").not_on_agent
+    assert withheld(waiting) == [A, B]
+
+
+def test_launch_that_needs_a_missing_device_is_returned_with_its_name():
+    world = make()
+    discover(world, A)
+    world.run(with_gpus(command("two"), 2), with_gpus(command("one")))
+    assert assigned(world) == {"one": (B,)}
+    assert final(world, "two").not_on_agent
+    assert f"{A} is missing: gone" in world.last("two").message
+
+
+def test_missing_device_is_withheld_from_its_holders_exit_until_it_returns():
+    world = make()
+    world.run(with_gpus(command("a")))
+    discover(world, A)
+    assert (withheld(world), world.kills()) == ([], [])
+    world.ended("a")
+    assert withheld(world) == [A]
+    discover(world)
+    assert withheld(world) == []
+
+
+def test_devices_beyond_the_declared_count_are_never_assigned():
+    world = make(gpus=1)
+    discover(world, A)
+    world.run(with_gpus(command("a")))
+    assert not assigned(world)
+
+
+def test_running_executor_cannot_gain_devices_and_is_shut_down_to_free_them():
+    world = make()
+    world.run(with_gpus(for_executor("a")), for_executor("cpu"), with_gpus(for_executor("more")))
+    assert "cannot be added to the running executor 'ex'" in world.last("more").message
+    world.subscribe("ex")
+    world.report("ex", status("a", pb.TASK_FINISHED, container_status={"devices": ["forged"]}))
+    assert withheld(world) == world.last("a").container_status.devices == [A]
+    assert "SHUTDOWN" not in world.executor_event_types("ex")
+    world.report("ex", status("cpu", pb.TASK_FINISHED))
+    assert "SHUTDOWN" in world.executor_event_types("ex")
+    world.ended("ex")
+    assert withheld(world) == []
+
+
+def test_executor_gains_and_frees_gpus_without_the_devices_flag():
+    world = make({})
+    world.run(with_gpus(for_executor("a")), with_gpus(for_executor("b")))
+    world.subscribe("ex")
+    for name in "ab":
+        world.report("ex", status(name, pb.TASK_FINISHED))
+        assert (world.states(name), withheld(world)) == (["FINISHED"], [])
+    world.run(with_gpus(command("c"), 2))
+    assert "SHUTDOWN" not in world.executor_event_types("ex")
+    assert world.specs()[-1].command_environment["MESOS_PY_DEVICES_GPUS"] == "0,1"
+
+
+def test_fraction_of_a_device_is_refused():
+    world, task = make({"fpgas": ""}), command("a")
+    task.resources.extend(Resources.of(fpgas=0.5).to_proto())
+    world.run(task)
+    assert world.last("a").message == "resources.fpgas: 0.5: must be a whole number"
+
+
+@pytest.mark.parametrize(("older", "expected"), [(False, A), (True, B)])
+def test_restart_keeps_assignments_and_sets_devices_aside_for_older_records(older, expected):
+    world = make()
+    world.run(with_gpus(command("a")), with_gpus(command("b")))
+    world.ended("a")
+    world.started("b")
+    if older:
+        key = Kind.CONTAINER, (world.container("b"),)
+        record = checkpoint_pb2.Container.FromString(world.records[key])
+        record.ClearField("devices")
+        record.ClearField("device_env")
+        world.records[key] = record.SerializeToString()
+    world.restart()
+    world.run(with_gpus(command("c")))
+    assert (assigned(world), world.kills()) == ({"c": (expected,)}, [])
+
+
+def test_older_task_takes_the_first_device_once_it_is_discovered():
+    world = AgentWorld()
+    world.run(with_gpus(command("old")))
+    world.gpus = 2
+    world.restart(devices=DeviceSettings({"gpus": KIND}))
+    discover(world)
+    assert [each.assigned for each in devices.report(world.core.state)] == [True, False]
