@@ -114,6 +114,8 @@ def error_summary(stderr: bytes, login: Login | None) -> str:
     text = stderr.decode(errors="replace").strip().removeprefix("⨯")
     if match := re.search(r'level=fatal msg="(.*)"', text):
         text = re.sub(r'\\(["\\])', r"\1", match[1])
+    # `skopeo inspect` starts even its network errors with this.
+    text = re.sub(r'^Error parsing image name "\S+": ', "", text)
     if login is not None:
         text = login.redact(text)
     if len(text) > _MAX_ERROR:

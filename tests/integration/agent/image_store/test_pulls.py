@@ -111,7 +111,7 @@ async def test_pull_policies_and_default_registry_apply(tmp_path, registry):
     ("fault", "message"),
     [
         ("not-tar", "umoci failed"),
-        ("unknown", "manifest unknown"),
+        ("unknown", "skopeo failed: reading manifest .* manifest unknown"),
         ("corrupt", "(?i)digest did not match"),
         ("config", "Cmd"),
     ],
