@@ -1,7 +1,8 @@
-"""Parse `--secret-env` and `--secret-file`, which keep values off the command line."""
+"""Parse the options that carry secrets, which keep their values off the command line."""
 
 from __future__ import annotations
 
+import json
 import os
 from pathlib import Path
 from typing import Final
@@ -37,11 +38,29 @@ def volume_of(text: str, *, in_image: bool) -> Volume:
     require_text("--secret-file", destination)
     if destination.startswith("/") and not in_image:
         raise InvalidValue("--secret-file", text, "an absolute DEST requires --image")
+    return secret_volume(destination, _read("--secret-file", text, source))
+
+
+def registry_config_of(path: str) -> bytes:
+    """Read the registry credentials in a Docker config.json. Raises InvalidValue."""
+    content = _read("--registry-config", path, path)
+    try:
+        config = json.loads(content)
+    except (ValueError, RecursionError):
+        raise InvalidValue("--registry-config", path, "is not valid JSON") from None
+    auths = config.get("auths") if isinstance(config, dict) else None
+    if not isinstance(auths, dict) or not any(auths.values()):
+        reason = 'has no credentials in "auths"; credential helpers are not supported'
+        raise InvalidValue("--registry-config", path, reason)
+    return json.dumps({"auths": auths}).encode()
+
+
+def _read(option: str, text: str, source: str) -> bytes:
     try:
         with Path(source).expanduser().open("rb") as file:
             content = file.read(MAX_FILE_BYTES + 1)
     except OSError as error:
-        raise InvalidValue("--secret-file", text, f"cannot be read: {error.strerror}") from None
+        raise InvalidValue(option, text, f"cannot be read: {error.strerror}") from None
     if len(content) > MAX_FILE_BYTES:
-        raise InvalidValue("--secret-file", text, f"is larger than {MAX_FILE_BYTES} bytes")
-    return secret_volume(destination, content)
+        raise InvalidValue(option, text, f"is larger than {MAX_FILE_BYTES} bytes")
+    return content

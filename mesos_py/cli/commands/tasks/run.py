@@ -8,7 +8,7 @@ import secrets
 import shlex
 import sys
 from collections.abc import Sequence
-from pathlib import PurePath, PurePosixPath
+from pathlib import PurePath
 from typing import TYPE_CHECKING, Any, Final
 
 import click
@@ -17,11 +17,11 @@ from mesos_py.cli.env_option import HELP as VARIABLES_HELP
 from mesos_py.cli.env_option import require_text, variables_of
 from mesos_py.cli.options import DURATION, master_option, naming_the_default, role_option
 from mesos_py.cli.running import local_files, stdio_options
+from mesos_py.cli.running.container_options import container_of, set_directory
 from mesos_py.cli.running.gang_options import gang_flag, gang_options, together_of
 from mesos_py.cli.running.resource_options import size_of
 from mesos_py.cli.summaries import SUMMARIES
 from mesos_py.cli.upload_option import upload_options, uploaded
-from mesos_py.cli.workdir_option import as_path, in_directory
 from mesos_py.errors import InvalidValue
 from mesos_py.model.task_output import needs_pipes
 
@@ -33,7 +33,6 @@ if TYPE_CHECKING:
 
 _INVALID_ID_CHARS: Final = re.compile(r"[^A-Za-z0-9_.-]+")
 _ASSIGNMENT: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*=")
-_SANDBOX_IN_IMAGE: Final = PurePosixPath("/mnt/mesos/sandbox")
 MAX_NAME: Final = 100
 MAX_INSTANCES: Final = 10_000
 RETRY_DELAY_S: Final = 0.5
@@ -155,7 +154,20 @@ MAX_FAILOVER_S: Final = 365 * 86400.0
     metavar="N",
     help="Preempt tasks of lower precedence if resources are short. Other tasks have 0 by default.",
 )
-@click.option("--image", help="Docker image to run the command in.")
+@click.option(
+    "--image", help="OCI or Docker image to run the command in, on the agent's Docker or runc."
+)
+@click.option(
+    "--containerizer",
+    type=click.Choice(["runc"]),
+    help="With --image: use runc even on agents that also have Docker.",
+)
+@click.option(
+    "--registry-config",
+    metavar="FILE",
+    help="With --image: a Docker config.json with credentials for the pull, sent as a secret. "
+    "Implies --containerizer runc.",
+)
 @click.option(
     "--volume",
     "volumes",
@@ -348,7 +360,7 @@ def spec_of(options: dict[str, Any]) -> Spec:
     to_run = command_of(words, shell=shell, env=options["env"], uris=options["uris"])
     container = with_secrets(to_run, container_of(options), options)
     container = stdio_options.with_terminal(to_run, container, options)
-    _set_directory(to_run, container, options)
+    set_directory(to_run, container, options)
     if container is not None:
         fit(to_run, container)
     delay_s = options.get("retry_delay_s")
@@ -376,19 +388,6 @@ def spec_of(options: dict[str, Any]) -> Spec:
     )
 
 
-def _set_directory(
-    to_run: CommandInfo, container: ContainerInfo | None, options: dict[str, Any]
-) -> None:
-    directory = options.get("chdir")
-    if container is None or options["image"] is None:
-        if directory is not None:
-            in_directory(to_run, "--chdir", directory)
-    elif directory is not None or options.get("uploads"):
-        # An image may have no shell.
-        inside = as_path("--chdir", "." if directory is None else directory)
-        container.docker.parameters.add(key="workdir", value=str(_SANDBOX_IN_IMAGE / inside))
-
-
 def with_secrets(
     to_run: CommandInfo, container: ContainerInfo | None, options: dict[str, Any]
 ) -> ContainerInfo | None:
@@ -404,46 +403,6 @@ def with_secrets(
     for text in options.get("secret_files", ()):
         container = container if container is not None else plain_container()
         container.volumes.append(volume_of(text, in_image=options["image"] is not None))
-    return container
-
-
-def container_of(options: dict[str, Any]) -> ContainerInfo | None:
-    """Build the ContainerInfo, or return None if no option needs one. Raises InvalidValue."""
-    from mesos_py.builders.containers import (
-        docker_container,
-        parse_rlimit,
-        plain_container,
-        rlimit_info,
-    )
-
-    image = options["image"]
-    if image is None:
-        for name in ("volumes", "network", "pull"):
-            if options[name]:
-                flag = f"--{name.removesuffix('s')}"
-                raise InvalidValue(flag, options[name], "requires --image")
-    elif options["own_network"]:
-        raise InvalidValue(
-            "--own-network", True, "cannot be used with --image; use --network bridge"
-        )
-    try:
-        limits = dict(parse_rlimit(text) for text in options["rlimits"])
-        rlimits = rlimit_info(limits)
-    except InvalidValue as error:
-        raise InvalidValue("--rlimit", error.value, error.reason) from None
-    if image is None:
-        network = "mesos-py" if options["own_network"] else None
-        return plain_container(network=network, rlimits=limits) if network or limits else None
-    network = options["network"] or "host"
-    try:
-        container = docker_container(
-            image, volumes=options["volumes"], network=network, force_pull=options["pull"]
-        )
-    except InvalidValue as error:
-        flag = f"--{error.field.removesuffix('s')}"
-        raise InvalidValue(flag, error.value, error.reason) from None
-    if limits:
-        container.rlimit_info.CopyFrom(rlimits)
     return container
 
 

@@ -321,3 +321,28 @@ def test_conflicting_input_options_are_refused_by_name(args, field):
 def test_chdir_wrapper_is_displayed_as_a_plain_cd():
     made = spec("--chdir", "my dir", "ls", "-l").command
     assert as_shell_text([made.value, *made.arguments[1:]]) == "cd './my dir' && ls -l"
+
+
+def test_registry_config_selects_runc_and_sends_only_the_credentials(tmp_path):
+    (path := tmp_path / "config.json").write_text('{"auths": {"r": {"auth": "eDp5"}}, "other": 1}')
+    image = spec("--image", "r/i", "--registry-config", str(path), "true").container.mesos.image
+    assert image.docker.config.value.data == b'{"auths": {"r": {"auth": "eDp5"}}}'
+
+
+@pytest.mark.parametrize("content", [b"\xff", b"[]", b'{"auths": {"r": {}}, "credsStore": "pass"}'])
+def test_registry_config_without_credentials_is_refused(tmp_path, content):
+    (path := tmp_path / "config.json").write_bytes(content)
+    with pytest.raises(InvalidValue, match="--registry-config"):
+        spec("--image", "i", "--registry-config", str(path), "true")
+
+
+@pytest.mark.parametrize("option", ["--containerizer", "--registry-config"])
+def test_runc_options_require_an_image(option):
+    with pytest.raises(InvalidValue, match=f"{option}.*requires --image"):
+        spec(option, "runc", "true")
+
+
+def test_chdir_on_runc_sets_no_docker_parameter():
+    made = spec("--image", "i", "--containerizer", "runc", "--chdir", "d", "ls", "-l")
+    assert not made.container.HasField("docker")
+    assert made.command.arguments[-3:] == ["/mnt/mesos/sandbox/d", "ls", "-l"]
