@@ -208,3 +208,21 @@ def test_run_command_applies_own_network_and_rlimit_options(here, tmp_path):
         done = cluster.cli("run", *options, "echo $MESOS_CONTAINER_IP $PORT0; ulimit -n")
         assert done.out == b"10.213.0.2 21000\n77\n", done
     assert device_names() == PLAIN
+
+
+@pytest.mark.extended
+def test_gang_member_in_its_own_network_reaches_the_leader_port(here, tmp_path):
+    script = """
+import os, socket, time
+leader = os.environ["MESOS_PY_LEADER_HOST"], int(os.environ["MESOS_PY_LEADER_PORT"])
+if os.environ["MESOS_PY_INSTANCE"] == "0":
+    socket.create_server(("", leader[1])).accept()
+else:
+    while socket.socket().connect_ex(leader):
+        time.sleep(0.05)
+"""
+    with Cluster(tmp_path) as cluster:
+        cluster.start_agent("a", isolation="network", hostname=ADDRESS)
+        options = "--own-network", "--until-leader-exits", "-n", "2"
+        done = cluster.cli("run", *options, "python3", "-c", script)
+        assert done.code == 0, done
