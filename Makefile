@@ -19,10 +19,10 @@ SEED ?=
 # make fuzz FUZZ_SECONDS=300
 FUZZ_SECONDS ?= 300
 
-.PHONY: help setup demo console proto proto-check docs docs-check format lint types test test-all test-current test-vm test-fast coverage chaos fuzz bench clean distclean
+.PHONY: help setup demo console proto proto-check docs docs-check format lint types test test-all test-current test-vm test-training test-fast coverage chaos fuzz bench clean distclean
 
 help: ## list the targets
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 setup: ## create .venv with the development tools
 	@tools/setup.sh
@@ -72,6 +72,9 @@ test-current: setup-for-vm ## test on Debian 13, in a virtual machine and a chro
 
 test-vm: setup-for-vm ## run only the virtual machine's part: cgroup v2 and systemd
 	@$(BIN)/python -m tests.vm.run --only vm --tests '$(TESTS)' -- $(PYTEST_ARGS)
+
+test-training: setup ## run the PyTorch and Ray examples; installs both into .cache
+	@tests/training/run.sh $(PYTEST_ARGS)
 
 test-fast: setup ## run lint, types and the quick unit and compatibility tests
 	@tools/test.sh fast $(PYTEST_ARGS)

@@ -81,6 +81,7 @@ nav:
       - tasks/volumes.md
       - tasks/images.md
       - tasks/gpus.md
+      - tasks/distributed-training.md
       - tasks/services.md
       - tasks/batch.md
   - Frameworks:

@@ -1,0 +1,1 @@
+"""Distributed training examples. See docs/tasks/distributed-training.md."""

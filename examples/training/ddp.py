@@ -1,0 +1,86 @@
+r"""Train a small network with PyTorch's DistributedDataParallel, and resume after a failure.
+
+    mesos-py run --torch -n 2 --mem 1GB --retry 3 --upload examples/training/ddp.py \
+        -- python3 ddp.py /shared/model.pt
+
+Every agent must see the checkpoint's directory. Each batch depends only on the step and the rank,
+so a resumed run ends with the same weights as an uninterrupted one.
+"""
+
+from __future__ import annotations
+
+import argparse
+import os
+import uuid
+from pathlib import Path
+
+import torch
+import torch.distributed as dist
+from torch import nn
+
+FEATURES = 8
+BATCH_SIZE = 64
+CHECKPOINT_STEPS = 100
+
+
+def batch(step: int) -> tuple[torch.Tensor, torch.Tensor]:
+    """Generate this rank's inputs and targets for a step."""
+    seed = step * dist.get_world_size() + dist.get_rank()
+    inputs = torch.randn(BATCH_SIZE, FEATURES, generator=torch.Generator().manual_seed(seed))
+    return inputs, inputs.sin().sum(dim=1, keepdim=True)
+
+
+def save(state: dict[str, object], path: Path) -> None:
+    """Replace the checkpoint atomically, since the process can be killed at any time."""
+    partial = path.with_name(f"{path.name}.{uuid.uuid4().hex}")
+    with partial.open("wb") as file:
+        torch.save(state, file)
+        file.flush()
+        os.fsync(file.fileno())
+    partial.replace(path)
+
+
+def train(checkpoint: Path, steps: int) -> None:
+    """Train up to step `steps`, starting from the checkpoint if it exists."""
+    is_leader = dist.get_rank() == 0
+    torch.manual_seed(0)
+    model = nn.Sequential(nn.Linear(FEATURES, 32), nn.Tanh(), nn.Linear(32, 1))
+    optimizer = torch.optim.SGD(model.parameters(), lr=0.01, momentum=0.9)
+
+    # Only one rank reads, because a network file system may show the others an older file.
+    loaded = [torch.load(checkpoint) if is_leader and checkpoint.exists() else None]
+    dist.broadcast_object_list(loaded)
+    done = 0
+    if (state := loaded[0]) is not None:
+        model.load_state_dict(state["model"])
+        optimizer.load_state_dict(state["optimizer"])
+        done = state["step"]
+    print(f"rank {dist.get_rank()} of {dist.get_world_size()} starts after step {done}", flush=True)
+
+    parallel = nn.parallel.DistributedDataParallel(model)
+    for step in range(done + 1, steps + 1):
+        inputs, targets = batch(step)
+        loss = nn.functional.mse_loss(parallel(inputs), targets)
+        optimizer.zero_grad()
+        loss.backward()
+        optimizer.step()
+        if is_leader and (step % CHECKPOINT_STEPS == 0 or step == steps):
+            state = {"model": model.state_dict(), "optimizer": optimizer.state_dict(), "step": step}
+            save(state, checkpoint)
+            print(f"step {step}: loss {loss.item():.8f}", flush=True)
+    dist.barrier()
+
+
+def main() -> None:
+    """Join the process group that the environment describes, and train."""
+    parser = argparse.ArgumentParser(description="Train a small network on CPUs.")
+    parser.add_argument("checkpoint", type=Path)
+    parser.add_argument("--steps", type=int, default=2000)
+    arguments = parser.parse_args()
+    dist.init_process_group("gloo")
+    train(arguments.checkpoint, arguments.steps)
+    dist.destroy_process_group()
+
+
+if __name__ == "__main__":
+    main()
