@@ -146,6 +146,10 @@ def _agent(agent: Agent, leader: Master, now_s: float) -> Iterator[tuple[str, Ve
             yield "health", Verdict(SKIPPED, "its release or the leader's has no health checks")
         elif not record.problems:
             yield "health", Verdict(OK, "reports no failing check")
+        for device in record.devices:
+            if device.problem:
+                fix = "Restore the device and its driver, or regenerate the agent's CDI file."
+                yield "devices", Verdict(WARNING, f"{device.name}: {device.problem}", fix)
         yield "policy", _agent_policy(agent)
     yield "clock", _clock(probe.clock, leader.probe.clock)
     yield "version", _version(record.version, leader.version)

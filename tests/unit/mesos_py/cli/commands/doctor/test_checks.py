@@ -67,6 +67,7 @@ def faults(findings):
         (agent(security_policy_current=None), "policy skipped"),
         (agent(security_policy={"problem": "cannot be cached"}), "policy problem"),
         (agent(version="0.1.0"), "health skipped, version warning"),
+        (agent(devices=[{"name": "a"}, {"name": "b", "problem": "gone"}]), "devices warning"),
         (agent(version="0.9"), "version warning"),
         (agent(problems=[{"check": "docker"}, {"check": "new"}]), "health problem, health problem"),
         (agent(callback_error="timed out"), "reachability problem"),
