@@ -328,8 +328,9 @@ class AgentDaemon:
         shell.accept_executors()
         http.executors.open(executors)
         used = usage_reader(launcher, self._docker)
+        startup, images = self._startup_info(), launcher.images.store if launcher.images else None
         serve_operator_api(
-            stack, server, core, used, metrics, http, self._startup_info(), nested=nested
+            stack, server, core, used, metrics, http, startup, nested=nested, images=images
         )
         self._serve_stdio(server, core, files, launcher)
         await self._start_server(server, core)

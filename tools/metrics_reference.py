@@ -121,7 +121,8 @@ A role's demand excludes that of its child roles, so the sum over all roles is t
 
 ### Agents and maintenance
 
-`agent_problem` and `agent_down` have at most {MAX_SERIES:,} series each. The counts are complete.
+`agent_problem`, `agent_down` and `agent_devices_missing` have at most {MAX_SERIES:,} series each.
+The counts are complete.
 
 {_table(catalog.AGENTS)}
 

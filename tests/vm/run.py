@@ -40,7 +40,7 @@ CHROOT_TESTS: Final = (
 )
 PACKAGES: Final = (
     *("linux-image-cloud-amd64", "systemd", "python3", "docker.io", "docker-compose"),
-    *("zookeeper", "slurm-wlm", "openmpi-bin", "mpich", "haproxy"),
+    *("zookeeper", "slurm-wlm", "openmpi-bin", "mpich", "haproxy", "runc", "skopeo", "umoci"),
 )
 VERSIONS: Final = (
     "echo Debian $(cat /etc/debian_version); "
