@@ -24,6 +24,7 @@ from mesos_py.resources.names import spelling_warnings
 from mesos_py.resources.reservation_keys import plain_name
 from mesos_py.telemetry import logs
 
+_IMAGES: Final = "--image-providers"
 # The isolators or containerizers that read a flag, by the first matching prefix of its name.
 _NEEDS: Final = {
     "cgroups-enable-cfs": ("cgroups", "docker"),
@@ -32,7 +33,11 @@ _NEEDS: Final = {
     "cgroups-io-max": ("cgroups",),
     "container-disk-": ("disk",),
     "network-range": ("network",),
+    "docker-config": ("docker", _IMAGES),
+    "docker-pull-": ("docker", _IMAGES),
+    "docker-registry": (_IMAGES,),
     "docker-": ("docker",),
+    "image-": (_IMAGES,),
 }
 
 
@@ -77,7 +82,7 @@ def review(flags: AgentFlags, warn: config.Warn) -> AgentFlags:
         warn(f"--work-dir: tasks of other users cannot enter {flags.work_dir}; run chmod o+x on it")
     isolation = names.select(flags.isolation, warn)
     containerizers = tuple("posix" if name == "mesos" else name for name in flags.containerizers)
-    enabled = {*isolation, *containerizers}
+    enabled = {*isolation, *containerizers, *([_IMAGES] if flags.image_providers else [])}
     for each in config.flags_of(AgentFlags):
         needed = next((v for prefix, v in _NEEDS.items() if each.name.startswith(prefix)), ())
         if needed and enabled.isdisjoint(needed) and getattr(flags, each.field) != each.default:

@@ -24,6 +24,7 @@ from agent.usage.collector import UsageCollector
 from mesos_py.base.enums import name_of
 from mesos_py.errors import InvalidValue, MesosPyError
 from mesos_py.model.operation_listing import with_statuses
+from mesos_py.security.authorization.actions import Action
 from mesos_py.security.caller import UNRESTRICTED, Caller
 from mesos_py.telemetry import logs
 from mesos_py.telemetry.log_level import Verbosity
@@ -176,6 +177,9 @@ class AgentOperator(AgentOperatorServiceServicer):
     async def prune_images(self, call: Call, caller: Caller) -> Response:
         """Remove unused images from the agent's own store, if it has one, but not from dockerd."""
         if self._images is not None:
+            # Without a store the call does nothing, and released clients need no permission.
+            caller.require(Action.PRUNE_IMAGES, None)
+            caller.record("prune_images")
             excluded = call.prune_images.excluded_images
             for index, image in enumerate(excluded):
                 if not image.docker.name:

@@ -23,7 +23,7 @@ APPROXIMATE: Final = {
     },
     **dict.fromkeys(
         ("docker/runtime", "docker/volume", "appc/runtime", "volume/image", "volume/host_path"),
-        ("posix", "ignored; images and mounts need the docker containerizer"),
+        ("posix", "ignored; images and mounts depend on --image-providers and --containerizers"),
     ),
     **dict.fromkeys(
         ("environment_secret", "volume/secret", "volume/sandbox_path", "volume/csi"),

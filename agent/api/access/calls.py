@@ -14,13 +14,13 @@ from mesos_py.security.authorization.actions import Action
 from mesos_py.security.caller import Caller, concealed
 from mesos_py.v1.agent_operator_pb2 import Call
 
-# Calls that need only a login. Their handlers filter the response, check the file, or do nothing.
+# Calls that need only a login. Their handlers filter the response, authorize it, or do nothing.
 _LOGIN_ONLY: Final = frozenset(
     {
         *(Call.GET_HEALTH, Call.GET_VERSION, Call.GET_LOGGING_LEVEL, Call.GET_AGENT),
         *(Call.GET_STATE, Call.GET_FRAMEWORKS, Call.GET_EXECUTORS, Call.GET_TASKS),
         *(Call.GET_CONTAINERS, Call.GET_OPERATIONS, Call.LIST_FILES, Call.READ_FILE),
-        *(Call.UNKNOWN, Call.GET_RESOURCE_PROVIDERS),
+        *(Call.UNKNOWN, Call.PRUNE_IMAGES, Call.GET_RESOURCE_PROVIDERS),
         *(Call.ADD_RESOURCE_PROVIDER_CONFIG, Call.UPDATE_RESOURCE_PROVIDER_CONFIG),
         *(Call.REMOVE_RESOURCE_PROVIDER_CONFIG, Call.MARK_RESOURCE_PROVIDER_GONE),
     }
@@ -29,7 +29,6 @@ _FIXED: Final[dict[int, tuple[Action, str | None]]] = {
     Call.GET_FLAGS: (Action.VIEW_FLAGS, None),
     Call.GET_METRICS: (Action.GET_ENDPOINTS, actions.METRICS),
     Call.SET_LOGGING_LEVEL: (Action.SET_LOG_LEVEL, None),
-    Call.PRUNE_IMAGES: (Action.PRUNE_IMAGES, None),
 }
 # Actions on the user of the container, or of its parent for a launch.
 _ON_CONTAINER: Final[dict[int, Action]] = {
@@ -72,8 +71,6 @@ def authorize(caller: Caller, call: Call, nested: NestedContainers) -> None:
         caller.require(*_FIXED[call.type])
         if call.type == Call.SET_LOGGING_LEVEL:
             caller.record(name, level=call.set_logging_level.level)
-        elif call.type == Call.PRUNE_IMAGES:
-            caller.record(name)
     elif call.type not in _LOGIN_ONLY and call.type in Call.Type.values():
         raise caller.denied(name, None, "no permission is defined")
 

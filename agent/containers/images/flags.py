@@ -10,6 +10,7 @@ from agent.containers.images.store.core.references import DOCKER_HUB, parse_regi
 from mesos_py.config import flags, textfiles
 from mesos_py.config.flags import at_least, between, flag
 from mesos_py.config.types import json_or_path
+from mesos_py.errors import InvalidValue
 
 _GROUP: Final = "Images"
 
@@ -35,21 +36,28 @@ def _check_registries(urls: tuple[str, ...]) -> None:
         parse_registry_url(url)
 
 
-def _parse_gc_config(given: str) -> GcConfig:
+# Releases up to 0.2.0 accepted any value for these two flags, so only an image store reads them.
+
+
+def read_gc_config(given: str) -> GcConfig:
+    """Read `--image-gc-config`, which is JSON or a path. Raises InvalidValue."""
     if not given.lstrip().startswith("{"):
         given = textfiles.read_text("image-gc-config", flags.path.parse(given))
-    return parse_gc_config(textfiles.parse_json("image-gc-config", given))
+    try:
+        return parse_gc_config(textfiles.parse_json("image-gc-config", given))
+    except ValueError as error:
+        raise InvalidValue("image-gc-config", given, str(error)) from None
+
+
+def read_registry(given: str) -> str:
+    """Read `--docker-registry`. Raises InvalidValue."""
+    try:
+        return parse_registry_url(given)
+    except ValueError as error:
+        raise InvalidValue("docker-registry", given, str(error)) from None
 
 
 _PROVIDERS: Final = replace(flags.text_list, parse=_parse_providers)
-_GC_CONFIG: Final = flags.Kind(
-    json_or_path.name,
-    json_or_path.metavar,
-    json_or_path.allowed,
-    _parse_gc_config,
-    GcConfig.to_json,
-)
-_DEFAULT_GC: Final = GcConfig()
 
 
 @dataclass(frozen=True)
@@ -68,7 +76,7 @@ class ImageFlags:
         kind=flags.text,
         check=flags.not_empty,
         group=_GROUP,
-        help="Name or path of the OCI runtime",
+        help="Name or path of runc",
     )
     image_host_paths: tuple[str, ...] = flag(
         (),
@@ -80,7 +88,6 @@ class ImageFlags:
     docker_registry: str = flag(
         DOCKER_HUB,
         kind=flags.text,
-        check=lambda url: _check_registries((url,)),
         group=_GROUP,
         help=(
             "Registry for image names that have none, as HOST[:PORT] or a URL; http:// marks it "
@@ -108,9 +115,9 @@ class ImageFlags:
         group=_GROUP,
         help="Maximum number of concurrent image downloads; one registry gets half of them",
     )
-    image_gc_config: GcConfig = flag(
-        _DEFAULT_GC,
-        kind=_GC_CONFIG,
+    image_gc_config: str = flag(
+        "{}",
+        kind=json_or_path,
         group=_GROUP,
         help="Fraction of the disk to keep free by removing unused images, and images to keep",
     )

@@ -11,6 +11,7 @@ import mesos_py
 from mesos_py import Resources, health_command, image_container
 from mesos_py.builders import volumes
 from mesos_py.model.task_states import TASK_FAILED, TASK_FINISHED, TASK_KILLED, TASK_RUNNING
+from mesos_py.operator import OperatorClient
 from mesos_py.v1 import types_pb2 as pb
 from tests.kit.cluster import ON
 from tests.kit.images import NEEDS, image_host
@@ -138,7 +139,7 @@ def test_private_image_needs_credentials_even_when_cached(host):
         image, config = private.push("private"), private.credentials("ann")
         assert host.output("echo in", image_container(image, registry_config=config)) == "in\n"
         assert image in host.failure("true", image_container(image))
-    with mesos_py.OperatorClient(host.cluster.address) as operator:
+    with OperatorClient(host.cluster.address) as operator:
         listed = b"".join(each.SerializeToString() for each in operator.tasks())
     assert image.encode() in listed
     assert config not in listed

@@ -3,6 +3,7 @@
 import http.client
 import json
 from contextlib import closing
+from functools import partial
 
 import pytest
 
@@ -14,17 +15,26 @@ from tests.kit.waiting import until
 pytestmark = [pytest.mark.needs(*NEEDS), pytest.mark.extended]
 
 
-def test_prune_keeps_excluded_images_and_those_of_recovered_containers(tmp_path):
-    def prune(*names):
-        images = [{"type": "DOCKER", "docker": {"name": name}} for name in names]
-        body = json.dumps({"type": "PRUNE_IMAGES", "prune_images": {"excluded_images": images}})
-        port = host.cluster.agent_row("a").agent_info.http_port
-        with closing(http.client.HTTPConnection("127.0.0.1", port)) as agent:
-            agent.request("POST", "/api/v1", body, {"Content-Type": "application/json"})
-            status = agent.getresponse().status
-        return status, len(list(host.agent.work_dir.glob("images/sha256/*")))
+def prune_on(host, *names):
+    images = [{"type": "DOCKER", "docker": {"name": name}} for name in names]
+    body = json.dumps({"type": "PRUNE_IMAGES", "prune_images": {"excluded_images": images}})
+    port = host.cluster.agent_row("a").agent_info.http_port
+    with closing(http.client.HTTPConnection("127.0.0.1", port)) as agent:
+        agent.request("POST", "/api/v1", body, {"Content-Type": "application/json"})
+        status = agent.getresponse().status
+    return status, len(list(host.agent.work_dir.glob("images/sha256/*")))
 
+
+def test_prune_needs_its_permission(tmp_path):
+    acls = {"prune_images": [{"principals": {"type": "ANY"}, "images": {"type": "NONE"}}]}
+    with image_host(tmp_path, acls=json.dumps(acls)) as host:
+        host.output("true")
+        assert prune_on(host) == (403, 1)
+
+
+def test_prune_keeps_excluded_images_and_those_of_recovered_containers(tmp_path):
     with image_host(tmp_path, tasks_on_exit="keep") as host:
+        prune = partial(prune_on, host)
         unused = host.registry.push("unused", files={"a": "1"})
         host.output("true", image_container(unused))
         host.assert_clean()

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+from agent.containers.images.flags import read_gc_config, read_registry
 from agent.containers.images.store.cache import Cache
 from agent.containers.images.store.concurrency import Slots, in_thread
 from agent.containers.images.store.core import references
@@ -56,7 +57,7 @@ class ImageStore:
     """The images in WORK_DIR/images. All methods run on the event loop."""
 
     def __init__(self, flags: Mapping[str, Any], work_dir: str, metrics: Metrics) -> None:
-        self._registry = references.parse_registry_url(flags["docker_registry"])
+        self._registry = read_registry(flags["docker_registry"])
         self._docker_config = flags["docker_config"]
         self._policy = flags["docker_pull_policy"]
         self._timeout_s = flags["docker_pull_timeout_s"]
@@ -66,7 +67,11 @@ class ImageStore:
         self._directory = StoreDirectory(Path(work_dir).absolute() / "images")
         self._tools = Tools(self._directory.root / "home", insecure)
         self._cache = Cache(
-            self._directory, flags["image_gc_config"], self._registry, self._pinned, metrics
+            self._directory,
+            read_gc_config(flags["image_gc_config"]),
+            self._registry,
+            self._pinned,
+            metrics,
         )
         self._puller = Puller(
             self._tools, self._cache, flags["image_max_pulls"], flags["image_max_size_bytes"]

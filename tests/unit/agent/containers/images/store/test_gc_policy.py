@@ -2,17 +2,27 @@ import json
 
 import pytest
 
-from agent.containers.images.flags import ImageFlags
+from agent.cli import review
+from agent.containers.images.flags import read_gc_config
 from agent.containers.images.store.core.gc_config import GcConfig
 from agent.containers.images.store.core.space import Space
+from agent.flags import AgentFlags
 from mesos_py.config import flags
 from mesos_py.errors import InvalidValue
 
 GB = 2**30
 
 
-def load(text):
-    return flags.load(ImageFlags, "X_", command_line={"image-gc-config": text}).image_gc_config
+def test_unusable_store_flags_only_warn_on_an_agent_without_a_store():
+    given = {
+        "docker-registry": "/images",
+        "image-gc-config": "/absent",
+        "master": "m:1",
+        "work-dir": "/absent",
+    }
+    warnings = []
+    review(flags.load(AgentFlags, "X_", command_line=given), warnings.append)
+    assert sum("no effect unless --image-providers" in each for each in warnings) == 2
 
 
 def test_mesos_gc_config_is_read_inline_and_from_a_file(tmp_path):
@@ -23,7 +33,7 @@ def test_mesos_gc_config_is_read_inline_and_from_a_file(tmp_path):
     }
     (tmp_path / "gc").write_text(json.dumps(content))
     expected = GcConfig(0.25, 3600, ("a:1",))
-    assert load(f"file://{tmp_path}/gc") == load(expected.to_json()) == expected
+    assert read_gc_config(f"file://{tmp_path}/gc") == read_gc_config(expected.to_json()) == expected
 
 
 @pytest.mark.parametrize(
@@ -40,7 +50,7 @@ def test_mesos_gc_config_is_read_inline_and_from_a_file(tmp_path):
 )
 def test_invalid_gc_config_is_rejected(content, message):
     with pytest.raises(InvalidValue, match=message):
-        load(json.dumps(content))
+        read_gc_config(json.dumps(content))
 
 
 @pytest.mark.parametrize(
