@@ -69,11 +69,6 @@ class GangLayout:
         fits = len(lines) * len(hosts) <= MAX_TOTAL_PEER_BYTES
         self._peers_file = lines if fits and not self._peers else b""
 
-    @property
-    def lists_peers(self) -> bool:
-        """Whether the peer list is small enough to send. Otherwise only the leader is named."""
-        return bool(self._peers or self._peers_file)
-
     def environment(self, rank: int) -> dict[str, str]:
         """Return the variables of one member."""
         member = self._members[rank]

@@ -101,7 +101,7 @@ def test_large_gang_gets_a_peers_file():
 
 def test_peer_list_is_omitted_if_it_would_overflow_a_commit():
     layout = GangLayout([Member(str(n), f"node{n}") for n in range(2000)], Resources.of(cpus=1))
-    assert not layout.lists_peers
+    assert not any("PEERS" in name for name in layout.environment(0))
     assert layout.environment(1999)["MESOS_PY_LEADER_HOST"] == "node0"
 
 
