@@ -17,6 +17,8 @@ from agent.devices import cdi, documents
 from mesos_py.errors import InvalidValue
 
 MAX_FILES: Final = 256
+# Includes a common mistake, so that it is reported.
+_SUFFIXES: Final = (".json", ".yaml", ".yml")
 _LIBRARY: Final = re.compile(r"(.+\.so)\.\d+\.[\d.]+")
 
 
@@ -69,7 +71,7 @@ class Discovery:
 
     def _list(self, directory: Path) -> list[Path]:
         try:
-            paths = [each for each in directory.iterdir() if each.suffix in (".json", ".yaml")]
+            paths = [each for each in directory.iterdir() if each.suffix.lower() in _SUFFIXES]
         except FileNotFoundError:
             return []
         except OSError as error:

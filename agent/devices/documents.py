@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 MAX_BYTES: Final = 1024 * 1024
 MAX_DEPTH: Final = 32
@@ -13,6 +13,8 @@ MAX_VALUES: Final = 100_000
 
 def load(path: Path) -> object:
     """Parse a file according to its suffix. Raises OSError or ValueError."""
+    if path.suffix not in (".json", ".yaml"):
+        raise ValueError("must end in .json or .yaml, as container runtimes read no other files")
     if not path.is_file():
         raise ValueError("is not a regular file")
     with path.open("rb") as file:
@@ -31,7 +33,12 @@ def _load_yaml(data: bytes) -> object:
     # Most agents have no devices, and need not pay for the import.
     import yaml
 
-    loader = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
+    loader: Any = type("Loader", (getattr(yaml, "CSafeLoader", yaml.SafeLoader),), {})
+    # YAML 1.1 would read the partition name 1:0 as a number in base 60.
+    loader.add_constructor(
+        "tag:yaml.org,2002:int",
+        lambda self, node: node.value if ":" in node.value else self.construct_yaml_int(node),
+    )
     count = 0
     sizes: dict[str | None, int] = {}
     parents: list[tuple[str | None, int]] = []

@@ -7,6 +7,7 @@ from dataclasses import replace
 
 from agent.core.state.device_edits import Edits, merge
 from agent.core.state.device_pool import Device, DevicePool, id_of, is_uuid
+from mesos_py.model.images import has_image
 from mesos_py.v1 import types_pb2 as pb
 
 
@@ -32,7 +33,7 @@ def _gpu_variables(
     gpus = [each for each in devices if each.resource in kinds]
     on_host = ",".join(_host_id(pool, each) for each in gpus)
     has_cdi = all(kinds.values())
-    is_image = container.type == pb.ContainerInfo.DOCKER or container.mesos.HasField("image")
+    is_image = has_image(container)
     confined = not container.docker.privileged if is_image else pool.enforced and has_cdi
     return {
         # CUDA numbers only the devices that it can open.

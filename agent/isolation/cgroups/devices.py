@@ -30,8 +30,8 @@ class Devices(Controller):
         group = super().prepare(container)
         if self.v1:
             for kind, major, minor in container.denied_devices:
-                # runc allows mknod of every device in its child group, which fails if it is denied
-                # here. A new node cannot be opened either.
+                # Container runtimes allow mknod of every device in their child groups, which fails
+                # if it is denied here. A new node cannot be opened either.
                 group.write("devices.deny", f"{kind} {major}:{minor} rw")
         elif container.denied_devices:
             try:

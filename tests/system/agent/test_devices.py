@@ -131,8 +131,9 @@ async def test_task_survives_enabling_devices_and_a_restart_without_cdi_files(ma
 
 
 @pytest.mark.extended
-def test_missing_device_is_listed_and_not_used_until_it_returns(gpus, tmp_path):
-    with Cluster(tmp_path) as cluster:
+@pytest.mark.parametrize("allocator", ["drf", "plan"])
+def test_missing_device_is_listed_and_not_used_until_it_returns(gpus, tmp_path, allocator):
+    with Cluster(tmp_path, allocator=allocator) as cluster:
         cluster.start_agent(
             devices=gpus.flags[1],
             cdi_spec_dirs=gpus.flags[3],

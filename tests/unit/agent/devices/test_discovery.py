@@ -85,6 +85,13 @@ def test_device_keeps_its_name_when_it_gains_a_uuid(discovery, tmp_path):
         assert ids(discovery) == ["0"]
 
 
+def test_unquoted_partition_name_stays_text_and_a_wrong_suffix_is_reported(discovery, tmp_path):
+    for name in ("a.yaml", "b.yml"):
+        (tmp_path / name).write_text(yaml.safe_dump(spec({"1:0": "null"})).replace("'", ""))
+    assert ids(discovery) == ["1:0"]
+    assert "b.yml: must end in .json or .yaml" in discovery.errors[0]
+
+
 ALIASES = "a0: &a0 [x]\n" + "".join(f"a{n + 1}: &a{n + 1} [*a{n}, *a{n}]\n" for n in range(40))
 INVALID = {
     "is larger than": " " * (documents.MAX_BYTES + 1),
