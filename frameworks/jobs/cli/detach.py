@@ -152,8 +152,8 @@ def _request_of(options: dict[str, Any]) -> Json:
         "uris": [_uri_of(each) for each in spec.command.uris],
         "image": options["image"],
         "docker": _docker_of(spec, pull=options["pull"]),
-        "containerizer": options.get("containerizer"),
-        "registry_config": str(options.get("registry_config") or ""),
+        "containerizer": options["containerizer"],
+        "registry_config": options["registry_config"],
         "mounts": list(options["volumes"]),
         "network": "bridge" if options["own_network"] else options["network"],
         "require": options["hosts"] and {"hostname": "|".join(map(re.escape, options["hosts"]))},
@@ -180,8 +180,10 @@ def _command_of(spec: Spec) -> str | list[str]:
     command = spec.command
     if command.shell:
         return command.value
+    if not command.value:
+        return list(command.arguments)
     # Only Docker's arguments lack the program's name.
-    is_docker = spec.container is not None and spec.container.HasField("docker")
+    is_docker = spec.container is not None and spec.container.type == spec.container.DOCKER
     return [command.value, *command.arguments[0 if is_docker else 1 :]]
 
 

@@ -83,7 +83,7 @@ def _variables(version: Version, run: Run | None, attempt: Attempt) -> dict[str,
 def map_port(info: TaskInfo, host: int, inside: int, protocol: str) -> None:
     """Forward a host port to a bridged task."""
     container = info.container
-    owner = container.docker if container.HasField("docker") else container.network_infos[0]
+    owner = container.docker if container.type == container.DOCKER else container.network_infos[0]
     owner.port_mappings.add(host_port=host, container_port=inside, protocol=protocol)
 
 

@@ -20,6 +20,7 @@ from mesos_py.v1.types_pb2 import CommandInfo, ContainerInfo
 INDEX: Final = "{index}"
 _MAX_ENTRIES: Final = 100
 _URI_FLAGS: Final = ("extract", "executable", "cache")
+_RUNC_PARAMETERS: Final = ("workdir", "w", "entrypoint", "env", "e")
 _OWN_VARIABLES: Final = ("MESOS_PY_JOB", "MESOS_PY_RUN", "MESOS_PY_SCHEDULED_TIME")
 
 
@@ -153,22 +154,31 @@ def _image(job: Mapping[str, Any], network: str) -> ContainerInfo:
     image = fields.name("image", job["image"])
     volumes = fields.items("mounts", job.get("mounts", []), _MAX_ENTRIES, fields.mount)
     force_pull = fields.boolean("docker.force_pull", given.get("force_pull", False))
-    if "containerizer" in job or "registry_config" in job:
-        fields.choice("containerizer", job.get("containerizer", "runc"), "runc")
-        reason = "needs Docker, but containerizer or registry_config selects runc"
-        fields.refuse(given, filter(given.get, ("privileged", "parameters")), reason, "docker.")
-        return containers.image_container(
-            image, network=network, volumes=volumes, force_pull=force_pull
-        )
-    parameters = given.get("parameters", [])
-    return containers.docker_container(
-        image,
-        network=network,
-        volumes=volumes,
-        parameters=fields.items("docker.parameters", parameters, _MAX_ENTRIES, _parameter),
-        privileged=fields.boolean("docker.privileged", given.get("privileged", False)),
-        force_pull=force_pull,
+    parameters = fields.items(
+        "docker.parameters", given.get("parameters", []), _MAX_ENTRIES, _parameter
     )
+    privileged = fields.boolean("docker.privileged", given.get("privileged", False))
+    if "containerizer" not in job and "registry_config" not in job:
+        return containers.docker_container(
+            image,
+            network=network,
+            volumes=volumes,
+            parameters=parameters,
+            privileged=privileged,
+            force_pull=force_pull,
+        )
+    fields.choice("containerizer", job.get("containerizer", "runc"), "runc")
+    reason = "needs Docker, but containerizer or registry_config selects runc"
+    if privileged:
+        raise InvalidValue("docker.privileged", privileged, reason)
+    container = containers.image_container(
+        image, network=network, volumes=volumes, force_pull=force_pull
+    )
+    for key, value in parameters:
+        if key not in _RUNC_PARAMETERS:
+            raise InvalidValue("docker.parameters", key, reason)
+        container.docker.parameters.add(key=key, value=value)
+    return container
 
 
 def _parameter(where: str, value: object) -> tuple[str, str]:

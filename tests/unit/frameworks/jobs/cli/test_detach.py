@@ -30,6 +30,7 @@ def submit(cli, scheduler):
         "--mem 0 --own-network --secret-env HOME --secret-file k=/dev/null true",
         "--image i --pull --volume /a:/b:ro --network none --chdir w -- echo echo",
         "--resource fpgas=2 --resource licenses=0.5 true",
+        "--image i --containerizer runc --pull --network bridge -- echo echo",
         "--image i --secret-file /k=/dev/null true",
     ],
 )
@@ -51,6 +52,13 @@ def test_scheduling_options_become_job_fields(submit):
     wanted |= {"role": "r", "user": "u", "env": {"A": "b"}, "delete_after": "7d"}
     assert wanted.items() <= submit(line).document.items()
     assert submit("true").document["replace_after"] == "never"
+
+
+def test_registry_config_is_stored_as_a_secret(submit, tmp_path):
+    (tmp_path / "login").write_text(login := '{"auths": {"r": {"auth": "YTpi"}}}')
+    version = submit(f"--image i --registry-config {tmp_path}/login true")
+    assert version.registry_config == login
+    assert "YTpi" not in str(version.document)
 
 
 def test_gang_options_become_the_gang_field(submit):

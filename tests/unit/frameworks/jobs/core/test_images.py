@@ -66,6 +66,7 @@ def test_registry_config_is_read_relative_to_the_job_file(tmp_path):
         (PRIVATE | login(), {}, "registry_config"),
         (PRIVATE | {"registry_config": {"password": SECRET}}, {}, "registry_config"),
         (PRIVATE | {"docker": {"privileged": True}}, login(), "docker.privileged"),
+        (PRIVATE | {"docker": {"parameters": ["pid=host"]}}, login(), "docker.parameters"),
         (PRIVATE | {"network": "overlay"}, login(), "network"),
         (PRIVATE | {"containerizer": "docker"}, login(), "containerizer"),
         (service(containerizer="runc"), {}, "containerizer"),
