@@ -28,7 +28,7 @@ _PROPERTY_OPTIONS: Final = {
     "--executor-cores": ("spark.executor.cores", "N", "CPUs per worker.  [default: 1]"),
     "--executor-memory": ("spark.executor.memory", "SIZE", "Heap per executor.  [default: 1g]"),
     "--executor-gpus": ("spark.executor.resource.gpu.amount", "N", "GPUs per worker."),
-    "--image": ("spark.mesos.executor.docker.image", "IMAGE", "Container image of the workers."),
+    "--image": ("spark.mesos_py.image", "IMAGE", "Container image of the workers."),
     "--num-executors": (
         "spark.executor.instances",
         "N",

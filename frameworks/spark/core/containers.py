@@ -15,7 +15,8 @@ from mesos_py.resources.scalars import NAME
 from mesos_py.v1.types_pb2 import ContainerInfo
 
 _DOCKER: Final = "spark.mesos.executor.docker."
-IMAGE: Final = Property(f"{_DOCKER}image", types.text, "", "Image of the workers")
+# Not Spark's own name: programs that set it have run on agents without images since 0.2.0.
+IMAGE: Final = Property("spark.mesos_py.image", types.text, "", "Image of the workers")
 VOLUMES: Final = Property(f"{_DOCKER}volumes", types.text, "", "Mounts in the image")
 PARAMETERS: Final = Property(f"{_DOCKER}parameters", types.text, "", "Options of docker run")
 FORCE_PULL: Final = Property(f"{_DOCKER}forcePullImage", types.boolean, False, "Always pull")

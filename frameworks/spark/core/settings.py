@@ -69,7 +69,7 @@ SHUFFLE_SERVICE: Final = Property("spark.shuffle.service.enabled", types.boolean
 ROLE: Final = Property("spark.mesos.role", types.text, "*", "Role to request resources for")
 USER: Final = Property("spark.mesos_py.user", types.text, "", "Unix user of the workers")
 PYTHON: Final = Property("spark.mesos_py.python", types.text, "", "Interpreter on the agents")
-HOME: Final = Property("spark.mesos.executor.home", types.text, "", "SPARK_HOME of the workers")
+HOME: Final = Property("spark.mesos_py.home", types.text, "", "SPARK_HOME of the workers")
 PYTHON_PATH: Final = "spark.executorEnv.PYTHONPATH"
 # Lists the properties that `application_conf` added, so that it can choose them again.
 _ADDED: Final = "spark.mesos_py.added"

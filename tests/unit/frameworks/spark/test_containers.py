@@ -62,3 +62,8 @@ def test_shared_cluster_refuses_more_gpus_or_another_image(name):
     base = settings.cluster_conf({GPU: "1"}, (4, 0), secure=False, secret="")
     with pytest.raises(InvalidValue, match=name):
         settings.shared_conf(base, {name: "2"}, python=True)
+
+
+def test_image_properties_of_spark_on_mesos_still_only_warn():
+    conf = {"spark.mesos.executor.docker.image": "i", "spark.mesos.executor.home": "/old"}
+    assert settings.ignored_properties(conf) == sorted(conf)
