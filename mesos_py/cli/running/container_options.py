@@ -76,8 +76,5 @@ def set_directory(
     elif directory is not None or options.get("uploads"):
         inside = as_path("--chdir", "." if directory is None else directory)
         path = str(_SANDBOX_IN_IMAGE / inside)
-        if container.HasField("docker"):
-            # This also works for an image without a shell.
-            container.docker.parameters.add(key="workdir", value=path)
-        else:
-            in_directory(to_run, "--chdir", path)
+        # This also works on runc, and for an image without a shell.
+        container.docker.parameters.add(key="workdir", value=path)

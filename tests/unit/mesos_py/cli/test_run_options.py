@@ -340,9 +340,3 @@ def test_registry_config_without_credentials_is_refused(tmp_path, content):
 def test_runc_options_require_an_image(option):
     with pytest.raises(InvalidValue, match=f"{option}.*requires --image"):
         spec(option, "runc", "true")
-
-
-def test_chdir_on_runc_sets_no_docker_parameter():
-    made = spec("--image", "i", "--containerizer", "runc", "--chdir", "d", "ls", "-l")
-    assert not made.container.HasField("docker")
-    assert made.command.arguments[-3:] == ["/mnt/mesos/sandbox/d", "ls", "-l"]

@@ -30,7 +30,7 @@ def submit(cli, scheduler):
         "--mem 0 --own-network --secret-env HOME --secret-file k=/dev/null true",
         "--image i --pull --volume /a:/b:ro --network none --chdir w -- echo echo",
         "--resource fpgas=2 --resource licenses=0.5 true",
-        "--image i --containerizer runc --pull --network bridge -- echo echo",
+        "--image i --containerizer runc --chdir d --pull --network bridge -- echo echo",
         "--image i --secret-file /k=/dev/null true",
     ],
 )
