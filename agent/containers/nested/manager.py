@@ -387,7 +387,7 @@ class NestedContainers:
         else:
             directory = "/".join((self._s.settings.work_dir, *parts))
             container.owns_directory = await asyncio.to_thread(_is_missing, directory)
-            given = {**extra.environment, **spec.environment}
+            given = {**extra.environment, **spec.environment, **executor.device_env}
             environment = nested.nested_environment(names, directory, given)
         container.context = ParentContext(spec.user or parent.user, environment, parts)
         request = StartRequest(

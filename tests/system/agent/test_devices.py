@@ -111,10 +111,7 @@ async def test_nested_container_gets_its_parents_devices(master, host, gpus):
         names = (await calls.container_of("a"), "n")
         await calls.launch(names, gpus.probe)
         await calls.wait(names)
-    assert (
-        parse_probe((agent.sandbox("a") / "containers/n/stdout").read_text()).usable
-        == parent.usable
-    )
+    assert parse_probe((agent.sandbox("a") / "containers/n/stdout").read_text()) == parent
 
 
 @pytest.mark.extended
