@@ -71,7 +71,7 @@ class DockerFlags:
         group="Containerizers",
         help=(
             "Registry credentials: Docker's config.json, its directory or its content "
-            "(default: same as the docker command)"
+            "(default: the docker command's with dockerd, and none with runc)"
         ),
     )
     docker_privileged: bool = flag(

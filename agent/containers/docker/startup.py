@@ -9,6 +9,7 @@ from collections.abc import Callable, Coroutine
 from pathlib import Path
 from typing import Any, Final, Protocol
 
+from agent.containers import conventions
 from agent.containers.docker import translate
 from agent.containers.docker.engine import Engine, EngineRejected, EngineUnreachable
 from agent.containers.docker.images import ensure_image
@@ -154,19 +155,8 @@ class ContainerStarter:
             log.warning("terminal not resized", container=container.container_id, error=error)
 
     def link_socket(self) -> None:
-        """Hard-link the executor socket into a directory that containers can mount.
-
-        Mounting the socket itself would pin the old one across an agent restart. Blocks; raises
-        OSError.
-        """
-        original = Path(self._endpoint.removeprefix("unix:"))
-        link = self.socket_dir / original.name
-        if link.exists() and link.samefile(original):
-            return
-        temporary = link.with_name(f".{link.name}")
-        temporary.unlink(missing_ok=True)
-        temporary.hardlink_to(original)
-        temporary.replace(link)
+        """Make the current executor socket available to containers. Blocks; raises OSError."""
+        conventions.link_socket(self._endpoint, self.socket_dir)
 
     def _make_sandbox(self, spec: ContainerSpec) -> User:
         """Create the sandbox and its volume directories, and return their owner. Blocks."""

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from pathlib import PurePosixPath
 from typing import Any, Final
 
+from agent.containers.conventions import AGENT, CA, TERM_TRAP, agent_variables
 from agent.containers.docker import devices, parameters
 from agent.containers.docker import settings as known
 from agent.containers.docker.limits import limits_of
@@ -19,23 +20,20 @@ from agent.containers.docker.settings import Dockerd, DockerSettings
 from agent.core.resources.sandbox_paths import secrets_of
 from agent.core.state.effects import ContainerSpec
 from agent.core.state.volume_mounts import PATH_FIELD, VolumeMount
+from agent.core.tasks.images import SANDBOX, mount_target
 from agent.core.tasks.nested import terminal_size
 from agent.volumes.secrets import SecretStore
 from agent.volumes.store import path_of
 from mesos_py.base.enums import name_of
 from mesos_py.errors import InvalidValue
 from mesos_py.executor.environment import CA_FILE, ENDPOINT
+from mesos_py.model.images import normalize_path
 from mesos_py.model.task_input import STDIN_LABEL
 from mesos_py.resources import Resources
 from mesos_py.v1 import types_pb2 as pb
 
 Docker = pb.ContainerInfo.DockerInfo
 
-# Mount points of the sandbox (as in Mesos) and of the executor socket's directory.
-SANDBOX: Final = "/mnt/mesos/sandbox"
-AGENT: Final = "/mnt/mesos/agent"
-# Mount point of the CA with which an executor verifies the agent.
-CA: Final = "/mnt/mesos/ca.pem"
 
 _PROTOCOLS: Final = ("tcp", "udp", "sctp")
 # Rlimit types that Docker cannot set.
@@ -43,9 +41,6 @@ _NO_ULIMIT: Final = (pb.RLimitInfo.RLimit.UNKNOWN, pb.RLimitInfo.RLimit.RLMT_AS)
 _LOG_FILES: Final = "3"
 # Drivers have their own rules. A leading slash would make it a bind mount.
 _VOLUME_NAME: Final = re.compile(r"[^/\0][^\0]*")
-# docker-init signals the whole group and stops the container when the shell exits. A trap makes the
-# shell wait for its child. Status 0 becomes 128 + SIGTERM, because the script did not complete.
-_TERM_TRAP: Final = "trap 'exit $(($? ? $? : 143))' TERM; "
 
 
 @dataclass(frozen=True)
@@ -73,7 +68,8 @@ def create_request(
     request = CreateRequest(known.container_name(spec.container_id), docker.image)
     request.config["labels"] = labels_of(spec)
     request.config["environment"] = {
-        **_environment(spec, request.name),
+        **agent_variables(spec),
+        "MESOS_CONTAINER_NAME": request.name,
         **({"TINI_KILL_PROCESS_GROUP": "1"} if dockerd.has_init else {}),
         **spec.command_environment,
     }
@@ -98,7 +94,11 @@ def create_request(
         where = f"container.volumes[{number}]"
         if number in secrets:
             source = store.path_of([spec.container_id], secrets[number])
-            point = MountPoint(str(source), _target(where, each), read_only=True)
+            point = MountPoint(
+                str(source),
+                mount_target(f"{where}.container_path", each.container_path),
+                read_only=True,
+            )
         else:
             point = _volume(where, each, sandbox, settings)
         request.mount(f"{where}.container_path", point)
@@ -183,23 +183,11 @@ def _set_streams(request: CreateRequest, spec: ContainerSpec, info: pb.Container
         request.window = size if any(size) else None
 
 
-def _environment(spec: ContainerSpec, name: str) -> dict[str, str]:
-    environment = {key: text for key, text in spec.environment.items() if key != "PATH"}
-    environment["MESOS_SANDBOX"] = SANDBOX
-    environment["MESOS_CONTAINER_NAME"] = name
-    if ENDPOINT in environment:
-        socket = PurePosixPath(environment[ENDPOINT]).name
-        environment[ENDPOINT] = f"unix:{AGENT}/{socket}"
-    if CA_FILE in environment:
-        environment[CA_FILE] = CA
-    return environment
-
-
 def _command(command: pb.CommandInfo, *, has_init: bool) -> dict[str, Any]:
     """Translate the command as Mesos does: only a shell command replaces the entrypoint."""
     if command.shell or not command.HasField("shell"):
         # Without an init, only the shell gets SIGTERM, so let it exec the program.
-        trap = _TERM_TRAP if has_init else ""
+        trap = TERM_TRAP if has_init else ""
         return {"entrypoint": ["/bin/sh"], "command": ["-c", trap + command.value]}
     arguments = [command.value] if command.value else []
     arguments += command.arguments
@@ -222,7 +210,7 @@ def _bound_pids(request: CreateRequest, settings: DockerSettings) -> None:
 def _volume(where: str, volume: pb.Volume, sandbox: str, settings: DockerSettings) -> MountPoint:
     if volume.mode not in (pb.Volume.RW, pb.Volume.RO):
         raise InvalidValue(f"{where}.mode", volume.mode, "must be RW or RO")
-    target = _target(where, volume)
+    target = mount_target(f"{where}.container_path", volume.container_path)
     if volume.source.type == pb.Volume.Source.DOCKER_VOLUME:
         return _named_volume(f"{where}.source.docker_volume", volume, target, settings)
     source = volume.host_path
@@ -231,13 +219,6 @@ def _volume(where: str, volume: pb.Volume, sandbox: str, settings: DockerSetting
     if not source.startswith("/"):
         source = "/".join((sandbox, *_beneath(f"{where}.host_path", source)))
     return MountPoint(source, target, volume.mode == pb.Volume.RO)
-
-
-def _target(where: str, volume: pb.Volume) -> str:
-    target = volume.container_path
-    if not target or "\0" in target or ".." in PurePosixPath(target).parts:
-        raise InvalidValue(f"{where}.container_path", target, "must be a path in the container")
-    return _normalize_target(target if target.startswith("/") else f"{SANDBOX}/{target}")
 
 
 def _named_volume(
@@ -255,15 +236,8 @@ def _named_volume(
 
 
 def _persistent(use: VolumeMount, work_dir: str) -> MountPoint:
-    target = use.container_path
-    if not target.startswith("/"):
-        target = f"{SANDBOX}/{target}"
-    return MountPoint(path_of(work_dir, use.key), _normalize_target(target), use.read_only)
-
-
-def _normalize_target(target: str) -> str:
-    """Normalize a mount target, including a leading "//", which pathlib preserves."""
-    return str(PurePosixPath("/", target.lstrip("/")))
+    target = normalize_path(str(PurePosixPath(SANDBOX, use.container_path)))
+    return MountPoint(path_of(work_dir, use.key), target, use.read_only)
 
 
 def _beneath(where: str, path: str) -> tuple[str, ...]:
