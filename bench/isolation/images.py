@@ -74,14 +74,16 @@ def run(quick: bool) -> Result:
     ]
     rows.append(Row(f"{burst} tasks, empty store", Spread.of([burst_ms]), "ms"))
     rows.append(Row("private memory of runc", Spread.of([runc_mb]), "MB"))
-    peer_ms, ours_ms = (median(start for start, _ in times[name]) for name in (_PEER, _OURS))
+    starts = {name: median(start for start, _ in pairs) for name, pairs in times.items()}
+    same, bridged = (starts[name] / starts[_OURS] for name in (_PEER, "docker run"))
     return Result(
         "images",
         _TITLE,
         rows,
         _AIM,
-        f"{peer_ms / ours_ms:.1f} times faster; {burst} launches made {pulls:g} pull",
-        met=peer_ms >= MIN_SPEEDUP * ours_ms and pulls == 1,
+        f"{same:.1f} times faster on the same network, {bridged:.1f} than on Docker's default; "
+        f"{burst} launches made {pulls:g} pull",
+        met=same >= MIN_SPEEDUP and pulls == 1,
         parameters={"rounds": rounds, "burst": burst},
     )
 
