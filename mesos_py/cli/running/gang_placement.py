@@ -89,8 +89,7 @@ class GangPlacement(SharedPlacement):
         totals = {a.id: for_role(a.total, role, refines=True) for a in view if role in a.roles}
         if not view.agents or self._limits(totals) is not None:
             return ""
-        where = f"the agents that it may use ({len(totals)} of {len(view.agents)})"
-        return f"{self._demand()}; {where} have {self._supply(totals)} when empty"
+        return self._describe_too_large(view, role, self._supply(totals))
 
     def _demand(self) -> str:
         per_agent = self._gang.together.per_agent

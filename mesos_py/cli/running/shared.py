@@ -147,8 +147,21 @@ class SharedPlacement:
         room = sum(spec.slots_in(for_role(agent.total, role, refines=True)) for agent in agents)
         if room >= spec.instances or not view.agents:
             return ""
-        where = f"the agents that it may use ({len(agents)} of {len(view.agents)})"
-        return f"{self._demand()}; {where} have room for {room} when empty"
+        return self._describe_too_large(view, role, f"room for {room}")
+
+    def _describe_too_large(self, view: CellView, role: str, supply: str) -> str:
+        closed = [agent for agent in view if role not in agent.roles]
+        count = len(view.agents)
+        where = f"the agents that it may use ({count - len(closed)} of {count})"
+        text = f"{self._demand()}; {where} have {supply} when empty"
+        if not closed:
+            return text
+        # The cell state does not say which rule excludes an agent.
+        rules = "do not match --host or are dedicated to another role"
+        has_gpus = any(agent.total.plain.scalar("gpus") for agent in closed)
+        if has_gpus and not self._job.spec.each.scalar("gpus"):
+            rules = f"accept only tasks with --gpus, {rules}"
+        return f"{text}; the others {rules}"
 
     def _demand(self) -> str:
         spec = self._job.spec

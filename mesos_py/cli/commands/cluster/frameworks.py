@@ -42,6 +42,7 @@ def columns(listed: Sequence[Row], now: float) -> list[Column]:
     """Return the columns of the framework table, with ages relative to `now`."""
     ids = short_ids([row["id"] for row in listed])
     waiting = Column("STANDBYS", lambda row: str(len(row["standbys"])), right=True)
+    gpus = Column("GPUS", lambda row: output.amount(row["allocated"].get("gpus", 0.0)), right=True)
     return [
         Column("ID", lambda row: row["id"], lambda row: ids[row["id"]]),
         Column("NAME", lambda row: row["name"]),
@@ -52,6 +53,7 @@ def columns(listed: Sequence[Row], now: float) -> list[Column]:
         Column("OFFERS", lambda row: str(row["offers"]), right=True),
         Column("CPUS", lambda row: output.amount(row["allocated"].get("cpus", 0.0)), right=True),
         Column("MEM", lambda row: output.amount(row["allocated"].get("mem", 0.0)), right=True),
+        *([gpus] if any(row["allocated"].get("gpus") for row in listed) else []),
         Column("USER", lambda row: row["user"], loose=True),
         Column("AGE", lambda row: output.age(row["registered"], now), right=True),
     ]

@@ -113,13 +113,15 @@ def test_gang_retries_until_it_avoids_resources_held_for_another_framework():
         ([], ""),
         ([agent("a", "mem:1"), agent("b", inactive="draining")], ""),
         ([agent("a"), agent("b", roles=())], "(1 of 2) have room for 4 when empty"),
+        ([agent("a", roles=())], "the others do not match --host"),
+        ([agent("a", total="cpus:9;gpus:1", roles=())], "the others accept only tasks with --gpus"),
         ([agent("a", "cpus:1", total="cpus:1;cpus(other):9")], "have room for 1 when empty"),
     ],
 )
 def test_gang_is_reported_as_too_large_only_if_it_would_not_fit_an_idle_cluster(agents, message):
     _, shared = placement(5, gang=True)
     assert shared.decide(view(*agents)) is None
-    assert shared.too_large.endswith(message)
+    assert message in shared.too_large
     assert bool(shared.too_large) == bool(message)
 
 
