@@ -56,7 +56,7 @@ class Cluster:
     def __init__(self, name: str) -> None:
         factory = plugins.resolve("mesos_py.allocators", ALLOCATORS, name, "allocator")
         self.allocator: Allocator = factory(AllocatorOptions())
-        self.view = TenantLedger({}, {})
+        self.view = TenantLedger({}, {}, {})
         self.now_s = 1000.0
         self._numbers = itertools.count()
         self.holders: dict[str, list[Holder]] = {}

@@ -238,6 +238,7 @@ class Tenant:
         agent_id: The task's agent. It may be empty in entries that describe offers.
         until_s: The monotonic time at which the task reaches its time limit, or infinity.
         reserved: The reserved resources of an offer, which `resources` omits.
+        missing: The part of `resources` that consists of missing devices.
     """
 
     framework_id: str
@@ -251,6 +252,12 @@ class Tenant:
     agent_id: str = field(default="", compare=False)
     until_s: float = math.inf
     reserved: Resources = EMPTY
+    missing: Resources = EMPTY
+
+    @property
+    def reusable(self) -> Resources:
+        """The resources that others can use once the task has ended."""
+        return self.resources if self.missing is EMPTY else self.resources - self.missing
 
 
 class ClusterView(Protocol):

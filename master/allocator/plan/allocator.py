@@ -317,7 +317,7 @@ class PlanAllocator(Engine):
             by_leaf.setdefault(book.leaf(contender.role).path, []).append(contender)
         for path, members in by_leaf.items():
             if owned := state.owned_resources(path):
-                part = {name: milli // len(members) for name, milli in owned.items()}
+                part = quantities.whole({name: m // len(members) for name, m in owned.items()})
                 yield from ((contender, part) for contender in members)
 
     def why_waiting(self, state: PlanState, book: Book, leaf: Node, now_s: float) -> str:

@@ -116,7 +116,8 @@ class PlanState:
                 amounts = book.meter.amounts(tuple(-1 if u == UNLIMITED else u for u in units))
                 limits.append({name: milli for name, milli in amounts.items() if milli >= 0})
         names = [name for name in limits[0] if all(name in each for each in limits)]
-        return self.owned_resources(path), {n: sum(each[n] for each in limits) for n in names}
+        limit = quantities.whole({n: sum(each[n] for each in limits) for n in names})
+        return quantities.whole(self.owned_resources(path)), dict.fromkeys(names, 0) | limit
 
     def covers(self, contender: Contender, bundle: Bundle, count: int) -> bool:
         """Return whether the deficits of a framework's leaf in all groups cover some bundles."""

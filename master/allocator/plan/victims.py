@@ -25,6 +25,8 @@ from master.allocator.plan.tree import Node
 from master.allocator.revocation.quantities import dominant, withhold
 from mesos_py.allocation import AgentRow, ClusterView, Tenant
 from mesos_py.resources import Resources
+from mesos_py.resources.overlap import overlap, without
+from mesos_py.resources.vector import EMPTY
 from mesos_py.victims import Victim, VictimPolicy
 
 # An offer is not rescinded before its framework has had this long to answer.
@@ -318,6 +320,9 @@ class Selector:
             ]
             others.sort(key=lambda each: self._keys[book.leaf(each.tenant.role).index][:3])
             for each in (seed, *others):
+                # A useless victim would use up what its leaf may lose.
+                if each.tenant.missing and self._frees_only_missing(each, bundle):
+                    continue
                 if self._is_eligible(each, floor) and self._try_victim(
                     each, chosen, request, floor
                 ):
@@ -379,6 +384,11 @@ class Selector:
         min_run_s = self.book.leaf(tenant.role).settings.min_run
         is_young = tenant.task_id and self._now_s - tenant.since_s < min_run_s
         return (floor.for_owner or not is_young) and not self._is_taken(each)
+
+    def _frees_only_missing(self, each: Candidate, bundle: Resources) -> bool:
+        """Return whether a task holds nothing that the bundle lacks, except missing devices."""
+        lacking = without(bundle, self._free_on(each.agent_id))
+        return bool(lacking) and not overlap(lacking, each.tenant.reusable)
 
     def _try_victim(
         self, each: Candidate, chosen: Sequence[Candidate], request: Request, floor: Floor
@@ -451,15 +461,19 @@ class Selector:
         return held if pending is None else tuple(map(sub, held, pending))
 
     def _subtract(self, each: Candidate) -> None:
-        self._charge(each.agent_id, _pair(each), each.tenant.resources, -1)
+        self._charge(each.agent_id, _pair(each), each.tenant.resources, -1, each.tenant.missing)
 
     def _restore(self, each: Candidate) -> None:
-        self._charge(each.agent_id, _pair(each), each.tenant.resources, 1)
+        self._charge(each.agent_id, _pair(each), each.tenant.resources, 1, each.tenant.missing)
 
-    def _charge(self, agent_id: str, pair: Pair, resources: Resources, sign: int) -> None:
+    def _charge(
+        self, agent_id: str, pair: Pair, resources: Resources, sign: int, missing: Resources = EMPTY
+    ) -> None:
         self.book.charge(agent_id, pair, resources.scalars, sign)
         self._rules.assume(pair[1], self._agents[agent_id], resources.scalars, sign)
         free = self._free_on(agent_id)
+        if missing:
+            resources -= missing
         if sign < 0:
             self._free[agent_id] = free + resources
         elif free.contains(resources):

@@ -85,7 +85,7 @@ class Hold:
         """Return what must come from free resources, because no running victim supplies it."""
         found = self.left()
         for task in chain.from_iterable(self.victims(view).values()):
-            found = subtract(found, task.resources.scalars)
+            found = subtract(found, task.reusable.scalars)
         return found
 
     def is_for(self, contender: Contender) -> bool:

@@ -343,7 +343,7 @@ class LargeWork:
         for offer in inputs.view.on_offer(agent_id):
             add(free, usable_by(contender, offer.resources + offer.reserved).scalars)
         releases = [
-            (each.until_s, each.resources.scalars)
+            (each.until_s, each.reusable.scalars)
             for each in tenants
             if not each.short
             and (each.until_s < latest_s or inputs.now_s - each.since_s <= horizon_s)

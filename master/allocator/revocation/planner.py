@@ -466,7 +466,7 @@ class Round:
                 return None
             available = state.total_available()
             for tenant in found.victims:
-                available = available + tenant.resources
+                available = available + tenant.reusable
             self._assume(agent, found.victims, -1)
             try:
                 with self._rules.headroom.quota.tolerating(deficit):
@@ -566,7 +566,7 @@ class Round:
             self._spare.take(tenant)
             plan.victims.append((self._selector.cost(tenant) or 0.0, tenant))
             self._mark(state, tenant, [tenant.task_id] if tenant.task_id else [])
-            state.available = state.available + tenant.resources
+            state.available = state.available + tenant.reusable
         state.use(bundle.resources)
         self._assume(agent, choice.victims, -1)
         self._charge(plan, bundle.resources.scalars)
@@ -592,8 +592,8 @@ class Round:
         assert state is not None, "victims chosen on an unknown agent"
         for item in sorted(plan.victims, key=lambda one: (-one[0], one[1].since_s, one[1].task_id)):
             tenant = item[1]
-            if state.available.contains(tenant.resources) and self._fits_with(plan, state, tenant):
-                state.available = state.available - tenant.resources
+            if state.available.contains(tenant.reusable) and self._fits_with(plan, state, tenant):
+                state.available = state.available - tenant.reusable
                 plan.victims.remove(item)
                 self._spare.take(tenant, -1)
                 self._assume(plan.agent, [tenant], 1)
@@ -604,7 +604,7 @@ class Round:
         """Check that the rules still allow the planned bundles if the tenant stays."""
         rules, role, agent = self._rules.headroom, plan.contender.role, plan.agent
         planned = plan.charged
-        available = state.total_available() - tenant.resources + Resources(planned)
+        available = state.total_available() - tenant.reusable + Resources(planned)
         rules.assume(role, agent, planned, -1)
         self._assume(agent, [tenant], 1)
         try:

@@ -410,14 +410,14 @@ class Progress:
         victims = {one: tasks for each in holds for one, tasks in each.victims(view).items()}
         available = _available(view, hold)
         for task in chain.from_iterable(victims.values()):
-            available += task.resources
+            available += task.reusable
         for other in (each for each in holds if each is not hold):
             available = withhold(available, other.left())
         # The newest goes first, because the oldest is closest to its deadline.
         for one in reversed(list(hold.in_progress)):
             spared = []
             for task in victims[one]:
-                rest = withhold(available, task.resources.scalars)
+                rest = withhold(available, task.reusable.scalars)
                 if _fits_all(rest, hold.bundles):
                     available = rest
                     spared.append(task)

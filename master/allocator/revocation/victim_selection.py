@@ -117,7 +117,7 @@ class VictimSelector:
                 continue
             self._spare.take(tenant)
             picked.append((cost, tenant))
-            available = available + tenant.resources
+            available = available + tenant.reusable
             # Costs may depend on how far the framework is above its guarantee.
             for other, (sibling, _) in left.items():
                 if sibling.framework_id == tenant.framework_id:
@@ -133,7 +133,7 @@ def _pruned(bundle: Resources, available: Resources, picked: list[tuple[float, T
     """Drop unnecessary victims, most expensive first."""
     kept = sorted(picked, key=lambda item: (-item[0], item[1].since_s, item[1].task_id))
     for item in list(kept):
-        less = available - item[1].resources
+        less = available - item[1].reusable
         if less.contains(bundle):
             available = less
             kept.remove(item)
@@ -141,7 +141,7 @@ def _pruned(bundle: Resources, available: Resources, picked: list[tuple[float, T
 
 
 def _helps(tenant: Tenant, bundle: Resources, short: Sequence[str]) -> bool:
-    resources = tenant.resources
+    resources = tenant.reusable
     return (
         any(name in resources.scalars for name in short)
         or any(name in bundle.ranges for name in resources.ranges)
@@ -151,7 +151,7 @@ def _helps(tenant: Tenant, bundle: Resources, short: Sequence[str]) -> bool:
 
 def _coverage(tenant: Tenant, bundle: Resources, short: Sequence[str]) -> float:
     """Score a tenant by the fraction of each contended resource that it would supply."""
-    scalars = tenant.resources.scalars
+    scalars = tenant.reusable.scalars
     return sum(min(1.0, scalars.get(name, 0) / bundle.scalars[name]) for name in short)
 
 

@@ -43,13 +43,13 @@ def on_update(c: Cluster, agent: Agent, reported: Sequence[pb.AgentDevice], now:
 
 
 def findings(c: Cluster) -> list[str]:
-    """Describe the devices that are not offered."""
+    """Describe the devices that are missing or not offered."""
     found = [
         f"device {each.name} on {agent.host.hostname} is unavailable: "
         f"{each.problem or 'an executor still holds it after its task has ended'}"
         for agent in c.agents.values()
         for each in agent.devices
-        if each.withheld and agent.connected
+        if (each.withheld or each.problem) and agent.connected
     ]
     if len(found) > MAX_FINDINGS:
         found[MAX_FINDINGS:] = [f"{len(found) - MAX_FINDINGS} more devices are unavailable"]

@@ -175,7 +175,7 @@ class Cluster:
         self.removals = RemovalLimiter(options.removal_limit, options.removal_per_s)
         self.frameworks: dict[str, Framework] = {}
         self.offers: dict[str, Offer] = {}
-        self.ledger = TenantLedger(self.frameworks, self.offers)
+        self.ledger = TenantLedger(self.frameworks, self.offers, self.agents)
         # Agent ID -> unreachable (framework ID, task ID); keeps mass re-registration fast.
         self.unreachable_on: dict[str, set[tuple[str, str]]] = {}
         self.completed_frameworks: OrderedDict[str, Framework] = OrderedDict()

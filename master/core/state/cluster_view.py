@@ -5,21 +5,30 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from master.core.state.ledger import Ledger
-from master.core.state.records import Framework, Offer
+from master.core.state.records import Agent, Framework, Offer, Task
 from mesos_py.allocation import Tenant
+from mesos_py.model.task_devices import devices_of
 from mesos_py.model.task_states import is_terminal
+from mesos_py.resources import Resources
+from mesos_py.resources.vector import EMPTY, MILLI
 
 
 class TenantLedger(Ledger):
-    """A ledger that implements `ClusterView`, using live references to frameworks and offers.
+    """A ledger that implements `ClusterView`, using live references to the master's records.
 
     Tenants exclude reserved resources, which cannot be revoked.
     """
 
-    def __init__(self, frameworks: Mapping[str, Framework], offers: Mapping[str, Offer]) -> None:
+    def __init__(
+        self,
+        frameworks: Mapping[str, Framework],
+        offers: Mapping[str, Offer],
+        agents: Mapping[str, Agent],
+    ) -> None:
         super().__init__()
         self._frameworks = frameworks
         self._offers = offers
+        self._agents = agents
 
     def offered_to(self, framework_id: str, role: str) -> dict[str, int]:
         found: dict[str, int] = {}
@@ -33,6 +42,10 @@ class TenantLedger(Ledger):
     def tenants(self, agent_id: str) -> list[Tenant]:
         """Return the agent's non-terminal tasks that are not already being killed."""
         found = []
+        devices = self._agents[agent_id].devices if agent_id in self._agents else ()
+        missing = {
+            each.name: each.resource for each in devices if each.problem and not each.withheld
+        }
         for holder, resources in self.allocations(agent_id).items():
             framework = self._frameworks.get(holder.framework_id)
             task = framework.tasks.get(holder.name) if framework is not None else None
@@ -52,6 +65,9 @@ class TenantLedger(Ledger):
                     task.precedence,
                     agent_id,
                     task.until_s,
+                    missing=_take_missing(missing, task, resources.unreserved)
+                    if missing
+                    else EMPTY,
                 )
             )
         return found
@@ -69,3 +85,15 @@ class TenantLedger(Ledger):
             )
             for one in self.offers(agent_id)
         ]
+
+
+def _take_missing(missing: dict[str, str], task: Task, held: Resources) -> Resources:
+    """Remove a task's devices from `missing` (name to resource), and return their amounts."""
+    amounts: dict[str, int] = {}
+    for name in devices_of(task.statuses):
+        resource = missing.get(name, "")
+        # The members of a task group all list their executor's devices.
+        if (milli := amounts.get(resource, 0) + MILLI) <= held.scalars.get(resource, 0):
+            amounts[resource] = milli
+            del missing[name]
+    return Resources(amounts)

@@ -163,7 +163,7 @@ class Planner:
             self.gate.release(agent_id, tenant)
         if self._call.preempt and not available.contains(needed):
             victims = self._choose_victims(claims, without(needed, available))
-            available = available + total(tenant.resources for tenant in victims)
+            available = available + total(tenant.reusable for tenant in victims)
         if available.contains(needed):
             why = self._check_rules(agent_id, needed, available)
         else:
@@ -203,13 +203,13 @@ class Planner:
         candidates.sort(key=lambda tenant: (tenant.precedence, -tenant.since_s, tenant.task_id))
         chosen, left = [], lacking
         for tenant in candidates:
-            if overlap(left, tenant.resources) and not self.gate.protects(tenant):
+            if overlap(left, tenant.reusable) and not self.gate.protects(tenant):
                 self.gate.release(agent_id, tenant)
                 chosen.append(tenant)
-                left = without(left, tenant.resources)
+                left = without(left, tenant.reusable)
         # A large victim can make the small ones before it unnecessary.
         for tenant in reversed(chosen.copy()):
-            if total(each.resources for each in chosen if each is not tenant).contains(lacking):
+            if total(each.reusable for each in chosen if each is not tenant).contains(lacking):
                 self.gate.release(agent_id, tenant, -1)
                 chosen.remove(tenant)
         return chosen

@@ -2,6 +2,7 @@
 
 import pytest
 
+from master.allocator.plan.allocator import PlanAllocator
 from master.api.metrics.agents import agent_families
 from master.api.metrics.capacity import capacity_families
 from master.api.operator.convert import agent_message
@@ -10,7 +11,9 @@ from mesos_py.cli import rows
 from mesos_py.resources import Resources
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import types_pb2 as pb
+from mesos_py.v1.scheduler_pb2 import Call
 from tests.kit.master.core import World
+from tests.kit.master.plans import load_plan
 from tests.kit.master.transactions import SharedFramework
 
 GPU = [pb.FrameworkInfo.Capability(type=pb.FrameworkInfo.Capability.GPU_RESOURCES)]
@@ -86,3 +89,100 @@ def test_missing_device_appears_in_the_listing_metrics_and_explanation(world, ag
     assert values[agent.id, "host", "gpus"] == values["gpus", "unavailable"] == 1
     found = explain.findings(c, c.frameworks[world.framework().id], world.clock.now())
     assert "device a.b/gpu=0 on host is unavailable: gone " in found
+
+
+def gpu_plan():
+    allocator = PlanAllocator()
+    consumers = {"low": "owned = 1, borrow = true", "high": "owned = 3, lend = true"}
+    allocator.set_plan(load_plan(consumers, tables='[[group]]\nname = "all"\nslots = "gpus"'))
+    return allocator
+
+
+def fill(world, size, missing):
+    """Fill an agent's four GPUs with tasks of `size` GPUs, and report some as missing."""
+    agent = world.agent("host", "cpus:8;mem:512;gpus:4")
+    low = SharedFramework(world, "low", role="low", capabilities=GPU)
+    for first in range(0, 4, size):
+        assert low.commit(low.claim(f"t{first}", agent, f"cpus:1;gpus:{size}")).launched
+        names = [f"gpu={index}" for index in range(first, first + size)]
+        agent.report(f"t{first}", pb.TASK_RUNNING, low, container_status={"devices": names})
+    gone = {"resource": "gpus", "problem": "gone", "assigned": True}
+    report(agent, *(pb.AgentDevice(name=f"gpu={index}", **gone) for index in missing))
+    return agent, low
+
+
+def run_kills(world, agent, low):
+    """Advance by 40 s, end the tasks that the master kills, and return their IDs."""
+    killed = set()
+    for _ in range(40):
+        world.advance(1)
+        for event in agent.take(agent_pb2.Event.KILL_TASK):
+            killed.add(event.kill_task.task_id.value)
+            agent.report(event.kill_task.task_id.value, pb.TASK_KILLED, low)
+    return killed
+
+
+@pytest.mark.parametrize("mode", ["drf", "plan", "precedence"])
+@pytest.mark.parametrize(
+    ("size", "missing", "victims"),
+    [
+        (1, (0, 3), {"t1", "t2"}),
+        (1, (0, 1, 3), set()),
+        (4, (0, 1), {"t0"}),
+        (4, (0, 1, 3), set()),
+    ],
+)
+def test_tasks_are_not_killed_for_their_missing_devices(mode, size, missing, victims):
+    world = World(allocator=gpu_plan() if mode == "plan" else None)
+    agent, low = fill(world, size, missing)
+    high = SharedFramework(world, "high", role="high", capabilities=GPU)
+    claim = high.claim("new", agent, "cpus:1;gpus:2")
+    if mode == "precedence":
+        high.commit(claim, precedence=1, preempt=True)
+    else:
+        high.call(type=Call.REQUEST, request={"requests": [{"resources": claim.task.resources}]})
+    assert run_kills(world, agent, low) == victims
+    world.check()
+
+
+@pytest.mark.parametrize("missing", range(4))
+def test_gang_reclaims_the_working_devices_once_enough_have_returned(missing):
+    world = World(allocator=gpu_plan())
+    agent, low = fill(world, 1, range(4))
+    high = SharedFramework(world, "high", role="high", capabilities=GPU)
+    each = Resources.of(cpus=1, gpus=1).to_proto()
+    high.call(
+        type=Call.REQUEST, request={"requests": [{"resources": each, "count": 3, "gang": True}]}
+    )
+    assert not run_kills(world, agent, low)
+    report(agent, pb.AgentDevice(resource="gpus", name=f"gpu={missing}", problem="gone"))
+    assert run_kills(world, agent, low) == {f"t{n}" for n in range(4) if n != missing}
+
+
+def test_explanation_names_a_missing_device_that_a_task_holds(world):
+    fill(world, 4, missing=[0])
+    c = world.cluster
+    found = explain.findings(c, c.frameworks[world.framework().id], world.clock.now())
+    assert "device gpu=0 on host is unavailable: gone" in found
+
+
+def test_plan_guarantees_whole_gpus_to_the_frameworks_of_one_consumer():
+    allocator = gpu_plan()
+    world = World(allocator=allocator)
+    world.agent("host", "cpus:8;mem:512;gpus:4")
+    first, _ = (SharedFramework(world, name, role="high", capabilities=GPU) for name in "ab")
+    world.advance(1)
+    view = world.cluster.ledger
+    assert allocator.guarantees(view)[first.id]["gpus"] == 1000
+    assert allocator.entitled(view)("high", first.id).guarantee["gpus"] == 1000
+
+
+def test_plan_reports_whole_gpus_if_a_slot_has_a_fraction_of_one():
+    allocator = PlanAllocator()
+    group = '[[group]]\nname = "all"\nslots = 8'
+    allocator.set_plan(load_plan({"ml": "owned = 3, limit = 5"}, tables=group))
+    world = World(allocator=allocator)
+    world.agent("host", "cpus:8;mem:512;gpus:4")
+    world.advance(1)
+    found = allocator.entitled(world.cluster.ledger)("ml", "")
+    assert (found.guarantee["gpus"], found.limit["gpus"]) == (1000, 2000)
