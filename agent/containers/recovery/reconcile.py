@@ -12,6 +12,7 @@ from typing import Any, Final, TypeAlias
 
 from agent.containers.recovery import pidfd_watcher
 from agent.containers.warden.client import Attached, read_results
+from agent.containers.warden.protocol import AGENT_EXITED
 from agent.core.recovery import SavedContainer
 from agent.core.state.volume_mounts import without_volumes
 from agent.core.tasks.images import as_mesos
@@ -24,6 +25,8 @@ log = logs.get("agent.containers")
 
 LOST_AT_START: Final = "the warden exited during the launch; it is not known whether the task ran"
 EXIT_UNOBSERVED: Final = "the warden exited before the container did"
+# Starts that failed because the agent exited. It holds an image's mount namespace until the start.
+_INTERRUPTED: Final = (AGENT_EXITED, "cannot enter the namespace /proc/")
 
 
 @dataclass(frozen=True)
@@ -100,7 +103,9 @@ def _outcome(
     if known.alive is not None and each.container_id in known.alive:
         return Alive(known.alive[each.container_id])
     if each.container_id in known.results:
-        return Reported(known.results[each.container_id])
+        event, _, detail = message = known.results[each.container_id]
+        interrupted = event == "failed" and detail.startswith(_INTERRUPTED)
+        return Failed(RESTARTED) if interrupted else Reported(message)
     if each.pid is None and not start_attempted(each.sandbox):
         return Failed(RESTARTED)
     found = pidfd_watcher.find(each.container_id, each.pid, each.start_ticks)

@@ -46,6 +46,8 @@ NESTED_SINCE: Final = 2
 RELAY_SINCE: Final = 3
 # The first version that forwards stdin.
 STDIN_SINCE: Final = 4
+# The reason for starts that were still queued when the agent disconnected.
+AGENT_EXITED: Final = "the agent exited before the container was started"
 # Files in the work directory: the socket for a restarted agent, and the results that the warden
 # saves if it exits while no agent is connected.
 SOCKET_NAME: Final = "warden.sock"

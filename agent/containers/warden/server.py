@@ -188,7 +188,7 @@ class Warden:
             self._results[container_id] = ["ended", container_id, status]
         self._delayed.clear()
         for container_id in self._waiting:
-            failed = ["failed", container_id, "the agent exited before the container was started"]
+            failed = ["failed", container_id, protocol.AGENT_EXITED]
             self._results[container_id] = failed
         self._waiting.clear()
         self._starts.clear()

@@ -17,6 +17,7 @@ from mesos_py import (
     image_container,
 )
 from mesos_py.model.task_states import TASK_FAILED, TASK_FINISHED, TASK_KILLED, TASK_RUNNING
+from mesos_py.v1 import types_pb2 as pb
 from tests.kit import echo_executor
 from tests.kit.cluster import Cluster
 from tests.kit.images import FLAGS, NEEDS, image_host
@@ -114,7 +115,22 @@ def test_hundred_simultaneous_launches_pull_once(tmp_path):
         host.framework.driver.launch_tasks(offer, tasks)
         for task in tasks:
             host.framework.status(task.task_id.value, TASK_FINISHED)
+        assert {host.read(task.task_id.value, "stderr") for task in tasks} == {""}
         assert host.registry.blob_gets == 2  # the configuration and one layer
+
+
+@pytest.mark.extended
+def test_starts_queued_when_the_agent_dies_are_returned(tmp_path):
+    with image_host(tmp_path, tasks_on_exit="keep") as host:
+        warden = warden_of(host)
+        warden.suspend()
+        tasks = [host.launch("true") for _ in range(3)]
+        until(lambda: len(list(host.agent.work_dir.glob("bundles/*/config.json"))) == 3)
+        host.agent.kill()
+        warden.resume()
+        host.agent.start()
+        for task in tasks:
+            assert "agent restarted" in host.framework.status(task, pb.TASK_DROPPED).message
 
 
 @pytest.mark.extended
