@@ -63,7 +63,7 @@ class AgentSecurityFlags(DaemonSecurityFlags):
         "Unix user, for libraries such as pymesos",
     )
     isolate_users: bool | None = authentication_flag(
-        "Run Docker containers as their tasks' users, close named volumes to other users, and "
+        "Run image containers as their tasks' users, close named volumes to other users, and "
         "keep tasks from listing the work directory"
     )
 

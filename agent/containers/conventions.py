@@ -13,8 +13,8 @@ from mesos_py.executor.environment import CA_FILE, ENDPOINT
 AGENT: Final = "/mnt/mesos/agent"
 CA: Final = "/mnt/mesos/ca.pem"
 # The init process signals the whole group and stops the container when the shell exits. A trap
-# makes the shell wait for its child. Status 0 becomes 128 + SIGTERM: the script did not complete.
-TERM_TRAP: Final = "trap 'exit $(($? ? $? : 143))' TERM; "
+# makes the shell wait for its children. Status 0 becomes 128 + SIGTERM: the script was cut short.
+TERM_TRAP: Final = "trap 'set -- $(($? ? $? : 143)); wait; exit $1' TERM; "
 
 
 def agent_variables(spec: ContainerSpec) -> dict[str, str]:

@@ -119,7 +119,9 @@ class Probe(NamedTuple):
 
 
 def parse_probes(output: str) -> list[Probe]:
-    found = re.findall(r"usable=\[([\d ]*)\] cuda=\[(.*?)\] nvidia=\[(.*?)\] names=\[(.*?)\]", output)
+    found = re.findall(
+        r"usable=\[([\d ]*)\] cuda=\[(.*?)\] nvidia=\[(.*?)\] names=\[(.*?)\]", output
+    )
     return [Probe(tuple(map(int, usable.split())), *rest) for usable, *rest in found]
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -44,7 +45,7 @@ class Binds:
     host_paths: Sequence[Path]
     private_volumes: bool
 
-    def prepare(self, spec: ContainerSpec, user: User) -> dict[str, Bind]:
+    def prepare(self, spec: ContainerSpec, user: User, workdir: str = "/") -> dict[str, Bind]:
         """Return the sandbox and the volumes by target. Blocks; raises MesosPyError or OSError."""
         found = {SANDBOX: Bind("sandbox", Path(self.work_dir, *spec.sandbox))}
         store = VolumeStore(self.work_dir)
@@ -57,6 +58,11 @@ class Binds:
             bind = self._source(volume.source, spec.container_id, user, owned)
             bind = replace(bind, read_only=bind.read_only or volume.read_only)
             _add(found, f"{volume.where}.container_path", volume.target, bind)
+        # runc would create these directories too, but as root's.
+        for path in (Path(workdir), *(Path(target).parent for target in found)):
+            if path.is_relative_to(SANDBOX):
+                with contextlib.suppress(InvalidValue):  # runc resolves links itself
+                    _sandbox_path(SandboxPath("", path.relative_to(SANDBOX).parts), user, owned)
         return found
 
     def _source(

@@ -24,6 +24,8 @@ Json: TypeAlias = dict[str, Any]
 INIT: Final = "/dev/init"
 ROOTFS: Final = "rootfs"
 _MIN_SHM_MB: Final = 64
+# Ends background processes, for whose output `runc exec` would wait.
+_EXIT_TRAP: Final = """trap 'trap "" TERM; kill 0' EXIT; """
 # Docker's defaults without MKNOD, so that a container has only the device nodes that it was given.
 _CAPABILITIES: Final = [
     f"CAP_{name}"
@@ -112,10 +114,14 @@ def _arguments(
 def exec_process(main: Json, command: NestedSpec, user: Identity | None, directory: str) -> Json:
     """Describe another process in the container, which inherits what is not given from `main`."""
     inherited = dict(each.split("=", 1) for each in main["env"])
+    arguments = [command.executable, *command.argv[1:]]
+    # A nested container takes signals, so its shell must stay free to exec the program.
+    if arguments[:-1] == [SHELL, "-c"] and command.terminal is None and not directory:
+        arguments[-1] = _EXIT_TRAP + arguments[-1]
     return {
         **main,
         **(_credentials(user) if user is not None else {}),
-        "args": [command.executable, *command.argv[1:]],
+        "args": arguments,
         "env": _env({**inherited, **command.environment}),
         "cwd": directory or main["cwd"],
         "terminal": command.terminal is not None,

@@ -164,8 +164,13 @@ class ImageRuntime:
         as_host_user = confined or bool(spec.command.user and self._switch_user)
         identity = image_user(image.rootfs, "" if as_host_user else image.config.user)
         identity = _identity(user) if as_host_user else identity
+        if identity.uid not in (0, user.uid):
+            # The image's own user reaches the sandbox through its group, and owns the volumes.
+            Path(self._work_dir, *spec.sandbox).chmod(0o770)
+            identity = identity._replace(groups=(*identity.groups, user.gid))
+            user = User(identity.uid, identity.gid, None)
         process = oci.main_process(spec, image.config, identity, extra, confined=confined)
-        binds = self._agent_binds(bundle, spec) | self._binds.prepare(spec, user)
+        binds = self._agent_binds(bundle, spec) | self._binds.prepare(spec, user, process["cwd"])
         mounts.mount_root(bundle.path, image.rootfs)
         mounted = mounts.mount_binds(bundle.path, binds)
         cgroup_v2 = (mounts.CGROUPS / "cgroup.controllers").exists()
@@ -234,6 +239,8 @@ class ImageRuntime:
             "MESOS_DIRECTORY": "/".join((self._work_dir, *given["sandbox"])),
             # Its threads count against the task's limit of processes.
             "GOMAXPROCS": "2",
+            # Otherwise runc forwards the Go scheduler's SIGURG to the task.
+            "GODEBUG": "asyncpreemptoff=1",
         }
         return request
 

@@ -67,6 +67,14 @@ def test_tenant_gets_its_user_secrets_and_shared_memory_but_no_privileges(host):
     assert output.split() == ["65534", "key", "0" * 16, "1", "200", "/mnt/mesos/sandbox"]
 
 
+@pytest.mark.parametrize(("user", "image_user"), [("nobody", ""), (None, "1234:99")])
+def test_non_root_user_can_write_its_sandbox_and_read_its_secrets(host, user, image_user):
+    config = {"User": image_user, "WorkingDir": "/mnt/mesos/sandbox/out"}
+    container = image_container(host.registry.push(f"user:{user}", config=config))
+    script = "touch a ../b ../keys/c && cat ../keys/k"
+    assert host.output(script, container, user=user, secret_files={"keys/k": "key"}) == "key"
+
+
 def test_task_variables_do_not_reach_runc(host):
     task = host.launch("sleep 600", env={"LD_PRELOAD": "/own.so"}, user="nobody")
     host.framework.status(task, TASK_RUNNING)
@@ -113,11 +121,14 @@ def test_check_exec_and_sigterm_reach_the_container(host):
     health = health_command(
         "test -e /$NAME", env={"NAME": "ok"}, delay_s=0, interval_s=0.3, grace_s=600
     )
-    script = "trap 'echo stopping; exit' TERM; echo up; sleep 600 & wait"
+    script = "(trap 'sleep 0.2; echo stopping; exit' TERM; echo up;"
+    script += " while :; do sleep 1; done) & wait"
     task = host.launch(script, health=health, env={"A": "task"}, kill_grace_s=600)
     host.framework.status(task, TASK_RUNNING)
     until(lambda: host.read(task))
-    ended = host.cluster.cli("exec", task, "test -e /dev/init && touch /ok; echo $A $PWD; exit 5")
+    ended = host.cluster.cli(
+        "exec", task, "test -e /dev/init && touch /ok; echo $A $PWD; sleep 600 & exit 5"
+    )
     assert (ended.code, ended.out) == (5, b"task /mnt/mesos/sandbox\n"), ended
     host.framework.status(task, TASK_RUNNING, lambda status: status.healthy)
     host.framework.driver.kill_task(task)

@@ -173,7 +173,7 @@ MAX_FAILOVER_S: Final = 365 * 86400.0
     "volumes",
     multiple=True,
     metavar="SOURCE:TARGET[:ro]",
-    help="With --image: mount an agent path in the container. Repeatable.",
+    help="With --image: mount an agent path, or a sandbox path if relative. Repeatable.",
 )
 @click.option(
     "--network",
@@ -278,7 +278,8 @@ def command(master: str | None, **options: Any) -> int:
     environment. The members of a gang also get MESOS_PY_PEERS and MESOS_PY_LEADER_HOST.
 
     The command starts in an empty sandbox on an agent. --upload copies local files there, as does
-    a COMMAND that starts with ./ for its program. With -it, COMMAND defaults to a shell.
+    a COMMAND that starts with ./ for its program, except with --image. With -it, COMMAND defaults
+    to a shell.
 
     Exits with the command's exit code, or 128+N if signal N terminated it. With several instances,
     the lowest-numbered one that failed sets the code, or with --together the first to fail. Code 4
@@ -361,6 +362,9 @@ def spec_of(options: dict[str, Any]) -> Spec:
     container = with_secrets(to_run, container_of(options), options)
     container = stdio_options.with_terminal(to_run, container, options)
     set_directory(to_run, container, options)
+    if options["image"] is not None and options["user"]:
+        # The framework's user alone does not override the image's.
+        to_run.user = options["user"]
     if container is not None:
         fit(to_run, container)
     delay_s = options.get("retry_delay_s")

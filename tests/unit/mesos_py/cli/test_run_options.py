@@ -340,3 +340,8 @@ def test_registry_config_without_credentials_is_refused(tmp_path, content):
 def test_runc_options_require_an_image(option):
     with pytest.raises(InvalidValue, match=f"{option}.*requires --image"):
         spec(option, "runc", "true")
+
+
+def test_user_option_overrides_the_user_of_an_image():
+    assert spec("--image", "i", "--user", "nobody", "id").command.user == "nobody"
+    assert not spec("--image", "i", "id").command.user

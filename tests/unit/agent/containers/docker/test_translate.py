@@ -82,7 +82,10 @@ def test_shell_command_replaces_the_image_entrypoint():
     made = request(container_spec("echo $X"))
     assert made.config["entrypoint"] == ["/bin/sh"]
     # Behind the init process, the trap makes the shell wait for its command when both get SIGTERM.
-    assert made.config["command"] == ["-c", "trap 'exit $(($? ? $? : 143))' TERM; echo $X"]
+    assert made.config["command"] == [
+        "-c",
+        "trap 'set -- $(($? ? $? : 143)); wait; exit $1' TERM; echo $X",
+    ]
 
 
 @pytest.mark.parametrize(
