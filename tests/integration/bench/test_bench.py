@@ -35,6 +35,7 @@ APART = (
 )
 
 
+@pytest.mark.extended
 def test_launch_benchmark_runs_and_saves_its_result(tmp_path):
     run_and_check(tmp_path, ["launch"])
 

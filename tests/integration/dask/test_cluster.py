@@ -89,6 +89,7 @@ def test_dask_job_survives_a_killed_agent_and_a_restarted_master(tmp_path):
             assert names(cluster) == survivors
 
 
+@pytest.mark.extended
 def test_dask_worker_data_survives_drain_maintenance_and_scale_down(tmp_path):
     with Cluster(tmp_path) as mesos:
         mesos.start_agent("a", ONE_CPU)

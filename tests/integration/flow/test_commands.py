@@ -59,6 +59,7 @@ def example(language):
     return re.search(rf"```{language}\n(.*?)```", MANUAL.read_text(), re.DOTALL)[1]
 
 
+@pytest.mark.extended
 def test_flow_run_command_places_tasks_according_to_each_scheduling_policy(cluster):
     def run(*args):
         cluster.wait_until(lambda: not cluster.used())

@@ -118,6 +118,7 @@ def test_mrjob_shows_the_traceback_of_a_failing_program(home, here):
     assert done.stderr.count("Status : FAILED") == 4
 
 
+@pytest.mark.extended
 def test_sighup_kills_the_mapreduce_job_and_removes_its_output(home, here):
     mark = here / "mark"
     child = subprocess.Popen(

@@ -125,6 +125,7 @@ ENDS = {
 
 
 @pytest.mark.parametrize("mpi", KILLABLE_MPIS, indirect=True, ids=lambda mpi: mpi.name)
+@pytest.mark.extended
 def test_mpi_rank_failure_ends_its_job_with_an_error_naming_the_rank(
     cluster, mpi, program, tmp_path
 ):

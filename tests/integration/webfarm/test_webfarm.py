@@ -327,6 +327,7 @@ def test_webfarm_up_registers_a_new_framework_after_a_teardown(farm, operator):
     farm.until_serving(1)
 
 
+@pytest.mark.extended
 def test_webfarm_starts_on_a_full_cluster_and_uses_its_reserved_ports():
     ground = FarmCluster(0)
     ground.cluster.master.flags["revocation_grace"] = "1s"

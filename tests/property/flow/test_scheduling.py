@@ -97,7 +97,7 @@ def assert_stable(cell):
 
 @pytest.mark.parametrize("policy", [Quincy, Spread, NetworkAware, PreemptingSpread])
 @pytest.mark.parametrize("shapes", [[(1, 128)], [(1, 128), (2, 128), (0.5, 500), (3, 900)]])
-@pytest.mark.extended_except("shapes1")
+@pytest.mark.extended_except("shapes1-Spread", "shapes0-Quincy", "shapes1-Net", "shapes1-Pre")
 def test_flow_scheduler_placements_always_fit_and_no_task_waits_needlessly(
     monkeypatch, policy, shapes
 ):

@@ -80,6 +80,7 @@ def test_replaying_a_master_simulation_produces_identical_events():
     assert digest(1, _STEPS) == digest(1, _STEPS)
 
 
+@pytest.mark.extended
 def test_replaying_a_master_simulation_in_another_process_produces_identical_events():
     # A different hash seed changes the iteration order of string sets.
     code = f"from {__name__} import digest; print(digest(2, {_STEPS}))"

@@ -15,6 +15,7 @@ pytestmark = pytest.mark.needs("root", "nft", "unshare", "nsenter", *zookeeper.N
 @pytest.mark.parametrize(
     ("masters", "zookeepers"), [(1, 0), pytest.param(3, 3, marks=pytest.mark.extended)]
 )
+@pytest.mark.extended
 def test_without_faults_all_tasks_finish_and_nothing_leaks(tmp_path, masters, zookeepers):
     plan = Plan("", "", short=40, long=2, seconds=0.2)
     # The leader must keep its session even on a busy machine.

@@ -86,6 +86,7 @@ def active(instance: Instance) -> bool:
     return instance.alive and bool(output) and "active:" in output[-1]
 
 
+@pytest.mark.extended
 def test_jobs_run_once_although_the_active_scheduler_is_killed_repeatedly(
     running: Cluster, zk: Ensemble, directory: Path
 ) -> None:
