@@ -253,7 +253,9 @@ def _strays(below: Path) -> set[str]:
 
 
 def _threads() -> set[str]:
-    return {f"{t.name} ({t.ident})" for t in threading.enumerate() if not t.daemon}
+    # Dask starts its process-wide pool in whichever test first needs it.
+    threads = (t for t in threading.enumerate() if not t.name.startswith("Dask-Offload"))
+    return {f"{t.name} ({t.ident})" for t in threads if not t.daemon}
 
 
 def _still_there(probes: dict[str, Callable[[], set[str]]], before: dict[str, set[str]]) -> str:

@@ -205,6 +205,7 @@ async def test_executor_reporting_task_staging_gets_an_error(master, agent):
             in agent.output("ex")
         )
     )
+    await master.status("a", pb.TASK_RUNNING)
     assert set(master.states("a")) == {"RUNNING"}
 
 
