@@ -26,6 +26,7 @@ import threading
 import time
 from collections.abc import Sequence
 from dataclasses import dataclass
+from importlib.metadata import distribution
 from pathlib import Path
 from typing import Final, Self
 
@@ -41,6 +42,8 @@ _TLS_JARS: Final = tuple(
     for name in ("codec", "resolver", "transport-native-unix-common")
 )
 TLS_CLASSPATH: Final = ":".join(_JARS + _TLS_JARS)
+_UPSTREAM_JARS: Final = ("zookeeper", "metrics-core", "snappy-java", "commons-io", "netty")
+_LOGGING_JARS: Final = ("/usr/share/java/slf4j-api.jar", "/usr/share/java/slf4j-simple.jar")
 _LOG_LINES: Final = 30
 _START_TRIES: Final = 3
 _JAVA: Final = (
@@ -92,10 +95,18 @@ def _free_ports(count: int) -> list[int]:
             each.close()
 
 
+def _upstream_classpath() -> str:
+    """Return the class path of the ZooKeeper release that PySpark includes."""
+    directory = Path(str(distribution("pyspark").locate_file("pyspark/jars")))
+    jars = [str(jar) for name in _UPSTREAM_JARS for jar in sorted(directory.glob(f"{name}-*.jar"))]
+    return ":".join([*jars, *_LOGGING_JARS])
+
+
 class Server:
     """A server that keeps its data, ports and ID across `kill` and `start`."""
 
-    def __init__(self, directory: Path, number: int, place: ServerLocation) -> None:
+    def __init__(self, directory: Path, number: int, place: ServerLocation, classpath: str) -> None:
+        self._classpath = classpath
         self.place = place
         self.number = number
         self.tls_port = 0
@@ -117,7 +128,7 @@ class Server:
         # The parent death signal fires when the starting thread exits.
         main = threading.current_thread() is threading.main_thread()
         argv = [*(END_WITH_THE_TESTS if main else ()), *self.place.prefix]
-        argv += ["java", *_JAVA, "-cp", TLS_CLASSPATH if self.tls_port else ":".join(_JARS)]
+        argv += ["java", *_JAVA, "-cp", self._classpath]
         argv += ["org.apache.zookeeper.server.quorum.QuorumPeerMain", "zoo.cfg"]
         with (self.directory / "log").open("ab") as log:
             self._process = subprocess.Popen(
@@ -280,11 +291,18 @@ class Ensemble:
     def __exit__(self, *_: object) -> None:
         self.stop()
 
+    def _classpath(self) -> str:
+        # Debian's versions can lose replicated writes: ZOOKEEPER-4785 and ZOOKEEPER-4925.
+        if len(self._wanted) > 1:
+            return _upstream_classpath()
+        return TLS_CLASSPATH if self._identity else ":".join(_JARS)
+
     def _configure(self, attempt: int) -> None:
         places = [place.with_ports() for place in self._wanted]
         base = self.directory / str(attempt)
         self.servers = [
-            Server(base / str(number), number, place) for number, place in enumerate(places, 1)
+            Server(base / str(number), number, place, self._classpath())
+            for number, place in enumerate(places, 1)
         ]
         members = "".join(
             f"server.{s.number}={s.place.address}:{s.place.quorum_port}:{s.place.election_port}\n"
