@@ -36,8 +36,8 @@ APART = (
 
 
 @pytest.mark.extended
-def test_launch_benchmark_runs_and_saves_its_result(tmp_path):
-    run_and_check(tmp_path, ["launch"])
+def test_two_benchmarks_in_one_command_save_both_results(tmp_path):
+    run_and_check(tmp_path, ["launch", "offer_latency"])
 
 
 @pytest.mark.parametrize("front", ["lean", pytest.param("grpc", marks=pytest.mark.extended)])
@@ -57,9 +57,10 @@ def test_secure_failover_benchmark_loses_no_agent_with_or_without_idle_connectio
     assert [each["lost_agents"] for each in rounds] == [0, 0]
 
 
+@pytest.mark.parametrize("name", [name for name in BENCHES if name not in APART])
 @pytest.mark.extended
-def test_every_bench_runs_and_saves_its_result(tmp_path):
-    run_and_check(tmp_path, [name for name in BENCHES if name not in APART])
+def test_each_core_benchmark_runs_and_saves_its_result(tmp_path, name):
+    run_and_check(tmp_path, [name])
 
 
 @pytest.mark.parametrize("name", ["dask", "flow", "flow_figures", "mapreduce", "rdd", "spark"])
