@@ -16,7 +16,7 @@ from mesos_py.cli.exits import Exit  # type: ignore[import-not-found]
 from mesos_py.cli.main import group
 from tests.compat.python_api import SOURCE, sources
 
-_FRAMEWORKS = ("dask", "flow", "mapreduce", "mpi", "rdd", "spark", "torque", "webfarm")
+_FRAMEWORKS = ("dask", "flow", "jobs", "mapreduce", "mpi", "rdd", "spark", "torque", "webfarm")
 _COMPONENTS = (
     "mesos_py",
     "master",
@@ -38,7 +38,13 @@ _JSON_MODULES = re.compile(
     # The same modules from 0.2.0 on.
     r"|\.v0\.(json_models|pages|metrics)$"
     r"|\.cli\.commands\.(\w+\.)?(explain|roles|maintenance|top|version)$"
+    # New in 0.3.0.
+    r"|\.jobs\.core\.api\.(views|endpoints)$|\.marathon\.(info|api\.(apps|deployments|events|tasks))$"
 )
+# Strings that match the patterns above, but that no user sees.
+_INTERNAL_LITERALS = {"frames", "whole", "mesos_py_launch", "spark.mesos_py.added"}
+# Messages between the master and its job scheduler, which always run the same release.
+_INTERNAL_MESSAGES = re.compile(r"jobs_pb2 [\w.]+\.(Input|Output)\b")
 
 
 def commands() -> dict[str, list[str]]:
@@ -107,7 +113,7 @@ def protocol() -> dict[str, list[str]]:
                     f"{'stream ' * m.server_streaming}{m.output_type}"
                     for m in service.method
                 ]
-    return found
+    return {name: entries for name, entries in found.items() if not _INTERNAL_MESSAGES.match(name)}
 
 
 def _types(prefix: str, messages: Any, enums: Any) -> Iterator[tuple[str, list[str]]]:
@@ -136,7 +142,7 @@ def record_literals() -> dict[str, set[str]]:
         for module, text in sources(component).items():
             if module.startswith(("mesos_py.v1", "mesos_py.testing", "mesos_py.moved")):
                 continue
-            literals = string_literals(text) - sources("mesos_py").keys()
+            literals = string_literals(text) - sources("mesos_py").keys() - _INTERNAL_LITERALS
             literals -= set(re.findall(r'(?:logs\.get|getLogger)\("(.*?)"', text))
             literals -= set(re.findall(r"^(\w+)(?::| =)", text, re.MULTILINE)) - set(
                 re.findall(r'= "(\w+)"', text)

@@ -13,6 +13,7 @@ from pathlib import Path
 RELEASES = {
     "0.1.0": "7c86d7add90bf12dff126b4f939e45063cb91037",
     "0.2.0": "f4edddfbb3e42ba6f5ad692ab3023cceeca81fe6",
+    "0.3.0": "0637d1803fcb99791fed6180157c670c1b84796c",
 }
 FIRST, *_, LATEST = RELEASES
 ROOT = Path(__file__).parents[2]
