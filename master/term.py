@@ -16,7 +16,8 @@ from typing import Final
 from master.allocation_flags import allocator_options, require_consistent
 from master.api.operator.agent_client import AgentChannels, UsageRelay
 from master.api.operator.log_proxy import LogRelay
-from master.api.operator.service import OperatorService, TermInfo
+from master.api.operator.master_info import TermInfo
+from master.api.operator.service import OperatorService
 from master.api.runtime.fair_queue import FairQueue
 from master.api.runtime.leader_lease import LeaderLease
 from master.api.runtime.links import Links
@@ -144,7 +145,8 @@ class Term:
         self.epoch = epoch
         self.shell.core.raise_epoch(epoch)
         self.streams.set_epoch(epoch)
-        self.operator.term_info = self.operator.term_info._replace(epoch=epoch)
+        master = self.operator.master
+        master.term_info = master.term_info._replace(epoch=epoch)
 
     async def drain(self, error: MesosPyError) -> None:
         """Close all streams with `error`, allowing up to DRAIN_S to flush their queues."""

@@ -15,13 +15,9 @@ from typing import Any, Final, TypeAlias
 import grpc.aio
 
 from master.api.grpc_streams import add_streams
-from master.api.operator.service import (
-    OperatorService,
-    authorize,
-    flags_response,
-    health_response,
-    version_response,
-)
+from master.api.operator.call_table import authorize
+from master.api.operator.master_info import flags_response, health_response, version_response
+from master.api.operator.service import OperatorService
 from master.api.runtime.fair_queue import FairQueue
 from master.api.stream_handler import Streams
 from master.jobs.host import JobHost, realm_for
@@ -171,7 +167,7 @@ class OperatorRouter(operator_pb2_grpc.OperatorServiceServicer):
         self, request: transfer_pb2.InputRequest, context: Context
     ) -> transfer_pb2.InputResponse:
         async with self._leading(context, Realm.FRAMEWORKS) as (operator, caller):
-            return await operator.write_input(request, caller)
+            return await operator.sandboxes.write_input(request, caller)
 
     async def PutUpload(
         self, request: transfer_pb2.PutUploadRequest, context: Context

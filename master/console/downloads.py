@@ -74,7 +74,7 @@ class Downloads:
         untrack = self._guard.track(caller, abort, caller.recheck)
         expected: int | None = None
         try:
-            async for chunk in operator.read_log(file, caller):
+            async for chunk in operator.sandboxes.read_log(file, caller):
                 if expected is not None and chunk.offset != expected:
                     raise NotFound("log", file.path, describe_gap(expected, chunk.offset))
                 expected = chunk.offset + len(chunk.data)

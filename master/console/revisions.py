@@ -11,6 +11,7 @@ import secrets
 from collections.abc import Callable
 from typing import Final
 
+from master.api.operator.lookups import find_task
 from master.console.paging import Query
 from master.core.agents.draining import require_record
 from master.core.state.records import Framework, Task
@@ -55,7 +56,7 @@ def _visible_framework(query: Query, framework_id: str) -> Framework:
 
 def _task(query: Query, call: op.Call) -> tuple[str, str]:
     framework = _visible_framework(query, call.kill_task.framework_id.value)
-    task = query.operator.find_task(framework.framework_id, call.kill_task.task_id.value)
+    task = find_task(query.cluster, framework.framework_id, call.kill_task.task_id.value)
     if not query.view.task(framework, task):
         raise NotFound("task", task.task_id)
     return f"Task {task.task_id!r}", of_task(task)

@@ -15,7 +15,8 @@ from aiohttp import web
 
 from master.api.http.leader import redirect
 from master.api.http.operator import BodyReader, read_call
-from master.api.operator.service import OperatorService, authorize, spec_of
+from master.api.operator.call_table import authorize, spec_of
+from master.api.operator.service import OperatorService
 from master.api.operator.visibility import Visibility
 from master.api.server import LeaderState
 from master.console import assets, history, revisions
@@ -231,10 +232,10 @@ class Console:
         return {
             "principal": query.view.caller.principal,
             "login": query.view.caller.login.method,
-            "cluster": query.operator.flags.get("cluster", ""),
+            "cluster": query.operator.master.flags.get("cluster", ""),
             "version": VERSION,
             "leader": str(self._leader_state.own_http),
-            "elected": query.operator.term_info.elected_wall_s,
+            "elected": query.operator.master.term_info.elected_wall_s,
             "masters": self._masters,
             "jobs": query.jobs is not None and query.jobs.enabled,
             "follows_plans": plans.follows_plans(c),

@@ -12,7 +12,8 @@ from master.api.http.coalescing import Coalescer
 from master.api.http.event_stream import subscribe
 from master.api.http.files import MasterFiles
 from master.api.http.leader import require_operator
-from master.api.operator.service import CALLS, OperatorService, spec_of
+from master.api.operator.call_table import CALLS, spec_of
+from master.api.operator.service import OperatorService
 from master.api.operator.visibility import Visibility
 from master.api.server import LeaderState
 from mesos_py.errors import Conflict, InvalidValue, MesosPyError, NotFound

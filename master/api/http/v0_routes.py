@@ -173,9 +173,9 @@ def master_summary(operator: OperatorService, started_wall_s: float) -> MasterSu
         ip=info.address.ip,
         port=info.port,
         started_wall_s=started_wall_s,
-        elected_wall_s=operator.term_info.elected_wall_s,
+        elected_wall_s=operator.master.term_info.elected_wall_s,
         capabilities=[pb.MasterInfo.Capability.Type.Name(each.type) for each in info.capabilities],
-        flags=dict(operator.flags),
+        flags=dict(operator.master.flags),
     )
 
 

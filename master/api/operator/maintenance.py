@@ -6,11 +6,14 @@ from collections.abc import Callable, Iterable
 from typing import Final
 
 from master.api.operator.durable_changes import DurableChanges
+from master.api.operator.visibility import Visibility
 from master.api.runtime.shell import Shell
 from master.core.agents import decommission, draining, maintenance
 from master.core.state.machines import format_machine
 from mesos_py.base.clock import Now
 from mesos_py.errors import InvalidValue
+from mesos_py.security.authorization.actions import Action
+from mesos_py.security.caller import Caller
 from mesos_py.telemetry import logs
 from mesos_py.v1 import operator_pb2 as op
 from mesos_py.v1 import types_pb2 as pb
@@ -67,19 +70,30 @@ class MaintenanceCalls:
 
     # --- Machines --------------------------------------------------------------------------------
 
-    def get_schedule(self, _: op.Call) -> op.Response:
+    def get_schedule(self, caller: Caller) -> op.Response:
         schedule = self._shell.core.cluster.machines.record.schedule
-        return op.Response(
+        response = op.Response(
             type=op.Response.GET_MAINTENANCE_SCHEDULE,
             get_maintenance_schedule=op.Response.GetMaintenanceSchedule(schedule=schedule),
         )
+        if not caller.may(Action.GET_MAINTENANCE_SCHEDULES):
+            response.get_maintenance_schedule.schedule.Clear()
+        return response
 
-    def get_status(self, _: op.Call) -> op.Response:
-        status = maintenance.status(self._shell.core.cluster)
-        return op.Response(
+    def get_status(self, caller: Caller) -> op.Response:
+        c = self._shell.core.cluster
+        response = op.Response(
             type=op.Response.GET_MAINTENANCE_STATUS,
-            get_maintenance_status=op.Response.GetMaintenanceStatus(status=status),
+            get_maintenance_status=op.Response.GetMaintenanceStatus(status=maintenance.status(c)),
         )
+        if not caller.may(Action.GET_MAINTENANCE_STATUSES):
+            response.get_maintenance_status.status.Clear()
+        view = Visibility(caller)
+        for machine in response.get_maintenance_status.status.draining_machines:
+            for index, status in reversed(list(enumerate(machine.statuses))):
+                if not view.framework_id(c, status.framework_id.value):
+                    del machine.statuses[index]
+        return response
 
     async def update_schedule(self, call: op.Call) -> op.Response:
         c, schedule = self._shell.core.cluster, call.update_maintenance_schedule.schedule

@@ -41,7 +41,7 @@ async def files(query: Query) -> Json:
     """List a directory, subdirectories first."""
     async with agent_timeout():
         request = read_request(query, query.text("path"))
-        listed = await query.operator.list_files(request, query.view.caller)
+        listed = await query.operator.sandboxes.list_files(request, query.view.caller)
     orders: dict[str, Callable[[pb.FileInfo], Any]] = {
         "name": lambda each: (not stat.S_ISDIR(each.mode), each.path),
         "size": lambda each: each.size,
@@ -70,7 +70,8 @@ async def _read(query: Query, offset: int, length: int) -> tuple[int, bytes]:
     request = read_request(query, query.required("path"))
     request.offset, request.length = offset, length
     async with agent_timeout():
-        chunks = [each async for each in query.operator.read_log(request, query.view.caller)]
+        stream = query.operator.sandboxes.read_log(request, query.view.caller)
+        chunks = [each async for each in stream]
     start, data = chunks[0].offset if chunks else max(0, offset), b""
     for each in chunks:
         if each.offset == start + len(data):

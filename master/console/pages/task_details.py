@@ -16,7 +16,7 @@ async def details(query: Query) -> Json:
     """Return the command and the usage. Each is None if the caller may not view it."""
     caller = query.view.caller
     async with agent_timeout():
-        task, found = await query.operator.task_details(read_request(query, ""), caller)
+        task, found = await query.operator.sandboxes.task_details(read_request(query, ""), caller)
     sees_command = caller.may(Action.VIEW_EXECUTORS, task.user)
     sees_usage = caller.may(Action.VIEW_CONTAINERS, task.user)
     return {

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Final
 
 from master.api.operator.convert import task_message
+from master.api.operator.lookups import find_task
 from master.console import revisions, wording
 from master.console.pages import task_history
 from master.console.pages.names import agent_ref, amounts, find_framework, framework_ref
@@ -129,7 +130,7 @@ def _recent_task(query: Query) -> Json:
     framework = find_framework(c, framework_id)
     if framework is None or not query.view.framework(framework.info):
         raise NotFound("framework", framework_id)
-    found = query.operator.find_task(framework_id, task_id, query.view.caller)
+    found = find_task(query.cluster, framework_id, task_id, query.view.caller)
     is_selected = query.time("launched") in (0, found.launched_wall_s, found.ended_wall_s)
     if not (is_selected and query.view.task(framework, found)):
         raise NotFound("task", task_id)

@@ -12,7 +12,8 @@ from master.api.http.operator_routes import add_operator_routes
 from master.api.http.server import MasterHttpServer
 from master.api.operator.agent_client import AgentChannels, UsageRelay
 from master.api.operator.log_proxy import LogRelay
-from master.api.operator.service import OperatorService, TermInfo
+from master.api.operator.master_info import TermInfo
+from master.api.operator.service import OperatorService
 from master.api.runtime.shell import Shell
 from master.api.server import LeaderState
 from mesos_py.base.address import Address, MasterAddress

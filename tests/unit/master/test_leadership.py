@@ -260,7 +260,7 @@ async def test_leader_epoch_is_raised_above_a_newer_epoch_reported_by_an_agent(s
     assert (scene.shelf.epoch, scene.leadership.epoch) == (42, 42)
     assert term.shell.core.cluster.epoch == 42
     assert term.streams.agents.tail == agent_pb2.Events(epoch=42).SerializeToString()
-    assert term.operator.term_info.epoch == 42
+    assert term.operator.master.term_info.epoch == 42
     term.links.newer_epoch(41)
     await asyncio.sleep(0)
     assert scene.shelf.epoch == 42

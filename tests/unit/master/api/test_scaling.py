@@ -8,9 +8,9 @@ from master.api.metrics.role_metrics import share_families
 from master.api.v0.pages import Pages
 from mesos_py.resources.reservation_keys import Reservation
 from mesos_py.v1 import types_pb2 as pb
+from tests.kit.master.operator_service import Scene
 from tests.kit.master.operators import machine, window
 from tests.kit.master.reserving import amount, volume
-from tests.unit.master.api.operator.test_service import Scene
 from tests.unit.master.api.v0.test_pages import ABOUT, AS_JSON
 
 

@@ -4,7 +4,7 @@ from master.api.operator.visibility import EVERYTHING
 from master.console.cache import Cache
 from master.console.paging import Query
 from master.console.server import PAGES
-from tests.unit.master.api.operator.test_service import Scene
+from tests.kit.master.operator_service import Scene
 
 
 class ConsoleScene(Scene):

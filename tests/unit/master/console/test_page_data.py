@@ -53,9 +53,10 @@ async def details_for(allowed):
         command={"words": ["/bin/echo", "echo", "a b"]},
         usage={"seconds": [2, 6], "cpus": [1, 0.5], "mem_mb": [3, 4]},
     )
-    operator = SimpleNamespace(
+    sandboxes = SimpleNamespace(
         task_details=AsyncMock(return_value=(Task(user="alice", launched_time=100), found))
     )
+    operator = SimpleNamespace(sandboxes=sandboxes)
     view = SimpleNamespace(caller=SimpleNamespace(may=lambda *asked: asked == (allowed, "alice")))
     return await task_details.details(
         Query("", {"framework": "f", "task": "t"}, operator, view, None)

@@ -4,7 +4,7 @@ from functools import partial
 
 import pytest
 
-from master.api.operator.service import CALLS
+from master.api.operator.call_table import CALLS
 from master.console import revisions
 from mesos_py.errors import Conflict, InvalidValue
 from mesos_py.policy import RolePolicy

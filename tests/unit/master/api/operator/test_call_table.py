@@ -5,7 +5,7 @@ import inspect
 import pytest
 
 from master.api.operator import permissions
-from master.api.operator.service import CALLS, CallSpec, authorize
+from master.api.operator.call_table import CALLS, CallSpec, authorize
 from mesos_py.errors import InvalidValue
 from mesos_py.security.caller import UNRESTRICTED
 from mesos_py.v1.operator_pb2 import Call

@@ -8,13 +8,14 @@ from google.protobuf.duration_pb2 import Duration
 
 from master.api.operator.agent_client import AgentChannels, UsageRelay
 from master.api.operator.log_proxy import LogRelay
-from master.api.operator.service import OperatorService, TermInfo
+from master.api.operator.master_info import TermInfo
+from master.api.operator.service import OperatorService
 from master.api.runtime.shell import Shell
 from master.core.state.cluster import Options
 from mesos_py.v1 import operator_pb2 as op
 from mesos_py.v1 import types_pb2 as pb
 from tests.kit.master.core import World
-from tests.unit.master.api.operator.test_service import Aborted, context
+from tests.kit.master.operator_service import Aborted, context
 
 Call = op.Call
 

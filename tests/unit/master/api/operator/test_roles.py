@@ -7,7 +7,7 @@ from mesos_py.policy import RolePolicy
 from mesos_py.resources import Resources
 from mesos_py.v1 import operator_pb2 as op
 from mesos_py.v1 import types_pb2 as pb
-from tests.unit.master.api.operator.test_service import Scene
+from tests.kit.master.operator_service import Scene
 
 Call = op.Call
 ANY_ROLE = [pb.FrameworkInfo.Capability(type=pb.FrameworkInfo.Capability.MULTI_ROLE)]

@@ -5,7 +5,8 @@ import pytest
 from master.api.operator.agent_client import AgentChannels, UsageRelay
 from master.api.operator.events import Subscriber
 from master.api.operator.log_proxy import LogRelay, readable_users
-from master.api.operator.service import OperatorService, TermInfo
+from master.api.operator.master_info import TermInfo
+from master.api.operator.service import OperatorService
 from master.api.operator.visibility import Visibility
 from master.api.runtime.shell import Shell
 from master.api.v0.pages import MasterSummary, Pages, TaskQuery

@@ -1,0 +1,104 @@
+"""Operator calls that end frameworks and tasks, or change reservations and volumes."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from master.api.operator import lookups
+from master.api.operator.visibility import Visibility, roles_of
+from master.api.runtime.shell import Shell
+from master.core.offers.operation_status import resources_of
+from mesos_py.errors import Conflict, Forbidden, InvalidValue, NotFound
+from mesos_py.model.task_states import is_terminal, short_name
+from mesos_py.security.authorization.actions import Action
+from mesos_py.security.caller import Caller, concealed
+from mesos_py.v1 import operator_pb2 as op
+from mesos_py.v1 import types_pb2 as pb
+
+_ON_VOLUMES: Final = frozenset(
+    {pb.Offer.Operation.DESTROY, pb.Offer.Operation.GROW_VOLUME, pb.Offer.Operation.SHRINK_VOLUME}
+)
+
+
+class Changes:
+    """The calls that the core applies in one step, without waiting for the registry.
+
+    Their permissions depend on the cluster's state, so each handler or the core checks them.
+    """
+
+    def __init__(self, shell: Shell) -> None:
+        self._shell = shell
+
+    def teardown(self, call: op.Call, caller: Caller) -> op.Response:
+        framework_id = call.teardown.framework_id.value
+        is_visible = Visibility(caller).framework_id(self._shell.core.cluster, framework_id)
+        with concealed(is_visible, NotFound("framework", framework_id)):
+            self._shell.core.teardown(framework_id, self._shell.now(), caller)
+        return op.Response(type=op.Response.DONE)
+
+    def kill_task(self, call: op.Call, caller: Caller) -> op.Response:
+        wanted = call.kill_task
+        c = self._shell.core.cluster
+        with lookups.named_task(c, wanted.framework_id.value, wanted.task_id.value, caller) as task:
+            owner = lookups.find_framework(c, task.framework_id).info.principal
+            caller.require(Action.TEARDOWN_FRAMEWORKS, owner)
+        if is_terminal(task.state):
+            state = short_name(task.state)
+            raise Conflict(f"task {task.task_id!r} has already ended: {state}", state=state)
+        policy = wanted.kill_policy if wanted.HasField("kill_policy") else None
+        if policy is not None and policy.grace_period.nanoseconds < 0:
+            given = policy.grace_period.nanoseconds
+            raise InvalidValue("kill_policy.grace_period", given, "must not be negative")
+        self._shell.core.kill_task(task, policy)
+        return op.Response(type=op.Response.DONE)
+
+    def reserve_resources(self, call: op.Call, caller: Caller) -> op.Response:
+        request = call.reserve_resources
+        operation = pb.Offer.Operation(type=pb.Offer.Operation.RESERVE)
+        operation.reserve.resources.extend(request.resources)
+        operation.reserve.source.extend(request.source)
+        return self._operate(request.agent_id.value, operation, caller)
+
+    def unreserve_resources(self, call: op.Call, caller: Caller) -> op.Response:
+        request = call.unreserve_resources
+        operation = pb.Offer.Operation(type=pb.Offer.Operation.UNRESERVE)
+        operation.unreserve.resources.extend(request.resources)
+        return self._operate(request.agent_id.value, operation, caller)
+
+    def create_volumes(self, call: op.Call, caller: Caller) -> op.Response:
+        request = call.create_volumes
+        operation = pb.Offer.Operation(type=pb.Offer.Operation.CREATE)
+        operation.create.volumes.extend(request.volumes)
+        return self._operate(request.agent_id.value, operation, caller)
+
+    def destroy_volumes(self, call: op.Call, caller: Caller) -> op.Response:
+        request = call.destroy_volumes
+        operation = pb.Offer.Operation(type=pb.Offer.Operation.DESTROY)
+        operation.destroy.volumes.extend(request.volumes)
+        return self._operate(request.agent_id.value, operation, caller)
+
+    def grow_volume(self, call: op.Call, caller: Caller) -> op.Response:
+        request = call.grow_volume
+        operation = pb.Offer.Operation(type=pb.Offer.Operation.GROW_VOLUME)
+        operation.grow_volume.volume.CopyFrom(request.volume)
+        operation.grow_volume.addition.CopyFrom(request.addition)
+        return self._operate(request.agent_id.value, operation, caller)
+
+    def shrink_volume(self, call: op.Call, caller: Caller) -> op.Response:
+        request = call.shrink_volume
+        operation = pb.Offer.Operation(type=pb.Offer.Operation.SHRINK_VOLUME)
+        operation.shrink_volume.volume.CopyFrom(request.volume)
+        operation.shrink_volume.subtract.CopyFrom(request.subtract)
+        return self._operate(request.agent_id.value, operation, caller)
+
+    def _operate(self, agent_id: str, operation: pb.Offer.Operation, caller: Caller) -> op.Response:
+        try:
+            self._shell.core.operate(agent_id, operation, self._shell.now(), caller)
+        except (InvalidValue, Forbidden, Conflict):
+            # The error would tell whether a volume of a hidden role exists, and who created it.
+            if operation.type in _ON_VOLUMES:
+                for resource in resources_of(operation):
+                    for role in roles_of(resource):
+                        caller.require(Action.VIEW_ROLES, role)
+            raise
+        return op.Response(type=op.Response.DONE)
