@@ -7,11 +7,10 @@ from __future__ import annotations
 
 import shutil
 import tempfile
-import zipfile
 from pathlib import Path
 from typing import ClassVar, Final
 
-from frameworks.runtime.tar import tarfile
+from frameworks.runtime import archives
 
 ARCHIVE_PREFIX: Final = ".archive-"
 
@@ -41,20 +40,11 @@ class SparkFiles:
         return cls.root
 
 
-def is_archive(path: Path) -> bool:
-    return zipfile.is_zipfile(path) or tarfile.is_tarfile(path)
-
-
 def _unpack(packed: Path, path: Path) -> None:
     """Extract an archive atomically. Safe if several processes do so concurrently."""
     staging = Path(tempfile.mkdtemp(prefix=".unpacking-", dir=path.parent))
     try:
-        if zipfile.is_zipfile(packed):
-            with zipfile.ZipFile(packed) as archive:
-                archive.extractall(staging)
-        else:
-            with tarfile.open(packed) as tar:
-                tar.extractall(staging, filter="data")
+        archives.extract(packed, staging)
         staging.rename(path)
     except OSError:
         if not path.is_dir():

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import fcntl
 import os
-import stat
-import zipfile
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
@@ -18,9 +16,8 @@ from frameworks.mapreduce.model.job import JobSpec, Shipped
 from frameworks.mapreduce.worker import failures
 from frameworks.mapreduce.worker.failures import AttemptFailed, Blame
 from frameworks.mapreduce.worker.work_dir import WorkDir, remove_tree
-from frameworks.runtime import exit_status
+from frameworks.runtime import archives, exit_status
 from frameworks.runtime.processes import fork_child
-from frameworks.runtime.tar import tarfile
 
 _SPEC: Final = "job.json"
 _FILES: Final = "files"
@@ -140,17 +137,7 @@ def unpack(packed: Path, target: Path) -> None:
 
     Raises AttemptFailed for other file types.
     """
-    target.mkdir()
-    # Test for tar first: a tar with a zip near its end also passes the zip test.
-    if tarfile.is_tarfile(packed):
-        with tarfile.open(packed) as archive:
-            archive.extractall(target, filter="data")
-    elif zipfile.is_zipfile(packed):
-        with zipfile.ZipFile(packed) as archive:
-            for info in archive.infolist():
-                path = Path(archive.extract(info, target))
-                mode = stat.S_IMODE(info.external_attr >> 16)
-                if mode and path.is_file():
-                    path.chmod(mode | 0o400)
-    else:
+    if not archives.is_archive(packed):
         raise AttemptFailed("job", f"{target.name}: is not a zip or tar archive")
+    target.mkdir()
+    archives.extract(packed, target)

@@ -37,7 +37,8 @@ from frameworks.rdd.compute.transformations import flatten
 from frameworks.rdd.conf import SparkConf
 from frameworks.rdd.core.runner import TAGS, Job, Runner
 from frameworks.rdd.errors import NotPicklable, Unsupported
-from frameworks.rdd.sparkfiles import ARCHIVE_PREFIX, SparkFiles, is_archive
+from frameworks.rdd.sparkfiles import ARCHIVE_PREFIX, SparkFiles
+from frameworks.runtime.archives import is_archive
 from mesos_py.errors import Conflict, InvalidValue
 from mesos_py.telemetry import logs
 from mesos_py.version import VERSION

@@ -194,6 +194,20 @@ class SharingContract:
             with pytest.raises(InvalidValue, match="path"):
                 sc.addArchive(bad)
 
+    def test_added_tar_that_ends_with_a_jar_is_unpacked_as_a_tar(self, sc, tmp_path):
+        (tmp_path / "data.txt").write_text("data")
+        with zipfile.ZipFile(tmp_path / "lib.jar", "w") as jar:
+            jar.writestr("Main.class", "")
+        with tarfile.open(tmp_path / "env.tar", "w") as tar:
+            for name in ("data.txt", "lib.jar"):
+                tar.add(tmp_path / name, name)
+        sc.addArchive(str(tmp_path / "env.tar"))
+
+        def names(_):
+            return sorted(path.name for path in Path(SparkFiles.get("env.tar")).iterdir())
+
+        assert sc.parallelize([0], 1).map(names).collect() == [["data.txt", "lib.jar"]]
+
     # ---- Jobs ------------------------------------------------------------------------------
 
     def test_rdd_status_tracker_reports_the_jobs_of_a_group(self, sc, tmp_path):
