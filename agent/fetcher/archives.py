@@ -19,7 +19,7 @@ import tarfile
 import zipfile
 import zlib
 from collections.abc import Callable, Sequence
-from typing import IO, BinaryIO, Final, NamedTuple, cast
+from typing import IO, BinaryIO, Final, NamedTuple, Self, cast
 
 from agent.fetcher.tree import MAX_DEPTH, LimitExceeded, Tree, UnsafeEntry
 
@@ -27,6 +27,9 @@ CHUNK_BYTES: Final = 256 * 1024
 MAX_ENTRIES: Final = 500_000
 _MAX_LINK: Final = 4095
 _SPECIAL: Final = stat.S_ISUID | stat.S_ISGID
+_ZIP_END_SIGNATURE: Final = b"PK\x05\x06"
+# The size of a zip's end record, which only the archive's comment may follow.
+_ZIP_END_BYTES: Final = 22
 
 
 class Kind(enum.Enum):
@@ -243,9 +246,22 @@ class _Zstd:
         self._inner.close()
 
 
+class _StrictTarInfo(tarfile.TarInfo):
+    """A member whose damaged header is an error. `tarfile` takes one for the archive's end."""
+
+    @classmethod
+    def fromtarfile(cls, archive: tarfile.TarFile, /) -> Self:
+        try:
+            return super().fromtarfile(archive)
+        except (tarfile.TruncatedHeaderError, tarfile.InvalidHeaderError) as error:  # type: ignore[attr-defined]
+            raise tarfile.ReadError(str(error)) from None
+
+
 def _unpack_tar(source: BinaryIO, writer: _Writer) -> None:
     # Stream mode reads members in order and never seeks.
-    with tarfile.open(fileobj=source, mode="r|", errorlevel=2, errors="surrogateescape") as archive:
+    with tarfile.open(
+        fileobj=source, mode="r|", errorlevel=2, errors="surrogateescape", tarinfo=_StrictTarInfo
+    ) as archive:
         for member in archive:
             parts = checked_name(member.name)
             if member.isdir():
@@ -272,8 +288,21 @@ def _unpack_tar(source: BinaryIO, writer: _Writer) -> None:
     writer.finish()
 
 
+def _is_embedded(archive: zipfile.ZipFile, source: BinaryIO) -> bool:
+    """Return whether the zip has other data on both sides, and so is a member of another archive.
+
+    In a truncated zip, for example, `zipfile` finds the end record of the last jar inside it. Data
+    on one side only is normal: an executable zip starts with a script.
+    """
+    start = min((each.header_offset for each in archive.infolist()), default=archive.start_dir)
+    source.seek(-_ZIP_END_BYTES - len(archive.comment), os.SEEK_END)
+    return start > 0 and source.read(len(_ZIP_END_SIGNATURE)) != _ZIP_END_SIGNATURE
+
+
 def _unpack_zip(source: BinaryIO, writer: _Writer) -> None:
     with zipfile.ZipFile(source) as archive:
+        if _is_embedded(archive, source):
+            raise zipfile.BadZipFile("it is truncated, or is another kind of archive")
         for member in archive.infolist():
             parts = checked_name(member.filename)
             # Archives from non-Unix systems have no modes.

@@ -253,6 +253,46 @@ def test_truncated_archive_is_rejected_as_invalid(sandbox, compression):
         sandbox.refused(part, f"a.tar.{compression}", "is not a valid ")
 
 
+def holding_a_jar(kind: str) -> bytes:
+    """Return a zip or tar whose last member is a zip, stored without compression."""
+    jar = zipped("Main.class")
+    if kind == "tar":
+        return tar(member("lib.jar"), content=jar)
+    out = io.BytesIO()
+    with zipfile.ZipFile(out, "w") as archive:
+        archive.writestr("lib.jar", jar)
+    return out.getvalue()
+
+
+@pytest.mark.parametrize("kind", ["tar", "zip"])
+def test_jar_inside_an_archive_stays_packed(sandbox, kind):
+    sandbox.unpack(holding_a_jar(kind), f"a.{kind}")
+    assert [each.name for each in sandbox.path.iterdir()] == ["lib.jar"]
+
+
+def test_jar_inside_a_truncated_or_misnamed_archive_is_not_extracted_in_its_place(sandbox):
+    for data in (holding_a_jar("zip")[:-30], holding_a_jar("tar")):
+        sandbox.refused(data, "a.zip", "is not a valid zip file")
+    assert not list(sandbox.path.iterdir())
+
+
+@pytest.mark.parametrize(("prefix", "padding"), [(b"#!/bin/sh\n", b""), (b"", bytes(100))])
+def test_zip_with_a_prefix_or_trailing_padding_is_unpacked(sandbox, prefix, padding):
+    sandbox.unpack(prefix + zipped("a", b"x") + padding, "a.zip")
+    assert (sandbox.path / "a").read_bytes() == b"x"
+
+
+def test_tar_with_a_truncated_or_damaged_later_header_is_rejected(sandbox):
+    data = tar(member("first"), member("second"))
+    sandbox.refused(data[:1100], "a.tar", "is not a valid tar file: truncated header")
+    sandbox.refused(data.replace(b"second", b"secoXd"), "a.tar", "tar file: bad checksum")
+
+
+def test_tar_without_members_or_without_an_end_marker_is_unpacked(sandbox):
+    assert sandbox.unpack(tar(), "a.tar") == 0
+    assert sandbox.unpack(tar(member("first"))[:1024], "a.tar") == 1
+
+
 def test_non_utf8_archive_entry_names_are_preserved(sandbox):
     name = b"caf\xe9".decode("utf-8", "surrogateescape")
     out = io.BytesIO()
