@@ -8,19 +8,20 @@ import threading
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import Future
 from dataclasses import dataclass
+from functools import partial
 from typing import Final, TypeVar
 
 from frameworks.common.gang import GangRequest, exceeds_limit, never_fits
 from frameworks.mpi.core.contention import with_reserved
-from frameworks.runtime import failover
 from frameworks.runtime.addresses import address_of
-from mesos_py import MesosPyError, Resources
+from mesos_py import Resources
 from mesos_py.election import ELECTION_TIMEOUT_S
 from mesos_py.operator import OperatorClient
 from mesos_py.resources.reservation_keys import is_reserved
 from mesos_py.resources.usable import for_role, usable
 from mesos_py.resources.vector import total
 from mesos_py.v1.types_pb2 import Value
+from mesos_py.wait_reasons import awaits_agents, fetch_findings
 
 T = TypeVar("T")
 
@@ -71,7 +72,8 @@ class MasterClient:
 
     async def reasons(self, framework_id: str) -> list[str]:
         """Return the master's explain findings, most important first, or [] on failure."""
-        return await _in_background(lambda: self._reasons(framework_id))
+        fetch = partial(fetch_findings, self._address, framework_id, timeout_s=REQUEST_TIMEOUT_S)
+        return await _in_background(fetch) or []
 
     def _connect(self) -> OperatorClient:
         return OperatorClient(
@@ -80,7 +82,7 @@ class MasterClient:
 
     def _awaits_agents(self) -> bool:
         with self._connect() as client:
-            return failover.awaits_agents(client)
+            return awaits_agents(client.agents())
 
     def _agents(self) -> dict[str, Agent]:
         with self._connect() as client:
@@ -104,13 +106,6 @@ class MasterClient:
                 for row in client.roles()
                 if row.name in names
             ]
-
-    def _reasons(self, framework_id: str) -> list[str]:
-        with contextlib.suppress(MesosPyError):
-            with OperatorClient(self._address, timeout_s=REQUEST_TIMEOUT_S) as client:
-                explanations = client.explain(framework_id)
-            return [text for each in explanations for text in each.findings]
-        return []
 
 
 async def _in_background(call: Callable[[], T]) -> T:

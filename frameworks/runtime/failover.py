@@ -7,15 +7,11 @@ from typing import Final
 
 from mesos_py.errors import NotFound
 from mesos_py.operator import OperatorClient
+from mesos_py.wait_reasons import awaits_agents
 
 # An agent that takes longer probably died during the failover.
 REREGISTER_S: Final = 30.0
 POLL_S: Final = 0.5
-
-
-def awaits_agents(client: OperatorClient) -> bool:
-    """Return whether the master still expects agents from its registry."""
-    return any(row.state == "expected" for row in client.agents())
 
 
 def teardown(client: OperatorClient, framework_id: str) -> None:
@@ -23,7 +19,7 @@ def teardown(client: OperatorClient, framework_id: str) -> None:
 
     Raises NotFound and MasterUnreachable.
     """
-    recovering = awaits_agents(client)
+    recovering = awaits_agents(client.agents())
     deadline_s = time.monotonic() + REREGISTER_S
     while True:
         try:
@@ -33,4 +29,4 @@ def teardown(client: OperatorClient, framework_id: str) -> None:
             if not recovering or time.monotonic() >= deadline_s:
                 raise
         time.sleep(POLL_S)
-        recovering = awaits_agents(client)
+        recovering = awaits_agents(client.agents())

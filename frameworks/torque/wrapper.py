@@ -30,6 +30,7 @@ from mesos_py.operator import OperatorClient
 from mesos_py.resources.usable import for_role, usable
 from mesos_py.scheduler.outcomes import is_framework_removed
 from mesos_py.telemetry import logs
+from mesos_py.wait_reasons import findings_of
 
 log = logs.get("torque")
 
@@ -179,11 +180,10 @@ class Wrapper:
                     if row.state not in _UNAVAILABLE_STATES
                 ]
                 limit = role_limit(self._options.role, master.roles())
-                explanations = master.explain(framework_id)
+                findings = findings_of(master.explain(framework_id))
         except MesosPyError as error:
             log.debug("failed to fetch cluster information", why=error.message)
             return
-        findings = [text for each in explanations for text in each.findings]
         sizes = [to_size(usable(total)) for total in totals]
         found = ClusterInfo(sizes, limit, findings, sum(map(reserved_size, totals), NOTHING))
 

@@ -5,12 +5,14 @@ from __future__ import annotations
 import asyncio
 import ipaddress
 import socket
+from functools import partial
 from typing import Final
 
 from mesos_py import AgentInfo
 from mesos_py.base.local_hosts import is_local_agent
 from mesos_py.errors import MesosPyError, Unavailable
 from mesos_py.operator import OperatorClient
+from mesos_py.wait_reasons import fetch_findings
 
 REQUEST_TIMEOUT_S: Final = 5.0
 
@@ -59,16 +61,8 @@ class ClusterQueries:
 
     async def reasons(self, framework_id: str) -> list[str]:
         """Return the master's explain findings for a framework, or [] on failure."""
-
-        def ask() -> list[str]:
-            with OperatorClient(self._master, timeout_s=REQUEST_TIMEOUT_S) as client:
-                response = client.explain(framework_id)
-            return [text for each in response for text in each.findings]
-
-        try:
-            return await asyncio.to_thread(ask)
-        except MesosPyError:
-            return []
+        fetch = partial(fetch_findings, self._master, framework_id, timeout_s=REQUEST_TIMEOUT_S)
+        return await asyncio.to_thread(fetch) or []
 
 
 def _is_address(text: str) -> bool:

@@ -265,10 +265,6 @@ class VirtualFramework:
         """Revive or suppress offers."""
         self._send(Call(type=Call.REVIVE if needs else Call.SUPPRESS))
 
-    def declare_need(self, resources: Resources, count: int) -> None:
-        """Replace the framework's needs with `count` bundles. Inverse offers are not answered."""
-        self.declare([Need("", resources, count)] if count else [])
-
     def declare(self, needs: Iterable[Need]) -> None:
         """Replace the framework's needs."""
         requests = requests_of(needs)

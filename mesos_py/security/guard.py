@@ -355,14 +355,6 @@ def grpc_authorization(context: grpc.aio.ServicerContext[Any, Any]) -> str | Non
     return next((str(value) for key, value in pairs if key == "authorization"), None)
 
 
-def peer_certificate(transport: asyncio.BaseTransport | None) -> bytes | None:
-    """Return the verified client certificate of a connection in DER form, if any."""
-    connection: ssl.SSLObject | None = (
-        transport.get_extra_info("ssl_object") if transport is not None else None
-    )
-    return None if connection is None else connection.getpeercert(binary_form=True)
-
-
 def peer_chain(transport: asyncio.BaseTransport | None) -> bytes | None:
     """Return the verified client certificate and those sent with it in PEM form, if any."""
     connection = transport.get_extra_info("ssl_object") if transport is not None else None

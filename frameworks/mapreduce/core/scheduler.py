@@ -206,10 +206,6 @@ class SchedulerCore:
         self._update_offer_demand()
         return self._state.take()
 
-    def wants_offers(self) -> bool:
-        """Return whether offers are wanted, as of the last `take_effects`."""
-        return self._state.offers_wanted
-
     def wants_capacity(self) -> bool:
         """Return whether any job depends on regular `set_capacity` calls."""
         return bool(slots.opportunistic_jobs(self._state))

@@ -49,11 +49,11 @@ from mesos_py import (
     docker_container,
 )
 from mesos_py.base.local_hosts import LOOPBACK, is_local_agent
-from mesos_py.operator import OperatorClient
 from mesos_py.security.defaults import default_role, default_user
 from mesos_py.security.identity import Identity
 from mesos_py.security.tokens import new_token
 from mesos_py.telemetry import logs
+from mesos_py.wait_reasons import fetch_findings
 
 log = logs.get("rdd.mesos")
 
@@ -322,18 +322,15 @@ class MesosBackend(PoolScheduler[ExecutorPool]):
 
     def _explain(self) -> None:
         """Ask the master why this framework is not getting more resources."""
-        try:
-            with OperatorClient(
-                self._master, timeout_s=_EXPLAIN_EVERY_S / 2, identity=self._identity
-            ) as master:
-                explanations = master.explain(self._driver.framework_id)
-        except MesosPyError as error:
-            log.debug("cannot get an explanation from the master", why=error.message)
+        framework_id, timeout_s = self._driver.framework_id, _EXPLAIN_EVERY_S / 2
+        findings = fetch_findings(
+            self._master, framework_id, timeout_s=timeout_s, identity=self._identity
+        )
+        if findings is None:
             return
-        found = next((text for each in explanations for text in each.findings), "")
 
         def store() -> None:
-            self._explanation = found
+            self._explanation = findings[0] if findings else ""
 
         self._core.post(store)
 

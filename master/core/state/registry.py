@@ -111,11 +111,6 @@ class Registry:
         """Return the unparsed records whose keys start with `prefix`."""
         return {key: self._records[key] for key in self.keys(prefix)}
 
-    @property
-    def has_pending(self) -> bool:
-        """Whether any write is not durable yet."""
-        return bool(self._waiting)
-
     def write(
         self,
         changes: Mapping[str, Message | bytes | None],

@@ -20,6 +20,7 @@ from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import operator_pb2 as pb
 from mesos_py.v1.operator_pb2_grpc import OperatorServiceStub
 from mesos_py.v1.transfer_pb2 import InputRequest, InputResponse
+from mesos_py.wait_reasons import awaits_agents, findings_of
 
 if TYPE_CHECKING:
     from mesos_py.v1.operator_pb2_grpc import OperatorServiceAsyncStub
@@ -63,7 +64,7 @@ class Relay:
             )
         except grpc.aio.AioRpcError:
             return []
-        return [text for each in response.explain.frameworks for text in each.findings]
+        return findings_of(response.explain.frameworks)
 
     async def awaits_agents(self) -> bool:
         """Return whether agents may have yet to re-register after a failover."""
@@ -78,7 +79,7 @@ class Relay:
                 return False
             self._update_leader(address, error)
             return True
-        return any(row.state == "expected" for row in response.get_agents.agents)
+        return awaits_agents(response.get_agents.agents)
 
     async def read_output(self, request: agent_pb2.OutputRequest) -> agent_pb2.OutputResponse:
         """Make one ReadOutput call to the leader.  Raises MesosPyError."""

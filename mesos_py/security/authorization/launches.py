@@ -79,12 +79,7 @@ def _option(parameter: pb.Parameter) -> str:
     return parameter.key.strip().lstrip("-").lower()
 
 
-def is_privileged(container: pb.ContainerInfo) -> bool:
-    """Return whether a container asks for access to the host or to other containers."""
-    return any(_privileged_settings(container, None))
-
-
-def _privileged_settings(container: pb.ContainerInfo, user: str | None) -> Iterator[str]:
+def _privileged_settings(container: pb.ContainerInfo, user: str) -> Iterator[str]:
     """Yield the fields that need run_privileged_containers in a container of `user`."""
     linux = container.linux_info
     if container.docker.privileged:
@@ -112,7 +107,7 @@ def _privileged_settings(container: pb.ContainerInfo, user: str | None) -> Itera
             yield f"docker.parameters {shown(parameter.key)}"
 
 
-def _is_harmless(option: str, value: str, user: str | None) -> bool:
+def _is_harmless(option: str, value: str, user: str) -> bool:
     match option:
         case "ipc" | "pid" | "userns" | "uts":
             return value in ("private", "none", "shareable")

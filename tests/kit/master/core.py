@@ -19,6 +19,7 @@ from master.allocator.drf import DrfAllocator
 from master.core.invariants import check
 from master.core.master import Master
 from master.core.state.cluster import Options
+from master.core.state.registry import Registry
 from mesos_py.allocation import Allocator, AllocatorOptions
 from mesos_py.base.clock import ManualClock
 from mesos_py.base.ids import MasterIds
@@ -63,6 +64,11 @@ class RecordingOutbox:
 
     def take(self, link: int) -> list[Any]:
         return self.to.pop(link, [])
+
+
+def has_pending_writes(registry: Registry) -> bool:
+    """Return whether any write is not durable yet."""
+    return bool(registry._waiting)
 
 
 class World:

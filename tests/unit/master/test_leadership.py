@@ -19,6 +19,7 @@ from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import operator_pb2 as op
 from mesos_py.v1 import registry_pb2 as reg
 from mesos_py.v1 import types_pb2 as pb
+from tests.kit.master.core import has_pending_writes
 
 
 class Election(Contender):
@@ -218,7 +219,7 @@ async def test_failing_registry_write_callback_does_not_block_later_callbacks(sc
     registry.write({"weight/b": reg.Weight(weight=1.0)}, lambda now: done.set(), now)
     async with asyncio.timeout(5):
         await done.wait()
-    assert (term.shell.failures, registry.has_pending) == (1, False)
+    assert (term.shell.failures, has_pending_writes(registry)) == (1, False)
 
 
 async def test_superseded_leader_steps_down_without_confirming_its_registry_write(

@@ -23,7 +23,6 @@ class BlockManager:
         self._directory = settings.work_dir / "blocks"
         self._driver_link = driver_link
         self._peers = peers
-        self._own_address = ""
         self.store = store.Store(settings.storage_bytes)
         # Serialize evictions so that two requests do not choose the same victim.
         self._eviction_lock = asyncio.Lock()

@@ -7,7 +7,7 @@ from master.core.state.registry import MAX_RECORD_BYTES, MAX_WRITE_BYTES, Regist
 from mesos_py.base.clock import Now
 from mesos_py.errors import TooLarge
 from mesos_py.v1 import registry_pb2 as reg
-from tests.kit.master.core import RecordingOutbox, World
+from tests.kit.master.core import RecordingOutbox, World, has_pending_writes
 
 NOW = Now(1.0, 2.0)
 
@@ -24,11 +24,11 @@ def weight(value: float) -> reg.Weight:
 def test_registry_write_callback_runs_once_and_only_after_the_write_is_stored():
     outbox, registry, done = durable()
     registry.write({"weight/a": weight(2)}, lambda now: done.append("a"), NOW)
-    assert (done, registry.has_pending) == ([], True)
+    assert (done, has_pending_writes(registry)) == ([], True)
     ((number, changes),) = outbox.writes
     assert changes == {"weight/a": weight(2).SerializeToString()}
     registry.stored(number, NOW)
-    assert (done, registry.has_pending) == (["a"], False)
+    assert (done, has_pending_writes(registry)) == (["a"], False)
     registry.stored(number, NOW)
     assert done == ["a"]
 
@@ -87,7 +87,7 @@ def test_oversized_registry_record_is_rejected_and_changes_nothing():
     much.info.hostname = "h" * (MAX_RECORD_BYTES + 1)
     with pytest.raises(TooLarge, match=r"agent/a.*the registry limit is 524288"):
         registry.write({"weight/a": weight(1), "agent/a": much}, lambda now: done.append("a"), NOW)
-    assert (done, outbox.writes, registry.has_pending) == ([], [], False)
+    assert (done, outbox.writes, has_pending_writes(registry)) == ([], [], False)
     assert registry.read("weight/a", reg.Weight()) is None
 
 
