@@ -1,0 +1,1 @@
+"""Start-up, recovery and shutdown of the agent daemon."""

@@ -1,0 +1,81 @@
+"""The last phase of start-up: health monitoring, the link to the master and usage sampling."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Coroutine
+
+from agent.daemon.foundation import Foundation
+from agent.daemon.registration import Registration
+from agent.daemon.shutdown import Shutdown
+from agent.daemon.wiring import Components
+from agent.flags import AgentFlags
+from agent.health.monitor import Host
+from agent.health.processes import ProcessChecks
+from agent.usage.network import NetworkSampler
+from agent.usage.totals import report_totals
+from mesos_py.errors import InternalError
+
+
+class BackgroundTasks:
+    """Tasks that run until `stack` is closed."""
+
+    def __init__(self, stack: contextlib.AsyncExitStack, shutdown: Shutdown) -> None:
+        self._stack = stack
+        self._shutdown = shutdown
+
+    def run(self, work: Coroutine[None, None, None]) -> asyncio.Task[None]:
+        """Run a task that the agent can do without."""
+        task = asyncio.create_task(work)
+        self._stack.push_async_callback(_cancel_and_wait, task)
+        return task
+
+    def run_essential(self, name: str, work: Coroutine[None, None, None]) -> None:
+        """Run a task whose failure makes the agent exit."""
+
+        def ended(task: asyncio.Task[None]) -> None:
+            if not task.cancelled() and (error := task.exception()) is not None:
+                self._shutdown.fail(InternalError(f"{name}: {type(error).__name__}: {error}"))
+
+        self.run(work).add_done_callback(ended)
+
+
+def monitor_health(
+    tasks: BackgroundTasks, base: Foundation, parts: Components, registration: Registration
+) -> None:
+    """Start checking the host and its devices."""
+    flags, health = base.flags, base.health
+
+    def changed() -> None:
+        parts.link.report_health(health.problems)
+        parts.core.on_health(health.reason)
+        parts.sandboxes.set_urgent(health.disk.is_short)
+
+    checks = ProcessChecks(parts.launcher, base.work_dir).by_name(flags.health_script)
+    if parts.docker is not None:
+        checks["docker"] = parts.docker.check
+    host = Host(checks, lambda: registration.agent_id, parts.launcher.replace_warden, changed)
+    tasks.run_essential("health monitor", health.run(host))
+    parts.shell.scan_devices = base.devices.scan
+    watch = base.devices.watch(flags.health_interval_s, parts.shell.refresh_devices)
+    tasks.run_essential("device monitor", watch)
+
+
+def connect_to_master(tasks: BackgroundTasks, flags: AgentFlags, parts: Components) -> None:
+    """Start connecting to the master and sampling the usage to report to it."""
+    link = parts.link
+    tasks.run_essential("link to the master", link.run())
+    if interval_s := flags.usage_sample_interval_s:
+        tasks.run(report_totals(parts.usage, interval_s, link.report_usage))
+    if interval_s := flags.network_sample_interval_s:
+        addresses = [ip for ip in (flags.advertise_ip, flags.ip) if ip is not None]
+        sampler = NetworkSampler(
+            flags.network_interface, addresses, flags.network_speed, link.report_network
+        )
+        tasks.run(sampler.run(interval_s))
+
+
+async def _cancel_and_wait(task: asyncio.Task[None]) -> None:
+    task.cancel()
+    await asyncio.wait([task])

@@ -1,0 +1,117 @@
+"""The first phase of start-up: credentials, the work directory and the host's resources."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from dataclasses import dataclass
+from pathlib import Path
+
+from agent import security
+from agent.api.access.executors import ExecutorAuth
+from agent.api.access.logins import Logins
+from agent.checkpoint.history import AgentHistory
+from agent.checkpoint.store import Checkpoint
+from agent.daemon.recovery import open_checkpoint
+from agent.daemon.shutdown import Shutdown
+from agent.devices.manager import DeviceManager
+from agent.executor_key import ExecutorSigner, load_key
+from agent.flags import AgentFlags
+from agent.health.disk import Disk
+from agent.health.monitor import HealthMonitor
+from agent.resources import offered, warn_of_ephemeral_ports
+from agent.sandboxes.privacy import hide_ids
+from mesos_py.base.atomic_files import DirectoryLock
+from mesos_py.election import Detector, parse_master
+from mesos_py.resources import Resources
+from mesos_py.security.guard import Guard, Realm
+from mesos_py.security.identity import Identity
+from mesos_py.security.policy.keeper import PolicyKeeper
+from mesos_py.security.tokens import new_token
+from mesos_py.telemetry.metrics import Metrics
+
+
+@dataclass(frozen=True)
+class Foundation:
+    """What the agent acquires before it binds a port, and builds its other components on."""
+
+    flags: AgentFlags
+    work_dir: Path
+    metrics: Metrics
+    guard: Guard
+    identity: Identity
+    detector: Detector
+    health: HealthMonitor
+    checkpoint: Checkpoint
+    history: AgentHistory
+    devices: DeviceManager
+    resources: Resources
+    policy: PolicyKeeper
+    signer: ExecutorSigner | None
+    logins: Logins
+
+
+async def acquire(
+    stack: contextlib.AsyncExitStack, flags: AgentFlags, metrics: Metrics, shutdown: Shutdown
+) -> Foundation | None:
+    """Lock and open the work directory, and detect the resources. `stack` releases everything.
+
+    Returns None if the agent was told to exit while it waited for disk space.
+    """
+    work_dir = flags.work_dir.absolute()
+    guard = security.make_guard(flags)
+    stack.callback(guard.close)
+    identity = security.identity_of(flags, guard)
+    detector = parse_master(
+        flags.master, session_timeout_s=flags.zk_session_timeout_s, identity=identity
+    )
+    stack.push_async_callback(detector.close)
+    stack.callback(DirectoryLock(work_dir).release)
+    health = HealthMonitor(Disk(work_dir, flags), flags, metrics)
+    if (checkpoint := await open_checkpoint(flags, health, metrics, guard, shutdown)) is None:
+        return None
+    stack.callback(shutdown.close_checkpoint, checkpoint)
+    history = AgentHistory(work_dir, flags.history_max_size_bytes)
+    stack.push_async_callback(history.close)
+    devices = DeviceManager(flags, enforced="cgroups" in flags.isolation)
+    counts = devices.detect(checkpoint.read)
+    resources = offered(flags.resources, work_dir, flags.default_role, counts)
+    devices.check(resources)
+    warn_of_ephemeral_ports(resources)
+    if flags.isolate_users:
+        await asyncio.to_thread(hide_ids, str(work_dir))
+    policy = PolicyKeeper(guard, work_dir)
+    guard.start()
+    signer = None
+    if flags.authenticate_http_executors or flags.jwt_secret_key is not None:
+        # Loading may create the key, so it needs the work directory lock.
+        signer = ExecutorSigner(load_key(flags.jwt_secret_key, work_dir))
+    return Foundation(
+        flags=flags,
+        work_dir=work_dir,
+        metrics=metrics,
+        guard=guard,
+        identity=identity,
+        detector=detector,
+        health=health,
+        checkpoint=checkpoint,
+        history=history,
+        devices=devices,
+        resources=resources,
+        policy=policy,
+        signer=signer,
+        logins=_logins(flags, guard, signer),
+    )
+
+
+def _logins(flags: AgentFlags, guard: Guard, signer: ExecutorSigner | None) -> Logins:
+    """Set up the authentication of executors, and generate the master's token."""
+    executors = ExecutorAuth(
+        guard,
+        signer,
+        required=bool(flags.authenticate_http_executors),
+        allow_tokenless=flags.allow_tokenless_executors,
+    )
+    # Without a token, ACLs would treat the master as anonymous.
+    is_restricted = Realm.OPERATOR in guard.realms or flags.acls is not None
+    return Logins(guard, executors, new_token() if is_restricted else "")

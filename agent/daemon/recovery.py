@@ -1,0 +1,99 @@
+"""Opening the checkpoint, and restoring the core from it."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from dataclasses import dataclass
+from pathlib import Path
+
+from agent.api.http.waiting import waiting_server
+from agent.api.shell import WRITE_RETRY_S
+from agent.api.v0.metrics import RecoveryStats
+from agent.checkpoint import clones
+from agent.checkpoint.store import Checkpoint, DiskFull, boot_id
+from agent.core.agent import AgentCore
+from agent.core.recovery import SavedContainer, agent_record, require_compatible
+from agent.daemon.shutdown import Shutdown
+from agent.flags import AgentFlags
+from agent.health.monitor import HealthMonitor
+from agent.volumes.store import VolumeStore
+from mesos_py.base.clock import SystemClock
+from mesos_py.security.guard import Guard
+from mesos_py.telemetry import logs
+from mesos_py.telemetry.metrics import Metrics
+from mesos_py.v1 import types_pb2 as pb
+
+log = logs.get("agent")
+
+
+async def open_checkpoint(
+    flags: AgentFlags, health: HealthMonitor, metrics: Metrics, guard: Guard, shutdown: Shutdown
+) -> Checkpoint | None:
+    """Open the checkpoint, waiting while the disk is full. Return None if told to exit."""
+    health.check_space()
+    if health.disk.is_short:
+        health.disk.release_reserve()
+    async with contextlib.AsyncExitStack() as stack:
+        waiting = False
+        while not shutdown.keep_tasks:
+            try:
+                return Checkpoint(flags.work_dir.absolute())
+            except DiskFull as error:
+                if shutdown.stop_requests:
+                    # The tasks cannot be stopped without their records.
+                    raise
+                if not waiting:
+                    waiting = True
+                    log.error("checkpoint cannot be written; the agent waits", error=error)
+                    server = waiting_server(error.reason, metrics, guard)
+                    await server.start(flags.ip, flags.http_port)
+                    stack.push_async_callback(server.close)
+            await asyncio.wait([shutdown.ended], timeout=WRITE_RETRY_S)
+    return None
+
+
+@dataclass(frozen=True)
+class Recovered:
+    """What the agent found of its previous run.
+
+    Attributes:
+        agent_id: The ID to re-register with, or empty for a new agent.
+        containers: The containers that may still be running.
+        stats: The figures for the recovery metrics.
+    """
+
+    agent_id: str
+    containers: list[SavedContainer]
+    stats: RecoveryStats
+
+
+def restore(
+    core: AgentCore, checkpoint: Checkpoint, store: VolumeStore, info: pb.AgentInfo, work_dir: Path
+) -> Recovered:
+    """Load the checkpoint into the core, and reconcile the volumes with it.
+
+    Raises MesosPyError if the work directory is a clone, or `info` does not fit the checkpoint.
+    """
+    stats = RecoveryStats()
+    now = SystemClock().now()
+    records = checkpoint.read()
+    clones.require_no_local_original(work_dir, agent_record(records))
+    restored = core.restore(records, now)
+    clones.require_unmarked(work_dir, core.state.agent_id)
+    for text in restored.damaged:
+        log.error("damaged record", record=text)
+    stats.errors = len(restored.damaged)
+    for place in store.recover(*core.saved_volumes()):
+        log.warning("ignoring path that belongs to no known volume", path=place)
+    if restored.info is None:
+        return Recovered("", [], stats)
+    agent_id = restored.info.id.value
+    same_boot = restored.boot_id == boot_id()
+    saved = core.saved_containers() if same_boot else []
+    require_compatible(restored.info, info, saved, core.state.reserved)
+    if not same_boot:
+        core.on_rebooted(now)
+    stats.seconds = SystemClock().now().monotonic_s - now.monotonic_s
+    log.info("recovered", agent=agent_id, containers=len(saved), rebooted=not same_boot)
+    return Recovered(agent_id, saved, stats)

@@ -1,0 +1,270 @@
+"""The second phase of start-up: creating the agent's components and connecting them."""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import os
+from dataclasses import dataclass
+from functools import partial
+from typing import TYPE_CHECKING
+
+import grpc.aio
+
+from agent.api.executor_service import ExecutorServer, ExecutorService
+from agent.api.executor_streams import ExecutorStreams
+from agent.api.files import FileService
+from agent.api.history import HistoryService
+from agent.api.http.sandboxes import SandboxFiles
+from agent.api.http.server import AgentHttp
+from agent.api.master_link import MasterLink
+from agent.api.metrics import StartupInfo, serve_operator_api, usage_reader
+from agent.api.shell import Shell
+from agent.api.stdin import InputService
+from agent.containers import containerizers
+from agent.containers.credentials import ExecutorCredentials
+from agent.containers.images.bundle import bundle_ids
+from agent.containers.images.runtime import ImageRuntime
+from agent.containers.launcher import Launcher
+from agent.containers.nested.manager import NestedContainers
+from agent.containers.probe_routing import create_prober
+from agent.containers.router import Router
+from agent.containers.warden.server import OnAgentLoss
+from agent.core.agent import AgentCore
+from agent.core.state.agent_state import Settings
+from agent.core.tasks.nested import NestedPolicy
+from agent.daemon import recovery, settings
+from agent.daemon.foundation import Foundation
+from agent.daemon.registration import Registration
+from agent.daemon.shutdown import Shutdown
+from agent.fetcher.fetcher import Fetcher
+from agent.fetcher.uploads import from_leader
+from agent.flags import AgentFlags
+from agent.ids import RandomIds
+from agent.isolation.runner import IsolatorRunner
+from agent.os_level.users import Users
+from agent.sandboxes.manager import SandboxManager
+from agent.usage.collector import UsageCollector
+from agent.volumes.eraser import Eraser
+from agent.volumes.links import VolumeLinks
+from agent.volumes.manager import VolumeManager
+from agent.volumes.store import VolumeStore
+from mesos_py.base.clock import Now, SystemClock
+from mesos_py.base.local_hosts import LOOPBACK, is_local_agent
+from mesos_py.config import mesos_compat
+from mesos_py.v1 import agent_pb2_grpc
+from mesos_py.v1 import types_pb2 as pb
+
+if TYPE_CHECKING:
+    from agent.containers.docker.launcher import DockerLauncher
+
+
+@dataclass(frozen=True)
+class Components:
+    """The parts of a started agent that its background tasks work with."""
+
+    core: AgentCore
+    shell: Shell
+    link: MasterLink
+    launcher: Launcher
+    docker: DockerLauncher | None
+    sandboxes: SandboxManager
+    usage: UsageCollector
+    http_port: int
+
+
+async def wire(
+    stack: contextlib.AsyncExitStack,
+    base: Foundation,
+    server: grpc.aio.Server,
+    info: pb.AgentInfo,
+    registration: Registration,
+    shutdown: Shutdown,
+    created: Now,
+) -> Components:
+    """Create the components, recover the containers and start serving. Sets `info.http_port`.
+
+    `stack` closes the components in reverse order, so their order here also governs shutdown.
+    """
+    flags, metrics, work_dir = base.flags, base.metrics, str(base.work_dir)
+    executor_server = ExecutorServer(base.work_dir)
+    stack.push_async_callback(executor_server.close)
+    sandboxes, sandbox_files = _sandboxes(stack, base, registration)
+    http = await _serve_http(stack, base, sandbox_files)
+    info.http_port = flags.advertise_http_port or http.port
+
+    core_settings = settings.core_settings(base, info, executor_server.endpoint, http.port)
+    core, recovered, volumes = _restore_core(base, core_settings, info)
+    registration.agent_id = recovered.agent_id
+    sandbox_files.user_of = core.user_of
+    shell = shutdown.shell = Shell(
+        core, SystemClock(), metrics, base.checkpoint, registration, sandboxes, base.health
+    )
+    stack.callback(shell.close)
+    files = _file_service(stack, base, core, sandboxes, registration)
+    executors = ExecutorStreams(shell)
+
+    uploads = partial(from_leader, base.detector, base.identity)
+    fetcher = Fetcher(work_dir, flags.fetcher_limits(), metrics, uploads)
+    launcher = _posix_launcher(base, shell, fetcher)
+    link = shutdown.link = _master_link(base, shell)
+    docker = containerizers.docker_launcher(
+        dataclasses.asdict(flags), core_settings, shell, fetcher, metrics
+    )
+    registration.launcher, registration.docker = launcher, docker
+    if recovered.agent_id:
+        launcher.isolator_runner = IsolatorRunner(registration.create_isolators())
+    stack.push_async_callback(shutdown.close_launchers, launcher, docker)
+    prober = create_prober(stack, core, shell, launcher, docker)
+    nested = _nested_containers(flags, shell, launcher, docker)
+    credentials = ExecutorCredentials(base.work_dir, base.signer, base.guard.tls)
+    router = Router(launcher, docker, credentials.add_to)
+    shell.wire(link, router, executors, files, prober, nested, volumes)
+
+    docker_saved, others = containerizers.split(
+        recovered.containers,
+        flags.containerizers,
+        bundle_ids(work_dir),
+        runc=bool(flags.image_providers),
+    )
+    if docker is not None:
+        # A recovering agent has other tasks to manage, so it starts even without dockerd.
+        await docker.start(required=not recovered.agent_id)
+    await launcher.start(others)
+    sandboxes.start(core.state.containers)
+    await executor_server.start(ExecutorService(executors, base.logins.executors))
+    if launcher.images is not None:
+        launcher.images.link_sockets(executor_server.endpoint)
+    if docker is not None and recovered.agent_id:
+        docker.recover(recovered.agent_id, docker_saved)
+    shell.accept_executors()
+    http.executors.open(executors)
+
+    used = usage_reader(launcher, docker)
+    startup = StartupInfo(
+        mesos_compat.as_texts(flags), created, recovered.stats, flags.fetcher_cache_size_bytes
+    )
+    images = launcher.images.store if launcher.images else None
+    serve_operator_api(
+        stack, server, core, used, metrics, http, startup, nested=nested, images=images
+    )
+    _add_task_services(server, base, core, files, launcher, docker)
+    await server.start()
+    usage = UsageCollector(core.state, used, SystemClock())
+    return Components(core, shell, link, launcher, docker, sandboxes, usage, http.port)
+
+
+def _sandboxes(
+    stack: contextlib.AsyncExitStack, base: Foundation, registration: Registration
+) -> tuple[SandboxManager, SandboxFiles]:
+    manager = SandboxManager(base.work_dir, base.flags.sandbox_limits(), base.metrics)
+    stack.push_async_callback(manager.close)
+    files = SandboxFiles(
+        str(base.work_dir),
+        lambda: registration.agent_id,
+        manager.is_live,
+        manager.removals,
+        manager.cuts,
+        base.metrics,
+    )
+    manager.on_ended = files.ended
+    return manager, files
+
+
+async def _serve_http(
+    stack: contextlib.AsyncExitStack, base: Foundation, files: SandboxFiles
+) -> AgentHttp:
+    flags = base.flags
+    http = AgentHttp(base.work_dir, files, flags, base.logins)
+    stack.push_async_callback(http.close)
+    hostname = flags.hostname or ""
+    local = flags.ip == LOOPBACK and is_local_agent(hostname)
+    await http.serve(hostname if local else flags.ip, flags.http_port)
+    http.count(base.metrics)
+    return http
+
+
+def _restore_core(
+    base: Foundation, core_settings: Settings, info: pb.AgentInfo
+) -> tuple[AgentCore, recovery.Recovered, VolumeManager]:
+    store = VolumeStore(core_settings.work_dir)
+    core = AgentCore(core_settings, info, base.signer or RandomIds(), store)
+    core.state.archive = base.history
+    core.on_devices(base.devices.scan())
+    recovered = recovery.restore(core, base.checkpoint, store, info, base.work_dir)
+    base.history.start(recovered=bool(recovered.agent_id))
+    base.logins.executors.open(core.state)
+    eraser = Eraser(store, base.metrics)
+    if store.used:
+        # Finish deletions that the previous run left incomplete.
+        eraser.erase()
+    return core, recovered, VolumeManager(VolumeLinks(core_settings.work_dir), eraser)
+
+
+def _file_service(
+    stack: contextlib.AsyncExitStack,
+    base: Foundation,
+    core: AgentCore,
+    sandboxes: SandboxManager,
+    registration: Registration,
+) -> FileService:
+    files = FileService(
+        str(base.work_dir),
+        lambda: registration.agent_id,
+        core.find_task,
+        sandboxes.removals,
+        sandboxes.cuts,
+        base.logins,
+    )
+    stack.callback(files.close)
+    return files
+
+
+def _master_link(base: Foundation, shell: Shell) -> MasterLink:
+    return MasterLink(
+        base.detector,
+        shell,
+        settings.registration_backoff(base.flags),
+        os.urandom(8).hex(),
+        identity=base.identity,
+        access_token=base.logins.master_token,
+        policy=base.policy,
+    )
+
+
+def _posix_launcher(base: Foundation, shell: Shell, fetcher: Fetcher) -> Launcher:
+    flags, work_dir = base.flags, str(base.work_dir)
+    on_loss = OnAgentLoss.WAIT if flags.tasks_on_exit == "keep" else OnAgentLoss.KILL
+    launcher = Launcher(work_dir, shell, fetcher, on_loss, flags.recovery_timeout_s)
+    launcher.users = Users(switch=flags.switch_user)
+    launcher.private_volumes = bool(flags.isolate_users)
+    if flags.image_providers:
+        launcher.images = ImageRuntime(vars(flags), work_dir, base.metrics)
+    return launcher
+
+
+def _nested_containers(
+    flags: AgentFlags, shell: Shell, launcher: Launcher, docker: DockerLauncher | None
+) -> NestedContainers:
+    def is_docker(container_id: str) -> bool:
+        return docker is not None and container_id in docker
+
+    allowed = NestedPolicy(flags.nested_containers)
+    return NestedContainers(shell.core.state, launcher, shell.kill_requested, is_docker, allowed)
+
+
+def _add_task_services(
+    server: grpc.aio.Server,
+    base: Foundation,
+    core: AgentCore,
+    files: FileService,
+    launcher: Launcher,
+    docker: DockerLauncher | None,
+) -> None:
+    """Add the gRPC services for the files, stdin and history of tasks."""
+    agent_pb2_grpc.add_AgentFilesServicer_to_server(files, server)
+    writers = [each.stdin for each in (launcher, docker) if each is not None]
+    stdin = InputService(core.find_task, writers, files.output.expect_echo, base.logins)
+    agent_pb2_grpc.add_AgentInputServicer_to_server(stdin, server)
+    history = HistoryService(base.history, core.state, base.logins)
+    agent_pb2_grpc.add_AgentHistoryServicer_to_server(history, server)
