@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import json
 import math
 import os
 from collections.abc import Awaitable, Callable, Generator, Iterable, Mapping, Sequence
@@ -23,16 +22,12 @@ from tornado.iostream import IOStream
 from frameworks.common.executor_pool import ExecutorSize
 from frameworks.common.worker_pool import WorkerView
 from frameworks.dask import settings, worker
+from frameworks.dask.advice import Advice
+from frameworks.dask.program import WorkerProgram
 from frameworks.dask.sizing import MB, Sizing, whole_number
 from frameworks.runtime.addresses import own_address
-from frameworks.runtime.elastic_workers import (
-    ElasticWorkers,
-    WorkerCommand,
-    default_python,
-    resolve_master,
-)
+from frameworks.runtime.elastic_workers import ElasticWorkers, WorkerCommand, resolve_master
 from frameworks.runtime.task_secrets import is_secure
-from mesos_py.builders.tasks import command_info
 from mesos_py.errors import InvalidValue, MesosPyError
 from mesos_py.security.defaults import default_master
 from mesos_py.security.identity import Identity
@@ -73,6 +68,20 @@ def _as_list(given: Iterable[Any] | os.PathLike[str] | None) -> list[Any]:
     if isinstance(given, Iterable) and not isinstance(given, str | bytes | os.PathLike):
         return list(given)
     return [] if given is None else [given]
+
+
+def _upload_of(
+    upload: Iterable[Any] | os.PathLike[str],
+    upload_exclude: Sequence[str],
+    master: str,
+    user: str | None,
+    identity: Identity,
+) -> Upload | None:
+    """Return the upload of the user's files, if there are any. Raises InvalidValue."""
+    paths, exclude = _as_list(upload), _as_list(upload_exclude)
+    if exclude and not paths:
+        raise InvalidValue("upload_exclude", upload_exclude, "requires upload")
+    return Upload(paths, master, user=user, exclude=exclude, identity=identity) if paths else None
 
 
 class _SchedulerEvents(SchedulerPlugin):
@@ -196,29 +205,18 @@ class MesosCluster(SpecCluster):
         container = settings.container_of(image, _as_list(mounts))
         # The number of tasks.
         self._target = self._sizing.tasks_for("n_workers", n_workers)
-        # -P: files in the sandbox must not shadow our modules.
-        self._argv = [python or default_python(in_image=bool(image)), "-P", "-m", worker.MODULE]
-        self._env, self._uris = dict(env or {}), _as_list(uris)
-        # Report invalid variables and URIs now instead of at the first launch.
-        command_info(self._argv, env=self._env, uris=self._uris)
+        self._program = WorkerProgram(python, env or {}, _as_list(uris), in_image=bool(image))
         security = settings.choose_security(security, self._private)
         self._settings = settings.worker_settings(
-            self._sizing, worker_options or {}, self._env, security, private=self._private
+            self._sizing, worker_options or {}, self._program.env, security, private=self._private
         )
         options = settings.scheduler_settings(
             scheduler_options or {}, host, security, private=self._private
         )
         master = resolve_master(master or default_master(identity.defaults))
-        paths, exclude = _as_list(upload), _as_list(upload_exclude)
-        if exclude and not paths:
-            raise InvalidValue("upload_exclude", upload_exclude, "requires upload")
-        self._upload = (
-            Upload(paths, master, user=user, exclude=exclude, identity=identity) if paths else None
-        )
+        self._upload = _upload_of(upload, upload_exclude, master, user, identity)
         self._failure: MesosPyError | None = None
-        self._memory_kill = ""
-        self._unreadable_task = ""
-        self._shadowed: set[str] = set()
+        self._advice = Advice(self._sizing)
         self._pool = ElasticWorkers(
             master,
             identity,
@@ -229,7 +227,7 @@ class MesosCluster(SpecCluster):
             size=self._sizing.task,
             command=self._command,
             failed=self._failed,
-            out_of_memory=self._out_of_memory,
+            out_of_memory=self._advice.out_of_memory,
             container=container,
         )
         try:
@@ -395,7 +393,7 @@ class MesosCluster(SpecCluster):
                 options["host"] = own_address(master_host, "host")
             if self._upload is not None:
                 await asyncio.to_thread(self._upload.open)
-                self._uris.append(self._upload.uri)
+                self._program.uris.append(self._upload.uri)
         except BaseException:
             await self._close()
             raise
@@ -487,10 +485,7 @@ class MesosCluster(SpecCluster):
         nanny = settings.listening_options(address, nanny) | nanny
         given = {**self._settings, "nanny": nanny, "names": self._sizing.worker_names(name)}
         given["devices"] = dict(size.devices)
-        variable = {worker.SETTINGS_VARIABLE: json.dumps(given)}
-        if self.security.require_encryption:
-            return WorkerCommand(self._argv, self._env, variable, self._uris)
-        return WorkerCommand(self._argv, self._env | variable, {}, self._uris)
+        return self._program.command(given, secret=self.security.require_encryption)
 
     def _failed(self, error: MesosPyError) -> None:
         log.error("closing the Dask cluster", reason=error.message)
@@ -499,33 +494,18 @@ class MesosCluster(SpecCluster):
 
     def _on_event(self, topic: str, msg: Any) -> None:
         if topic == "worker-restart-memory":
-            self._out_of_memory(msg["worker"], f"its nanny restarted it at {msg['rss'] // MB} MB")
+            reason = f"its nanny restarted it at {msg['rss'] // MB} MB"
+            self._advice.out_of_memory(msg["worker"], reason)
         elif topic == worker.UNREADABLE_TOPIC:
-            self._cannot_unpickle(msg["name"], msg["cause"])
-        elif topic == worker.SHADOWED_TOPIC and msg["module"] not in self._shadowed:
-            self._shadowed.add(msg["module"])
-            advice = "workers have already imported an installed module of that name; rename yours"
-            log.warning("your module is shadowed", name=msg["module"], advice=advice)
-
-    def _cannot_unpickle(self, name: str, cause: str) -> None:
-        # A worker that exits between two observations would count as a failed start.
-        self._observe(name if self._sizing.processes == 1 else name.rpartition("-")[0])
-        advice = (
-            "pass your own modules in MesosCluster(upload=[...]), "
-            "and install the client's packages on the agents"
-        )
-        self._unreadable_task = f"Worker {name} could not unpickle a task ({cause}): {advice}"
-        log.warning("worker could not unpickle a task", worker=name, cause=cause, advice=advice)
-
-    def _out_of_memory(self, name: str, reason: str) -> None:
-        field, mem_mb = self._sizing.mem_field, self._sizing.task.mem_mb
-        advice = f"raise MesosCluster({field}=...), now {mem_mb} MB, or use smaller partitions"
-        self._memory_kill = f"Worker {name} ran out of memory ({reason}): {advice}"
-        log.warning("worker ran out of memory", worker=name, reason=reason, advice=advice)
+            name = msg["name"]
+            # A worker that exits between two observations would count as a failed start.
+            self._observe(name if self._sizing.processes == 1 else name.rpartition("-")[0])
+            self._advice.cannot_unpickle(name, msg["cause"])
+        elif topic == worker.SHADOWED_TOPIC:
+            self._advice.shadowed(msg["module"])
 
     def _raise_failure(self, raised: BaseException | None = None) -> None:
         if isinstance(raised, KilledWorker):
-            for note in filter(None, (self._memory_kill, self._unreadable_task)):
-                raised.add_note(note)
+            self._advice.add_notes(raised)
         if self._failure is not None and raised is not self._failure:
             raise self._failure
