@@ -12,9 +12,10 @@ from dataclasses import dataclass, field, replace
 
 from mesos_py.base.exit_codes import Exit
 from mesos_py.cli.running.job import Heard, Instance, Job, OfferCapacity, Spec, Stage
-from mesos_py.model.task_states import TASK_FINISHED, TASK_KILLED, is_preempted
+from mesos_py.model.task_states import TASK_KILLED, is_preempted
 from mesos_py.resources import Resources
 from mesos_py.resources.usable import usable
+from mesos_py.scheduler.gang_verdict import Verdict, new_verdict
 from mesos_py.scheduler.gangs import GangLayout
 from mesos_py.scheduler.needs import Need
 from mesos_py.scheduler.outcomes import AGENT_LOST, is_retryable
@@ -27,12 +28,16 @@ class _Attempt:
     """What is known about how the current attempt ends."""
 
     leader_port: int = 0
-    stopping: bool = False
+    verdict: Verdict | None = None
     code: int = Exit.OK
     retry: Retry | None = None
     # Whether a retry is ruled out, whatever the other members report.
     final: bool = False
     suspects: set[str] = field(default_factory=set)
+
+    @property
+    def stopping(self) -> bool:
+        return self.verdict is not None
 
 
 class GangJob(Job):
@@ -130,22 +135,24 @@ class GangJob(Job):
 
     def _record_exit(self, member: Instance, status: TaskStatus) -> None:
         attempt = self._attempt
-        if status.state == TASK_FINISHED:
-            if member.index == 0 and self.together.until_leader_exits:
-                # This overrides the failure of a worker that noticed the leader's exit first.
-                attempt.stopping, attempt.final, attempt.code = True, True, Exit.OK
-            return
         retry = self._policy.after(status, self._failures, ran=member.ran)
-        if not attempt.stopping:
-            attempt.stopping, attempt.code, attempt.retry = True, member.code or Exit.NOT_RUN, retry
+        # The leader's success also overrides the failure of a worker that noticed its exit first.
+        completes = member.index == 0 and self.together.until_leader_exits
+        verdict = new_verdict(
+            attempt.verdict, status, retry, failures=self._failures, completes_gang=completes
+        )
+        if verdict is None:
+            if status.state in AGENT_LOST:
+                attempt.suspects.add(member.agent_id)
+            return
+        if verdict is Verdict.SUCCEEDED:
+            attempt.code, attempt.final = Exit.OK, True
+        elif not attempt.stopping:
+            attempt.code = member.code or Exit.NOT_RUN
             attempt.final = retry is None and not is_retryable(status)
             attempt.final |= self.spec.is_session and member.ran
             attempt.suspects.add(member.agent_id)
-        elif retry is not None and retry.failures == self._failures:
-            # The peers of a preempted or drained member may crash before its own update arrives.
-            attempt.retry = retry
-        elif status.state in AGENT_LOST:
-            attempt.suspects.add(member.agent_id)
+        attempt.verdict, attempt.retry = verdict, retry
 
     def _restart_if_due(self) -> Retry | None:
         attempt, retry = self._attempt, self._attempt.retry

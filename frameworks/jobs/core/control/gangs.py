@@ -3,8 +3,8 @@
 A gang is intact while `Run.next_index` is its size. Otherwise that is 0, and every member is
 stopped. One record thus commits or aborts a launch, although the members take several writes.
 
-The run acts on its `verdict` only after all members have ended. Peers of a preempted or lost member
-often crash before the cause is reported, and that must not use a retry.
+`Run.verdict` holds what follows once the members have ended. `mesos_py.scheduler.gang_verdict` has
+the rule that sets it.
 """
 
 from __future__ import annotations
@@ -17,14 +17,10 @@ from frameworks.jobs.core.state.records import Attempt, Job, Run, Slot, Wait, Wa
 from frameworks.jobs.core.state.state import State
 from mesos_py.base.local_hosts import agent_name
 from mesos_py.model.task_states import TASK_FINISHED, TASK_UNREACHABLE
+from mesos_py.scheduler.gang_verdict import Verdict, new_verdict
 from mesos_py.scheduler.outcomes import is_fault
 from mesos_py.v1.types_pb2 import TaskStatus
 
-# Verdicts. Unlike RESTART, RETRY counts a failure.
-SUCCEEDED: Final = "succeeded"
-FAILED: Final = "failed"
-RETRY: Final = "retry"
-RESTART: Final = "restart"
 _UNREACHABLE: Final = TaskStatus(state=TASK_UNREACHABLE)
 
 
@@ -38,25 +34,31 @@ def on_end(s: State, job: Job, run: Run, attempt: Attempt, status: TaskStatus) -
     """Update the verdict after a member has ended or was lost."""
     spec = job.versions[run.version].spec
     assert spec.task.gang is not None
-    if status.state == TASK_FINISHED:
-        if run.next_index:
-            run.succeeded += 1
-            decides = spec.task.gang.until_leader_exits and attempt.index == 0
-            if decides or run.succeeded == run.instances:
-                run.verdict, run.succeeded, run.message = SUCCEEDED, run.instances, ""
-                abort(s, job, run)
-            s.save(job, run)
+    is_intact = bool(run.next_index)
+    if not is_intact and not run.verdict:
+        # The launch was aborted, so the members' ends say nothing about the gang.
         return
+    completes = False
+    if is_intact and status.state == TASK_FINISHED:
+        run.succeeded += 1
+        s.save(job, run)
+        leader_decides = spec.task.gang.until_leader_exits and attempt.index == 0
+        completes = leader_decides or run.succeeded == run.instances
     ran = attempt.ran or status.HasField("exit_status")
-    again = spec.retry_policy.after(status, run.failures, ran=ran)
-    verdict = FAILED if again is None else RETRY if again.failures > run.failures else RESTART
-    if run.next_index or (verdict == RESTART and run.verdict in (FAILED, RETRY)):
-        run.verdict, run.culprit = verdict, attempt.index
-        run.message = f"index {attempt.index}: {attempt.message}"
-        run.not_before_s = s.now.wall_s + again.delay_s if again and again.delay_s else 0.0
+    retry = spec.retry_policy.after(status, run.failures, ran=ran)
+    current = None if is_intact else Verdict(run.verdict)
+    verdict = new_verdict(current, status, retry, failures=run.failures, completes_gang=completes)
+    if verdict is None:
+        return
+    run.verdict = verdict.value
+    if verdict is Verdict.SUCCEEDED:
+        run.succeeded, run.message = run.instances, ""
+    else:
+        run.culprit, run.message = attempt.index, f"index {attempt.index}: {attempt.message}"
+        run.not_before_s = s.now.wall_s + retry.delay_s if retry and retry.delay_s else 0.0
         if is_fault(status):
             job.suspects[attempt.agent_id] = s.now_s
-        abort(s, job, run)
+    abort(s, job, run)
 
 
 def abort(s: State, job: Job, run: Run) -> None:
@@ -83,16 +85,17 @@ def settle(s: State, job: Job, run: Run) -> str:
     if run.next_index:
         return ""
     members = [each for each in job.attempts.values() if each.run == run.number]
-    reason = "instance 0 has finished" if run.verdict == SUCCEEDED else "its gang was stopped"
+    succeeded = run.verdict == Verdict.SUCCEEDED
+    reason = "instance 0 has finished" if succeeded else "its gang was stopped"
     for each in members:
         attempts.stop(s, job, each, reason)
-    if run.verdict == SUCCEEDED:
-        return SUCCEEDED
+    if succeeded:
+        return run.verdict
     awaited = any(not each.lost_s or job.spec.replace_after_s < math.inf for each in members)
-    if run.verdict == FAILED and not awaited:
+    if run.verdict == Verdict.FAILED and not awaited:
         run.failed, run.failed_indices = 1, [[run.culprit, run.culprit]]
         s.count(job, "failures")
-        return FAILED
+        return run.verdict
     if run.verdict and not members:
         _reset(s, job, run)
     return ""
@@ -100,7 +103,7 @@ def settle(s: State, job: Job, run: Run) -> str:
 
 def plan(s: State, job: Job, run: Run, live: int) -> None:
     """Add the want or the wait of a gang that has to start."""
-    if run.next_index or run.verdict == FAILED:
+    if run.next_index or run.verdict == Verdict.FAILED:
         return
     if live:
         reason = "waits for the gang's earlier tasks to end"
@@ -113,7 +116,7 @@ def plan(s: State, job: Job, run: Run, live: int) -> None:
 
 
 def _reset(s: State, job: Job, run: Run) -> None:
-    if run.verdict == RETRY:
+    if run.verdict == Verdict.RETRY:
         run.failures += 1
         s.count(job, "failures")
     run.restarts += 1
