@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
-import math
 from collections import deque
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Final, TypeAlias
 
+from mesos_py.cell.backoff import FIRST_BACKOFF_S as FIRST_BACKOFF_S  # noqa: PLC0414 (released)
+from mesos_py.cell.backoff import MAX_BACKOFF_S as MAX_BACKOFF_S  # noqa: PLC0414 (released)
+from mesos_py.cell.backoff import CommitBackoff
+from mesos_py.cell.backoff import backoff_s as backoff_s  # noqa: PLC0414 (released)
 from mesos_py.cell.demand import Demand
 from mesos_py.cell.job import Job as Job  # noqa: PLC0414 (released here)
-from mesos_py.cell.refusals import Refusals
 from mesos_py.cell.transaction import CONFLICTS, Transaction
 from mesos_py.cell.view import CellView
 from mesos_py.errors import InvalidValue
@@ -19,20 +21,8 @@ from mesos_py.resources import Resources
 from mesos_py.v1.cell_pb2 import CommitResult, Rejection
 from mesos_py.v1.types_pb2 import TaskInfo
 
-FIRST_BACKOFF_S: Final = 0.05
-MAX_BACKOFF_S: Final = 5.0
 # Transactions that may be pending at once, well within the driver's limit on open commits.
 MAX_PENDING: Final = 500
-
-
-def backoff_s(failures: int, jitter: float) -> float:
-    """Return the pause after consecutive failed commits. `jitter` is random in [0, 1).
-
-    The first retry is immediate, because a result brings the current state of its agents.
-    """
-    if failures < 2:
-        return 0.0
-    return jitter * min(MAX_BACKOFF_S, FIRST_BACKOFF_S * 2.0 ** min(failures - 2, 20))
 
 
 Place: TypeAlias = Callable[[Transaction, Sequence[TaskInfo]], None]
@@ -41,13 +31,10 @@ Place: TypeAlias = Callable[[Transaction, Sequence[TaskInfo]], None]
 @dataclass(slots=True)
 class _Entry:
     job: Job
-    # Consecutive commits that launched nothing.
-    failures: int = 0
-    not_before_s: float = -math.inf
+    backoff: CommitBackoff = field(default_factory=CommitBackoff)
     # The revision of the view that had no room for the job.
     full_at: int | None = None
     cancelled: bool = False
-    refusals: Refusals = field(default_factory=Refusals)
     # The order of submission.
     number: int = 0
 
@@ -113,8 +100,8 @@ class JobLoop:
 
     def next_s(self, now_s: float) -> float | None:
         """Return the time at which a backoff ends, or None."""
-        later = (entry.not_before_s for entry in self._queue if entry.not_before_s > now_s)
-        return min(later, default=None)
+        ends = (entry.backoff.not_before_s for entry in self._queue)
+        return min((end_s for end_s in ends if end_s > now_s), default=None)
 
     def step(self, view: CellView, now_s: float) -> Transaction | None:
         """Return the next transaction to commit, or None if no job can proceed."""
@@ -125,7 +112,7 @@ class JobLoop:
         try:
             while self._queue and transaction is None:
                 entry = self._queue.popleft()
-                if entry.not_before_s > now_s or entry.full_at == view.revision:
+                if entry.backoff.not_before_s > now_s or entry.full_at == view.revision:
                     skipped.append(entry)
                     continue
                 try:
@@ -146,7 +133,7 @@ class JobLoop:
         if job.gang and len(job.tasks) > view.max_claims:
             reason = f"a gang may have at most {view.max_claims} (--max-commit-claims)"
             raise InvalidValue("tasks", len(job.tasks), reason)
-        transaction = entry.refusals.place(view, partial(self._place, job))
+        transaction = entry.backoff.refusals.place(view, partial(self._place, job))
         if transaction is not None:
             self._count += 1
             job.attempts += 1
@@ -186,7 +173,6 @@ class JobLoop:
             return
         entry, transaction = self._open.pop(result.transaction_id)
         job = entry.job
-        entry.refusals.record(transaction.message, result)
         if self.demand is not None:
             self.demand.on_result(job, transaction, result)
         self.commits += 1
@@ -207,10 +193,7 @@ class JobLoop:
         elif withdrawn and job.gang:
             self.on_failed(job, f"task {min(withdrawn)!r} of the gang was killed")
         else:
-            entry.failures = 0 if result.launched else entry.failures + 1
-            entry.not_before_s = now_s + entry.refusals.shorten(
-                backoff_s(entry.failures, self.jitter())
-            )
+            entry.backoff.record(transaction.message, result, now_s, self.jitter())
             self._queue.append(entry)
 
 

@@ -92,8 +92,8 @@ class FlowPlacement(SharedPlacement):
         self._update_table(limit, now_s)
         for _, error in planner.update(view, now_s):
             raise InvalidValue("--policy", type(planner.policy).__name__, error)
-        while self._refusals.allowed:
-            planner.avoid(self._refusals.allowed.popitem()[0], now_s)
+        while self._backoff.refusals.allowed:
+            planner.avoid(self._backoff.refusals.allowed.popitem()[0], now_s)
         self._check()
         try:
             planner.plan(now_s, self._solve)

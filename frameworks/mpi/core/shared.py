@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import math
 from collections.abc import Container, Sequence
 
 from frameworks.common.gang import AgentSlots, GangRequest
-from mesos_py.cell.loop import backoff_s
-from mesos_py.cell.refusals import REFUSALS, Refusals
+from mesos_py.cell.backoff import CommitBackoff
+from mesos_py.cell.refusals import REFUSALS
 from mesos_py.cell.transaction import Transaction
 from mesos_py.cell.view import CellView
 from mesos_py.resources import Resources
@@ -22,9 +21,7 @@ class SharedGang:
 
     def __init__(self, request: GangRequest) -> None:
         self._request = request
-        self._failures = 0
-        self._not_before_s = -math.inf
-        self._refusals = Refusals()
+        self._backoff = CommitBackoff()
         self._commit = Commit()
         self.committed: Sequence[TaskInfo] = ()
 
@@ -32,9 +29,9 @@ class SharedGang:
         self, view: CellView | None, known: Container[str], now_s: float
     ) -> tuple[AgentSlots, ...] | None:
         """Choose slots on the `known` agents, or return None if the job must wait."""
-        if view is None or now_s < self._not_before_s:
+        if view is None or now_s < self._backoff.not_before_s:
             return None
-        placed = self._refusals.place(view, lambda narrowed: self._place(narrowed, known))
+        placed = self._backoff.refusals.place(view, lambda narrowed: self._place(narrowed, known))
         if placed is None:
             return None
         return tuple(AgentSlots(agent_id, (), slots) for agent_id, slots in placed.items())
@@ -59,12 +56,10 @@ class SharedGang:
 
     def back_off(self, now_s: float, jitter: float, result: CommitResult | None = None) -> None:
         """Record a transaction that failed or was never sent. `jitter` is random in [0, 1)."""
-        self._failures += 1
-        self._refusals.record(self._commit, result or CommitResult())
-        self._not_before_s = now_s + self._refusals.shorten(backoff_s(self._failures, jitter))
+        self._backoff.record(self._commit, result or CommitResult(), now_s, jitter)
         refused = {e.task_id for e in result.rejections if e.reason in REFUSALS} if result else ()
         for task in (c.task for c in self._commit.claims if c.task.task_id.value in refused):
             # All ranks on an agent are one task, and fewer of them may be allowed.
             size = Resources.from_proto("resources", task.resources)
             fewer = without(size, self._request.each)
-            self._refusals.allowed[task.agent_id.value] = fewer if fewer != size else EMPTY
+            self._backoff.refusals.allowed[task.agent_id.value] = fewer if fewer != size else EMPTY

@@ -25,7 +25,7 @@ class GangPlacement(SharedPlacement):
     def decide(self, view: CellView) -> Transaction | None:
         """Place the gang if it is queued. Raises InvalidValue beyond the master's limits."""
         # An agent that refused some members must keep its ports, in case the leader moves there.
-        allowed = self._refusals.allowed
+        allowed = self._backoff.refusals.allowed
         for agent_id in allowed.keys() & view.agents.keys():
             ports = view.agents[agent_id].total.ranges
             allowed[agent_id] = Resources(allowed[agent_id].scalars, ports)

@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-import math
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
 
-from mesos_py.cell.loop import backoff_s
-from mesos_py.cell.refusals import Refusals
+from mesos_py.cell.backoff import CommitBackoff
 from mesos_py.cell.transaction import Transaction
 from mesos_py.cell.view import CellAgent, CellView
 from mesos_py.cli.running.job import Job
@@ -48,7 +46,6 @@ class SharedPlacement:
     """The retry loop of one job, with one transaction open at a time.
 
     Attributes:
-        not_before_s: The end of the backoff after rejected transactions.
         wait_reason: Why a gang does not fit, if the master cannot know.
         too_large: Why a gang that has not started would not fit even if its agents were idle.
         preempting: Whether the open transaction counts on the resources of running tasks.
@@ -61,13 +58,16 @@ class SharedPlacement:
         self._job = job
         self._options = options
         self._open: list[str] = []
-        self._failures = 0
         self._started = False
-        self._refusals = Refusals()
+        self._backoff = CommitBackoff()
         self._commit = Commit()
-        self.not_before_s = -math.inf
         self.wait_reason = self.too_large = ""
         self.preempting = False
+
+    @property
+    def not_before_s(self) -> float:
+        """The end of the backoff after rejected transactions."""
+        return self._backoff.not_before_s
 
     def needs(self) -> list[Need]:
         """Return the job's demand, for `request_resources`."""
@@ -81,7 +81,7 @@ class SharedPlacement:
         if options.gang and job.queued > view.max_claims:
             reason = f"a gang may have at most {view.max_claims} (the master's --max-commit-claims)"
             raise InvalidValue("--instances", job.queued, reason)
-        transaction = self._refusals.place(view, self._place)
+        transaction = self._backoff.refusals.place(view, self._place)
         if transaction is not None:
             self._commit = transaction.message
         return transaction
@@ -204,10 +204,8 @@ class SharedPlacement:
         if result.outcome == CommitResult.PENDING:
             return ""
         self._open = []
-        self._failures = self._failures + 1 if result.rejections and not result.launched else 0
         self._started |= result.launched > 0
-        self._refusals.record(self._commit, result)
-        self.not_before_s = now_s + self._refusals.shorten(backoff_s(self._failures, jitter))
+        self._backoff.record(self._commit, result, now_s, jitter)
         invalid = ""
         for rejection in reversed(result.rejections):
             self._job.on_rejected(rejection.task_id)
@@ -217,5 +215,5 @@ class SharedPlacement:
                 # A guarantee may protect the tasks there.
                 self.preempting and rejection.reason == Rejection.RESOURCES
             ):
-                self._refusals.allowed[rejection.agent_id] = EMPTY
+                self._backoff.refusals.allowed[rejection.agent_id] = EMPTY
         return invalid

@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
-from mesos_py.cell.loop import backoff_s
+from mesos_py.cell.backoff import backoff_s
 from mesos_py.cell.refusals import AGAIN_S, ELSEWHERE_S, REFUSALS
 from mesos_py.cell.transaction import CONFLICTS
 from mesos_py.cell.view import CellAgent, CellView
