@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from frameworks.mpi.core.streams import Chunk
-from mesos_py.cli.running.sink import Prefixed, Sink
+from mesos_py.output.sink import Prefixed, Sink
 
 
 class Output:

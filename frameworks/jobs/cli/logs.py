@@ -17,10 +17,6 @@ from frameworks.jobs.cli.connection import Json
 from frameworks.jobs.cli.log_tasks import MAX_TASKS, LogTask, TaskFinder, current
 from mesos_py.base.exit_codes import Exit
 from mesos_py.cli.commands.tasks.logs import offset_of_last_lines
-from mesos_py.cli.running.copies import Gap
-from mesos_py.cli.running.multiplexer import Multiplexer
-from mesos_py.cli.running.relay import Relay
-from mesos_py.cli.running.sink import Prefixed, write_all
 from mesos_py.errors import (
     InvalidValue,
     MasterUnreachable,
@@ -30,6 +26,10 @@ from mesos_py.errors import (
     Unavailable,
 )
 from mesos_py.model.task_output import describe_gap
+from mesos_py.output.copies import Gap
+from mesos_py.output.multiplexer import Multiplexer
+from mesos_py.output.relay import Relay
+from mesos_py.output.sink import Prefixed, write_all
 from mesos_py.security.defaults import default_master
 from mesos_py.v1.types_pb2 import FrameworkID, Task, TaskID
 

@@ -1,1 +1,1 @@
-"""The scheduler and output streaming behind `mesos-py run`."""
+"""The options and the scheduler of `mesos-py run`. `mesos_py.output` follows the output."""

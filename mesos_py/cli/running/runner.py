@@ -14,22 +14,22 @@ from typing import Final, cast
 
 from mesos_py.base.exit_codes import Exit, of_signal
 from mesos_py.cli.output import discard_stdout
-from mesos_py.cli.running.copies import Copies
 from mesos_py.cli.running.deadline import Deadline
 from mesos_py.cli.running.job import Heard, Instance, Job
 from mesos_py.cli.running.local_files import LocalFiles
-from mesos_py.cli.running.multiplexer import Multiplexer
 from mesos_py.cli.running.progress import Bar
-from mesos_py.cli.running.relay import Relay
 from mesos_py.cli.running.shared import SharedOptions, SharedPlacement
 from mesos_py.cli.running.signals import on_ending_signals
-from mesos_py.cli.running.sink import Sink
 from mesos_py.cli.running.stdin import StdinForwarder
 from mesos_py.cli.running.watchdog import Watchdog
 from mesos_py.config.types import duration_text
 from mesos_py.election import ELECTION_TIMEOUT_S
 from mesos_py.errors import FrameworkRemoved, InvalidValue, TooLarge
 from mesos_py.model.task_states import TASK_FAILED, TASK_FINISHED, TASK_KILLED
+from mesos_py.output.copies import Copies
+from mesos_py.output.multiplexer import Multiplexer
+from mesos_py.output.relay import Relay
+from mesos_py.output.sink import Sink
 from mesos_py.scheduler import SchedulerClient
 from mesos_py.scheduler.avoidance import REVIEW_S, agent_sizes
 from mesos_py.scheduler.outcomes import is_handed_back, is_maintenance

@@ -1,11 +1,10 @@
-"""Command-line parsing of `run`, and its prefixing of output lines."""
+"""Command-line parsing of `run`."""
 
 import pytest
 
 from mesos_py import FrameworkInfo
 from mesos_py.cli.commands.tasks.run import command, default_name, settings_of, spec_of
 from mesos_py.cli.running.job import Job
-from mesos_py.cli.running.sink import MAX_LINE, Prefixed
 from mesos_py.cli.workdir_option import as_shell_text
 from mesos_py.errors import InvalidValue
 from mesos_py.resources import Resources
@@ -227,27 +226,7 @@ def test_invalid_health_option_error_names_the_option(args, option):
         spec(*args, "true")
 
 
-# --- prefixes -----------------------------------------------------------------
-
-
-def test_each_output_line_is_prefixed_regardless_of_chunk_boundaries():
-    lines = Prefixed(b"a | ")
-    assert lines.lines(b"on") == b""
-    assert lines.lines(b"e\ntwo\nth") == b"a | one\na | two\n"
-    assert lines.lines(b"ree\n") == b"a | three\n"
-    assert lines.end() == b""
-
-
-def test_unterminated_last_line_gets_a_newline():
-    lines = Prefixed(b"a | ")
-    lines.lines(b"x\ny")
-    assert lines.end() == b"a | y\n"
-    assert lines.end() == b""
-
-
-def test_overlong_line_is_flushed_without_waiting_for_a_newline():
-    lines = Prefixed(b"a | ")
-    assert lines.lines(b"x" * (MAX_LINE + 1)) == b"a | " + b"x" * (MAX_LINE + 1) + b"\n"
+# --- containers ---------------------------------------------------------------
 
 
 def test_plain_command_has_no_container():

@@ -4,9 +4,9 @@ import asyncio
 
 import pytest
 
-from mesos_py.cli.running import relay
-from mesos_py.cli.running.relay import Relay
 from mesos_py.errors import NotFound, NotLeader, Refused, Unavailable
+from mesos_py.output import relay
+from mesos_py.output.relay import Relay
 from mesos_py.v1 import operator_pb2 as pb
 from tests.unit.mesos_py.cli import fake_master as fake
 

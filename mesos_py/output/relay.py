@@ -1,4 +1,4 @@
-"""The operator API calls that `mesos-py run` makes to read logs, write stdin and explain waits."""
+"""The operator API calls that read logs, write stdin and explain waits while tasks run."""
 
 from __future__ import annotations
 

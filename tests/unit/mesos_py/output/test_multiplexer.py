@@ -10,10 +10,10 @@ from agent.api.files import FileService
 from agent.core.state.records import SandboxLocation
 from agent.sandboxes.logfile import RotationState
 from agent.sandboxes.removals import Removals
-from mesos_py.cli.running import multiplexer
-from mesos_py.cli.running.copies import Gap
-from mesos_py.cli.running.multiplexer import Multiplexer
 from mesos_py.errors import InvalidValue, NotLeader, Refused, Unavailable, UnsupportedProtocol
+from mesos_py.output import multiplexer
+from mesos_py.output.copies import Gap
+from mesos_py.output.multiplexer import Multiplexer
 from mesos_py.v1.agent_pb2 import OutputRequest
 
 

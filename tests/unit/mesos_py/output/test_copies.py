@@ -4,9 +4,9 @@ import asyncio
 
 import pytest
 
-from mesos_py.cli.running.copies import Copies
-from mesos_py.cli.running.sink import Sink
 from mesos_py.errors import NotFound, Unavailable
+from mesos_py.output.copies import Copies
+from mesos_py.output.sink import Sink
 
 END = None
 

@@ -14,10 +14,10 @@ from collections.abc import AsyncIterator, Callable, Coroutine
 from dataclasses import dataclass, field
 from typing import Final, Protocol
 
-from mesos_py.cli.running.copies import Gap, Logs
 from mesos_py.election import ELECTION_TIMEOUT_S
 from mesos_py.errors import MesosPyError, NotLeader, Unavailable, UnsupportedProtocol
 from mesos_py.model.task_output import MAX_CURSORS, describe_gap, reuse_response_buffers
+from mesos_py.output.copies import Gap, Logs
 from mesos_py.v1.agent_pb2 import OutputRequest, OutputResponse
 
 # Responses that are in flight or not yet written.  This bounds the client's memory.

@@ -11,9 +11,9 @@ from collections.abc import AsyncGenerator, AsyncIterator, Callable
 from functools import partial
 from typing import NamedTuple, Protocol
 
-from mesos_py.cli.running.sink import Prefixed, Sink
 from mesos_py.errors import MesosPyError, NotFound
 from mesos_py.model.task_output import FILES
+from mesos_py.output.sink import Prefixed, Sink
 
 
 class Gap(NamedTuple):
