@@ -170,7 +170,7 @@ def run(master: str | None, **options: Any) -> None:
     import asyncio
 
     from frameworks.mpi.runner import KILL_TIMEOUT_S, Runner
-    from mesos_py.cli.running.deadline import Deadline
+    from mesos_py.cli.deadline import Deadline
     from mesos_py.security.defaults import default_master
     from mesos_py.telemetry import logs
 

@@ -34,9 +34,9 @@ from mesos_py import (
 )
 from mesos_py.base.exit_codes import Exit, of_signal
 from mesos_py.base.local_hosts import agent_name
+from mesos_py.base.signals import on_ending_signals
 from mesos_py.cell.transaction import with_resources
 from mesos_py.cli.output import discard_stdout
-from mesos_py.cli.running.signals import on_ending_signals
 from mesos_py.election import ELECTION_TIMEOUT_S
 from mesos_py.resources.usable import take_any
 from mesos_py.scheduler.avoidance import (

@@ -20,7 +20,7 @@ from frameworks.flow.service.store import Store
 from frameworks.flow.solvers.race import Solver
 from mesos_py.base import gc_tuning
 from mesos_py.base.atomic_files import DirectoryLock
-from mesos_py.cli.running.signals import on_ending_signals
+from mesos_py.base.signals import on_ending_signals
 from mesos_py.errors import Conflict, InvalidValue, Refused
 from mesos_py.scheduler import SchedulerClient
 from mesos_py.scheduler.outcomes import is_framework_removed

@@ -13,13 +13,13 @@ from dataclasses import dataclass, field
 from typing import Final, cast
 
 from mesos_py.base.exit_codes import Exit, of_signal
+from mesos_py.base.signals import on_ending_signals
+from mesos_py.cli.deadline import Deadline
 from mesos_py.cli.output import discard_stdout
-from mesos_py.cli.running.deadline import Deadline
 from mesos_py.cli.running.job import Heard, Instance, Job
 from mesos_py.cli.running.local_files import LocalFiles
 from mesos_py.cli.running.progress import Bar
 from mesos_py.cli.running.shared import SharedOptions, SharedPlacement
-from mesos_py.cli.running.signals import on_ending_signals
 from mesos_py.cli.running.stdin import StdinForwarder
 from mesos_py.cli.running.watchdog import Watchdog
 from mesos_py.config.types import duration_text

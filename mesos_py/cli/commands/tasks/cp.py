@@ -50,8 +50,8 @@ def command(
 
     Exits with 5 if anything was left out, such as a FIFO or a link that leads out of the copy.
     """
+    from mesos_py.base.signals import ENDING
     from mesos_py.cli import find
-    from mesos_py.cli.running.signals import ENDING
 
     source, code = parse_source(remote, dest), Exit.OK
     task = find.task_or_ended(client, source.task, framework)

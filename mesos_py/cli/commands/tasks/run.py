@@ -308,7 +308,7 @@ def execute(master: str | None, job: Job, settings: Settings) -> int:
     """Run a job and return its exit code. `master` is the value of --master, if given."""
     import asyncio
 
-    from mesos_py.cli.running.deadline import Deadline
+    from mesos_py.cli.deadline import Deadline
     from mesos_py.cli.running.runner import CONNECT_S, Runner
     from mesos_py.election.zookeeper.url import is_zookeeper
     from mesos_py.operator import OperatorClient

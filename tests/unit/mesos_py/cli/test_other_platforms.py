@@ -16,7 +16,8 @@ def unsupported(*_):
     raise NotImplementedError
 
 del signal.SIGHUP
-from mesos_py.cli.running import runner, signals
+from mesos_py.base import signals
+from mesos_py.cli.running import runner
 
 async def main():
     loop = asyncio.get_running_loop()

@@ -6,7 +6,7 @@ import signal
 
 import pytest
 
-from mesos_py.cli.running.signals import ENDING, on_ending_signals
+from mesos_py.base.signals import ENDING, on_ending_signals
 
 
 @pytest.mark.parametrize("number", ENDING)
