@@ -199,7 +199,7 @@ def build_settings(master: str, options: dict[str, Any]) -> Settings:
     from frameworks.runtime.task_secrets import is_secure
     from mesos_py import Resources, docker_container
     from mesos_py.base.ids import check_role
-    from mesos_py.cli.commands.tasks.run import uri_of
+    from mesos_py.cli.uri_option import uri_of
     from mesos_py.security.identity import Identity
 
     program = options["program"]

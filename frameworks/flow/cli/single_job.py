@@ -24,9 +24,10 @@ from frameworks.flow.core.views import warnings_for
 from frameworks.flow.solvers.race import Solver, SolverFailed
 from mesos_py.cell.transaction import Transaction
 from mesos_py.cell.view import CellView
-from mesos_py.cli.commands.tasks.run import execute, settings_of, spec_of
+from mesos_py.cli.commands.tasks.run import execute, settings_of
 from mesos_py.cli.running.job import Job
 from mesos_py.cli.running.shared import MAX_BATCH, SharedOptions, SharedPlacement
+from mesos_py.cli.running.spec_options import spec_of
 from mesos_py.errors import InvalidValue
 from mesos_py.resources import Resources
 from mesos_py.resources.scalars import MILLI

@@ -12,8 +12,8 @@ from typing import Any, Final
 import click
 
 from frameworks.flow.service.client import MAX_JOB_BYTES, JobRefused, QueueClient
-from mesos_py.cli.commands.tasks.run import default_name
 from mesos_py.cli.env_option import variables_of
+from mesos_py.cli.running.spec_options import default_name
 from mesos_py.config import textfiles
 from mesos_py.errors import InvalidValue, Unavailable
 

@@ -15,9 +15,9 @@ from frameworks.jobs.cli.job_file import defaults
 from frameworks.jobs.core.spec import parse_job
 from frameworks.jobs.core.spec.gang import Gang
 from mesos_py.base.ids import check_role
-from mesos_py.cli.commands.tasks.run import spec_of
 from mesos_py.cli.output import printable
 from mesos_py.cli.running import local_files, stdio_options
+from mesos_py.cli.running.spec_options import spec_of
 from mesos_py.cli.upload_option import uploaded
 from mesos_py.config.types import duration_text, resource_size
 from mesos_py.errors import InvalidValue, Unavailable

@@ -3,8 +3,9 @@
 import pytest
 
 from mesos_py import FrameworkInfo
-from mesos_py.cli.commands.tasks.run import command, default_name, settings_of, spec_of
+from mesos_py.cli.commands.tasks.run import command, settings_of
 from mesos_py.cli.running.job import Job
+from mesos_py.cli.running.spec_options import default_name, spec_of
 from mesos_py.cli.workdir_option import as_shell_text
 from mesos_py.errors import InvalidValue
 from mesos_py.resources import Resources
@@ -224,9 +225,6 @@ def test_health_options_build_the_health_check():
 def test_invalid_health_option_error_names_the_option(args, option):
     with pytest.raises(InvalidValue, match=rf"^{option}: "):
         spec(*args, "true")
-
-
-# --- containers ---------------------------------------------------------------
 
 
 def test_plain_command_has_no_container():

@@ -3,9 +3,10 @@
 import pytest
 
 from mesos_py import CommitResult, InvalidValue, Rejection, Resources
-from mesos_py.cli.commands.tasks.run import command, settings_of, spec_of
+from mesos_py.cli.commands.tasks.run import command, settings_of
 from mesos_py.cli.running.gang_job import GangJob
 from mesos_py.cli.running.job import Job
+from mesos_py.cli.running.spec_options import spec_of
 from mesos_py.scheduler.gangs import GangLayout, Member
 from mesos_py.v1 import types_pb2 as pb
 from tests.kit.sdk.cell import agent, view
