@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterable, Mapping
-from difflib import get_close_matches
 from typing import Any, Final, TypeVar
 
+from mesos_py.base.spelling import did_you_mean
 from mesos_py.builders.containers import volume
 from mesos_py.config.types import duration_s, duration_text, resource_size
 from mesos_py.errors import InvalidValue
@@ -133,10 +133,9 @@ def table(
         raise InvalidValue(where, value, f"must be a table of keys and values{example}")
     for key in value if keys is not None else ():
         if keys is not None and key not in keys:
-            close = get_close_matches(key.lower(), keys, 1, 0.7)
-            hint = f"did you mean {close[0]!r}?" if close else f"allowed: {', '.join(keys)}"
+            hint = did_you_mean(key.lower(), keys, cutoff=0.7) or f"; allowed: {', '.join(keys)}"
             path = f"{where}.{key}" if prefix is None else f"{prefix}{key}"
-            raise InvalidValue(path, value[key], f"is not a known field; {hint}")
+            raise InvalidValue(path, value[key], f"is not a known field{hint}")
     return value
 
 

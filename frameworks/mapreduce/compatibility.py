@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import difflib
 import re
 from collections.abc import Iterator, Mapping
 from typing import Final
 
 from frameworks.mapreduce import conf as properties
+from mesos_py.base.spelling import did_you_mean
 from mesos_py.errors import InvalidValue
 
 # Names outside these prefixes belong to the user's programs.
@@ -142,10 +142,7 @@ def _check_unknown(name: str, text: str) -> Iterator[str]:
             raise InvalidValue(name, text, f"is not supported: {reason}")
     if name.rpartition(".")[0] in (properties.MAP_ENV.name, properties.REDUCE_ENV.name):
         return
-    near = difflib.get_close_matches(
-        name, [*properties.ALL, *properties.DEPRECATED], n=1, cutoff=0.93
-    )
-    if near or name.startswith(_PREFIXES):
+    hint = did_you_mean(name, [*properties.ALL, *properties.DEPRECATED], cutoff=0.93, show=str)
+    if hint or name.startswith(_PREFIXES):
         # The value is left out because it may be a credential.
-        hint = f"; did you mean {near[0]}?" if near else ""
         yield f"{name} has no effect except in the programs' environment{hint}"

@@ -6,7 +6,6 @@ Properties use Hadoop's current names and accept its deprecated ones. Extensions
 
 from __future__ import annotations
 
-import difflib
 import math
 import re
 from collections.abc import Callable, Mapping
@@ -14,6 +13,7 @@ from functools import partial
 from typing import Any, Final, TypeVar
 
 from frameworks.common.properties import Property
+from mesos_py.base.spelling import did_you_mean
 from mesos_py.config.types import Kind, megabytes
 from mesos_py.errors import InvalidValue
 
@@ -70,8 +70,7 @@ def _number(minimum: float, maximum: float) -> Callable[[str, str], float]:
 def _one_of(*choices: str) -> Callable[[str, str], str]:
     def parse(name: str, text: str) -> str:
         if text.lower() not in choices:
-            near = difflib.get_close_matches(text.lower(), choices, n=1)
-            hint = f"; did you mean {near[0]}?" if near else ""
+            hint = did_you_mean(text.lower(), choices, show=str)
             raise InvalidValue(name, text, f"must be one of {', '.join(choices)}{hint}")
         return text.lower()
 

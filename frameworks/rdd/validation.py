@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import difflib
 import re
 from collections.abc import Mapping
 from typing import Final
 
 from frameworks.rdd import properties
+from mesos_py.base.spelling import closest
 from mesos_py.errors import InvalidValue
 from mesos_py.telemetry import logs
 
@@ -84,8 +84,8 @@ def check_and_report(conf: Mapping[str, str], *, local: bool = False) -> None:
             elif not local and name == properties.LOCAL_DIR.name:
                 log.warning("property has no effect on a cluster", property=name)
         elif _rule(name) is None:
-            close = difflib.get_close_matches(name, known, n=1, cutoff=0.9)
-            hint = {"did_you_mean": close[0]} if close else {}
+            meant = closest(name, known, cutoff=0.9)
+            hint = {"did_you_mean": meant} if meant else {}
             log.warning("property has no effect on this engine", property=name, **hint)
 
 

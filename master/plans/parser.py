@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import difflib
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 from typing import Any, Final
@@ -11,6 +10,7 @@ from master.allocator.plan.model import REST, SELF, Amount, Consumer, Group, Int
 from master.plans import values as v
 from master.plans.problems import Problem, raise_first
 from mesos_py.base.ids import check_role
+from mesos_py.base.spelling import did_you_mean
 from mesos_py.config.textfiles import parse_toml
 from mesos_py.errors import InvalidValue, shortened
 from mesos_py.resources.names import likely_meant
@@ -177,11 +177,11 @@ class _Reader:
     def _unknown(self, place: Place, table: Mapping[str, Any], known: tuple[str, ...]) -> None:
         for key in table if len(self.problems) < MAX_PROBLEMS else ():
             if key not in known:
-                close = difflib.get_close_matches(key[:128], known, 1)
-                hint = f"did you mean {close[0]}?" if close else f"known keys: {', '.join(known)}"
+                hint = did_you_mean(key[:128], known, show=str)
+                hint = hint or f"; known keys: {', '.join(known)}"
                 if key in ("schema", "consumer") and place.where:
-                    hint = "it must come before the first [table] header"
-                self._add(place, "E01", key, table[key], f"unknown key; {hint}")
+                    hint = "; it must come before the first [table] header"
+                self._add(place, "E01", key, table[key], f"unknown key{hint}")
 
     def _table(
         self,
@@ -384,8 +384,8 @@ def _matches_all(group: Group) -> bool:
 
 
 def _undefined(path: str, consumers: Mapping[str, Consumer]) -> str:
-    close = difflib.get_close_matches(path, consumers, 1) if len(consumers) <= 200 else []
-    return "is not a consumer" + (f'; did you mean "{close[0]}"?' if close else "")
+    hint = did_you_mean(path, consumers, show='"{}"'.format) if len(consumers) <= 200 else ""
+    return f"is not a consumer{hint}"
 
 
 def _former_role(value: Any) -> str:

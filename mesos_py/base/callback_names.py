@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import difflib
 import inspect
 from collections.abc import Callable
 from typing import Final
 
+from mesos_py.base.spelling import closest
 from mesos_py.telemetry import logs
 
 log = logs.get("driver")
@@ -33,14 +33,14 @@ def warn_of_misspelled_callbacks(receiver: object, interface: type) -> None:
         if name.startswith("_") or hasattr(interface, name) or _is_from_the_sdk(method):
             continue
         spelling = _normalized(name)
-        for match in difflib.get_close_matches(spelling, inherited, 1, _MIN_SIMILARITY):
-            # A helper such as `register(self, job)` is similar too, but takes no driver.
-            if match == spelling or _takes_driver(method):
-                log.warning(
-                    "this method is not a callback, so the driver will never call it",
-                    method=f"{kind.__name__}.{name}",
-                    did_you_mean=inherited[match],
-                )
+        match = closest(spelling, inherited, _MIN_SIMILARITY)
+        # A helper such as `register(self, job)` is similar too, but takes no driver.
+        if match and (match == spelling or _takes_driver(method)):
+            log.warning(
+                "this method is not a callback, so the driver will never call it",
+                method=f"{kind.__name__}.{name}",
+                did_you_mean=inherited[match],
+            )
 
 
 def warn_of_unusable_callbacks(receiver: object, interface: type) -> None:

@@ -6,7 +6,6 @@ invoked subcommand is imported.
 
 from __future__ import annotations
 
-import difflib
 import gc
 import importlib.util
 import io
@@ -23,6 +22,7 @@ from click.shell_completion import CompletionItem
 
 from mesos_py.base.address import PASSWORD_WARNING, has_password
 from mesos_py.base.exit_codes import MEANING, Exit, of_error
+from mesos_py.base.spelling import did_you_mean
 from mesos_py.cli.summaries import SECTIONS, SUMMARIES
 from mesos_py.errors import InvalidValue, MesosPyError
 from mesos_py.version import VERSION
@@ -58,12 +58,10 @@ class Commands(click.Group):
                 click.echo(f"mesos-py: warning: {PASSWORD_WARNING}", err=True)
             return found
         except click.UsageError as error:
-            suggestions = difflib.get_close_matches(args[0], self.list_commands(ctx), n=1)
-            if not suggestions or error.message.startswith("No such option"):
+            hint = did_you_mean(args[0], self.list_commands(ctx))
+            if not hint or error.message.startswith("No such option"):
                 raise
-            raise click.UsageError(
-                f"no such command {args[0]!r}; did you mean {suggestions[0]!r}?", ctx
-            ) from None
+            raise click.UsageError(f"no such command {args[0]!r}{hint}", ctx) from None
 
     def shell_complete(self, ctx: click.Context, incomplete: str) -> list[CompletionItem]:
         found = [

@@ -15,7 +15,6 @@ documentation (`reference_table`). The precedence is command line, environment, 
 from __future__ import annotations
 
 import dataclasses
-import difflib
 import inspect
 import os
 from collections.abc import Callable, Iterable, Mapping
@@ -25,6 +24,7 @@ from typing import Any, Final, Generic, TypeVar, cast, overload
 
 import click
 
+from mesos_py.base.spelling import closest, did_you_mean
 from mesos_py.config import textfiles
 from mesos_py.config.types import (
     Kind,
@@ -496,7 +496,7 @@ def _check_tables(content: Mapping[str, object], table: str, config_name: str, w
             continue
         name = key.lower().replace("slave", "agent")
         instead = table not in content and (table in name or isinstance(value.get(table), dict))
-        if instead or difflib.get_close_matches(name, [table], cutoff=0.75):
+        if instead or closest(name, [table], cutoff=0.75):
             raise InvalidValue(
                 CONFIG, config_name, f"unknown table [{key}]; did you mean [{table}]?"
             )
@@ -538,16 +538,8 @@ def _parse_value(each: Flag[Any], given: object, source: str) -> Any:
 
 
 def _unknown_flag_error(name: str, known: Iterable[str], where: str) -> InvalidValue:
-    suggestions = difflib.get_close_matches(
-        name.replace("_", "-").lower(), list(known), n=1, cutoff=0.0
-    )
-    return InvalidValue(
-        name,
-        name,
-        f"unknown flag {where}; did you mean {suggestions[0]!r}?"
-        if suggestions
-        else f"unknown flag {where}",
-    )
+    hint = did_you_mean(name.replace("_", "-").lower(), known, cutoff=0.0)
+    return InvalidValue(name, name, f"unknown flag {where}{hint}")
 
 
 __all__ = [

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-import difflib
 from collections.abc import Iterable
 from typing import Final
+
+from mesos_py.base.spelling import closest
 
 STANDARD: Final = ("cpus", "mem", "disk", "ports", "gpus")
 _SYNONYMS: Final = {"cores": "cpus", "memory": "mem", "ram": "mem"}
@@ -16,9 +17,10 @@ def likely_meant(name: str) -> str | None:
         return None
     lower = name.lower()
     # The cutoff matches "cpu" and "disks" but not "tpus".
-    near = difflib.get_close_matches(lower, STANDARD, n=1, cutoff=0.8)
-    near += [each for each in STANDARD if sorted(each) == sorted(lower)]
-    return near[0] if near else _SYNONYMS.get(lower)
+    if near := closest(lower, STANDARD, cutoff=0.8):
+        return near
+    anagrams = (each for each in STANDARD if sorted(each) == sorted(lower))
+    return next(anagrams, _SYNONYMS.get(lower))
 
 
 def spelling_warnings(option: str, names: Iterable[str]) -> list[str]:

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import difflib
 import json
 from collections.abc import Collection
 from typing import Any
 
+from mesos_py.base.spelling import did_you_mean
 from mesos_py.config import textfiles
 from mesos_py.errors import InvalidValue
 
@@ -34,8 +34,7 @@ def as_object(
         raise InvalidValue(field, value, "must be an object")
     for key in value:
         if key not in known:
-            close = difflib.get_close_matches(key.lower(), list(known), n=1)
-            hint = f"; did you mean {close[0]!r}?" if close else ""
+            hint = did_you_mean(key.lower(), known)
             raise InvalidValue(field, key, f"is not a known key{hint}")
     for key in required:
         if key not in value:

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import difflib
 import importlib
 from typing import Any, Final
 
 import click
 
 from frameworks.mapreduce.extra import explain_missing_extra
+from mesos_py.base.spelling import did_you_mean
 from mesos_py.cli.summaries import SUMMARIES
 
 # Command name -> (module, short help).
@@ -43,9 +43,9 @@ class _Group(click.Group):
     def resolve_command(
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
-        near = difflib.get_close_matches(args[0], _COMMANDS, n=1)
-        if args[0] not in _COMMANDS and not args[0].startswith("-") and near:
-            raise click.UsageError(f"no such command {args[0]!r}; did you mean {near[0]!r}?", ctx)
+        hint = did_you_mean(args[0], _COMMANDS)
+        if args[0] not in _COMMANDS and not args[0].startswith("-") and hint:
+            raise click.UsageError(f"no such command {args[0]!r}{hint}", ctx)
         return super().resolve_command(ctx, args)
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:

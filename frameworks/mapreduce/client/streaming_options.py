@@ -6,7 +6,6 @@ with a reason, and unknown ones with the closest valid name.
 
 from __future__ import annotations
 
-import difflib
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -15,6 +14,7 @@ from typing import Final
 from frameworks.mapreduce import compatibility
 from frameworks.mapreduce import conf as properties
 from frameworks.mapreduce.conffiles import read_properties
+from mesos_py.base.spelling import did_you_mean
 from mesos_py.errors import InvalidValue
 
 _ENV_NAME: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
@@ -198,8 +198,8 @@ def _single_dash(arg: str) -> str:
 def _unknown(arg: str) -> InvalidValue:
     if not arg.startswith("-"):
         return InvalidValue("options", arg, "is an unexpected argument")
-    near = difflib.get_close_matches(arg, [*OPTIONS, *REFUSED, *IGNORED], n=1, cutoff=0.0)
-    return InvalidValue("options", arg, f"is not a known option; did you mean {near[0]}?")
+    hint = did_you_mean(arg, [*OPTIONS, *REFUSED, *IGNORED], cutoff=0.0, show=str)
+    return InvalidValue("options", arg, f"is not a known option{hint}")
 
 
 class _Parser:

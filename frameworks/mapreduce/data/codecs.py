@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import bz2
-import difflib
 import zlib
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Iterator
@@ -13,6 +12,7 @@ import zstandard
 
 from frameworks.common.hadoop_files import CODEC_EXTENSIONS
 from frameworks.mapreduce.data.files import Unreadable
+from mesos_py.base.spelling import did_you_mean
 from mesos_py.errors import InvalidValue
 
 # Approximate size of each decompressed block.
@@ -238,8 +238,7 @@ def by_name(field: str, text: str) -> Codec:
     found = _NAMES.get(text.strip().lower())
     if found is None:
         known = [codec.name for codec in ALL]
-        near = difflib.get_close_matches(text.lower(), known, n=1)
-        hint = f"; did you mean {near[0]}?" if near else ""
+        hint = did_you_mean(text.lower(), known, show=str)
         raise InvalidValue(field, text, f"is not one of {', '.join(known)}{hint}")
     return found
 

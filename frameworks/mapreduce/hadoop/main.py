@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import difflib
 import io
 import os
 import sys
@@ -11,6 +10,7 @@ from typing import Final, NoReturn
 
 from frameworks.mapreduce.extra import explain_missing_extra
 from frameworks.mapreduce.hadoop.arguments import FAILED, USAGE_ERROR, Streams
+from mesos_py.base.spelling import did_you_mean
 from mesos_py.errors import MesosPyError
 from mesos_py.telemetry import logs
 from mesos_py.version import VERSION
@@ -74,8 +74,7 @@ def _run(command: str, rest: list[str], streams: Streams) -> int:
         streams.print(f"Emulated by mesos-py {VERSION}.")
         streams.stdout.flush()
         return 0
-    near = difflib.get_close_matches(command, ("fs", "dfs", "jar", "version"), n=1)
-    hint = f"; did you mean {near[0]}?" if near else ""
+    hint = did_you_mean(command, ("fs", "dfs", "jar", "version"), show=str)
     streams.print_error(f"hadoop: {command}: unknown command{hint}")
     streams.print_error(_USAGE)
     return USAGE_ERROR

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import difflib
 from collections.abc import Mapping, Sequence
 from typing import Final
 
@@ -20,6 +19,7 @@ from frameworks.mapreduce.hadoop.arguments import (
     UsageError,
     parse_args,
 )
+from mesos_py.base.spelling import did_you_mean
 from mesos_py.errors import MesosPyError
 
 _PUT: Final = ("-f", "-p", "-l", "-d", "-t=", "-q=")
@@ -76,8 +76,7 @@ def run(argv: Sequence[str], conf: Mapping[str, str], streams: Streams) -> int:
     name = rest.pop(0)
     command = COMMANDS.get(name)
     if command is None:
-        near = difflib.get_close_matches(name, COMMANDS, n=1)
-        hint = f"; did you mean {near[0]}?" if near else ""
+        hint = did_you_mean(name, COMMANDS, show=str)
         streams.print_error(f"{name.lstrip('-')}: Unknown command{hint}")
         return USAGE_ERROR
     return _call(name, command, rest, conf, streams)

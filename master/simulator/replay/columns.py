@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import difflib
 import re
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple, TypeAlias
 
 from master.simulator.replay.delimited import Table, key_of
+from mesos_py.base.spelling import closest
 from mesos_py.errors import InvalidValue, shortened, shown
 
 TIMES: Final = ("submit", "start", "end")
@@ -92,7 +92,7 @@ def note_columns(table: Table, sources: Mapping[str, Source], notes: Counter[str
     for field in (*AMOUNTS, "start", "time_limit", "role", "count", "gang"):
         for name in ignored if field not in sources else ():
             key, wanted = key_of(name), key_of(field)
-            if key.startswith(wanted) or difflib.get_close_matches(key, [wanted], cutoff=0.85):
+            if key.startswith(wanted) or closest(key, [wanted], cutoff=0.85):
                 notes[f"to read {shown(name)}, add --column {shown(f'{field}={name}')}"] = 0
 
 

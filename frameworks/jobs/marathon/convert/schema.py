@@ -8,11 +8,11 @@ from __future__ import annotations
 import copy
 import re
 from collections.abc import Callable, Collection, Mapping
-from difflib import get_close_matches
 from typing import Any, Final, TypeAlias
 
 from frameworks.common import fields
 from frameworks.jobs.marathon.convert.report import HIDDEN, Report
+from mesos_py.base.spelling import did_you_mean
 from mesos_py.errors import InvalidValue, shortened
 
 Json: TypeAlias = dict[str, Any]
@@ -98,8 +98,7 @@ def _refuse_unknown(
     where: str, key: str, value: object, known: Collection[str], report: Report
 ) -> None:
     # Finding a hint is slow, and a request may hold thousands of keys.
-    close = len(report.refusals) < _MAX_HINTS and get_close_matches(key[:50], known, 1, 0.75)
-    hint = f"; did you mean {close[0]!r}?" if close else ""
+    hint = did_you_mean(key[:50], known, cutoff=0.75) if len(report.refusals) < _MAX_HINTS else ""
     report.refuse(path(where, key), _masked(value), f"is not a known field here{hint}")
 
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import datetime
-import difflib
 import ipaddress
 import warnings
 from collections.abc import Callable, Collection, Iterator
@@ -11,6 +10,7 @@ from typing import Any
 
 from google.protobuf import json_format
 
+from mesos_py.base.spelling import did_you_mean
 from mesos_py.config import textfiles
 from mesos_py.config.types import MAX_INTEGER, duration_s
 from mesos_py.errors import Conflict, InvalidValue, NotFound, shown
@@ -162,9 +162,8 @@ def _unknown_members(value: object, kind: Any, prefix: str) -> Iterator[str]:
             field = kind.fields_by_name.get(name) or kind.fields_by_camelcase_name.get(name)
             if field is not None:
                 yield from _unknown_members(member, field.message_type, f"{prefix}{name}.")
-            elif close := difflib.get_close_matches(name.lower(), kind.fields_by_name, 1, 0.75):
-                reason = f"is unknown; did you mean {close[0]!r}?"
-                raise InvalidValue("schedule", prefix + name, reason)
+            elif hint := did_you_mean(name.lower(), kind.fields_by_name, cutoff=0.75):
+                raise InvalidValue("schedule", prefix + name, f"is unknown{hint}")
             else:
                 yield prefix + name
 
