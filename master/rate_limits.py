@@ -6,8 +6,8 @@ import math
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
+from mesos_py.config import fields, textfiles
 from mesos_py.errors import InvalidValue
-from mesos_py.security.documents import as_list, as_object, as_text, parse_document
 
 FIELD: Final = "rate-limits"
 # The default and the maximum number of queued calls. Mesos has no bound.
@@ -32,12 +32,13 @@ class RateLimits:
 def parse_rate_limits(text: str, source: str) -> RateLimits:
     """Parse a rate limit document. Raises InvalidValue with the path of the offending value."""
     keys = ("limits", "aggregate_default_qps", "aggregate_default_capacity")
-    content = as_object(FIELD, parse_document(FIELD, text, source), keys)
+    document = textfiles.parse_strict_json(FIELD, text, source=source)
+    content = fields.json_object(FIELD, document, keys)
     limits: dict[str, Limit | None] = {}
-    for index, row in enumerate(as_list(f"{FIELD}.limits", content.get("limits", []))):
+    for index, row in enumerate(fields.array(f"{FIELD}.limits", content.get("limits", []))):
         where = f"{FIELD}.limits[{index}]"
-        row = as_object(where, row, ("principal", "qps", "capacity"), ("principal",))
-        principal = as_text(f"{where}.principal", row["principal"])
+        row = fields.json_object(where, row, ("principal", "qps", "capacity"), ("principal",))
+        principal = fields.string(f"{where}.principal", row["principal"])
         if principal in limits:
             raise InvalidValue(f"{where}.principal", principal, "appears twice")
         limits[principal] = _limit(f"{where}.", row.get("qps"), row.get("capacity"))

@@ -13,10 +13,11 @@ import dask.config
 from distributed import Nanny, Scheduler, Security, Worker
 from distributed.comm.addressing import get_address_host, unparse_host_port
 
-from frameworks.common import fields
+from frameworks.common import job_fields
 from frameworks.dask.sizing import Sizing
 from frameworks.runtime.addresses import is_loopback
 from mesos_py.builders.containers import docker_container
+from mesos_py.config import fields
 from mesos_py.errors import InvalidValue
 from mesos_py.v1.types_pb2 import ContainerInfo
 
@@ -86,7 +87,7 @@ def container_of(image: str | None, mounts: list[str]) -> ContainerInfo | None:
         if mounts:
             raise InvalidValue("mounts", mounts, "requires image")
         return None
-    volumes = [fields.mount("mounts", each) for each in mounts]
+    volumes = [job_fields.mount("mounts", each) for each in mounts]
     return docker_container(fields.name("image", image), volumes=volumes)
 
 

@@ -8,15 +8,17 @@ import re
 import zoneinfo
 from collections.abc import Callable
 from datetime import date, datetime, time
-from typing import Any, Final, TypeAlias
+from typing import Any, Final, TypeAlias, TypeVar
 
 from master.allocator.plan.expressions import Expression
 from master.allocator.plan.model import SELF, Amount
 from mesos_py.base.ids import MAX_ID_BYTES
+from mesos_py.config import fields
 from mesos_py.config.types import parse_duration
 from mesos_py.errors import InvalidValue, shown
 from mesos_py.policy import parse_amounts
 
+T = TypeVar("T")
 Converter: TypeAlias = Callable[[Any], Any]
 
 MAX_DEPTH: Final = 16
@@ -33,16 +35,21 @@ _HOST: Final = re.compile(r"[a-z0-9_.:-]{1,255}")
 _HOST_RANGE: Final = re.compile(r"([0-9]{1,9})(?:-([0-9]{1,9}))?")
 
 
-def boolean(value: Any) -> bool:
-    if not isinstance(value, bool):
-        raise ValueError("must be true or false")
-    return value
+def _converter(validator: Callable[..., T], *args: object, **options: object) -> Callable[[Any], T]:
+    """Adapt a validator from `fields`. Only its reason is kept; the parser knows the location."""
+
+    def convert(value: Any) -> T:
+        try:
+            return validator("", value, *args, **options)
+        except InvalidValue as error:
+            raise ValueError(error.reason) from None
+
+    return convert
 
 
-def text(value: Any) -> str:
-    if not isinstance(value, str):
-        raise ValueError("must be a string")
-    return value
+boolean: Final = _converter(fields.boolean)
+text: Final = _converter(fields.string)
+_array: Final = _converter(fields.array)
 
 
 def label(value: Any) -> str:
@@ -69,30 +76,15 @@ def path(value: Any) -> str:
 
 
 def choice(*allowed: str) -> Converter:
-    def convert(value: Any) -> str:
-        if value not in allowed:
-            raise ValueError(f"must be one of: {', '.join(allowed)}")
-        return text(value)
-
-    return convert
+    return _converter(fields.choice, *allowed)
 
 
 def integer(low: int, high: int) -> Converter:
-    def convert(value: Any) -> int:
-        if type(value) is not int or not low <= value <= high:
-            raise ValueError(f"must be an integer from {low} to {high}")
-        return value
-
-    return convert
+    return _converter(fields.integer, low, high, exact=True)
 
 
 def number(low: float, high: float) -> Converter:
-    def convert(value: Any) -> float:
-        if type(value) not in (int, float) or not low <= value <= high:
-            raise ValueError(f"must be a number from {low:g} to {high:g}")
-        return float(value)
-
-    return convert
+    return _converter(fields.number, low, high)
 
 
 def ratio(value: Any) -> float:
@@ -125,10 +117,8 @@ def no_announcement(value: Any) -> None:
 
 def listed(item: Converter) -> Converter:
     def convert(value: Any) -> tuple[Any, ...]:
-        if not isinstance(value, list):
-            raise ValueError("must be an array")
         found = []
-        for each in value:
+        for each in _array(value):
             try:
                 found.append(item(each))
             except ValueError as error:

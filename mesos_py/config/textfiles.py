@@ -7,6 +7,7 @@ import json
 import os
 import tomllib
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
@@ -67,6 +68,35 @@ def parse_json(field: str, text: str, *, source: str | None = None) -> Any:
     Raises InvalidValue, which shows `source` (a file name) instead of the text if given.
     """
     return _parse(field, text, source, "JSON", json.loads)
+
+
+def parse_json_with_repeats(
+    field: str, text: str, *, source: str | None = None
+) -> tuple[Any, list[str]]:
+    """Parse JSON like `parse_json`, and also return the keys that some object has twice.
+
+    The last value of a repeated key is kept.
+    """
+    repeated: dict[str, None] = {}
+
+    def to_dict(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+        found: dict[str, Any] = {}
+        for key, value in pairs:
+            if key in found:
+                repeated[key] = None
+            found[key] = value
+        return found
+
+    content = _parse(field, text, source, "JSON", partial(json.loads, object_pairs_hook=to_dict))
+    return content, list(repeated)
+
+
+def parse_strict_json(field: str, text: str, *, source: str) -> Any:
+    """Parse JSON like `parse_json`, but refuse a repeated key instead of dropping a value."""
+    content, repeated = parse_json_with_repeats(field, text, source=source)
+    if repeated:
+        raise InvalidValue(field, source, f"has the key {repeated[0]!r} twice")
+    return content
 
 
 def parse_toml(field: str, text: str, *, source: str | None = None) -> dict[str, Any]:

@@ -15,10 +15,9 @@ from typing import Final, NamedTuple
 from mesos_py.base import master_address
 from mesos_py.base.address import parse_address
 from mesos_py.base.ids import check_role
-from mesos_py.config import textfiles
+from mesos_py.config import fields, textfiles
 from mesos_py.errors import InvalidValue
 from mesos_py.formats import FORMAT_KEY, pop_format
-from mesos_py.security.documents import as_object, as_text, parse_document
 
 DEFAULTS_FILE: Final = "defaults.json"
 FORMAT: Final = 1
@@ -59,13 +58,13 @@ class Defaults(NamedTuple):
 
 def parse_defaults(text: str, source: str) -> Defaults:
     """Parse the content of the file. Raises InvalidValue naming `source` and the key."""
-    content = parse_document("identity", text, source)
+    content = textfiles.parse_strict_json("identity", text, source=source)
     pop_format(source, content, FORMAT)
     checks = {"master": check_master, "role": check_role, "user": check_user}
     found = {}
-    for key, value in as_object(source, content, checks).items():
+    for key, value in fields.json_object(source, content, checks).items():
         field = f"{source}: {key}"
-        if given := as_text(field, value).strip():
+        if given := fields.string(field, value).strip():
             found[key] = checks[key](field, given)
     return Defaults(**found)
 

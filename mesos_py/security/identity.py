@@ -12,7 +12,6 @@ from mesos_py.config import textfiles
 from mesos_py.errors import InvalidValue
 from mesos_py.security.authenticator import basic_header
 from mesos_py.security.defaults import IDENTITY_VARIABLE, Defaults
-from mesos_py.security.documents import parse_document
 from mesos_py.security.reloading import Reloadable
 from mesos_py.security.tls import libprocess
 from mesos_py.security.tls.contexts import Tls, TlsFiles
@@ -205,7 +204,7 @@ def _files_in(directory: Path) -> dict[str, Path]:
 
 def parse_credential(text: str, source: str) -> tuple[str, str]:
     """Parse `{"principal": "p", "secret": "s"}`. Errors never include the secret."""
-    content = parse_document("credential", text, source)
+    content = textfiles.parse_strict_json("credential", text, source=source)
     if isinstance(content, dict) and content.keys() == {"principal", "secret"}:
         principal, secret = content["principal"], content["secret"]
         if isinstance(principal, str) and isinstance(secret, str) and principal:

@@ -11,9 +11,9 @@ import re
 import secrets
 from typing import Final, NamedTuple
 
+from mesos_py.config import fields, textfiles
 from mesos_py.errors import InvalidValue
 from mesos_py.formats import FORMAT_KEY, check_format
-from mesos_py.security.documents import as_list, as_object, as_text, parse_document
 
 FIELD: Final = "tokens"
 FORMAT: Final = 1
@@ -40,16 +40,19 @@ def digest_of(token: str) -> bytes:
 
 def parse_tokens(text: str, source: str) -> dict[bytes, TokenEntry]:
     """Parse a token file into entries by digest. Raises InvalidValue."""
-    content = as_object(FIELD, parse_document(FIELD, text, source), (FORMAT_KEY, FIELD), (FIELD,))
+    document = textfiles.parse_strict_json(FIELD, text, source=source)
+    content = fields.json_object(FIELD, document, (FORMAT_KEY, FIELD), (FIELD,))
     check_format(source, content.get(FORMAT_KEY, FORMAT), FORMAT)
     entries: dict[bytes, TokenEntry] = {}
-    for index, row in enumerate(as_list(FIELD, content[FIELD])):
+    for index, row in enumerate(fields.array(FIELD, content[FIELD])):
         field = f"{FIELD}[{index}]"
-        row = as_object(field, row, ("principal", "sha256", "expires"), ("principal", "sha256"))
-        principal = as_text(f"{field}.principal", row["principal"])
+        row = fields.json_object(
+            field, row, ("principal", "sha256", "expires"), ("principal", "sha256")
+        )
+        principal = fields.string(f"{field}.principal", row["principal"])
         if not principal or not principal.isprintable():
             raise InvalidValue(f"{field}.principal", principal, "must be printable and not empty")
-        if not _HASH.fullmatch(as_text(f"{field}.sha256", row["sha256"])):
+        if not _HASH.fullmatch(fields.string(f"{field}.sha256", row["sha256"])):
             # The value may be a token that was pasted by mistake.
             raise InvalidValue(f"{field}.sha256", "***", "must be 64 hexadecimal digits")
         digest = bytes.fromhex(row["sha256"])
@@ -62,7 +65,7 @@ def parse_tokens(text: str, source: str) -> dict[bytes, TokenEntry]:
 
 def _time(field: str, value: object) -> float:
     try:
-        moment = datetime.datetime.fromisoformat(as_text(field, value))
+        moment = datetime.datetime.fromisoformat(fields.string(field, value))
     except ValueError:
         moment = None
     if moment is None or moment.tzinfo is None:

@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import json
 import re
 import time
-from collections import Counter
 from pathlib import Path
 from typing import Any, Final
 
@@ -91,16 +89,10 @@ def _read_file(path: str) -> dict[str, Any]:
     text = textfiles.read_text("--file", path, max_bytes=MAX_JOB_BYTES)
     if not (path.lower().endswith(".json") or text.lstrip().startswith("{")):
         return textfiles.parse_toml("--file", text, source=path)
-    if not isinstance(textfiles.parse_json("--file", text, source=path), dict):
+    content = textfiles.parse_strict_json("--file", text, source=path)
+    if not isinstance(content, dict):
         raise InvalidValue("--file", path, "must contain a JSON object")
-
-    def unique(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
-        if len(table := dict(pairs)) < len(pairs):
-            key = Counter(key for key, _ in pairs).most_common(1)[0][0]
-            raise InvalidValue("--file", path, f"has the key {key!r} twice")
-        return table
-
-    return dict(json.loads(text, object_pairs_hook=unique))
+    return content
 
 
 def _wait(client: QueueClient, job_id: str) -> int:

@@ -7,8 +7,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
-from frameworks.common import fields
+from frameworks.common import job_fields
 from mesos_py.base.local_hosts import agent_name
+from mesos_py.config import fields
 from mesos_py.config.types import duration_s, megabytes
 from mesos_py.errors import InvalidValue
 from mesos_py.resources import Resources
@@ -29,17 +30,8 @@ MAX_TEXT_BYTES: Final = 64 * 1024
 MAX_HOST_ARCS: Final = 1_000_000
 
 _FIELDS: Final = (
-    *(
-        "name",
-        "command",
-        "instances",
-        *fields.AMOUNTS,
-        "resources",
-        "env",
-        "uris",
-        "image",
-        "hosts",
-    ),
+    *("name", "command", "instances", *job_fields.AMOUNTS, "resources"),
+    *("env", "uris", "image", "hosts"),
     *("retries", "priority", "restartable", "inputs", "bandwidth", "labels", "tasks"),
     "time_limit",
 )
@@ -103,10 +95,10 @@ def parse_job(document: object) -> JobSpec:
         raise InvalidValue("name", name, f"must have at most {MAX_NAME} characters")
     spec = JobSpec(
         name=name,
-        command=fields.command("command", job.get("command")),
-        needs=fields.resources(job),
+        command=job_fields.command("command", job.get("command")),
+        needs=job_fields.resources(job),
         instances=instances,
-        env=fields.variables("env", job.get("env", {})),
+        env=job_fields.variables("env", job.get("env", {})),
         uris=fields.items("uris", job.get("uris", []), 100, fields.name),
         image=fields.name("image", job["image"]) if "image" in job else "",
         hosts=_hosts("hosts", job["hosts"]) if "hosts" in job else (),
@@ -184,7 +176,7 @@ def _size(texts: list[str], *tables: Mapping[str, str]) -> int:
 
 def _task(where: str, value: object) -> TaskSpec:
     task = fields.table(where, value, ("inputs", "env"))
-    env = fields.variables(f"{where}.env", task["env"]) if "env" in task else {}
+    env = job_fields.variables(f"{where}.env", task["env"]) if "env" in task else {}
     if env and (size := _size([], env)) > MAX_TEXT_BYTES:
         raise InvalidValue(f"{where}.env", f"{size} bytes", f"must be at most {MAX_TEXT_BYTES}")
     return TaskSpec(_inputs(f"{where}.inputs", task.get("inputs", [])), tuple(env.items()))

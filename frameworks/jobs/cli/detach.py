@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
-from frameworks.common.fields import AMOUNTS
+from frameworks.common.job_fields import AMOUNTS
 from frameworks.jobs.cli.connection import Json, connect
 from frameworks.jobs.cli.job_file import defaults
 from frameworks.jobs.core.spec import parse_job

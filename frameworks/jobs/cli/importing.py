@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import os
 import time
 from collections.abc import Sequence
@@ -29,9 +28,9 @@ _MAX_NAMES: Final = 3
 def run(file: str, source: str | None, drop: Sequence[str], output: str | None, force: bool) -> int:
     """Convert a file, and return the exit code. Raises InvalidValue."""
     text = job_file.read_text(file, MAX_INPUT_BYTES)
-    content = textfiles.parse_json("FILE", text, source=file)
+    content, repeated = textfiles.parse_json_with_repeats("FILE", text, source=file)
     result = Conversion(content, now_s=time.time(), source=source, drop=drop)
-    for key in _repeated_keys(text):
+    for key in repeated:
         display.say(f"warning: an object repeats the key {shown(key)}; using the last value")
     _show_warnings(result, drop)
     if any(report.refusals for _, report in result.reports):
@@ -48,20 +47,6 @@ def run(file: str, source: str | None, drop: Sequence[str], output: str | None, 
         files = display.counted(len(result.jobs), "job file")
         display.echo(f"wrote {files}; to apply: mesos-py job apply {quote(output)}")
     return Exit.OK
-
-
-def _repeated_keys(text: str) -> list[str]:
-    repeated: dict[str, None] = {}
-
-    def check(pairs: list[tuple[str, object]]) -> None:
-        seen = set()
-        for key, _ in pairs:
-            if key in seen:
-                repeated[key] = None
-            seen.add(key)
-
-    json.loads(text.removeprefix("\ufeff"), object_pairs_hook=check)
-    return list(repeated)
 
 
 def _show_warnings(result: Conversion, drop: Sequence[str]) -> None:

@@ -12,11 +12,11 @@ from frameworks.jobs.core.scheduler import JobScheduler
 from frameworks.jobs.marathon.api import adapter, calls
 from frameworks.jobs.service.polls import LongPolls, poll_key, response_for
 from mesos_py.base.clock import Clock
+from mesos_py.config import textfiles
 from mesos_py.errors import InternalError, InvalidValue, MesosPyError, NotFound
 from mesos_py.model.job_requests import AFTER, PREFIX, error_response
 from mesos_py.security.authorization.acl_file import parse_acls
 from mesos_py.security.caller import UNRESTRICTED, Caller, Login, Policy
-from mesos_py.security.documents import parse_document
 from mesos_py.telemetry import logs
 from mesos_py.v1 import scheduler_pb2
 from mesos_py.v1.jobs_pb2 import Input, Output, Request
@@ -132,7 +132,7 @@ def _decode(body: bytes) -> object:
     # Errors show the size, because the text may hold secrets.
     source = f"{len(body)} bytes"
     try:
-        content = parse_document("body", body.decode(), source)
+        content = textfiles.parse_strict_json("body", body.decode(), source=source)
         # JSON can escape lone surrogates, which no protobuf string can hold.
         json.dumps(content, ensure_ascii=False).encode()
     except UnicodeError:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from typing import Final
 
+from mesos_py.config import fields, textfiles
 from mesos_py.errors import InvalidValue
 from mesos_py.security.authorization.actions import (
     ENDPOINTS,
@@ -15,7 +16,6 @@ from mesos_py.security.authorization.actions import (
     Action,
 )
 from mesos_py.security.authorization.authorizer import Authorizer, Entity, Rule
-from mesos_py.security.documents import as_list, as_object, as_text, parse_document
 
 FIELD: Final = "acls"
 _BOOLEANS: Final = {"true": True, "false": False}
@@ -23,9 +23,8 @@ _BOOLEANS: Final = {"true": True, "false": False}
 
 def parse_acls(text: str, source: str) -> Authorizer:
     """Parse an ACL document. Raises InvalidValue with the path of the offending value."""
-    content = as_object(
-        FIELD, parse_document(FIELD, text, source), ["permissive", *map(str, Action), *UNUSED]
-    )
+    document = textfiles.parse_strict_json(FIELD, text, source=source)
+    content = fields.json_object(FIELD, document, ["permissive", *map(str, Action), *UNUSED])
     permissive = content.pop("permissive", True)
     if isinstance(permissive, str):
         # The Mesos JSON parser accepts quoted booleans.
@@ -38,7 +37,7 @@ def parse_acls(text: str, source: str) -> Authorizer:
         key = UNUSED[name] if action is None else OBJECT_KEY[action]
         parsed = [
             _rule(f"{FIELD}.{name}[{index}]", entry, key, action)
-            for index, entry in enumerate(as_list(f"{FIELD}.{name}", entries))
+            for index, entry in enumerate(fields.array(f"{FIELD}.{name}", entries))
         ]
         if action is not None:
             rules[action] = parsed
@@ -63,7 +62,7 @@ def _dumped(entity: Entity) -> dict[str, object]:
 
 
 def _rule(field: str, entry: object, key: str, action: Action | None) -> Rule:
-    content = as_object(field, entry, ("principals", key), ("principals", key))
+    content = fields.json_object(field, entry, ("principals", key), ("principals", key))
     principals = _entity(f"{field}.principals", content["principals"])
     field = f"{field}.{key}"
     objects = _entity(field, content[key])
@@ -84,11 +83,11 @@ def _rule(field: str, entry: object, key: str, action: Action | None) -> Rule:
 
 
 def _entity(field: str, entry: object) -> Entity:
-    content = as_object(field, entry, ("type", "values"))
+    content = fields.json_object(field, entry, ("type", "values"))
     kind = content.get("type", "SOME")
-    values = as_list(f"{field}.values", content.get("values", []))
+    values = fields.array(f"{field}.values", content.get("values", []))
     if kind == "SOME":
-        return Entity(frozenset(as_text(f"{field}.values", value) for value in values))
+        return Entity(frozenset(fields.string(f"{field}.values", value) for value in values))
     if kind not in ("ANY", "NONE"):
         raise InvalidValue(f"{field}.type", kind, "must be ANY, NONE or SOME")
     if values:

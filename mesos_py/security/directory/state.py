@@ -8,11 +8,10 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from mesos_py.base.atomic_files import write_durably
-from mesos_py.config import textfiles
+from mesos_py.config import fields, textfiles
 from mesos_py.errors import InvalidValue
 from mesos_py.formats import FORMAT_KEY, pop_format
 from mesos_py.security.defaults import check_master
-from mesos_py.security.documents import as_list, as_object, as_text, parse_document
 
 FILE: Final = "state.json"
 FORMAT: Final = 2
@@ -47,13 +46,14 @@ def read_state(path: Path) -> State:
     if not path.exists():
         return State()
     source = str(path)
-    content = parse_document("directory", textfiles.read_text("directory", path), source)
+    text = textfiles.read_text("directory", path)
+    content = textfiles.parse_strict_json("directory", text, source=source)
     pop_format(source, content, FORMAT)
-    content = as_object(source, content, State._fields, State._fields)
-    if master := as_text(f"{source}: master", content["master"]):
+    content = fields.json_object(source, content, State._fields, State._fields)
+    if master := fields.string(f"{source}: master", content["master"]):
         check_master(f"{source}: master", master)
     field = f"{source}: revoked"
-    revoked = tuple(as_text(field, name) for name in as_list(field, content["revoked"]))
+    revoked = tuple(fields.string(field, name) for name in fields.array(field, content["revoked"]))
     stage, complete = content["stage"], content["complete"]
     if stage not in (None, *Stage):
         raise InvalidValue(f"{source}: stage", stage, f"must be null or one of {', '.join(Stage)}")

@@ -14,11 +14,10 @@ from pathlib import Path
 from typing import Final
 
 from mesos_py.base.atomic_files import write_durably
-from mesos_py.config import textfiles
+from mesos_py.config import fields, textfiles
 from mesos_py.errors import InvalidValue
 from mesos_py.formats import FORMAT_KEY, pop_format
 from mesos_py.security.authorization.acl_file import parse_acls
-from mesos_py.security.documents import as_list, as_object, parse_document
 from mesos_py.security.flags import ACLS_FILE, CRL_FILE, POLICY_DIR, TOKENS_FILE
 from mesos_py.security.policy.contents import PolicyText
 from mesos_py.security.tls.revocation import parse_revocations
@@ -106,7 +105,8 @@ class PolicyDirectory:
         if not self._history.exists():
             return []
         source = str(self._history)
-        content = parse_document(source, textfiles.read_text(source, self._history), source)
+        text = textfiles.read_text(source, self._history)
+        content = textfiles.parse_strict_json(source, text, source=source)
         pop_format(source, content, FORMAT)
-        content = as_object(source, content, ("digests",), ("digests",))
-        return [str(each) for each in as_list(source, content["digests"])]
+        content = fields.json_object(source, content, ("digests",), ("digests",))
+        return [str(each) for each in fields.array(source, content["digests"])]

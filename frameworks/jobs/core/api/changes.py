@@ -6,7 +6,6 @@ from collections.abc import Mapping
 from dataclasses import astuple, dataclass, field, replace
 from typing import Any, Final
 
-from frameworks.common import fields
 from frameworks.jobs.core.api import access, definitions
 from frameworks.jobs.core.control import jobs, runs, triggers, updates, versions
 from frameworks.jobs.core.spec.job import BATCH, SERVICE
@@ -14,6 +13,7 @@ from frameworks.jobs.core.spec.task import parse_variables
 from frameworks.jobs.core.state.records import Job, Version
 from frameworks.jobs.core.state.state import State
 from frameworks.jobs.core.state.store import encode
+from mesos_py.config import fields
 from mesos_py.errors import Conflict, InvalidValue, NotFound
 from mesos_py.security.caller import Caller
 

@@ -7,7 +7,6 @@ from base64 import b64decode
 from collections.abc import Collection, Iterable, Mapping
 from typing import Any, Final
 
-from frameworks.common import fields
 from frameworks.jobs.core.control.dependencies import find_parent
 from frameworks.jobs.core.spec import JobSpec
 from frameworks.jobs.core.spec.job import BATCH, parse_role
@@ -16,6 +15,7 @@ from frameworks.jobs.core.state.state import State
 from frameworks.jobs.core.state.store import encode
 from mesos_py.base.ids import check_id
 from mesos_py.builders.secrets import secret_variable
+from mesos_py.config import fields
 from mesos_py.errors import InvalidValue, TooLarge
 
 MAX_DEFINITION_BYTES: Final = 64 * 1024

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any, Final, TypeAlias
 
-from frameworks.common import fields
 from frameworks.jobs.core.api import (
     access,
     changes,
@@ -22,6 +21,7 @@ from frameworks.jobs.core.spec import parse_job
 from frameworks.jobs.core.state import store
 from frameworks.jobs.core.state.records import Job
 from frameworks.jobs.core.state.state import State
+from mesos_py.config import fields
 from mesos_py.errors import Conflict, InvalidValue, NotFound
 from mesos_py.security.authorization.actions import Action
 from mesos_py.security.caller import UNRESTRICTED, Caller

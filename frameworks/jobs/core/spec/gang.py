@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-from frameworks.common import fields
+from mesos_py.config import fields
 from mesos_py.errors import InvalidValue
 
 # All members are stored and claimed in one round, during which no request is answered.

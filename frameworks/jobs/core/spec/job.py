@@ -8,12 +8,13 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 
-from frameworks.common import fields
+from frameworks.common import job_fields
 from frameworks.jobs.core.spec.gang import MAX_MEMBERS
 from frameworks.jobs.core.spec.rules import MAX_RULES
 from frameworks.jobs.core.spec.schedule import Schedule, parse_schedule
 from frameworks.jobs.core.spec.task import INDEX, TaskSpec, parse_task
 from mesos_py.base.ids import check_role
+from mesos_py.config import fields
 from mesos_py.errors import InvalidValue
 from mesos_py.scheduler.needs import MIN_TIME_LIMIT_S
 from mesos_py.scheduler.retry import RetryPolicy
@@ -35,7 +36,7 @@ _BATCH_FIELDS: Final = (
 )
 _COUNTED_FIELDS: Final = ("instances", "max_per", "spread", "replace_after")
 _FIELDS: Final = (
-    *("name", "type", "command", *fields.AMOUNTS, "resources", "role", "user", "env", "labels"),
+    *("name", "type", "command", *job_fields.AMOUNTS, "resources", "role", "user", "env", "labels"),
     *("uris", "image", "docker", "network", "mounts", "volume", "secret_env", "secret_files"),
     *("kill_grace", "after", "require", "avoid", "compat_env", "containerizer", "registry_config"),
     *(*_COUNTED_FIELDS, *_SERVICE_FIELDS, *_BATCH_FIELDS),
@@ -114,13 +115,13 @@ def parse_job(document: object) -> JobSpec:
         role=parse_role("role", job["role"]) if "role" in job else None,
         instances=fields.integer("instances", job.get("instances", 1), low, high),
         labels=_labels(job.get("labels", {})),
-        kill_grace_s=fields.duration("kill_grace", job.get("kill_grace", "10s")),
+        kill_grace_s=job_fields.duration("kill_grace", job.get("kill_grace", "10s")),
         after=fields.items("after", _listed(job.get("after", [])), MAX_PARENTS, check_name),
         replace_after_s=_replace_after(job, task),
         spread=fields.items(
             "spread", _listed(job.get("spread", "hostname")), MAX_RULES, fields.name
         ),
-        drain_s=fields.duration("drain", job.get("drain", "5s" if task.ports else "0s")),
+        drain_s=job_fields.duration("drain", job.get("drain", "5s" if task.ports else "0s")),
         update=_update(job.get("update", {}), kind, task),
         parallel=fields.integer("parallel", job.get("parallel", high), 1, high),
         retries=fields.integer("retries", job.get("retries", 0), 0, 1000),
@@ -186,7 +187,7 @@ def _listed(value: object) -> object:
 
 
 def _optional_duration(job: Mapping[str, Any], key: str, min_s: float) -> float | None:
-    return fields.duration(key, job[key], min_s) if key in job else None
+    return job_fields.duration(key, job[key], min_s) if key in job else None
 
 
 def _labels(value: object) -> dict[str, str]:
@@ -203,7 +204,7 @@ def _replace_after(job: Mapping[str, Any], task: TaskSpec) -> float:
         return math.inf
     if task.volume:
         raise InvalidValue("replace_after", given, 'must be "never" with a volume')
-    return fields.duration("replace_after", given)
+    return job_fields.duration("replace_after", given)
 
 
 def _update(value: object, kind: str, task: TaskSpec) -> UpdatePolicy:
@@ -219,9 +220,9 @@ def _update(value: object, kind: str, task: TaskSpec) -> UpdatePolicy:
         unavailable=count("unavailable", int(in_place)),
         canary=count("canary", 0),
         manual=promote == "manual",
-        stable_s=fields.duration("update.stable_for", given.get("stable_for", "10s")),
+        stable_s=job_fields.duration("update.stable_for", given.get("stable_for", "10s")),
         failures=count("failures", 3, 1),
-        deadline_s=fields.duration("update.deadline", given.get("deadline", "10m"), 1),
+        deadline_s=job_fields.duration("update.deadline", given.get("deadline", "10m"), 1),
         rollback=fields.boolean("update.rollback", given.get("rollback", True)),
     )
     if not policy.surge and not policy.unavailable:

@@ -7,8 +7,9 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
-from frameworks.common import fields
+from frameworks.common import job_fields
 from mesos_py.builders.tasks import health_command, health_http, health_tcp
+from mesos_py.config import fields
 from mesos_py.errors import InvalidValue
 from mesos_py.v1.types_pb2 import HealthCheck
 
@@ -82,7 +83,7 @@ def parse_health(value: object, ports: Sequence[Port]) -> Health:
     if sum(probe in given for probe in _PROBES) != 1:
         raise InvalidValue("health", value, "must have exactly one of http, tcp and command")
     timing: dict[str, Any] = {
-        f"{key}_s": fields.duration(f"health.{key}", given.get(key, default))
+        f"{key}_s": job_fields.duration(f"health.{key}", given.get(key, default))
         for key, default in _TIMING.items()
     }
     timing["failures"] = fields.integer("health.failures", given.get("failures", 3), 1, 10**9)
@@ -90,7 +91,7 @@ def parse_health(value: object, ports: Sequence[Port]) -> Health:
         fields.refuse(given, ("scheme",), "applies only with http", "health.")
     if "command" in given:
         fields.refuse(given, ("port",), "applies only with http or tcp", "health.")
-        command = fields.command("health.command", given["command"])
+        command = job_fields.command("health.command", given["command"])
         return Health(health_command(command, **timing), None)
     names = [port.name for port in ports]
     if not (usable := [port.name for port in ports if "tcp" in port.protocols]):

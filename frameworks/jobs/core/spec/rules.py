@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from functools import lru_cache
 from typing import Any, Final
 
-from frameworks.common import fields
 from mesos_py.base.local_hosts import agent_names
+from mesos_py.config import fields
 from mesos_py.constraints import HOSTNAME, REGION, ZONE, compile_pattern
 from mesos_py.errors import InvalidValue, shown
 from mesos_py.http import json_models

@@ -11,7 +11,8 @@ from zoneinfo import ZoneInfo
 
 from cronsim import CronSim, CronSimError
 
-from frameworks.common import fields
+from frameworks.common import job_fields
+from mesos_py.config import fields
 from mesos_py.config.types import duration_text
 from mesos_py.errors import InvalidValue
 
@@ -104,7 +105,7 @@ def parse_schedule(value: object) -> Schedule:
     return Schedule(
         _cron(given, zone) if "cron" in given else _interval(given, zone),
         fields.choice("schedule.overlap", overlap, "skip", "allow", "replace"),
-        fields.duration("schedule.late", given.get("late", "1h"), 1),
+        job_fields.duration("schedule.late", given.get("late", "1h"), 1),
     )
 
 
@@ -136,7 +137,7 @@ def _cron(given: dict[str, object], zone: ZoneInfo) -> Cron:
 
 
 def _interval(given: dict[str, object], zone: ZoneInfo) -> Interval:
-    every_s = fields.duration("schedule.every", given["every"], 1)
+    every_s = job_fields.duration("schedule.every", given["every"], 1)
     if not every_s.is_integer():
         raise InvalidValue("schedule.every", given["every"], "must be whole seconds")
     count = fields.integer("schedule.count", given["count"], 1, 10**9) if "count" in given else None

@@ -6,12 +6,13 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final, NamedTuple
 
-from frameworks.common import fields
+from frameworks.common import job_fields
 from frameworks.jobs.core.spec.gang import Gang, parse_gang
 from frameworks.jobs.core.spec.network import Health, Port, parse_health, parse_ports
 from frameworks.jobs.core.spec.rules import Rules, parse_rules
 from mesos_py.base.ids import check_id
 from mesos_py.builders import containers, tasks
+from mesos_py.config import fields
 from mesos_py.errors import InvalidValue
 from mesos_py.model.task_input import DIGEST, UPLOAD_PREFIX
 from mesos_py.resources import Resources
@@ -77,8 +78,8 @@ def parse_task(job: Mapping[str, Any]) -> TaskSpec:
         _check_registry_config(job["registry_config"])
     has_command = "command" in job or "image" not in job
     return TaskSpec(
-        command=fields.command("command", job.get("command")) if has_command else None,
-        size=fields.resources(job),
+        command=job_fields.command("command", job.get("command")) if has_command else None,
+        size=job_fields.resources(job),
         user=check_id("user", fields.name("user", job["user"])) if "user" in job else None,
         env=env,
         uris=fields.items("uris", job.get("uris", []), _MAX_ENTRIES, _uri),
@@ -101,7 +102,7 @@ def parse_task(job: Mapping[str, Any]) -> TaskSpec:
 
 def parse_variables(where: str, value: object, ports: Sequence[Port] = ()) -> dict[str, str]:
     """Validate variables, and refuse those that the scheduler would overwrite."""
-    env = fields.variables(where, value)
+    env = job_fields.variables(where, value)
     for name in (*_OWN_VARIABLES, *(port.variable for port in ports)):
         if name in env:
             raise InvalidValue(where, name, "is set by the scheduler")
@@ -152,7 +153,7 @@ def _image(job: Mapping[str, Any], network: str) -> ContainerInfo:
         "docker", job.get("docker", {}), ("force_pull", "privileged", "parameters")
     )
     image = fields.name("image", job["image"])
-    volumes = fields.items("mounts", job.get("mounts", []), _MAX_ENTRIES, fields.mount)
+    volumes = fields.items("mounts", job.get("mounts", []), _MAX_ENTRIES, job_fields.mount)
     force_pull = fields.boolean("docker.force_pull", given.get("force_pull", False))
     parameters = fields.items(
         "docker.parameters", given.get("parameters", []), _MAX_ENTRIES, _parameter

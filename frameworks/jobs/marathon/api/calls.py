@@ -8,12 +8,12 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final, TypeAlias
 
-from frameworks.common import fields
 from frameworks.jobs.core.api import access
 from frameworks.jobs.core.scheduler import JobScheduler
 from frameworks.jobs.core.spec.job import SERVICE
 from frameworks.jobs.core.state.records import Job
 from frameworks.jobs.core.state.state import State
+from mesos_py.config import fields
 from mesos_py.errors import InvalidValue, MesosPyError, shortened, shown
 from mesos_py.http.error_responses import HttpRefusal, status_of
 from mesos_py.model.job_requests import json_response

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections import defaultdict
 from typing import Final, TypeAlias
 
-from frameworks.common import fields
 from frameworks.jobs.core.control import attempts
 from frameworks.jobs.core.state.records import Attempt, Job
 from frameworks.jobs.core.state.state import State
 from frameworks.jobs.marathon.api import tasks
 from frameworks.jobs.marathon.api.batch import Batch
 from frameworks.jobs.marathon.api.calls import Call, invalid, unknown
+from mesos_py.config import fields
 from mesos_py.errors import InvalidValue, shown
 from mesos_py.model.job_requests import json_response
 from mesos_py.v1.jobs_pb2 import Response

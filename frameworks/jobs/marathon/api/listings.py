@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import math
 
-from frameworks.common import fields
 from frameworks.jobs.core.api import waits
 from frameworks.jobs.core.control.compat_env import timestamp
 from frameworks.jobs.core.state.records import Job
 from frameworks.jobs.marathon.api import definitions, tasks
 from frameworks.jobs.marathon.api.calls import Call, Json, unknown
+from mesos_py.config import fields
 from mesos_py.model.job_requests import json_response
 from mesos_py.v1.jobs_pb2 import Response
 

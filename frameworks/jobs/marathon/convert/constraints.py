@@ -5,9 +5,9 @@ from __future__ import annotations
 import re
 from typing import Any, Final
 
-from frameworks.common import fields
 from frameworks.jobs.marathon.convert.report import Report
 from frameworks.jobs.marathon.convert.schema import Json, Reader, choice, integer, text
+from mesos_py.config import fields
 from mesos_py.constraints import compile_pattern
 from mesos_py.errors import InvalidValue, shown
 

@@ -10,9 +10,9 @@ import re
 from collections.abc import Callable, Collection, Mapping
 from typing import Any, Final, TypeAlias
 
-from frameworks.common import fields
 from frameworks.jobs.marathon.convert.report import HIDDEN, Report
 from mesos_py.base.spelling import did_you_mean
+from mesos_py.config import fields
 from mesos_py.errors import InvalidValue, shortened
 
 Json: TypeAlias = dict[str, Any]
@@ -108,22 +108,18 @@ def _masked(value: object) -> object:
 
 def object_(where: str, value: object, _: Report) -> Json:
     """Read an object without its fields."""
-    if not isinstance(value, dict):
-        raise InvalidValue(where, _masked(value), "must be an object")
-    if len(value) > MAX_ENTRIES:
-        raise InvalidValue(where, f"{len(value)} keys", f"must have at most {MAX_ENTRIES}")
-    return value
+    found = fields.json_object(where, _masked(value))
+    if len(found) > MAX_ENTRIES:
+        raise InvalidValue(where, f"{len(found)} keys", f"must have at most {MAX_ENTRIES}")
+    return found
 
 
 def list_of(item: Reader, limit: int = MAX_ENTRIES) -> Reader:
     """Read a list, and leave out the entries that `item` refuses."""
 
     def reader(where: str, value: object, report: Report) -> list[Any]:
-        if not isinstance(value, list):
-            raise InvalidValue(where, _masked(value), "must be a list")
-        if len(value) > limit:
-            raise InvalidValue(where, f"{len(value)} entries", f"must have at most {limit}")
-        found = (read(item, f"{where}[{i}]", each, report) for i, each in enumerate(value))
+        entries = fields.array(where, _masked(value), limit)
+        found = (read(item, f"{where}[{i}]", each, report) for i, each in enumerate(entries))
         return [each for each in found if each is not None]
 
     return reader
@@ -167,10 +163,11 @@ def number(high: int = MAX_INT) -> Reader:
     """Read a number from 0, which may be quoted."""
 
     def reader(where: str, value: object, _: Report) -> float:
-        amount = _unquoted(value)
-        if type(amount) not in (int, float) or not 0 <= amount <= high:
-            raise InvalidValue(where, value, f"must be a number from 0 to {high}")
-        return abs(float(amount))
+        try:
+            # abs turns -0.0 into 0.0.
+            return abs(fields.number(where, _unquoted(value), 0, high))
+        except InvalidValue as error:
+            raise InvalidValue(where, value, error.reason) from None
 
     return reader
 

@@ -73,7 +73,7 @@ def test_invalid_plan_consumer_setting_reports_its_code_path_and_value(consumers
     ("rest", "code", "text"),
     [
         ('announce = "10m"', "E11", "not supported"),
-        ('reclaim_on = "registered"', "E11", "must be one of: hungry, stated"),
+        ('reclaim_on = "registered"', "E11", "must be one of hungry, stated"),
         (group("x", 'hosts = ["n[1-3]"]') + group("y", 'hosts = ["n3"]'), "E04", "n3"),
         (group("x", "") + group("y", 'hosts = ["n3"]'), "E04", "can have no agents"),
         (group("x", 'hosts = ["n[1-999999]"]'), "E11", "at most 100000 hosts"),

@@ -28,3 +28,16 @@ def test_deeply_nested_json_or_toml_is_rejected(depth):
         textfiles.parse_json("f", text)
     with pytest.raises(InvalidValue, match="nested"):
         textfiles.parse_toml("f", f"a = {text}")
+
+
+def test_repeated_json_keys_are_listed_once_and_keep_their_last_value():
+    text = '{"a": 1, "b": {"c": 1, "c": 2}, "a": 2, "a": 3, "d": {"b": 0}}'
+    content, repeated = textfiles.parse_json_with_repeats("f", text)
+    assert content == {"a": 3, "b": {"c": 2}, "d": {"b": 0}}
+    assert repeated == ["c", "a"]
+
+
+def test_strict_json_refuses_a_repeated_key_without_showing_its_values():
+    with pytest.raises(InvalidValue) as caught:
+        textfiles.parse_strict_json("f", '[{"a": "x", "a": "y"}]', source="file")
+    assert caught.value.message == "f: 'file': has the key 'a' twice"
