@@ -1,6 +1,7 @@
 """Print a fixture of job records, with what the API reports of them.
 
-After a format change, add one: python -m tests.compat.job_records > tests/fixtures/NAME.json
+Each release's fixture writer calls this. After a format change between releases, add one by hand:
+python -m tests.compat.job_records > tests/fixtures/NAME.json
 """
 
 import json

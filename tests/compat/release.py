@@ -22,6 +22,12 @@ _CONTENTS = ("mesos_py", "master", "agent", "frameworks", "examples", "tests/kit
 _OVERLAYS = {"0.1.0": ["protobuf==7.36.2"]}
 
 
+def versions_since(first: str) -> list[str]:
+    """Return `first` and the later releases."""
+    versions = list(RELEASES)
+    return versions[versions.index(first) :]
+
+
 class HistoryMissing(Exception):
     """The release commit is not available, as in a shallow clone or a source archive."""
 

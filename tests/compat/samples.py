@@ -31,6 +31,8 @@ MASTER_INFO = pb.MasterInfo(
     grpc_port=5060,
     address=pb.Address(hostname="m", ip="127.0.0.1", port=5050),
 )
+# The user and password of the temporary registry that served the private image.
+REGISTRY_LOGIN = ("alice", "password")
 WARDEN_RESULTS = [["ended", "c1", 768], ["failed", "c2", "no such program"]]
 DOCKER_LOG = [
     (0, "2026-01-01T00:00:01.000000000Z", b"out\n"),

@@ -1,22 +1,28 @@
 """Job records of every format are still read in full."""
 
 import json
-from pathlib import Path
 
 import pytest
 
 from frameworks.jobs.marathon.api.adapter import Adapter
 from frameworks.jobs.marathon.api.calls import Call
 from mesos_py.security.caller import UNRESTRICTED
-from tests.compat.test_stored_formats import assert_retains
+from tests.compat.release import versions_since
+from tests.compat.retention import assert_retains, load
+from tests.compat.samples import FIXTURES
 from tests.kit.job_world.invariants import SECRET
 from tests.kit.job_world.marathon import Marathon
 
+# One file for each format, and one written by each release that has jobs.
+FILES = [
+    *(f"job-records-format-{number}.json" for number in (1, 2, 3)),
+    *(f"{version}/jobs/records.json" for version in versions_since("0.3.0")),
+]
 
-@pytest.fixture(params=[1, 2, 3])
+
+@pytest.fixture(params=FILES)
 def stored(request):
-    path = Path(__file__).parents[1] / "fixtures" / f"job-records-format-{request.param}.json"
-    return json.loads(path.read_text())
+    return load(FIXTURES / request.param)
 
 
 @pytest.fixture

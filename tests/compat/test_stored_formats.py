@@ -1,16 +1,19 @@
 """Data written by each release (see fixture_writers) is still read in full.
 
+The other test_stored_* files cover histories, images and security files.
 tests/integration/upgrade covers the work directories, the gRPC protocol and the warden socket.
 """
 
 import contextlib
+import hashlib
+import io
 import json
 import os
 import pickle
 import re
-import shutil
 import subprocess
 import sys
+import tarfile
 from dataclasses import asdict
 from pathlib import Path
 from typing import Any
@@ -19,6 +22,7 @@ import msgspec
 import pytest
 
 import mesos_py
+from agent.checkpoint.store import Checkpoint
 from agent.containers.docker import settings as docker_settings
 from agent.containers.docker.logs import Entry, Positions
 from agent.containers.warden.client import read_results
@@ -50,78 +54,53 @@ from frameworks.torque.views import read as read_status
 from frameworks.webfarm.state import StateDirectory
 from master.plans.parser import load as load_plan
 from master.registry.sqlite import SqliteStorage
+from master.uploads.flags import UploadFlags
+from master.uploads.store import UploadStore
 from mesos_py.base.atomic_files import DirectoryLock
 from mesos_py.cli.main import run as run_cli
 from mesos_py.election.zookeeper import layout
 from mesos_py.formats import UnsupportedFormat, pop_format
-from mesos_py.security.authority import Authority
-from mesos_py.security.identity import Identity
 from tests.compat import samples
-from tests.compat.release import RELEASES
-from tests.compat.samples import FIXTURES, JOB_ID
+from tests.compat.retention import assert_retains, load, since
+from tests.compat.samples import JOB_ID
 from tests.kit.mapreduce.shuffle import read_segment
 from tests.kit.master.fake_tree import World
 from tests.kit.master.on_fake_tree import OnFake
 
-
-@pytest.fixture(params=RELEASES)
-def fixtures(request: pytest.FixtureRequest) -> Path:
-    """Return the directory that one release wrote."""
-    return FIXTURES / str(request.param)
-
-
-@pytest.fixture
-def stored(fixtures: Path, tmp_path: Path) -> Path:
-    """Return a writable copy of the fixtures."""
-    return Path(shutil.copytree(fixtures, tmp_path / "stored"))
-
-
-def since(version: str) -> pytest.MarkDecorator:
-    """Limit a test to the fixtures of `version` and later releases."""
-    versions = list(RELEASES)
-    return pytest.mark.parametrize("fixtures", versions[versions.index(version) :], indirect=True)
-
-
-def load(path: Path) -> Any:
-    return json.loads(path.read_bytes())
-
-
-def assert_retains(value: object, original: object) -> None:
-    """Assert that `value`, encoded as JSON, has every field of `original`; it may have more."""
-    current = json.loads(msgspec.json.encode(value, enc_hook=str))
-    if isinstance(original, dict):
-        # Readers consume the format version.
-        original = {k: v for k, v in original.items() if (k, v) != ("format", 1)}
-        assert original.keys() <= current.keys()
-        for key in original:
-            assert_retains(current[key], original[key])
-    elif isinstance(original, list):
-        for pair in zip(current, original, strict=True):
-            assert_retains(*pair)
-    else:
-        assert current == original
-
-
 # ---- Master
 
 
-@pytest.mark.parametrize("backend", ["sqlite", "zookeeper"])
-async def test_registry_records_from_an_earlier_release_are_read_unchanged(
-    fixtures, stored, backend
-):
+async def read_registry(directory: Path, backend: str) -> dict[str, bytes]:
+    """Open a stored registry, and assert that it has exactly the records that were written."""
     nodes = {
         path: (bytes.fromhex(data), 0)
-        for path, data in load(fixtures / "cluster/zookeeper-nodes.json").items()
+        for path, data in load(directory / "zookeeper-nodes.json").items()
     }
-    storage = SqliteStorage(stored / "cluster") if backend == "sqlite" else OnFake(World([nodes]))
+    storage = SqliteStorage(directory) if backend == "sqlite" else OnFake(World([nodes]))
     try:
         records = (await storage.claim()).records
     finally:
         await storage.close()
     assert {k: data.hex() for k, data in records.items()} == load(
-        fixtures / "cluster/registry-records.json"
+        directory / "registry-records.json"
     )
+    return dict(records)
+
+
+@pytest.mark.parametrize("backend", ["sqlite", "zookeeper"])
+async def test_registry_records_from_an_earlier_release_are_read_unchanged(stored, backend):
+    records = await read_registry(stored / "cluster", backend)
     assert {key.split("/")[0] for key in records} == {"agent", "weight", "role", "maintenance"}
+
+
+@since("0.3.0")
+@pytest.mark.parametrize("backend", ["sqlite", "zookeeper"])
+@pytest.mark.parametrize(("format", "prefix"), [(2, "owners"), (4, "security-policy"), (5, "jobs")])
+async def test_registry_with_owners_a_policy_or_jobs_from_an_earlier_release_is_read_unchanged(
+    stored, backend, format, prefix
+):
+    records = await read_registry(stored / f"tenants/registry-{format}", backend)
+    assert prefix in {key.split("/")[0] for key in records}
 
 
 @since("0.2.0")
@@ -145,23 +124,16 @@ def test_resource_plan_file_from_an_earlier_release_is_readable(fixtures):
     assert {"web", "research/training", "research/reports"} < set(plan.consumers)
 
 
-@since("0.2.0")
-def test_security_directory_from_an_earlier_release_is_readable(stored):
-    authority = Authority(stored / "security")
-    assert [(each.principal, each.kind, each.revoked) for each in authority.issued()] == [
-        ("a1", "certificate", False),
-        ("admin", "certificate", False),
-        ("alice", "certificate", False),
-        ("master", "certificate", False),
-        ("sam", "certificate", True),
-        ("web", "token", False),
-    ]
-    authorizer = authority.authorizer()
-    assert authorizer.is_administrator("admin")
-    assert not authorizer.is_administrator("alice")
-    # Git does not keep file modes.
-    (stored / "security/alice/key.pem").chmod(0o600)
-    assert Identity.from_directory(stored / "security/alice").uses_tls
+@since("0.3.0")
+def test_durable_upload_from_an_earlier_release_is_served_only_to_its_user(stored):
+    (path,) = (stored / "tenants/master/uploads").iterdir()
+    digest = hashlib.sha256(path.read_bytes()).hexdigest()
+    with contextlib.closing(UploadStore(stored / "tenants/master", UploadFlags())) as uploads:
+        data = uploads.read("nobody", digest, 0, 1 << 20).data
+        with pytest.raises(mesos_py.NotFound):
+            uploads.read("daemon", digest, 0, 1 << 20)
+    with tarfile.open(fileobj=io.BytesIO(data)) as archive:
+        assert archive.extractfile("input").read() == b"uploaded\n"
 
 
 def test_zookeeper_candidate_node_format_is_compatible_with_earlier_releases(fixtures):
@@ -176,6 +148,16 @@ def test_zookeeper_candidate_node_format_is_compatible_with_earlier_releases(fix
 
 def test_checkpoint_record_kinds_of_earlier_releases_still_exist(fixtures):
     assert set(load(fixtures / "agent/checkpoint-kinds.json")) <= {kind.value for kind in Kind}
+
+
+@since("0.3.0")
+@pytest.mark.parametrize("format", [1, 2, 3])
+def test_checkpoint_with_a_running_task_from_an_earlier_release_is_read_unchanged(stored, format):
+    directory = stored / f"checkpoints/{format}"
+    with contextlib.closing(Checkpoint(directory)) as checkpoint:
+        records = [[kind.value, list(key), data.hex()] for kind, key, data in checkpoint.read()]
+    assert records == load(directory / "records.json")
+    assert ["stored", "sleeper"] in [key[:2] for _, key, _ in records]
 
 
 def test_warden_exit_status_file_from_an_earlier_release_is_readable(stored):
@@ -403,6 +385,15 @@ def test_torque_state_files_from_an_earlier_release_are_read_in_full(fixtures, s
         read_options(state), {**load(fixtures / "torque/options.json"), "state_dir": str(state)}
     )
     assert read_ports(TorqueOptions(master="", state_dir=state)) == (6817, 6818)
+
+
+@since("0.3.0")
+def test_torque_node_deadline_and_reservation_from_an_earlier_release_are_read(
+    fixtures,
+):
+    path = fixtures / "torque/wrapper-2.json"
+    wrapper = asdict(read_wrapper_state(path))
+    assert_retains({**wrapper, "format": 2, "nodes": [*wrapper["nodes"].values()]}, load(path))
 
 
 def test_torque_status_command_reads_a_status_file_from_an_earlier_release(
