@@ -2,6 +2,7 @@
 
 import json
 import re
+import subprocess
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path
@@ -11,6 +12,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from tests.compat import live, release, samples, snapshot
 from tests.kit.cluster import Cluster
 from tests.kit.framework import Framework
+from tests.kit.local import environment
 from tests.kit.waiting import until
 
 _COMMON_PATHS = ("/flags", "/metrics/snapshot", "/state", "/system/stats.json", "/version")
@@ -49,6 +51,46 @@ _COMMANDS = (
     "version",
     "volume list",
 )
+# Since 0.3.0.
+_JOBS = """
+[[job]]
+name = "web"
+type = "service"
+command = "exec sleep 600"
+cpus = 0.1
+ports = [{ name = "http" }]
+health = { command = "true", delay = "0s" }
+update = { stable_for = "0s" }
+
+[[job]]
+name = "nightly"
+type = "batch"
+command = "true"
+cpus = 0.1
+schedule = { cron = "@yearly" }
+"""
+_JOB_COMMANDS = (
+    "job endpoints",
+    "job export web",
+    "job history nightly",
+    "job history web",
+    "job status",
+    "job status nightly",
+    "job status web",
+    "tasks --since 1h",
+    "usage",
+)
+_JOB_PATHS = (
+    "/jobs/v1/endpoints?format=prometheus",
+    "/jobs/v1/jobs",
+    "/jobs/v1/jobs/web",
+    "/v2/apps",
+    "/v2/apps/web",
+    "/v2/apps/web/versions",
+    "/v2/info",
+    "/v2/leader",
+    "/v2/tasks",
+)
 _RDD_DRIVER = """
 import http.client, urllib.parse
 from frameworks.rdd import SparkConf, SparkContext
@@ -69,7 +111,7 @@ _UNSTABLE = re.compile(
 )
 
 
-def collect(directory: Path, python: str) -> dict[str, set[str]]:
+def collect(directory: Path, python: str, *, jobs: bool = True) -> dict[str, set[str]]:
     """Run the scenario under `python` and return the names in each response."""
     cluster = Cluster(directory, http_port_file=str(directory / "http.port"))
     live.use_python(cluster.master, python)
@@ -77,6 +119,8 @@ def collect(directory: Path, python: str) -> dict[str, set[str]]:
         live.use_python(cluster.agent("a", samples.AGENT_RESOURCES), python).start()
         found = _mapreduce(cluster, python) | _daemons(cluster, python)
         found["rdd /api"] = _keys(live.run_python(cluster, python, "-c", _RDD_DRIVER))
+        if jobs:
+            found |= _jobs(cluster, python)
     return found
 
 
@@ -84,7 +128,10 @@ def record(version: str) -> None:
     """Write the snapshot of the names that the release reports in each of three runs."""
     with tempfile.TemporaryDirectory() as installation:
         python = release.install(Path(installation), version).python
-        runs = [collect(Path(tempfile.mkdtemp(dir=installation)), python) for _ in range(3)]
+        jobs = version not in ("0.1.0", "0.2.0")
+        runs = [
+            collect(Path(tempfile.mkdtemp(dir=installation)), python, jobs=jobs) for _ in range(3)
+        ]
     common = {name: set.intersection(*(run[name] for run in runs)) for name in runs[0]}
     snapshot.write(
         version,
@@ -120,6 +167,29 @@ def _daemons(cluster: Cluster, python: str) -> dict[str, set[str]]:
                     for process in json.loads(live.get(port, "/help?format=json"))["processes"]
                     for endpoint in process["endpoints"]
                 }
+    return found
+
+
+def _jobs(cluster: Cluster, python: str) -> dict[str, set[str]]:
+    path = cluster.directory / "jobs.toml"
+    path.write_text(_JOBS)
+    live.cli(cluster, f"job apply {path} --wait")
+    found = {}
+    for command in ("job start nightly --wait", "job scale web 2 --wait", *_JOB_COMMANDS):
+        found[f"mesos-py {command}"] = _keys(live.cli(cluster, f"{command} --json", python))
+    # Its exit status depends on the host.
+    doctor = subprocess.run(
+        [python, "-m", "mesos_py.cli", "doctor", "--json", "--master", cluster.address],
+        cwd=cluster.directory,
+        env=environment(),
+        stdout=subprocess.PIPE,
+        text=True,
+    )
+    found["mesos-py doctor"] = _keys(doctor.stdout)
+    port = int((cluster.directory / "http.port").read_text())
+    found |= {f"master {path}": _keys(live.get(port, path)) for path in _JOB_PATHS}
+    metrics = _metrics(live.get(port, "/metrics"))
+    found["master /metrics of jobs"] = {name for name in metrics if "job" in name}
     return found
 
 
