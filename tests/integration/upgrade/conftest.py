@@ -2,7 +2,8 @@ from functools import cache
 
 import pytest
 
-from tests.compat.release import LATEST, RELEASES, HistoryMissing, Release, install
+from tests.compat.release import FIRST, HistoryMissing, Release, install
+from tests.compat.upgrading import releases_since
 
 
 @pytest.fixture(scope="session")
@@ -11,9 +12,7 @@ def installer(tmp_path_factory: pytest.TempPathFactory):
     return cache(lambda version: install(tmp_path_factory.mktemp("release"), version))
 
 
-@pytest.fixture(
-    params=[pytest.param(v, marks=() if v == LATEST else pytest.mark.extended) for v in RELEASES]
-)
+@pytest.fixture(params=releases_since(FIRST))
 def version(request: pytest.FixtureRequest) -> str:
     """Return each release's version. `make test` covers only the latest."""
     return str(request.param)

@@ -12,8 +12,9 @@ import pytest
 from frameworks import mapreduce
 from mesos_py.security.authority import Authority
 from tests.compat import live, samples
-from tests.compat.release import RELEASES, ROOT
-from tests.kit.cluster import Cluster, Daemon
+from tests.compat.release import versions_since
+from tests.compat.upgrading import releases_since, source_of, start_current, upgrade, wait_for_file
+from tests.kit.cluster import Cluster
 from tests.kit.local import environment
 from tests.kit.security import SecureCluster
 from tests.kit.waiting import LIMIT_S, gone, until
@@ -30,24 +31,6 @@ timezone = "UTC"
 name = "compute"
 slot = "cpus:1;mem:512"
 """
-
-
-def source_of(daemon: Daemon) -> Path:
-    """Return the tree from which the daemon's interpreter and environment import mesos-py."""
-    process = psutil.Process(daemon.process.pid)
-    probe = [process.cmdline()[0], "-c", "import master; print(master.__file__)"]
-    path = subprocess.check_output(probe, cwd=process.cwd(), env=process.environ(), text=True)
-    return Path(path).parents[1]
-
-
-def start_current(daemon: Daemon) -> None:
-    daemon.flags["port"] = str(daemon.port)
-    live.use_python(daemon, sys.executable).start()
-    assert source_of(daemon).samefile(ROOT)
-
-
-def wait_for_file(path: Path) -> str:
-    return f"until [ -e {path} ]; do sleep 0.1; done"
 
 
 def test_tasks_survive_an_upgrade(tmp_path, release):
@@ -81,8 +64,7 @@ def test_tasks_survive_an_upgrade(tmp_path, release):
         agent_ids = [cluster.agent_id(name) for name in "ab"]
 
         # Upgrade the master first. It must be able to launch on an old agent.
-        assert cluster.master.stop() == 0
-        start_current(cluster.master)
+        upgrade(cluster.master)
         cluster.wait_for_agent("a", "connected")
         scheduler.launch("unattended", "b", f"{wait_for_file(tmp_path / 'stopped')}; exit 5")
 
@@ -120,8 +102,7 @@ def test_tasks_survive_an_upgrade(tmp_path, release):
         assert not scheduler.events(state="TASK_LOST")
 
 
-@pytest.mark.extended
-@pytest.mark.parametrize("version", list(RELEASES)[1:])
+@pytest.mark.parametrize("version", releases_since("0.2.0"))
 def test_tasks_and_resource_plan_survive_the_upgrade_of_a_secure_cluster(
     tmp_path, release, monkeypatch
 ):
@@ -143,11 +124,9 @@ def test_tasks_and_resource_plan_survive_the_upgrade_of_a_secure_cluster(
         live.cli(cluster, f"plan apply {plan}", release.python)
         with live.remote_scheduler(cluster, release.python) as scheduler:
             scheduler.launch("kept", "a", f"{wait_for_file(tmp_path / 'upgraded')}; echo after")
-            assert cluster.master.stop() == 0
-            start_current(cluster.master)
+            upgrade(cluster.master)
             cluster.wait_for_agent("a", "connected")
-            assert agent.stop() == 0
-            start_current(agent)
+            upgrade(agent)
             (tmp_path / "upgraded").touch()
             scheduler.wait("kept", "TASK_FINISHED")
             scheduler.launch("fresh", "a", "true")
@@ -175,7 +154,7 @@ def test_work_directories_of_the_previous_release_are_recovered(tmp_path, versio
             assert live.get(info.http_port, "/files/remote/reader/latest/stdout") == "stored\n"
 
 
-@pytest.mark.parametrize("version", list(RELEASES)[1:])
+@pytest.mark.parametrize("version", versions_since("0.2.0"))
 def test_resource_plans_stored_by_an_earlier_release_are_in_effect_after_an_upgrade(
     tmp_path, version
 ):
@@ -191,7 +170,6 @@ def test_resource_plans_stored_by_an_earlier_release_are_in_effect_after_an_upgr
         assert "research/training" in live.cli(cluster, "plan tree --json")
 
 
-@pytest.mark.extended
 def test_upgraded_job_tracker_finishes_a_job_on_workers_of_an_earlier_release(tmp_path, release):
     (tmp_path / "input").write_text("b\t1\na\t2\n")
     started = tmp_path / "started"

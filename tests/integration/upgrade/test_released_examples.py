@@ -41,15 +41,13 @@ def run(cluster: Cluster, command: str) -> str:
     return live.run_python(cluster, sys.executable, "-m", *command.split())
 
 
-def extended(*values: str) -> object:
-    return pytest.param(*values, marks=pytest.mark.extended)
-
-
 def test_every_example_of_the_previous_release_is_importable(cluster):
     program = (
         "import examples, mesos_py, pkgutil\n"
         "for module in pkgutil.walk_packages(examples.__path__, 'examples.'):\n"
-        "    __import__(module.name)\n"
+        # The training examples need PyTorch and Ray, and import nothing from mesos-py.
+        "    if not module.name.startswith('examples.training.'):\n"
+        "        __import__(module.name)\n"
         "print(*examples.__path__, *mesos_py.__path__, sep='\\n')"
     )
     examples, sdk = live.run_python(cluster, sys.executable, "-c", program).splitlines()
@@ -64,9 +62,9 @@ def test_every_example_of_the_previous_release_is_importable(cluster):
         ("custom_executor", "11,301 primes below 120,000"),
         ("batch commands.txt", "echo done"),
         # The wording differs between releases. The example fails if its counts are wrong.
-        extended("mapreduce_demo", " words, "),
-        extended("mapreduce_programs --files 2", "lines same"),
-        extended("stdlib_census --tasks 4", "4 of 4 tasks have finished"),
+        ("mapreduce_demo", " words, "),
+        ("mapreduce_programs --files 2", "lines same"),
+        ("stdlib_census --tasks 4", "4 of 4 tasks have finished"),
     ],
 )
 def test_example_from_an_earlier_release_prints_its_expected_output(cluster, command, expected):
@@ -77,11 +75,11 @@ def test_example_from_an_earlier_release_prints_its_expected_output(cluster, com
     ("command", "expected"),
     [
         ("triangles.py edges.txt", "1\n"),
-        extended("als.py ratings.txt 2 2", "root mean square error"),
-        extended("kmeans.py edges.txt 1", "2.0000 2.0000"),
-        extended("logistic_regression.py 1000 2 3", "of 1000 points"),
-        extended("pagerank.py edges.txt 2", "0.333333 3"),
-        extended("wordsearch.py commands.txt done", "done: 1 lines"),
+        ("als.py ratings.txt 2 2", "root mean square error"),
+        ("kmeans.py edges.txt 1", "2.0000 2.0000"),
+        ("logistic_regression.py 1000 2 3", "of 1000 points"),
+        ("pagerank.py edges.txt 2", "0.333333 3"),
+        ("wordsearch.py commands.txt done", "done: 1 lines"),
     ],
 )
 def test_rdd_example_from_an_earlier_release_prints_its_expected_output(cluster, command, expected):
@@ -90,7 +88,6 @@ def test_rdd_example_from_an_earlier_release_prints_its_expected_output(cluster,
     )
 
 
-@pytest.mark.extended
 def test_counter_example_from_an_earlier_release_starts_and_can_be_removed(cluster):
     command = "examples.counter --state counter.json"
     output = cluster.directory / "counter.out"
@@ -99,7 +96,6 @@ def test_counter_example_from_an_earlier_release_starts_and_can_be_removed(clust
     assert "removed" in run(cluster, f"{command} --remove")
 
 
-@pytest.mark.extended
 @pytest.mark.needs(*NEEDS)
 def test_standby_scheduler_example_from_an_earlier_release_runs_its_job(cluster, tmp_path):
     (cluster.directory / "jobs.txt").write_text(f"touch {tmp_path}/ran\n")
