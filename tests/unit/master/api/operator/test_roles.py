@@ -7,19 +7,9 @@ from mesos_py.policy import RolePolicy
 from mesos_py.resources import Resources
 from mesos_py.v1 import operator_pb2 as op
 from mesos_py.v1 import types_pb2 as pb
-from tests.kit.master.operator_service import Scene
 
 Call = op.Call
 ANY_ROLE = [pb.FrameworkInfo.Capability(type=pb.FrameworkInfo.Capability.MULTI_ROLE)]
-
-
-@pytest.fixture
-async def scene():
-    made = Scene()
-    yield made
-    await made.channels.close()
-    made.shell.stop()
-    made.world.check()
 
 
 def changes(*items, force=False):
