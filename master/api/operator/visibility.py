@@ -19,12 +19,14 @@ from mesos_py.security.caller import UNRESTRICTED, Caller
 from mesos_py.v1 import operator_pb2 as op
 from mesos_py.v1 import types_pb2 as pb
 
+# Every permission that a shared or cached response depends on.
 _ACTIONS: Final = (
     Action.VIEW_FRAMEWORKS,
     Action.VIEW_TASKS,
     Action.VIEW_EXECUTORS,
     Action.VIEW_ROLES,
     Action.VIEW_FLAGS,
+    Action.GET_QUOTAS,
 )
 
 
