@@ -24,7 +24,6 @@ from mesos_py.http.jsonpb import as_object
 from mesos_py.http.pages import answer, callback_of, json_answer
 from mesos_py.http.server import Routes
 from mesos_py.http.system_metrics import stats
-from mesos_py.security.authorization.actions import Action
 from mesos_py.security.caller import UNRESTRICTED, Caller
 from mesos_py.telemetry.metrics import CONTENT_TYPE
 from mesos_py.v1 import types_pb2 as pb
@@ -141,9 +140,7 @@ class V0Endpoints:
             return text(dict(sorted(self.metric_values(caller).items()))).encode()
 
         caller = caller_of(request)
-        # Which frameworks have metrics also depends on view_containers.
-        sees_all = caller.may_all(Action.VIEW_CONTAINERS)
-        key = "metrics", self._leader_state.operator is None, sees_all
+        key = "metrics", self._leader_state.operator is None
         return await self._page(request, key, make)
 
     async def system(self, request: web.Request) -> web.Response:

@@ -194,8 +194,7 @@ def _devices(query: Query, agent: Agent) -> list[Json]:
     for framework_id, task_id in sorted(agent.tasks):
         framework = query.cluster.frameworks[framework_id]
         task = framework.tasks[task_id]
-        visible = query.view.framework(framework.info) and query.view.task(framework, task)
-        if visible and not is_terminal(task.state):
+        if query.view.task(framework, task) and not is_terminal(task.state):
             for name in devices_of(task.statuses):
                 users.setdefault(name, []).append({"framework": framework_id, "id": task_id})
     return [
