@@ -17,10 +17,10 @@ SECRET = "hunter2"
 class JobCluster(TenantCluster):
     """A cluster in which each job's name starts with the principal that created it."""
 
-    def __init__(self):
+    def __init__(self, oracle=None):
         self._shell = self._acls = None
         self._links, self._ids = {}, itertools.count(1)
-        super().__init__()
+        super().__init__(oracle=oracle)
 
     def request(self, principal, method, path, body=None):
         forwarded = {"request": make_request(method, path, body=body), "principal": principal}

@@ -274,9 +274,9 @@ class Scheduler:
 
 
 class TenantCluster:
-    def __init__(self, agents=2):
+    def __init__(self, agents=2, oracle=None):
         self.numbers = itertools.count(1)
-        self.oracle = Oracle()
+        self.oracle = oracle or Oracle()
         self.first_acls = self.oracle.acls()
         self.world = World(replace(OPTIONS, max_completed_frameworks=1))
         self.keeper = PolicyKeeper(Guard(SecurityFlags(acls=self.first_acls)))
