@@ -123,3 +123,13 @@ def test_task_reports_its_executors_user_after_the_executor_exited():
     world.started("ex")
     world.ended("ex")
     assert [each.user for each in world.core.register_call("0", 1).register.tasks] == ["bin"]
+
+
+def test_recovered_container_does_not_show_the_name_of_a_later_principals_framework(world):
+    later = owned("daemon", "bob")
+    later.name = "bobs-name"
+    launch_as(world, later)
+    world.restart()
+    executors = world.core.state.executors
+    assert executors[FRAMEWORK, "t3"].framework.info.name == "bobs-name"
+    assert executors[FRAMEWORK, "t1"].framework.info.name != "bobs-name"

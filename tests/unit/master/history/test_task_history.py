@@ -19,6 +19,7 @@ from mesos_py.security.authorization.actions import Action
 from mesos_py.security.caller import UNRESTRICTED
 from mesos_py.v1 import history_pb2 as hist
 from mesos_py.v1 import types_pb2 as pb
+from tests.kit.denials import denying
 from tests.kit.master.operators import Operator
 from tests.kit.master.secured import SecuredWorld
 
@@ -408,3 +409,12 @@ async def test_lookup_finds_launches_of_every_period_and_seeks_by_index(lead):
         selects = [each for each in statements if each.startswith("SELECT")]
         plans = [str(db.execute(f"EXPLAIN QUERY PLAN {each}").fetchall()) for each in selects]
     assert ["(<expr>=? AND " in plan for plan in plans] == [True] * 4
+
+
+@pytest.mark.parametrize("withdrawn", [(), (Action.VIEW_TASKS,)])
+async def test_caller_without_view_tasks_gets_no_tasks_and_a_note_in_the_usage(lead, withdrawn):
+    leader = await lead()
+    leader.run(leader.framework(), "t")
+    leader.world.policy.authorizer = denying(*withdrawn)
+    assert await leader.ids() == ([] if withdrawn else ["t"])
+    assert ("may view" in str((await leader.usage()).coverage.notes)) == bool(withdrawn)

@@ -1,0 +1,127 @@
+"""The job scheduler's checks, each against a caller who lacks only that one permission."""
+
+import json
+
+import pytest
+
+from mesos_py.errors import Forbidden, NotFound
+from mesos_py.security.authorization.acl_file import parse_acls
+from mesos_py.security.authorization.actions import OBJECT_KEY, Action
+from tests.kit.job_world.marathon import Marathon, app
+from tests.kit.job_world.world import service
+
+pytestmark = pytest.mark.long
+
+VIEW = [Action.VIEW_FRAMEWORKS, Action.VIEW_TASKS]
+
+
+@pytest.fixture
+def world():
+    """Run the service `web` of the principal `ann` as the user `first`."""
+    made = Marathon(1)
+    made.principal = "ann"
+    made.deploy(service(user="first"))
+    return made
+
+
+def act_without(world, *actions, on="first", principal="eve", **more):
+    """Act as a principal that lacks `actions` on one object, and is no monitoring identity."""
+    denied = {Action.VIEW_CONTAINERS: "anyone", **dict.fromkeys(actions, on)}
+    acls = {
+        action: [
+            {"principals": {"values": [principal]}, OBJECT_KEY[action]: {"type": "NONE"}}
+            if action is Action.WATCH_CELL_STATE
+            else {"principals": {"type": "NONE"}, OBJECT_KEY[action]: {"values": [target]}}
+        ]
+        for action, target in denied.items()
+    }
+    world.policy.authorizer = parse_acls(json.dumps(acls | more), "acls")
+    world.principal = principal
+
+
+@pytest.mark.parametrize("action", VIEW)
+def test_hidden_job_is_unknown_even_to_a_caller_who_may_stop_it(world, action):
+    next(iter(world.shell.core.state.frameworks.values())).orphans["t1"] = "S0"
+    assert world.request("GET", "/jobs")["orphans"]
+    act_without(world, action)
+    listing = world.request("GET", "/jobs")
+    assert (listing["jobs"], listing["orphans"]) == ([], [])
+    with pytest.raises(NotFound):
+        world.post("web", "stop")
+    with pytest.raises(NotFound):
+        world.request("GET", "/endpoints", job="web")
+
+
+@pytest.mark.parametrize(
+    ("action", "target", "message"),
+    [
+        (Action.VIEW_TASKS, "first", "another owner uses this name"),
+        (Action.TEARDOWN_FRAMEWORKS, "ann", "teardown_frameworks"),
+        (Action.RUN_TASKS, "first", "run_tasks on 'first'"),
+        (Action.WATCH_CELL_STATE, "*", "watch_cell_state"),
+    ],
+)
+def test_redefining_another_principals_job_needs_each_permission(world, action, target, message):
+    act_without(world, action, on=target)
+    with pytest.raises(Forbidden, match=message):
+        world.apply(service(user="second"))
+    act_without(world)
+    assert world.apply(service(user="second"))["changed"]
+
+
+def test_versions_that_ran_as_a_hidden_user_are_omitted(world):
+    world.deploy(service(user="second"))
+    assert len(world.get("/apps/web/versions")["versions"]) == 2
+    act_without(world, Action.VIEW_TASKS)
+    assert [each["version"] for each in world.request("GET", "/jobs/web:history")["versions"]] == [
+        2
+    ]
+    assert len(world.get("/apps/web/versions")["versions"]) == 1
+
+
+@pytest.mark.parametrize("withdrawn", [(), (Action.VIEW_TASKS,)])
+def test_deletion_warns_only_of_visible_dependents(world, withdrawn):
+    world.apply(service("child", user="second", after=["web"]))
+    act_without(world, *withdrawn, on="second")
+    assert bool(world.delete("web")["warnings"]) == (not withdrawn)
+
+
+@pytest.mark.parametrize("withdrawn", [(), (Action.VIEW_FRAMEWORKS,)])
+def test_job_does_not_start_after_a_job_that_its_owner_may_not_view(world, withdrawn):
+    act_without(world, *withdrawn)
+    world.apply(service("child", user="second", after=["web"]))
+    world.run_for(5)
+    assert bool(world.alive("child")) == (not withdrawn)
+
+
+def test_restoring_an_apps_version_is_checked_before_its_definition(world):
+    world.deploy(service(user="second", command="v2"))
+    oldest = min(world.get("/apps/web/versions")["versions"])
+    act_without(world, Action.RUN_TASKS)
+    assert world.send("PUT", "/apps/web", {"version": oldest}).status == 403
+    act_without(world)
+    assert world.send("PUT", "/apps/web", {"version": oldest}).status == 200
+
+
+def test_monitoring_identity_cannot_change_an_app_that_it_may_list_but_not_view(world):
+    act_without(world, Action.VIEW_TASKS, view_containers=[])
+    assert world.ids() == ["/web"]
+    assert world.send("DELETE", "/apps/web").status == 404
+    assert world.status()["state"] == "running"
+
+
+def test_app_cannot_take_the_name_of_another_owners_app_that_is_being_deleted(world):
+    world.delete("web")
+    for principal, status in (("eve", 409), ("ann", 201)):
+        world.principal = principal
+        assert world.send("POST", "/apps", app(user="first")).status == status
+
+
+def test_app_gets_the_first_role_and_user_that_no_earlier_rule_denies(world):
+    def rules(key):
+        denial = {"principals": {"type": "NONE"}, key: {"values": ["a"]}}
+        return [denial, {"principals": {"values": ["eve"]}, key: {"values": ["a", "b"]}}]
+
+    act_without(world, register_frameworks=rules("roles"), run_tasks=rules("users"))
+    world.ok("POST", "/apps", app("new"))
+    assert (world.status("new")["role"], world.status("new")["user"]) == ("b", "b")
