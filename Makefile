@@ -94,6 +94,10 @@ chaos: setup-for-tests ## inject random faults into a cluster of network namespa
 fuzz: setup ## fuzz the HTTP/2 server with atheris; FUZZ_SECONDS=300
 	@tools/fuzz.sh $(FUZZ_SECONDS)
 
+.PHONY: mutants
+mutants: setup ## disable each authorization check in turn; ONLY=master/uploads selects some
+	@$(BIN)/python -m tools.mutants $(ONLY)
+
 bench: setup ## run the benchmarks and save plots and JSON; NAME=launch selects one
 	@$(BIN)/python -m bench $(NAME)
 

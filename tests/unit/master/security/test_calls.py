@@ -8,6 +8,7 @@ import pytest
 from master.api.operator.call_table import CALLS, authorize
 from master.api.operator.permissions import anyone, checked_by_handler, filtered
 from master.api.operator.security_policy import _require_administrator
+from master.api.operator.visibility import Visibility
 from master.api.server import LeaderState, OperatorRouter
 from mesos_py.errors import Forbidden
 from mesos_py.security.authorization.actions import METRICS, Action
@@ -202,10 +203,12 @@ async def test_console_answers_for_a_hidden_task_as_for_an_unknown_one(scene, hi
             await same_as_unknown(lambda task, send=send: send(task=task), "live-task")
 
 
-async def test_console_finds_no_tasks_by_the_name_of_a_hidden_framework(scene):
-    deny(scene.guard, Action.VIEW_FRAMEWORKS)
-    _, hidden = await scene.get(f"/ui/api/tasks?framework={scene.framework.id}")
-    assert hidden == (await scene.get("/ui/api/tasks?framework=unknown"))[1]
+@pytest.mark.parametrize("withdrawn", [(), (Action.VIEW_FRAMEWORKS,)])
+async def test_console_does_not_scan_the_tasks_of_hidden_frameworks(scene, monkeypatch, withdrawn):
+    monkeypatch.setattr(Visibility, "tasks", scanned := Mock(return_value=[]))
+    deny(scene.guard, *withdrawn)
+    assert (await scene.get("/ui/api/tasks"))[0] == 200
+    assert scanned.called == (not withdrawn)
 
 
 async def test_console_api_refuses_a_request_without_its_header(scene):

@@ -255,12 +255,16 @@ async def test_explanation_of_a_role_omits_hidden_subroles_and_standings_of_ance
 
 
 @pytest.mark.parametrize(("withdrawn", "tasks"), [((), ["t"]), ((Action.VIEW_TASKS,), [])])
-async def test_reclaim_names_only_visible_tasks(world, withdrawn, tasks):
+@pytest.mark.parametrize("is_forgotten", [False, True])
+async def test_reclaim_names_only_visible_tasks(world, withdrawn, tasks, is_forgotten):
     agent, victim = world.agent(resources="cpus:1;mem:32"), world.framework()
     victim.start("t")
     agent.report("t", pb.TASK_RUNNING, victim)
     claimant = SharedFramework(world)
     claimant.commit(claimant.claim("u", agent), precedence=5, preempt=True)
+    if is_forgotten:
+        victim.call(type=Call.TEARDOWN)
+        world.cluster.completed_frameworks.clear()
     operator, view = SimpleNamespace(cluster=world.cluster), Visibility(caller_without(*withdrawn))
     page = await activity.reclaims(Query("reclaims", {}, operator, view, Cache()))
     assert [row["tasks"] for row in page["rows"]] == [tasks]

@@ -137,10 +137,11 @@ async def test_other_sites_cannot_call_the_operator_api_through_a_browser(agent)
     assert (await agent.call("GET_HEALTH"))[0] == 200
 
 
-async def test_executor_api_without_tokens_refuses_a_browser_with_a_foreign_host_name(agent):
+@pytest.mark.parametrize("path", ["/api/v1", "/api/v1/executor"])
+async def test_api_without_logins_refuses_a_browser_with_a_foreign_host_name(agent, path):
     agent.http.executors.open(Mock())
     for host, status in ((b"localhost", 405), (b"other.example", 403)):
-        sent = request("GET", "/api/v1/executor", {"Accept-Language": "en"})
+        sent = request("GET", path, {"Accept-Language": "en"})
         async with connected(agent.http.port) as client:
             await client.send(sent.replace(b"Host: test", b"Host: " + host))
             assert (await client.head()).status == status

@@ -84,6 +84,19 @@ async def test_output_of_another_user_is_denied_even_if_it_has_no_file(agent, fi
         await read_output(files, agent.context("master"), "queued-task", only_users=["bob"])
 
 
+async def test_file_that_is_private_to_another_user_needs_access_to_that_user(
+    agent, files, monkeypatch
+):
+    # Creating a file of another user would need root.
+    status = (agent.sandbox / "stdout").stat()
+    monkeypatch.setattr("agent.api.access.sandboxes._inspect", lambda *_: (0, status))
+    deny(agent.guard, ACCESS, on=["bob"])
+    assert await read_log(files, agent.context()) == b"secret-output"
+    deny(agent.guard, ACCESS, on=["root"])
+    with pytest.raises(Forbidden, match="'root'"):
+        await read_log(files, agent.context())
+
+
 async def test_executor_cannot_read_sandboxes(agent, files):
     with pytest.raises(Forbidden, match="own nested containers only"):
         await list_files(files, agent.context("executor"))

@@ -1,14 +1,16 @@
 """The job scheduler's checks, each against a caller who lacks only that one permission."""
 
 import json
+from unittest.mock import Mock
 
 import pytest
 
+from frameworks.jobs.core.api import proposals
 from mesos_py.errors import Forbidden, NotFound
 from mesos_py.security.authorization.acl_file import parse_acls
 from mesos_py.security.authorization.actions import OBJECT_KEY, Action
 from tests.kit.job_world.marathon import Marathon, app
-from tests.kit.job_world.world import service
+from tests.kit.job_world.world import batch, service
 
 pytestmark = pytest.mark.long
 
@@ -94,13 +96,25 @@ def test_job_does_not_start_after_a_job_that_its_owner_may_not_view(world, withd
     assert bool(world.alive("child")) == (not withdrawn)
 
 
-def test_restoring_an_apps_version_is_checked_before_its_definition(world):
-    world.deploy(service(user="second", command="v2"))
-    oldest = min(world.get("/apps/web/versions")["versions"])
+def test_restoring_an_apps_version_needs_the_rights_to_launch_that_version(world):
+    # The user comes from the defaults, so the restored definition does not name it.
+    world.deploy(service("other"), defaults={"user": "first"})
+    world.deploy(service("other", user="second"))
+    oldest = min(world.get("/apps/other/versions")["versions"])
     act_without(world, Action.RUN_TASKS)
-    assert world.send("PUT", "/apps/web", {"version": oldest}).status == 403
+    assert world.send("PUT", "/apps/other", {"version": oldest}).status == 403
     act_without(world)
-    assert world.send("PUT", "/apps/web", {"version": oldest}).status == 200
+    assert world.send("PUT", "/apps/other", {"version": oldest}).status == 200
+
+
+def test_app_with_the_name_of_a_hidden_job_does_not_reveal_its_type(world, monkeypatch):
+    world.apply(batch("work", user="first"))
+    assert "a batch job" in str(world.send("POST", "/apps", app("work")).content)
+    act_without(world, Action.VIEW_TASKS)
+    # Skip the earlier check in `Batch.put`, to test the one behind it.
+    monkeypatch.setattr(proposals, "require_editor", Mock(side_effect=[None, Forbidden("taken")]))
+    reply = world.send("POST", "/apps", app("work"))
+    assert (reply.status, "batch" in str(reply.content)) == (403, False)
 
 
 def test_monitoring_identity_cannot_change_an_app_that_it_may_list_but_not_view(world):

@@ -1,0 +1,1 @@
+"""Mutation tests of the authorization checks. See docs/internals/mutation-tests.md."""

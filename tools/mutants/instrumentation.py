@@ -1,0 +1,71 @@
+"""A copy of the source tree in which any one check can be disabled at run time."""
+
+from __future__ import annotations
+
+import ast
+import shutil
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Final
+
+from tools.mutants import switch
+from tools.mutants.discovery import AUTHORIZER, Check, Kind, Module
+
+SWITCH: Final = "_mutants"
+_NOT_COPIED: Final = shutil.ignore_patterns(".*", "node_modules", "build", "dist", "htmlcov")
+
+
+def make_copy(root: Path, copy: Path, modules: list[Module], checks: list[Check]) -> None:
+    """Copy the tree, and instrument `checks` under their indices. This consumes `modules`."""
+    # Only the top level is filtered by all patterns, because packages may have such names.
+    shutil.copytree(
+        root,
+        copy,
+        symlinks=True,
+        ignore=lambda at, names: _NOT_COPIED(at, names) if Path(at) == root else ["node_modules"],
+    )
+    shutil.copy(switch.__file__, copy / f"{SWITCH}.py")
+    trace = copy / switch.TRACE.name
+    trace.touch()
+    # Tests may start daemons as other users.
+    trace.chmod(0o666)
+    wrapper = _Wrapper({each.node: (number, each.kind) for number, each in enumerate(checks)})
+    paths = {each.path for each in checks}
+    for module in modules:
+        if module.path in paths:
+            _replace(copy / module.path, _instrumented(module.tree, wrapper))
+    text = (root / AUTHORIZER).read_text()
+    _replace(copy / AUTHORIZER, f"{text}\nimport {SWITCH}\n{SWITCH}.install(Authorizer)\n")
+
+
+def _replace(file: Path, text: str) -> None:
+    # Writing through a symbolic link could change the working tree.
+    file.unlink()
+    file.write_text(text)
+
+
+def _instrumented(tree: ast.Module, wrapper: _Wrapper) -> str:
+    body = wrapper.visit(tree).body
+    futures = (i for i, each in enumerate(body) if getattr(each, "module", "") == "__future__")
+    position = max(futures, default=0 if ast.get_docstring(tree) else -1) + 1
+    body.insert(position, ast.Import([ast.alias(SWITCH)]))
+    return ast.unparse(tree)
+
+
+class _Wrapper(ast.NodeTransformer):
+    """Replaces the expression of each check with `_mutants.KIND(NUMBER, expression)`."""
+
+    def __init__(self, checks: Mapping[ast.AST, tuple[int, Kind]]) -> None:
+        self._checks = checks
+
+    def generic_visit(self, node: ast.AST) -> ast.AST:
+        super().generic_visit(node)
+        if node not in self._checks:
+            return node
+        (number, kind), source = self._checks[node], ast.unparse(node)
+        if kind is Kind.PROPERTY:
+            return ast.parse(f"{SWITCH}.call({number}, lambda: {source})()", mode="eval").body
+        return ast.parse(f"{SWITCH}.{kind}({number}, ({source}))", mode="eval").body
+
+    def visit_Constant(self, node: ast.Constant) -> ast.AST:
+        return self.generic_visit(node)

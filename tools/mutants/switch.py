@@ -1,0 +1,129 @@
+"""The run-time half of the mutants, which instrumented modules import as `_mutants`.
+
+Every check in the instrumented copy calls this module with its number. If the check is the active
+mutant, it allows. Otherwise it decides as usual. In both cases a denial is appended to the trace.
+The active mutant and the trace are files beside this module, so they reach every daemon.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import contextvars
+import dataclasses
+import functools
+import os
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any, Final
+
+ACTIVE: Final = Path(__file__).with_name("active-mutant")
+TRACE: Final = Path(__file__).with_name("denials")
+NO_MUTANT: Final = -1
+
+# The decision methods of `Authorizer`, each with a function that makes its result permissive.
+DECISIONS: Final[dict[str, Callable[[Any], Any]]] = {
+    "decide": lambda decision: decision._replace(allowed=True),
+    "allows_all": lambda _: True,
+    "is_administrator": lambda _: True,
+    "has_administrator": lambda _: True,
+    # A grant reserves the object for its principal, so True is the restrictive answer.
+    "grants_object": lambda _: False,
+}
+
+# The checks whose calls are in progress.
+_enclosing: Final = contextvars.ContextVar[tuple[int, ...]]("enclosing", default=())
+_active = int(ACTIVE.read_text()) if ACTIVE.exists() else NO_MUTANT
+# Bound now, because tests patch these functions to simulate failures.
+_open, _write, _close = os.open, os.write, os.close
+
+
+def activate(number: int) -> None:
+    """Disable one check in this process, and in the processes that start from now on."""
+    global _active  # noqa: PLW0603
+    _active = number
+    ACTIVE.write_text(str(number))
+
+
+def take_denials() -> set[int]:
+    """Return the checks that denied, or would have, since the last call."""
+    found = set(map(int, TRACE.read_bytes().split()))
+    os.truncate(TRACE, 0)
+    return found
+
+
+def _is_overruled(*own: int) -> bool:
+    """Trace a denial, and return whether the active mutant turns it into a permission."""
+    numbers = (*own, *_enclosing.get())
+    # A lost record can only make a mutant survive.
+    with contextlib.suppress(OSError):
+        fd = _open(TRACE, os.O_WRONLY | os.O_APPEND)
+        try:
+            _write(fd, "".join(f"{each}\n" for each in numbers).encode())
+        finally:
+            _close(fd)
+    return _active in numbers
+
+
+def install(authorizer: type) -> None:
+    """Route the decisions of the `Authorizer` class through the mutants."""
+
+    def wrap(method: Callable[..., Any], permissive: Callable[[Any], Any]) -> Callable[..., Any]:
+        @functools.wraps(method)
+        def decide(*args: Any, **kwargs: Any) -> Any:
+            result = method(*args, **kwargs)
+            if (allowing := permissive(result)) == result:
+                return result
+            marks = [n for each in (*args, *kwargs.values()) for n in getattr(each, "marks", ())]
+            return allowing if _is_overruled(*marks) else result
+
+        return decide
+
+    for name, permissive in DECISIONS.items():
+        setattr(authorizer, name, wrap(getattr(authorizer, name), permissive))
+
+
+def call(number: int, function: Callable[..., Any]) -> Callable[..., Any]:
+    """Attribute to a check every decision that is made while `function` runs."""
+
+    def attributed(*args: Any, **kwargs: Any) -> Any:
+        token = _enclosing.set((*_enclosing.get(), number))
+        try:
+            return function(*args, **kwargs)
+        finally:
+            _enclosing.reset(token)
+
+    return attributed
+
+
+def action(number: int, member: Any) -> Any:
+    """Return a copy of an `Action` that attributes the decisions about it to a check."""
+    marked: Any = str.__new__(type(member), member)
+    vars(marked).update(vars(member), marks=(*getattr(member, "marks", ()), number))
+    return marked
+
+
+def hold(number: int, method: Callable[..., None]) -> Callable[..., None]:
+    """Attribute to a call of `Caller.hold` the later decisions about the held permission."""
+
+    def marked(member: Any, *target: Any) -> None:
+        if _active != number:
+            method(action(number, member), *target)
+        else:
+            _is_overruled(number)
+
+    return marked
+
+
+def route(number: int, access: Any) -> Any:
+    """Attribute to one route the decisions about the permission that its `Access` names."""
+    return dataclasses.replace(access, action=action(number, access.action))
+
+
+def allows(number: int, condition: object) -> bool:
+    """Evaluate a condition that is true if the request may proceed."""
+    return bool(condition) or _is_overruled(number)
+
+
+def refuses(number: int, condition: object) -> bool:
+    """Evaluate a condition that is true if the request must be refused."""
+    return bool(condition) and not _is_overruled(number)
