@@ -1,6 +1,7 @@
 """The command line and the jobs clients of a release work with the current daemons."""
 
 import json
+import shutil
 import socket
 import sys
 from contextlib import suppress
@@ -77,6 +78,7 @@ def test_haproxy_example_from_an_earlier_release_enables_the_service(cluster, re
     directory = cluster.directory
     live.cli(cluster, f"job apply {directory}/web.toml")
     (directory / "haproxy.cfg").write_text(HAPROXY)
+    haproxy = shutil.which("haproxy") or shutil.which("haproxy", path="/usr/sbin:/sbin")
     example = [str(release.source / "examples/haproxy_sync.py"), "web", "http", "admin.sock", "web"]
 
     def enabled():
@@ -89,7 +91,7 @@ def test_haproxy_example_from_an_earlier_release_enables_the_service(cluster, re
             return [(s["srv_addr"], s["srv_port"]) for s in servers if s["srv_op_state"] == "2"]
 
     with (
-        live.background(cluster, directory / "haproxy.out", "haproxy", "-f", "haproxy.cfg"),
+        live.background(cluster, directory / "haproxy.out", haproxy, "-f", "haproxy.cfg"),
         live.background(cluster, directory / "sync.out", sys.executable, *example),
     ):
         until(lambda: enabled() == [(LOOPBACK, "21003")])
