@@ -81,6 +81,7 @@ class ServiceRun:
             self.redefine: 6,
             self.control: 16,
             self.read: 8,
+            self.read_earlier_version: 3,
             self.list_jobs: 4,
             self.upload: 2,
             self.download: 1,
@@ -113,12 +114,12 @@ class ServiceRun:
     # --- Faults and policy changes ---------------------------------------------------------------
 
     def delegate(self):
-        """Give the deputy all rights of both tenants, except some for one action."""
+        """Give the deputy all rights of both tenants, except some for one or two actions."""
         users = {user for tenant in TENANTS for user in USERS[tenant]}
         rights = dict.fromkeys(USER_ACTIONS, users) | dict.fromkeys(ROLE_ACTIONS, ROLES[ADMIN])
         rights[Action.TEARDOWN_FRAMEWORKS] = set(TENANTS)
-        action = self.rng.choice([*rights, Action.TEARDOWN_FRAMEWORKS])
-        rights[action] = {each for each in sorted(rights[action]) if self.rng.random() < 0.3}
+        for action in self.rng.sample(list(rights), self.rng.randint(1, 2)):
+            rights[action] = {each for each in sorted(rights[action]) if self.rng.random() < 0.4}
         self.oracle.delegated = rights
         self.cluster.apply_policy()
 
@@ -228,11 +229,19 @@ class ServiceRun:
         )
 
     def redefine(self):
-        job, principal = self.pick()
-        if job:
+        def draw():
+            job, principal = self.pick()
             user, role = self.identity(job.owner)
-            allowed = self.may_edit(principal, job) and self.may_launch(principal, job, user, role)
-            self.define("redefine", allowed, principal, job, user, role)
+            edits = self.may_edit(principal, job)
+            launches = self.may_launch(principal, job, user, role)
+            # Each of the two conditions must be seen to deny alone, with and without a new user.
+            case = edits, launches, user == job.user
+            return "redefinition", case, principal, job, user, role
+
+        if self.jobs:
+            rule, case, *request = self.rarest(draw)
+            self.reached[rule, case] += 1
+            self.define("redefine", all(case[:2]), *request)
 
     def draw_control(self):
         job, principal = self.pick()
@@ -278,10 +287,24 @@ class ServiceRun:
         text = self.expect(rule, expected, principal, job.name, "GET", path.format(job.name))
         if text and (shows_command or not reads):
             assert ("payload" in text) == reads, f"{rule} shows {principal}: {text}"
-        if text and rule == "job history":
-            shown = {each["version"] for each in json.loads(text)["versions"]}
-            for number in sorted(job.versions)[-2:]:
-                assert (number in shown) == self.oracle.sees(principal, job.versions[number][0])
+
+    def read_earlier_version(self):
+        def draw():
+            job, principal = self.pick()
+            number = self.rng.choice(sorted(job.versions)[-3:])
+            if not self.oracle.sees(principal, job.user):
+                return "job export", HIDDEN, principal, job, number
+            visible = self.oracle.sees(principal, job.versions[number][0])
+            return "earlier version", ALLOWED if visible else HIDDEN, principal, job, number
+
+        if self.jobs:
+            rule, expected, principal, job, number = self.rarest(draw)
+            path = f"{JOBS}/{job.name}:export"
+            status, text = self.cluster.send(principal, "GET", path, version=str(number))
+            assert (status, "payload" in text) == (
+                (200, True) if expected == ALLOWED else (404, False)
+            )
+            self.reached[rule, expected] += 1
 
     def list_jobs(self):
         principal, rule = self.rng.choice(PRINCIPALS), self.rng.choice(list(LISTINGS))
@@ -380,41 +403,53 @@ class ServiceRun:
             return rule, outcome(visible=visible, allowed=allowed), principal, name
 
         rule, expected, principal, name = self.rarest(draw)
-        launch, user = self.oracle.launches[name], users[name]
-        request = agent_pb2.ReadLogRequest(**ids_of(launch))
-        with raising(expected):
-            relayed = await self.cluster.operator.sandboxes.list_files(
-                request, self.cluster.caller(principal)
-            )
-            assert relayed == (name, [] if principal == ADMIN else [user])
+
+        def send(ids):
+            request, caller = agent_pb2.ReadLogRequest(**ids), self.cluster.caller(principal)
+            return self.cluster.operator.sandboxes.list_files(request, caller)
+
+        relayed = await self.expect_of_task(rule, expected, principal, name, send)
+        if expected == ALLOWED:
+            assert relayed == (name, [] if principal == ADMIN else [users[name]])
+
+    async def expect_of_task(self, rule, expected, principal, name, send):
+        """Call `send` with the IDs of a task, and return its result if it is allowed."""
+        launch = self.oracle.launches[name]
+        ids = {"framework_id": {"value": launch.framework_id}, "task_id": {"value": launch.task_id}}
         self.reached[rule, expected] += 1
+        if expected == ALLOWED:
+            return await send(ids)
+        with pytest.raises(Forbidden if expected == FORBIDDEN else NotFound) as denied:
+            await send(ids)
+        if expected == HIDDEN:
+            sees = self.oracle.may(principal, Action.VIEW_FRAMEWORKS, launch.seen["task"])
+            key = "task_id" if sees else "framework_id"
+            with pytest.raises(NotFound) as unknown:
+                await send(ids | {key: {"value": UNKNOWN}})
+            assert str(denied.value).replace(ids[key]["value"], UNKNOWN) == str(unknown.value)
+        return None
 
     async def kill_task(self):
         users, node = self.started(), self.rng.choice(self.cluster.nodes)
         running = [id for id, each in node.state.containers.items() if not each.terminating]
         if not running:
             return
-        name = self.oracle.containers[container := self.rng.choice(running)]
-        launch = self.oracle.launches[name]
-        principal = self.principal(launch.principal)
-        allowed = self.oracle.may(principal, Action.TEARDOWN_FRAMEWORKS, launch.principal)
-        visible = allowed or self.oracle.sees(principal, users[name])
-        launch.may_end |= allowed
-        with raising(expected := outcome(visible=visible, allowed=allowed)):
-            await self.ask(principal, type=op.Call.KILL_TASK, kill_task=ids_of(launch))
+
+        def draw():
+            name = self.oracle.containers[container := self.rng.choice(running)]
+            principal = self.principal(owner := self.oracle.launches[name].principal)
+            allowed = self.oracle.may(principal, Action.TEARDOWN_FRAMEWORKS, owner)
+            visible = allowed or self.oracle.sees(principal, users[name])
+            return "kill", outcome(visible=visible, allowed=allowed), principal, name, container
+
+        def send(ids):
+            return self.ask(principal, type=op.Call.KILL_TASK, kill_task=ids)
+
+        rule, expected, principal, name, container = self.rarest(draw)
+        self.oracle.launches[name].may_end |= expected == ALLOWED
+        await self.expect_of_task(rule, expected, principal, name, send)
         self.cluster.settle()
-        assert bool(node.state.containers[container].terminating) == allowed
-        self.reached["kill", expected] += 1
-
-
-def ids_of(launch):
-    return {"framework_id": {"value": launch.framework_id}, "task_id": {"value": launch.task_id}}
-
-
-def raising(expected):
-    if expected == ALLOWED:
-        return contextlib.nullcontext()
-    return pytest.raises({FORBIDDEN: Forbidden, HIDDEN: NotFound}[expected])
+        assert bool(node.state.containers[container].terminating) == (expected == ALLOWED)
 
 
 # The method, the path, and whether the request also needs the rights to launch the job.
@@ -450,10 +485,13 @@ LISTINGS = {
 }
 DEFINITIONS = ("job create", "app create", "job redefine", "app redefine")
 EVERY_CASE = {
+    *(("redefinition", case) for case in itertools.product((False, True), repeat=3)),
     *itertools.product(
         (*CONTROLS, "kill", "recent sandbox", "stored sandbox"), (ALLOWED, FORBIDDEN, HIDDEN)
     ),
-    *itertools.product((*READS, *LISTINGS, "history", "usage"), (ALLOWED, HIDDEN)),
+    *itertools.product(
+        (*READS, *LISTINGS, "earlier version", "history", "usage"), (ALLOWED, HIDDEN)
+    ),
     *itertools.product((*DEFINITIONS, "upload", "download"), (ALLOWED, FORBIDDEN)),
 }
 
