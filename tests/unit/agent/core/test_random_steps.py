@@ -6,14 +6,20 @@ not before its processes are gone, and no state is left at the end.
 
 from __future__ import annotations
 
+from collections import Counter
+
+import pytest
+from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import (
     Bundle,
     MultipleResults,
     RuleBasedStateMachine,
+    initialize,
     invariant,
     multiple,
     rule,
+    run_state_machine_as_test,
 )
 
 from agent.core.state.check_state import Outcome
@@ -42,6 +48,11 @@ from tests.kit.agent.core import (
 
 # "d" is the default executor for groups.
 EXECUTORS = st.sampled_from(["x", "y", "d"])
+# Checks that apply only in some states. The runs must reach each of them.
+CHECKS = (
+    *("probe started", "probe ended", "container killed", "launch repeated", "update sent"),
+    *("executor subscribed", "executor reported", "task missing from a registration"),
+)
 
 
 def described(executor_id: str) -> pb.ExecutorInfo:
@@ -56,8 +67,9 @@ class AgentRuns(RuleBasedStateMachine):
     tasks = Bundle("tasks")
     executors = Bundle("executors")
 
-    def __init__(self) -> None:
+    def __init__(self, reached: Counter[str]) -> None:
         super().__init__()
+        self.reached = reached
         self.world = AgentWorld(executor_registration_timeout_s=30, default_executor=("own",))
         self.world.framework = framework_info(CAPABILITY.TASK_KILLING_STATE)
         self.connected = True
@@ -101,11 +113,13 @@ class AgentRuns(RuleBasedStateMachine):
                 assert key not in self.probes, "a second probe beside the first"
                 assert self.containers[effect.container_id] == "running"
                 self.probes[key] = effect.number
+                self.reached["probe started"] += 1
             elif isinstance(effect, StopProbe):
                 del self.probes[effect.container_id, effect.kind]
 
     def _killed(self, effect: KillContainer) -> None:
         assert effect.container_id in self.containers, "a signal for what is gone"
+        self.reached["container killed"] += 1
         if effect.signal is Signal.KILL and self.containers[effect.container_id] == "running":
             self.containers[effect.container_id] = "dying"
 
@@ -119,6 +133,7 @@ class AgentRuns(RuleBasedStateMachine):
             assert not any(is_terminal(self.state_of[each]) for each in sent)
             sent.append(uuid)
             self.state_of[uuid] = update.status.state
+            self.reached["update sent"] += 1
         if is_terminal(update.latest_state):
             running = {self.owner[each] for each in self.containers}
             assert task_id not in running, "an end before its processes are gone"
@@ -131,6 +146,27 @@ class AgentRuns(RuleBasedStateMachine):
             self.held.setdefault(executor_id, set()).update(each.task_id.value for each in group)
 
     # ---- What may happen ----------------------------------------------------------------
+
+    @initialize(target=tasks, stages=st.sets(st.sampled_from(["probed", "subscribed", "refused"])))
+    def start_busy(self, stages):
+        """Begin in states that take several steps in a fixed order, which chance seldom finds."""
+        for stage in sorted(stages):
+            if stage == "probed":
+                self.run_checked(failures=3, delay_s=0)
+                self._start_all()
+                self.time_passes(3)
+            elif stage == "subscribed":
+                task_id = self.run_in_executor("x")
+                self._start_all()
+                self.executor_subscribes("x")
+                self._report("x", task_id, pb.TASK_RUNNING)
+            else:
+                # An executor that is shutting down takes no task, so the agent keeps no record.
+                self.run_in_executor("y")
+                self._start_all()
+                self.shut_down_executor("y")
+                self.run_in_executor("y")
+        return multiple(*sorted(self.ordered))
 
     @rule(target=tasks, grace_s=st.sampled_from([None, 0, 2]))
     def run_command(self, grace_s):
@@ -161,6 +197,7 @@ class AgentRuns(RuleBasedStateMachine):
             outcome = Outcome(good, None if good is None else int(good), "why")
             now = self.world.clock.now()
             self.world.core.on_probe_ended(container, kind, number - late, outcome, now)
+            self.reached["probe ended"] += 1
             self.look()
 
     @rule(seconds=st.sampled_from([2, 100]))
@@ -197,6 +234,7 @@ class AgentRuns(RuleBasedStateMachine):
             self.world.run(command(task_id))
             self.look()
             assert self.launched == before
+            self.reached["launch repeated"] += 1
 
     def _forgotten(self, task_id: str) -> bool:
         return any(
@@ -232,10 +270,16 @@ class AgentRuns(RuleBasedStateMachine):
     @rule(data=st.data())
     def container_starts(self, data):
         if asked := [cid for cid, state in self.containers.items() if state == "asked"]:
-            cid = data.draw(st.sampled_from(asked))
-            self.containers[cid] = "running"
-            self.world.core.on_container_started(cid, 10, self.world.clock.now())
-            self.look()
+            self._start(data.draw(st.sampled_from(asked)))
+
+    def _start(self, cid: str) -> None:
+        self.containers[cid] = "running"
+        self.world.core.on_container_started(cid, 10, self.world.clock.now())
+        self.look()
+
+    def _start_all(self) -> None:
+        for cid in [cid for cid, state in self.containers.items() if state == "asked"]:
+            self._start(cid)
 
     @rule(data=st.data())
     def container_fails(self, data):
@@ -270,6 +314,7 @@ class AgentRuns(RuleBasedStateMachine):
             self.subscribed.add(executor)
             unacknowledged = [for_executor(each) for each in self.held.get(executor, ())]
             assert self.world.subscribe(executor, unacknowledged_tasks=unacknowledged) is None
+            self.reached["executor subscribed"] += 1
             self.look()
 
     @rule(executor=EXECUTORS)
@@ -281,17 +326,20 @@ class AgentRuns(RuleBasedStateMachine):
 
     @rule(
         data=st.data(),
-        executor=EXECUTORS,
         state=st.sampled_from([pb.TASK_RUNNING, pb.TASK_FINISHED, pb.TASK_FAILED]),
         twice=st.booleans(),
     )
-    def executor_reports(self, data, executor, state, twice):
-        if executor in self.subscribed and (held := sorted(self.held.get(executor, ()))):
-            task_id = data.draw(st.sampled_from(held))
-            uuid = (10**9 + next(self.numbers)).to_bytes(16, "big")
-            for _ in range(1 + twice):
-                assert self.world.report(executor, status(task_id, state, uuid)) is None
-            self.look()
+    def executor_reports(self, data, state, twice):
+        held = [(each, task) for each in self.subscribed for task in self.held.get(each, ())]
+        if held:
+            self._report(*data.draw(st.sampled_from(sorted(held))), state, twice)
+
+    def _report(self, executor, task_id, state, twice=False):
+        uuid = (10**9 + next(self.numbers)).to_bytes(16, "big")
+        for _ in range(1 + twice):
+            assert self.world.report(executor, status(task_id, state, uuid)) is None
+        self.reached["executor reported"] += 1
+        self.look()
 
     @rule(data=st.data())
     def acknowledge(self, data):
@@ -321,17 +369,14 @@ class AgentRuns(RuleBasedStateMachine):
     def registers_again(self):
         call = self.world.core.register_call("v", 1).register
         named = {task.task_id.value for task in call.tasks}
-        live = {
-            task_id
-            for task_id in self.ordered
-            if not any(is_terminal(self.state_of[uuid]) for uuid in self.sent.get(task_id, ()))
-        }
+        unsettled = {task_id for task_id in self.ordered if not self._forgotten(task_id)}
         self.connected = True
         self.world.register()
         self.look()
         # A task missing from the registration has its terminal update pending.
-        for task_id in live - named:
+        for task_id in unsettled - named:
             assert ("F1", task_id) in self.world.core.state.updates
+            self.reached["task missing from a registration"] += 1
 
     # ---- What must hold ------------------------------------------------------------------
 
@@ -401,4 +446,12 @@ class AgentRuns(RuleBasedStateMachine):
         assert self.world.core.next_deadline_s() is None
 
 
-TestAgentRuns = AgentRuns.TestCase
+@pytest.mark.long
+def test_random_events_end_each_task_once_and_reach_every_check():
+    reached = Counter()
+    # Enough examples to reach the rarest check in every profile.
+    enough = settings(max_examples=max(100, settings().max_examples), stateful_step_count=50)
+    run_state_machine_as_test(
+        lambda: AgentRuns(reached), settings=settings(enough, derandomize=True)
+    )
+    assert [check for check in CHECKS if not reached[check]] == []

@@ -6,7 +6,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 
 from agent.isolation.base import AgentFacts
@@ -103,18 +103,50 @@ def test_non_root_agent_rejects_rlimits_above_its_own():
     assert "at most 50" in refusal(info((RLimit.RLMT_NPROC, None, None)), own).reason
 
 
-NUMBER = st.none() | st.integers(0, 2**64 - 1)
+INFINITY = 2**64 - 1
+NUMBER = st.none() | st.integers(0, INFINITY)
 
 
-@given(st.lists(st.tuples(st.integers(0, 40), NUMBER, NUMBER), max_size=5))
-def test_arbitrary_rlimits_are_rejected_or_valid_for_setrlimit(limits):
-    try:
-        taken = parse(info(*limits), MOST_FILES, None)
-    except InvalidValue:
-        return
+@st.composite
+def valid_limits(draw):
+    """Generate at least one limit. Arbitrary numbers are hardly ever a valid request."""
+    limits = []
+    for kind in draw(st.lists(st.sampled_from(sorted(NUMBERS)), min_size=1, unique=True)):
+        if kind == RLimit.RLMT_NOFILE:
+            pairs = st.tuples(*[st.integers(0, MOST_FILES)] * 2).map(sorted)
+        else:
+            value = st.integers(0, 2**63 - 1) | st.just(INFINITY)
+            pairs = st.tuples(value, value).map(sorted) | st.just((None, None))
+        limits.append((kind, *draw(pairs)))
+    return limits
+
+
+def assert_valid_for_setrlimit(taken, limits):
     assert len(taken) == len(limits)
     for number, soft, hard in taken:
         assert 0 <= number < 16
         assert -1 <= soft < 2**63
         assert -1 <= hard < 2**63
         assert hard == UNLIMITED or 0 <= soft <= hard
+
+
+@given(valid_limits())
+def test_valid_rlimits_keep_their_values_and_are_valid_for_setrlimit(limits):
+    taken = parse(info(*limits), MOST_FILES, None)
+    assert_valid_for_setrlimit(taken, limits)
+    assert list(taken) == [
+        (NUMBERS[kind], *(UNLIMITED if value in (None, INFINITY) else value for value in pair))
+        for kind, *pair in limits
+    ]
+
+
+@given(st.lists(st.tuples(st.integers(0, 40), NUMBER, NUMBER), max_size=5))
+@example([(RLimit.RLMT_CPU, 0, 2**63 - 1)])
+@example([(RLimit.RLMT_CPU, 0, 2**63)])
+@example([(RLimit.RLMT_CPU, INFINITY, 0)])
+def test_arbitrary_rlimits_are_rejected_or_valid_for_setrlimit(limits):
+    try:
+        taken = parse(info(*limits), MOST_FILES, None)
+    except InvalidValue:
+        return
+    assert_valid_for_setrlimit(taken, limits)
