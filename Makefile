@@ -19,7 +19,7 @@ SEED ?=
 # make fuzz FUZZ_SECONDS=300
 FUZZ_SECONDS ?= 300
 
-.PHONY: help setup demo console proto proto-check docs docs-check format lint types test test-all test-current test-vm test-training test-compiled test-fast compiled coverage chaos fuzz bench clean distclean
+.PHONY: help setup demo console proto proto-check docs docs-check format lint types test test-system test-frozen test-all test-current test-vm test-training test-compiled test-fast compiled coverage chaos fuzz bench clean distclean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -60,12 +60,18 @@ lint: setup proto-check ## check style, import contracts and generated code
 types: setup ## run mypy --strict on the source
 	@$(BIN)/mypy $(SOURCES)
 
-test: setup-for-tests ## run the checks and the unit, property, compatibility and real-process tests
-	@tools/test.sh default $(PYTEST_ARGS)
+test: setup ## run lint, types, the in-process tests and a smoke test of each README claim; needs no root
+	@tools/test.sh test $(PYTEST_ARGS)
 
-test-all: setup-for-tests ## also run the soak tests, the repeats over HTTP and conda-forge's Python
+test-system: setup-for-tests ## run the other tests of CI; installs Debian packages, so it needs root
+	@tools/test.sh test-system $(PYTEST_ARGS)
+
+test-frozen: setup ## run only the tests of the frozen engines: MapReduce, RDD and the web farm
+	@tools/test.sh test-frozen $(PYTEST_ARGS)
+
+test-all: setup-for-tests ## run every test of CI and the extended ones, such as soaks; needs root
 	@tools/conda_python.sh
-	@tools/test.sh all $(PYTEST_ARGS)
+	@tools/test.sh test-all $(PYTEST_ARGS)
 
 test-current: setup-for-vm ## test on Debian 13, in a virtual machine and a chroot; needs root
 	@$(BIN)/python -m tests.vm.run $(if $(TESTS),--only chroot --tests '$(TESTS)') -- $(PYTEST_ARGS)
@@ -83,7 +89,7 @@ test-compiled: setup ## build that wheel and run the master's tests against it
 	@tools/test_compiled.sh $(PYTEST_ARGS)
 
 test-fast: setup ## run lint, types and the quick unit and compatibility tests
-	@tools/test.sh fast $(PYTEST_ARGS)
+	@tools/test.sh test-fast $(PYTEST_ARGS)
 
 coverage: setup ## measure which code the in-process tests run; writes htmlcov/
 	@tools/test.sh coverage $(PYTEST_ARGS)

@@ -16,7 +16,7 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from mesos_py.telemetry import logs
-from tests.kit import forkserver, transports
+from tests.kit import forkserver, targets, transports
 
 CI = os.environ.get("CI") == "true"
 
@@ -39,8 +39,8 @@ signal.signal(signal.SIGHUP, signal.SIG_DFL)
 os.environ["SSL_CERT_FILE"] = os.devnull
 
 # --- hypothesis ---------------------------------------------------------------------------------
-# HYPOTHESIS_PROFILE selects fast (make test-fast), ci (make test), full (make test-all), dev (the
-# default for plain pytest) or long. ci and full are derandomized.
+# HYPOTHESIS_PROFILE selects fast (make test-fast), ci (make test and make test-system), full (make
+# test-all), dev (the default for plain pytest) or long. ci and full are derandomized.
 
 _SLOW_MACHINE = (HealthCheck.too_slow,)
 settings.register_profile(
@@ -69,6 +69,9 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     )
     parser.addoption(
         "--exec-daemons", action="store_true", help="start daemons without the fork server"
+    )
+    parser.addoption(
+        "--target", choices=targets.TARGETS, help="run only the tests of this make target"
     )
     parser.addoption(
         "--part",
@@ -102,13 +105,24 @@ def pytest_pycollect_makeitem():
 
 @pytest.hookimpl(tryfirst=True)  # before -m deselects
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Run slow directories first, and deselect gRPC-only tests when running over HTTP."""
+    """Run slow directories first, and deselect the tests of other targets and transports."""
     if hasattr(config, "workerinput"):
         items.sort(key=lambda item: not item.nodeid.startswith(SLOW_DIRECTORIES))
     if transports.is_http():
-        kept = [item for item in items if item.get_closest_marker("only_over_grpc") is None]
-        config.hook.pytest_deselected(items=[item for item in items if item not in kept])
-        items[:] = kept
+        _keep(config, items, lambda item: item.get_closest_marker("only_over_grpc") is None)
+    if target := config.getoption("--target"):
+        _keep(config, items, lambda item: _target_of(item) == target)
+
+
+def _target_of(item: pytest.Item) -> str:
+    return targets.target_of(item.nodeid, {marker.name for marker in item.iter_markers()})
+
+
+def _keep(
+    config: pytest.Config, items: list[pytest.Item], wanted: Callable[[pytest.Item], bool]
+) -> None:
+    config.hook.pytest_deselected(items=[item for item in items if not wanted(item)])
+    items[:] = filter(wanted, items)
 
 
 @pytest.hookimpl(wrapper=True)
@@ -148,6 +162,8 @@ def _part(text: str) -> tuple[int, int]:
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
+    if config.getoption("--target") == "test" and targets.is_frozen(str(collection_path)):
+        return True  # saves importing these files only to deselect their tests
     part: tuple[int, int] | None = config.getoption("--part")
     if part is None or not collection_path.match("test_*.py"):
         return None

@@ -14,7 +14,7 @@ if [ ! -d "$target" ]; then
     staging=$(mktemp -d "$target.partial.XXXXXX")
     trap 'rm -rf "$staging"' EXIT
     .venv/bin/python -m pip --disable-pip-version-check install -qq \
-        --no-deps --no-compile --target "$staging/packages" "$@" >&2
+        --no-cache-dir --no-deps --no-compile --target "$staging/packages" "$@" >&2
     # A concurrent run may have finished first.
     mv -T "$staging/packages" "$target" 2>/dev/null || [ -d "$target" ]
 fi

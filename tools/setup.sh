@@ -1,21 +1,24 @@
 #!/usr/bin/env bash
 # Create .venv (Python 3.11 or newer) with an editable install of the package and the development
-# tools pinned in constraints.txt. Does nothing when .venv is up to date.
+# tools pinned in constraints.txt. Does nothing when .venv is up to date. Only the --with-*-packages
+# options need root or write outside the checkout.
 #
 #   tools/setup.sh                        what `make setup` runs
 #   tools/setup.sh --for-demo             only what `make demo` runs, without the development tools
-#   tools/setup.sh --with-test-packages   also the Debian packages and clients that the tests use
+#   tools/setup.sh --with-test-packages   also the Debian packages and clients of `make test-system`
 #   tools/setup.sh --with-vm-packages     also those that build and run the Debian 13 image
 #
 # PYTHON=/path/to/python chooses the interpreter.
 set -euo pipefail
+# pip's cache is in the home directory.
+export PIP_NO_CACHE_DIR=1
 
 # Large packages of which only a small part is ever imported. Python compiles that part on first use.
 UNCOMPILED='/tests?/|/(fontTools|matplotlib|mpl_toolkits|mypyc?|narwhals|networkx|pandas|pip|playwright|pygments|pyspark|setuptools|uv)/'
 # PySpark has no wheel, and building one would spend most of its time compressing JAR files.
 UNCOMPRESSED_PYSPARK=pyspark:--build-option=--compression=stored
 
-# Debian packages that the tests need.
+# Debian packages that `make test-system` needs.
 TEST_PACKAGES=(
     apache2-bin busybox-static chromium default-jre-headless docker-compose docker.io e2fsprogs haproxy
     hpcc httperf iproute2 libmpich-dev libopenmpi-dev mpich munge nftables openmpi-bin
@@ -55,7 +58,7 @@ apt_install() {
     local sudo
     command -v apt-get >/dev/null || { say "no apt-get here; please install: $*"; return 1; }
     sudo=$(root_prefix) || { say "not root and no sudo; please run: apt-get install $*"; return 1; }
-    say "installing Debian packages: $*"
+    say "installing these Debian packages on this machine, with their dependencies: $*"
     # A package list that cannot be refreshed may still be good enough to install from.
     $sudo apt-get -qq update </dev/null || say "apt-get update failed; trying with the lists that are here"
     $sudo env DEBIAN_FRONTEND=noninteractive apt-get -qq install -y --no-install-recommends "$@" \
@@ -80,6 +83,7 @@ install_test_packages() {
     local missing service
     command -v dpkg-query >/dev/null || { say "not a Debian system; tests use: $*"; return 0; }
     mapfile -t missing < <(missing_packages "$@")
+    say "these tests use $# Debian packages, of which ${#missing[@]} are missing: $*"
     [ "${#missing[@]}" -gt 0 ] || return 0
     # Without the packages the tests that need them skip, each naming its tool; CI fails instead.
     apt_install "${missing[@]}" || [ "${CI:-}" != true ] || die "test packages are missing: ${missing[*]}"
@@ -125,8 +129,6 @@ install_traefik() {
 # --- Python ------------------------------------------------------------------------------------
 
 new_enough() { "$1" -c 'import sys; sys.exit(sys.version_info < (3, 11))' >/dev/null 2>&1; }
-# Debian splits ensurepip off into python3-venv; without it `python -m venv` fails half-way.
-has_venv() { "$1" -c 'import ensurepip, venv' >/dev/null 2>&1; }
 
 candidates() {
     local name
@@ -142,26 +144,32 @@ candidates() {
     ls -d "${PYENV_ROOT:-${HOME:-/nonexistent}/.pyenv}"/versions/3.*/bin/python3 2>/dev/null || true
 }
 
-# Prints the interpreter to use: the first that is new enough and can make a venv; installs
-# python3-venv when only that is missing.
+# Print the first interpreter that is new enough.
 find_python() {
-    local python without_venv='' version
+    local python
     while read -r python; do
-        new_enough "$python" || continue
-        if has_venv "$python"; then
+        if new_enough "$python"; then
             echo "$python"
             return
         fi
-        without_venv=${without_venv:-$python}
     done < <(candidates)
-    [ -n "$without_venv" ] || die "no Python 3.11 or newer found (looked for: $(candidates | tr '\n' ' '));" \
-        "install one (Debian, Ubuntu: apt-get install python3 python3-venv) or set PYTHON=/path/to/python"
-    version=$("$without_venv" -c 'import sys; print("%d.%d" % sys.version_info[:2])')
-    apt_install "python$version-venv" || apt_install python3-venv || true
-    has_venv "$without_venv" || die "$without_venv cannot make virtual environments:" \
-        "install python$version-venv, then run this again"
-    echo "$without_venv"
+    die "no Python 3.11 or newer found (looked for: $(candidates | tr '\n' ' '));" \
+        "install one (Debian, Ubuntu: apt-get install python3) or set PYTHON=/path/to/python"
 }
+
+# Debian's Python can put pip into a new environment only if python3-venv is installed. Download
+# Debian's wheel of pip instead, with package lists of our own, which needs no root.
+download_pip() (
+    local directory=$PWD/.cache/pip-wheel wheel
+    local apt=(apt-get -qq -o "Dir::State::Lists=$directory/lists" -o "Dir::Cache=$directory/cache"
+               -o "APT::Sandbox::User=$(id -un)")
+    trap "rm -rf ${directory@Q}" EXIT
+    mkdir -p "$directory"/{lists,cache/archives}/partial &&
+        "${apt[@]}" update </dev/null >/dev/null &&
+        (cd "$directory" && "${apt[@]}" download python3-pip-whl && dpkg-deb --extract ./*.deb .) &&
+        wheel=$(echo "$directory"/usr/share/python-wheels/pip-*.whl) &&
+        "$VENV/bin/python" "$wheel/pip" install -qq --no-index "$wheel"
+)
 
 # --- The virtual environment -------------------------------------------------------------------
 
@@ -183,7 +191,9 @@ make_venv() {
     fi
     python=$(find_python)
     say "creating $VENV with $("$python" --version) ($python)"
-    "$python" -m venv --clear "$VENV"
+    "$python" -m venv --clear --without-pip "$VENV"
+    "$VENV/bin/python" -m ensurepip --default-pip >/dev/null 2>&1 || download_pip ||
+        die "$python has no ensurepip module; install python3-venv or set PYTHON=/path/to/python"
 }
 
 pip_install() { "$VENV/bin/python" -m pip --disable-pip-version-check install -qq --no-compile "$@"; }

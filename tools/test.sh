@@ -1,31 +1,33 @@
 #!/usr/bin/env bash
-# Run the checks and test suites concurrently. See docs/internals/testing.md.
+# Run the checks and test suites of a make target. See docs/internals/testing.md.
 #
-#   tools/test.sh fast|default|all|coverage [PYTEST ARGUMENT]...
+#   tools/test.sh test|test-system|test-frozen|test-fast|test-all|coverage [PYTEST ARGUMENT]...
 set -uo pipefail
-shopt -s extglob
 
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
-python=(.venv/bin/python) real_processes=false
+python=(.venv/bin/python)
 case "${1:-}" in
-    fast) profile=fast selection=(-m 'not long and not extended') ;;
-    default) profile=ci selection=(-m 'not extended') real_processes=true ;;
-    all) profile=full selection=(--exec-daemons) real_processes=true ;;
+    test | test-system) profile=ci selection=(--target "$1") ;;
+    test-frozen) profile=ci selection=(-m 'not extended') ;;
+    test-fast) profile=fast selection=(--target test -m 'not long') ;;
+    test-all) profile=full selection=(--exec-daemons) ;;
     coverage) profile=fast selection=(-m 'not extended') python+=(-m coverage run) ;;
-    *) echo "usage: $0 fast|default|all|coverage [PYTEST ARGUMENT]..." >&2; exit 2 ;;
+    *) sed -n 's/^#   /usage: /p' "$0" >&2; exit 2 ;;
 esac
-readonly mode=$1 NO_TESTS=5 MAX_CORES=8
-selection+=("${@:2}")
+readonly target=$1 NO_TESTS=5 MAX_CORES=8
+user_arguments=("${@:2}")
 export HYPOTHESIS_PROFILE=${HYPOTHESIS_PROFILE:-$profile}
 # The tests start thousands of interpreters, which must not each compile their imports.
 unset PYTHONDONTWRITEBYTECODE
+# Matplotlib would otherwise write to the home directory.
+export MPLCONFIGDIR=$PWD/.cache/matplotlib
 
 cores=$(($(nproc) < MAX_CORES ? $(nproc) : MAX_CORES))
 # Real-process tests spend much of their time waiting.
 workers=${WORKERS:-$((2 * cores))}
 [[ $workers =~ ^[1-9][0-9]*$ ]] || { echo "WORKERS: '$workers' is not a positive integer" >&2; exit 2; }
 
-# Scenarios that depend on the transport, which `all` repeats with the SDK on HTTP.
+# Scenarios that depend on the transport, which test-all repeats with the SDK on HTTP.
 readonly HTTP_TESTS=(
     tests/system/master/test_masters.py::test_leader_failover_leaves_running_tasks_untouched
     tests/integration/master/test_{standbys,drain,maintenance,frameworks,offers,launch,kill}.py
@@ -40,18 +42,27 @@ readonly HEAVY_TESTS=tests/integration/spark
 # Short, because Unix socket paths are limited, and searchable by tasks that run as other users.
 scratch=$(mktemp -d -t mp.XXXX) && chmod 711 "$scratch" || exit 1
 
-# Run a command and record its exit status.
+# --- Steps ---------------------------------------------------------------------------------------
+
+# step NAME COMMAND...: run a command, and record its output and its exit status.
 step() {
-    local name=$1 status
-    "${@:2}" 2>&1
-    status=$?
-    echo "$status" >"$scratch/$name.status"
-    echo "== $name: exit status $status at $SECONDS s"
+    "${@:2}" 2>&1 | tee "$scratch/$1.log"
+    local status=${PIPESTATUS[0]}
+    echo "$status" >"$scratch/$1.status"
+    echo "== $1: exit status $status at $SECONDS s"
 }
 
-suite() {
-    step "$1" "${python[@]}" -m pytest -q --no-fold-skipped --basetemp "$scratch/$1" \
-        "${selection[@]}" "${@:2}"
+# Run a step in the background, and print its output in one piece when it ends.
+start() { printf '%s\n' "$("$@")" & }
+
+# suite NAME PYTEST_ARGUMENT...
+suite() { step "$1" run_pytest --basetemp "$scratch/$1" "${@:2}"; }
+
+run_pytest() {
+    "${python[@]}" -m pytest -q --no-fold-skipped "${selection[@]}" "${user_arguments[@]}" "$@"
+    local status=$?
+    # The user's arguments, such as -k, may leave a suite empty.
+    [ "$status" = "$NO_TESTS" ] && [ "${#user_arguments[@]}" -gt 0 ] || return "$status"
 }
 
 # start_parts NAME COUNT DIRECTORY...
@@ -59,8 +70,7 @@ start_parts() {
     local part
     for part in $(seq "$2"); do
         # pytest lists all remaining temporary directories whenever it creates one.
-        suite "$1$part" --part "$part/$2" -o tmp_path_retention_policy=failed "${@:3}" \
-            >"$scratch/$1$part.log" &
+        start suite "$1$part" --part "$part/$2" -o tmp_path_retention_policy=failed "${@:3}"
     done
 }
 
@@ -69,72 +79,125 @@ time_slice() { .venv/bin/python tools/time_slice.py $$ "$1"; }
 # process_suite NAME WORKERS [PYTEST ARGUMENT]...
 process_suite() {
     local workers=$2 parallel=()
-    if tools/isolated.sh true; then
+    if tools/isolated.sh true 2>/dev/null; then
         # A file stays on one worker, so that its tests can share a cluster.
         parallel=(--dist loadfile --no-loadscope-reorder --max-worker-restart 0
                   --tx "$workers*popen//python=tools/isolated.sh .venv/bin/python")
     else
-        echo "test: network namespaces are unavailable, so real-process tests run serially"
+        echo "$target: network namespaces are unavailable, so real-process tests run serially"
     fi
-    suite "$1" "${parallel[@]}" "${@:3}" | tee "$scratch/$1.out"
+    # With a shorter slice than the background steps, a daemon preempts them when a message arrives.
+    time_slice 6
+    suite "$1" "${parallel[@]}" "${@:3}"
+    time_slice 30
 }
 
-checks() {
-    step lint make --no-print-directory --keep-going lint types
-    [ "$mode" = fast ] || step docs make --no-print-directory docs-check
-    [ "$mode" != default ] || step versions tools/check_versions.sh --quick
-    [ "$mode" != all ] || step versions tools/check_versions.sh
-}
+targets() { .venv/bin/python -m tests.kit.targets "$1"; }
+
+# The make target that started this script has already set up .venv.
+make_step() { step "$1" make --no-print-directory --old-file=setup "$1"; }
 
 # Some tests leave read-only directories.
 remove() { rm -rf "$1" 2>/dev/null || { chmod -R u+rwx "$1" && rm -rf "$1"; }; }
 
-report_coverage() {
-    local coverage=.venv/bin/coverage
-    $coverage combine --quiet && $coverage html --quiet && $coverage report
+# --- Results -------------------------------------------------------------------------------------
+
+# Add up one outcome, such as "passed", over the closing lines of all pytest runs.
+count() {
+    cat "$scratch"/*.log | grep -E '^[= ]*[0-9]+ [a-z]+.* in [0-9.]+s' | grep -oE "[0-9]+ ($1)" |
+        awk '{ total += $1 } END { print total + 0 }'
 }
 
-time_slice 30
-if [ "$mode" = coverage ]; then
-    .venv/bin/coverage erase
-else
-    checks >"$scratch/checks.log" &
-fi
-case $mode in
-    default) start_parts property $(((cores + 1) / 2)) tests/property ;;
-    all | coverage) start_parts property "$cores" tests/property ;;
-esac
-if $real_processes; then
-    # With a shorter slice than the jobs above, a daemon preempts them when a message arrives.
-    time_slice 6
-    process_suite process "$workers" tests/system tests/integration --ignore "$HEAVY_TESTS"
-    [ "$mode" != all ] || process_suite http "$workers" --transport http "${HTTP_TESTS[@]}"
-    # This takes a while and mostly waits for the disk.
-    [ "$(<"$scratch/process.status")" != 0 ] || remove "$scratch/process" &
-    time_slice 30
-fi
-start_parts unit $((cores + 1)) tests/unit tests/compat
-wait
-! $real_processes || process_suite heavy 1 "$HEAVY_TESTS"
-cat "$scratch"/*.log
-[ "$mode" != coverage ] || step coverage report_coverage
+totals() { echo "$target: $(count passed) passed, $(count 'failed|error') failed, $(count skipped) skipped"; }
 
-readonly SUITES='@(unit*|property*|process|http|heavy)'
-failed=() tested=false
-for file in "$scratch"/*.status; do
-    name=$(basename "$file" .status)
-    case "$name:$(<"$file")" in
-        $SUITES:0) tested=true ;;
-        *:0 | $SUITES:$NO_TESTS) ;;
-        *) failed+=("$name") ;;
-    esac
-done
-if [ "${#failed[@]}" -gt 0 ]; then
+# Wait for the background steps, and exit if any step has failed. The argument names what then does not run.
+stop_on_failure() {
+    local failed
+    wait
+    failed=$(cd "$scratch" && grep -Lx 0 ./*.status | xargs -r basename -s .status | xargs)
+    [ -n "$failed" ] || return 0
     # Repeat the failures last, because CI systems often show only the end of the output.
-    grep -hE '^(FAILED|ERROR) ' "$scratch"/*.log "$scratch"/*.out 2>/dev/null | tail -n 15
-    echo "test: FAILED: ${failed[*]}; logs and work directories are in $scratch" >&2
+    grep -hE '^(FAILED|ERROR) ' "$scratch"/*.log | tail -n 15
+    if [ -n "${1:-}" ]; then
+        remove "$scratch"
+        echo "$target: FAILED: $failed; $1 did not run" >&2
+    else
+        totals
+        echo "$target: FAILED: $failed; logs and work directories are in $scratch" >&2
+    fi
     exit 1
-fi
+}
+
+# --- Targets -------------------------------------------------------------------------------------
+
+check_code() {
+    echo "$target: running lint and mypy"
+    start make_step lint
+    start make_step types
+    stop_on_failure "the tests"
+}
+
+run_test() {
+    local smoke
+    check_code
+    echo "$target: running the unit, property, compatibility and smoke tests"
+    mapfile -t smoke < <(targets smoke)
+    start_parts property "$cores" tests/property
+    start_parts unit "$cores" tests/unit tests/compat
+    process_suite smoke "$cores" "${smoke[@]}"
+}
+
+run_test_fast() {
+    check_code
+    start_parts unit $((cores + 1)) tests/unit tests/compat
+}
+
+run_test_system() {
+    start make_step docs-check
+    start step versions tools/check_versions.sh --quick
+    start suite unit -o tmp_path_retention_policy=failed tests/{unit,property,compat}
+    process_suite process "$workers" tests/system tests/integration --ignore "$HEAVY_TESTS"
+    remove_passed process &
+    process_suite heavy 1 "$HEAVY_TESTS"
+}
+
+run_test_frozen() {
+    start_parts unit "$cores" $(targets frozen | grep -E '^tests/(unit|property)/')
+    process_suite process "$workers" $(targets frozen | grep -E '^tests/(integration|system)/')
+}
+
+run_test_all() {
+    check_code
+    start make_step docs-check
+    start step versions tools/check_versions.sh
+    start_parts property "$cores" tests/property
+    process_suite process "$workers" tests/system tests/integration --ignore "$HEAVY_TESTS"
+    process_suite http "$workers" --transport http "${HTTP_TESTS[@]}"
+    remove_passed process &
+    start_parts unit $((cores + 1)) tests/unit tests/compat
+    wait
+    process_suite heavy 1 "$HEAVY_TESTS"
+}
+
+run_coverage() {
+    local coverage=.venv/bin/coverage
+    $coverage erase
+    start_parts property "$cores" tests/property
+    start_parts unit $((cores + 1)) tests/unit tests/compat
+    wait
+    step coverage sh -c "$coverage combine --quiet && $coverage html --quiet && $coverage report"
+}
+
+# Remove the work directories of a suite that passed. This takes a while and mostly waits for the disk.
+remove_passed() { [ "$(<"$scratch/$1.status")" != 0 ] || remove "$scratch/$1"; }
+
+time_slice 30
+"run_${target//-/_}"
+stop_on_failure
+passed=$(count passed) skipped=$(count skipped)
+totals
 remove "$scratch"
-$tested || { echo "test: no tests were selected" >&2; exit $NO_TESTS; }
-echo "test: passed in $SECONDS s"
+[ "$passed" -gt 0 ] || { echo "$target: no test ran" >&2; exit $NO_TESTS; }
+echo "$target: passed in $SECONDS s"
+[ "$skipped" = 0 ] || echo "$target: $skipped tests did not run; the SKIPPED lines above name what each one lacks"
+[ "$target" != test ] || targets left

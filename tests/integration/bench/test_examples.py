@@ -109,7 +109,6 @@ def test_custom_executor_example_completes_its_tasks_and_prints_the_prime_count(
     assert frameworks(cluster) == []
 
 
-@pytest.mark.extended
 def test_mapreduce_examples_match_the_equivalent_shell_pipelines(cluster, tmp_path):
     (tmp_path / "alpha.py").write_text("import beta\nimport sys\n\nprint(beta.x)\n")
     (tmp_path / "beta.py").write_text("from gamma import y\nx = y\n")

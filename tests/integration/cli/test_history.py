@@ -122,7 +122,6 @@ def test_leaders_with_empty_and_stale_files_count_each_task_once(tmp_path):
             )
 
 
-@pytest.mark.extended
 def test_repeated_job_has_its_latest_logs_a_user_and_usage_by_date(tmp_path):
     with Cluster(tmp_path) as cluster:
         cluster.start_agent()

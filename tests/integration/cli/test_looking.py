@@ -263,7 +263,6 @@ def demo(*args: str, **options) -> subprocess.CompletedProcess[str]:
     return subprocess.run(argv, cwd=ROOT, capture_output=True, text=True, timeout=120, **options)
 
 
-@pytest.mark.extended
 def test_demo_uses_every_agent_and_its_result_matches_a_local_computation(cluster):
     ended = demo("--tasks", "16", env=environment(cluster.master))
     assert (ended.returncode, ended.stderr) == (0, "")

@@ -57,7 +57,6 @@ def test_until_leader_exits_kills_the_workers_and_succeeds(cluster):
     assert (ended.code, "KILLED" in ended.err) == (0, False), ended
 
 
-@pytest.mark.extended
 def test_preempted_gang_stops_whole_waits_as_a_need_and_restarts(cluster):
     with gang(cluster, "--name", "victim", "--per-agent", "1", MEMBER) as process:
         pids = started(process, 0).values()
@@ -72,7 +71,6 @@ def test_preempted_gang_stops_whole_waits_as_a_need_and_restarts(cluster):
         assert process.wait(LIMIT_S) == 0
 
 
-@pytest.mark.extended
 def test_gang_is_relaunched_if_a_failover_started_only_part_of_it(tmp_path):
     with Cluster(tmp_path) as cluster, Proxy(cluster.address) as proxy:
         cluster.start_agent("a", SMALL)

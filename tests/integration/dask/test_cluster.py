@@ -28,7 +28,6 @@ from tests.kit.workers import kill_agent, resources, retiring, workers
 ONE_CPU = "cpus:1;mem:1024;disk:0"
 
 
-@pytest.mark.extended
 def test_dask_workers_use_their_task_resource_limits_and_scale_with_demand(tmp_path):
     with Cluster(tmp_path) as mesos, dask.config.set({"distributed.worker.memory.spill": 0.55}):
         mesos.start_agent()
@@ -53,7 +52,6 @@ def test_dask_workers_use_their_task_resource_limits_and_scale_with_demand(tmp_p
         until(lambda: not mesos.operator.frameworks().frameworks and not mesos.used())
 
 
-@pytest.mark.extended
 def test_dask_job_survives_a_killed_agent_and_a_restarted_master(tmp_path):
     gate = tmp_path / "gate"
 

@@ -85,7 +85,6 @@ def test_quickstart_commands_print_the_documented_output(cluster, env, tmp_path)
     assert matches(wanted, ended.stdout), ended.stdout
 
 
-@pytest.mark.extended
 @pytest.mark.needs("curl")
 def test_quickstart_jobs_print_the_documented_output_from_a_wheel_without_extras(tmp_path):
     wheelhouse(wheels := tmp_path / "wheels")
@@ -142,7 +141,6 @@ def test_scheduler_guide_example_retries_a_failure_and_returns_its_exit_code(env
     ]
 
 
-@pytest.mark.extended
 def test_the_first_command_of_the_readme_runs(env, tmp_path):
     script = next(each for each in blocks("sh", "README.md") if each.startswith("mesos-py "))
     output = subprocess.check_output(
@@ -174,6 +172,6 @@ def test_relative_links_in_the_docs_point_to_existing_files():
 
 def test_make_targets_named_in_the_readme_exist():
     targets = set(re.findall(r"^make ([a-z-]+) ", README, re.MULTILINE))
-    assert targets == {"demo", "test"}
+    assert targets == {"demo", "test", "test-system"}
     for target in targets:
         assert f"\n{target}:" in (ROOT / "Makefile").read_text()

@@ -1,11 +1,8 @@
 """Reading the results of a large array."""
 
-import pytest
-
 from tests.kit.cluster import Cluster
 
 
-@pytest.mark.extended
 def test_logs_prints_an_array_in_index_order_and_explain_takes_its_name(tmp_path):
     with Cluster(tmp_path) as cluster:
         cluster.start_agents("a", "b")

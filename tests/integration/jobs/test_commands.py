@@ -1,6 +1,8 @@
 """The `job` commands and `run --detach` against real daemons."""
 
 import json
+from datetime import datetime
+from itertools import pairwise
 
 import pytest
 
@@ -15,6 +17,24 @@ cpus = 0.1
 ports = [{{ name = "http" }}]
 drain = "0s"
 update = {{ stable_for = "0s", canary = 1, promote = "manual" }}
+"""
+# The check keeps an instance that is about to fail from counting as ready.
+API = """
+name = "api"
+type = "service"
+command = "{}"
+cpus = 0.1
+ports = [{{ name = "http" }}]
+health = {{ command = "test -e up", interval = "1s" }}
+drain = "0s"
+update = {{ stable_for = "0s" }}
+"""
+SCHEDULE = """
+name = "tick"
+type = "batch"
+command = "echo $MESOS_PY_SCHEDULED_TIME >> {}"
+cpus = 0.1
+schedule = {{ every = "2s" }}
 """
 
 
@@ -43,7 +63,6 @@ def test_detached_run_gets_its_upload_and_reports_its_output_and_failure(cluster
     assert [(each[0], each.split(" | ")[1]) for each in lines] == [(n, "content") for n in "01"]
 
 
-@pytest.mark.extended
 def test_logs_show_every_instance_of_a_batch_once_while_it_runs_and_afterwards(cluster):
     name = output(cluster, "run", "-d", "-n", "60", "--cpus", "0.2", "echo $MESOS_PY_INSTANCE")
     followed = output(cluster, "job", "logs", "-f", "--no-prefix", name).split()
@@ -52,7 +71,6 @@ def test_logs_show_every_instance_of_a_batch_once_while_it_runs_and_afterwards(c
     assert output(cluster, "job", "logs", "--index", "1", "--run", "1", name) == "1"
 
 
-@pytest.mark.extended
 def test_wait_and_followed_logs_continue_through_a_promotion_until_the_job_stops(cluster):
     file = cluster.directory / "web.toml"
     file.write_text(SERVICE.format("one"))
@@ -79,3 +97,31 @@ def test_wait_and_followed_logs_continue_through_a_promotion_until_the_job_stops
     assert len(cluster.json("job", "endpoints", "shop/web")["endpoints"]) == 3
     output(cluster, "job", "delete", "shop/web", "--wait")
     assert cluster.cli("job", "status", "shop/web").code == 1
+
+
+def test_update_whose_tasks_fail_is_rolled_back_and_the_old_instance_keeps_running(cluster):
+    file = cluster.directory / "api.toml"
+    file.write_text(API.format("touch up; exec sleep 600"))
+    output(cluster, "job", "apply", "api.toml", "--wait")
+    (before,) = cluster.json("job", "endpoints", "api")["endpoints"]
+
+    file.write_text(API.format("exit 1"))
+    ended = cluster.cli("job", "apply", "api.toml", "--wait")
+    assert ended.code == 1
+    assert "version 2 rolled back" in ended.err
+    (after,) = cluster.json("job", "endpoints", "api")["endpoints"]
+    assert after["task_id"] == before["task_id"]
+    output(cluster, "job", "delete", "api", "--wait")
+
+
+def test_schedule_starts_runs_by_itself_and_repeats_no_time(cluster):
+    times = cluster.directory / "times"
+    times.touch()
+    (cluster.directory / "tick.toml").write_text(SCHEDULE.format(times))
+    output(cluster, "job", "apply", "tick.toml")
+    until(lambda: len(times.read_text().split()) >= 2)
+    output(cluster, "job", "delete", "tick", "--wait")
+    seconds = [datetime.fromisoformat(each).timestamp() for each in times.read_text().split()]
+    # A busy machine may skip a time, so the gaps are multiples of the interval.
+    gaps = [round(later - earlier) for earlier, later in pairwise(seconds)]
+    assert all(gap > 0 and gap % 2 == 0 for gap in gaps), gaps

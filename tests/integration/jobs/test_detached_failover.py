@@ -14,8 +14,6 @@ from tests.kit.local import LIMIT_S, environment
 from tests.kit.masters import Masters
 from tests.kit.zookeeper import NEEDS
 
-pytestmark = pytest.mark.extended
-
 
 def submit(cluster):
     (cluster.directory / "data").write_text("content")

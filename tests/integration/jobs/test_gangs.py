@@ -2,11 +2,7 @@
 
 import sys
 
-import pytest
-
 from tests.kit.cluster import Cluster
-
-pytestmark = pytest.mark.extended
 
 # The worker reports to the leader. Once the gate opens, it fails in the first attempt, and the
 # leader finishes in the second.

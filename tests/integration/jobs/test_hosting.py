@@ -86,7 +86,6 @@ def test_service_keeps_its_tasks_when_the_scheduler_or_the_master_is_killed(tmp_
         delete(cluster, client)
 
 
-@pytest.mark.extended
 @pytest.mark.needs(*NEEDS)
 def test_service_and_long_poll_survive_a_zookeeper_failover(tmp_path):
     with (
@@ -106,7 +105,6 @@ def test_service_and_long_poll_survive_a_zookeeper_failover(tmp_path):
         delete(cluster, client)
 
 
-@pytest.mark.extended
 @pytest.mark.needs("root")
 def test_tenants_are_isolated_and_a_revoked_owners_job_can_still_be_deleted(tmp_path):
     with (
@@ -132,7 +130,6 @@ def test_tenants_are_isolated_and_a_revoked_owners_job_can_still_be_deleted(tmp_
         delete(cluster, admin)
 
 
-@pytest.mark.extended
 def test_anonymous_job_launches_nothing_once_frameworks_need_a_login(tmp_path):
     credentials = tmp_path / "credentials.json"
     credentials.write_text(json.dumps({"credentials": [{"principal": "a", "secret": "b"}]}))
@@ -159,7 +156,6 @@ def test_anonymous_job_launches_nothing_once_frameworks_need_a_login(tmp_path):
         delete(cluster, admin)
 
 
-@pytest.mark.extended
 def test_job_launches_nothing_while_the_plan_refuses_its_role(tmp_path):
     with Cluster(tmp_path, allocator="plan") as cluster, connect(cluster) as client:
         cluster.start_agent()
@@ -173,7 +169,6 @@ def test_job_launches_nothing_while_the_plan_refuses_its_role(tmp_path):
         delete(cluster, client)
 
 
-@pytest.mark.extended
 def test_local_cluster_stores_jobs_and_leaves_no_process_after_ctrl_c(tmp_path):
     with Local(tmp_path) as local, JobClient(local.master, timeout_s=LIMIT_S) as client:
         assert not client.request("POST", "/jobs", body=service())["warnings"]

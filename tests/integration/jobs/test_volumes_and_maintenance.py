@@ -5,8 +5,6 @@ import pytest
 from frameworks.jobs.client import JobClient
 from tests.kit.cluster import Cluster
 
-pytestmark = pytest.mark.extended
-
 
 @pytest.fixture
 def site(tmp_path):

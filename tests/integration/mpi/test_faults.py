@@ -28,7 +28,6 @@ def cluster(tmp_path) -> Iterator[Cluster]:
         yield cluster
 
 
-@pytest.mark.extended
 def test_mpi_job_survives_a_master_restart_but_fails_when_an_agent_dies(cluster, program, tmp_path):
     with closing(RunningJob(cluster, MPICH, program, tmp_path)) as parts:
         cluster.restart_master()

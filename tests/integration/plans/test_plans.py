@@ -257,7 +257,6 @@ def test_resource_plan_survives_a_master_restart(cluster):
 
 
 @pytest.mark.needs(*NEEDS)
-@pytest.mark.extended
 def test_resource_plan_survives_a_master_failover(tmp_path):
     with Masters(tmp_path, count=2, allocator="plan") as masters:
         masters.start_agent("a", FOUR_SLOTS)

@@ -14,8 +14,6 @@ from tests.kit.cluster import ON
 from tests.kit.security import SecureCluster
 from tests.kit.waiting import until
 
-pytestmark = pytest.mark.extended
-
 
 async def test_only_the_owner_reads_a_task_from_the_history(tmp_path):
     with SecureCluster(tmp_path) as cluster:

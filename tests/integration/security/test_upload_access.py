@@ -13,8 +13,6 @@ from tests.kit.agent.secure import framework_of
 from tests.kit.cluster import ON
 from tests.kit.security import SecureCluster
 
-pytestmark = pytest.mark.extended
-
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory):

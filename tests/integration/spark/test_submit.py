@@ -16,7 +16,6 @@ from tests.kit.workers import kill_agent, resources, workers
 pytestmark = pytest.mark.needs("java")
 
 
-@pytest.mark.extended
 def test_spark_sql_job_is_correct_although_an_agent_is_killed(tmp_path):
     with Cluster(tmp_path) as mesos:
         mesos.start_agents(*map(local_hostname, (1, 2, 3)), resources="cpus:1;mem:2048;disk:0")

@@ -26,7 +26,7 @@ TRAEFIK = ROOT / ".cache/traefik/bin/traefik"
 DEBIAN_PYTHON = "/usr/bin/python3"
 
 needs_traefik = pytest.mark.skipif(
-    not TRAEFIK.exists(), reason="needs Traefik, which `make test` installs with micromamba"
+    not TRAEFIK.exists(), reason="needs Traefik, which `make test-system` installs with micromamba"
 )
 
 

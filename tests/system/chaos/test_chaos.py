@@ -32,7 +32,6 @@ def test_without_faults_all_tasks_finish_and_nothing_leaks(tmp_path, masters, zo
 
 # With this seed the leader is killed, isolated and paused, and the shared scheduler is cut off.
 @pytest.mark.parametrize("seed", [14514])
-@pytest.mark.extended
 def test_round_of_random_faults_violates_no_cluster_invariant(tmp_path, seed):
     output: list[str] = []
     size = Size(length_s=40, masters=3, zookeepers=3, secure=True)

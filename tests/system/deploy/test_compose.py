@@ -79,7 +79,6 @@ def health(cluster: Compose, master: str) -> str:
     return str(container["State"]["Health"]["Status"])
 
 
-@pytest.mark.extended
 def test_compose_cluster_job_survives_leader_failover_and_agents_scale_up_and_down(cluster):
     cluster.up(agents=2)
     until(lambda: there_are(cluster, agents_connected=2), LIMIT_S)

@@ -189,7 +189,6 @@ def test_writes_to_the_image_count_against_disk(host):
     assert "exceeds quota" in host.failure(script, resources=Resources.of(disk=1))
 
 
-@pytest.mark.extended
 def test_run_uses_runc_with_uploads_stdin_and_rlimits(host):
     (host.cluster.directory / "head").write_bytes(b"head")
     data = random.Random(1).randbytes(3_000_000)

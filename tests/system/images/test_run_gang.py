@@ -7,7 +7,7 @@ from tests.kit.devices import FakeDevices
 from tests.kit.images import FLAGS, NEEDS
 from tests.kit.registry import Registry
 
-pytestmark = [pytest.mark.needs(*NEEDS), pytest.mark.extended]
+pytestmark = pytest.mark.needs(*NEEDS)
 
 SCRIPT = """#!/bin/sh
 if [ "$RANK" = 0 ]; then

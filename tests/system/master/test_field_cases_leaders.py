@@ -61,7 +61,6 @@ def untouched(cluster: ChaosCluster) -> bool:
     return len(attempts) == len(running) == BUSY.long
 
 
-@pytest.mark.extended
 def test_leader_cut_off_from_zookeeper_steps_down_before_another_leads(tmp_path):
     with three_masters(tmp_path, zookeepers=3) as cluster:
         cluster.wait_until(lambda: untouched(cluster))

@@ -264,7 +264,6 @@ async def test_no_write_is_lost_when_the_zookeeper_server_is_killed_and_restarte
         assert await stored(ensemble.url(path)) == list(prefixes(asked))[len(asked)]
 
 
-@pytest.mark.extended
 async def test_no_write_is_lost_when_the_ensemble_leader_is_killed(tmp_path, path) -> None:
     asked: list[Operation] = []
     confirmed: list[int] = []

@@ -24,7 +24,7 @@ from tests.kit.security import SecureCluster, request
 from tests.kit.waiting import until
 from tests.kit.zookeeper import NEEDS, Ensemble
 
-pytestmark = [pytest.mark.extended, pytest.mark.needs("prometheus", "root", *NEEDS)]
+pytestmark = pytest.mark.needs("prometheus", "root", *NEEDS)
 
 AGENTS_UP = 'up{job="mesos-py-agent"} == 1'
 

@@ -186,13 +186,7 @@ def test_volume_source_behind_a_planted_symlink_is_rejected(opened, place, outsi
     assert not list(outside.iterdir())
 
 
-@pytest.fixture
-def root(lacking):
-    if os.geteuid() != 0:
-        lacking("root, who gives directories away")
-
-
-needs_root = pytest.mark.usefixtures("root")
+needs_root = pytest.mark.needs("root")
 
 
 @needs_root

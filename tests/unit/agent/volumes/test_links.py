@@ -42,11 +42,8 @@ def test_data_written_through_the_link_stays_in_the_volume_after_unlink(links, h
     assert (volume / "file").read_text() == "x"
 
 
-def test_linking_chowns_the_volume_root_to_the_sandbox_owner_not_its_files(
-    links, here, volume, lacking
-):
-    if os.getuid() != 0:
-        lacking("root, who gives directories away")
+@pytest.mark.needs("root")
+def test_linking_chowns_the_volume_root_to_the_sandbox_owner_not_its_files(links, here, volume):
     (volume / "file").write_text("x")
     os.chown(here, 12345, 54321)
     links.link_beneath([USE], PARTS)
