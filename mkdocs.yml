@@ -54,10 +54,6 @@ nav:
       - frameworks/mpi.md
       - frameworks/torque.md
       - frameworks/flow.md
-      - frameworks/mapreduce.md
-      - frameworks/mapreduce-data.md
-      - frameworks/rdd.md
-      - frameworks/webfarm.md
   - Configuring tasks:
       - tasks/sandboxes.md
       - tasks/environment.md
@@ -109,6 +105,12 @@ nav:
       - sdk/executors.md
       - sdk/testing.md
       - sdk/plugins.md
+  - Frozen engines:
+      - frameworks/frozen.md
+      - frameworks/mapreduce.md
+      - frameworks/mapreduce-data.md
+      - frameworks/rdd.md
+      - frameworks/webfarm.md
   - Reference:
       - reference/cli.md
       - reference/configuration.md

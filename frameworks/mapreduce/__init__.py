@@ -1,5 +1,7 @@
 """MapReduce for Hadoop Streaming programs and Python functions.
 
+This engine is frozen: it gets fixes, but no new features.
+
 Start jobs with `mesos-py mapreduce run`, or from Python with `run` and `submit`. Functions that run
 inside a job can call `count` and `set_status`.
 

@@ -1,5 +1,7 @@
 """Resilient distributed datasets (RDDs) with the PySpark API.
 
+This engine is frozen: it gets fixes, but no new features.
+
 ```python
 from frameworks.rdd import SparkContext
 
