@@ -160,10 +160,10 @@ find_python() {
 # Debian's Python can put pip into a new environment only if python3-venv is installed. Download
 # Debian's wheel of pip instead, with package lists of our own, which needs no root.
 download_pip() (
-    local directory=$PWD/.cache/pip-wheel wheel
-    local apt=(apt-get -qq -o "Dir::State::Lists=$directory/lists" -o "Dir::Cache=$directory/cache"
-               -o "APT::Sandbox::User=$(id -un)")
-    trap "rm -rf ${directory@Q}" EXIT
+    directory=$PWD/.cache/pip-wheel
+    apt=(apt-get -qq -o "Dir::State::Lists=$directory/lists" -o "Dir::Cache=$directory/cache"
+         -o "APT::Sandbox::User=$(id -un)")
+    trap 'rm -rf "$directory"' EXIT
     mkdir -p "$directory"/{lists,cache/archives}/partial &&
         "${apt[@]}" update </dev/null >/dev/null &&
         (cd "$directory" && "${apt[@]}" download python3-pip-whl && dpkg-deb --extract ./*.deb .) &&

@@ -4,7 +4,7 @@
 #   tools/test.sh test|test-system|test-frozen|test-fast|test-all|coverage [PYTEST ARGUMENT]...
 set -uo pipefail
 
-cd "$(dirname "${BASH_SOURCE[0]}")/.."
+cd "$(dirname "${BASH_SOURCE[0]}")/.." || exit
 python=(.venv/bin/python)
 case "${1:-}" in
     test | test-system) profile=ci selection=(--target "$1") ;;
@@ -162,8 +162,11 @@ run_test_system() {
 }
 
 run_test_frozen() {
-    start_parts unit "$cores" $(targets frozen | grep -E '^tests/(unit|property)/')
-    process_suite process "$workers" $(targets frozen | grep -E '^tests/(integration|system)/')
+    local in_process real_process
+    mapfile -t in_process < <(targets frozen | grep -E '^tests/(unit|property)/')
+    mapfile -t real_process < <(targets frozen | grep -E '^tests/(integration|system)/')
+    start_parts unit "$cores" "${in_process[@]}"
+    process_suite process "$workers" "${real_process[@]}"
 }
 
 run_test_all() {

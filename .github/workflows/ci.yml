@@ -4,19 +4,32 @@ on:
   push:
     branches: [main]
   pull_request:
+  schedule:
+    - cron: '17 2 * * *'
   workflow_dispatch:
+    inputs:
+      nightly:
+        description: Also run the nightly jobs
+        type: boolean
 
 permissions:
   contents: read
 
 concurrency:
-  group: ${{ github.workflow }}-${{ github.ref }}
+  group: ${{ github.workflow }}-${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
   test:
+    name: ${{ matrix.command }}
+    strategy:
+      fail-fast: false
+      matrix:
+        command: >-
+          ${{ fromJSON((github.event_name == 'schedule' || inputs.nightly)
+          && '[".ci/run", "make test-all", "make mutants"]' || '[".ci/run"]') }}
     runs-on: ubuntu-24.04
-    timeout-minutes: 60
+    timeout-minutes: ${{ matrix.command == 'make test-all' && 240 || 60 }}
     container:
       # The tests use Debian's packages. Ubuntu ships Chromium only as a snap, and its runner image
       # has a Docker that conflicts with docker.io.
@@ -32,7 +45,7 @@ jobs:
         run: |
           apt-get update
           apt-get install -y --no-install-recommends \
-            build-essential ca-certificates curl git procps python3 python3-venv
+            build-essential bzip2 ca-certificates curl git procps python3 python3-venv
           chmod 1777 /tmp
           git config --system --add safe.directory "$GITHUB_WORKSPACE"
         env:
@@ -42,4 +55,9 @@ jobs:
           # The upgrade tests install earlier releases from the history.
           fetch-depth: 0
           persist-credentials: false
-      - run: .ci/run
+      # The tests take Traefik and the portable builds of Python from conda-forge.
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+          micromamba-binary-path: /usr/local/bin/micromamba
+      - run: ${{ matrix.command }}
