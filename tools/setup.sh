@@ -200,10 +200,12 @@ pip_install() { "$VENV/bin/python" -m pip --disable-pip-version-check install -q
 
 # uv is ten times faster than pip but ignores pip's settings, so use it only with the default index.
 # No cache: uv can build PySpark again for each environment, and it keeps every build, at 2 GB each.
+# uv also leaves lock files in the temporary directory.
 uv_install() {
     ! "$VENV/bin/python" -m pip config list | grep -qE '\.(no-)?index[-=]' &&
         pip_install --constraint constraints.txt uv &&
-        "$VENV/bin/uv" pip install --quiet --no-cache --python "$VENV/bin/python" \
+        mkdir -p .cache/tmp &&
+        TMPDIR=$PWD/.cache/tmp "$VENV/bin/uv" pip install --quiet --no-cache --python "$VENV/bin/python" \
             --config-settings-package "$UNCOMPRESSED_PYSPARK" "$@"
 }
 

@@ -139,6 +139,8 @@ check_code() {
 
 run_test() {
     local smoke
+    # Libraries such as Dask leave files in the temporary directory.
+    export TMPDIR=$scratch/tmp && mkdir --mode 1777 "$TMPDIR"
     check_code
     echo "$target: running the unit, property, compatibility and smoke tests"
     mapfile -t smoke < <(targets smoke)
