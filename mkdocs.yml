@@ -136,6 +136,7 @@ nav:
       - internals/frameworks.md
       - internals/flow.md
       - internals/testing.md
+      - internals/mutation-tests.md
       - internals/style.md
       - internals/releasing.md
       - Design decisions:
