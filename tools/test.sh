@@ -32,7 +32,7 @@ readonly HTTP_TESTS=(
     tests/system/master/test_masters.py::test_leader_failover_leaves_running_tasks_untouched
     tests/integration/master/test_{standbys,drain,maintenance,frameworks,offers,launch,kill}.py
     tests/integration/master/test_{reconciliation,needs,roles,offer_timeouts,short_tasks}.py
-    tests/integration/master/test_field_cases_{links,offers,tasks,sandboxes}.py
+    tests/integration/master/test_{connection_faults,offer_starvation,task_endings,sandboxes}.py
     tests/integration/agent/test_{custom_executors,health_reporting}.py
 )
 

@@ -1,4 +1,4 @@
-"""The field cases "Failover & recovery" and "Task life cycle" with host and network faults.
+"""Failover, recovery and the task life cycle under host and network faults.
 
 Each master, agent and scheduler runs on its own simulated host; see `tests/kit/chaos`.
 """

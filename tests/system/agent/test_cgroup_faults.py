@@ -1,4 +1,4 @@
-"""Field cases of isolation: OOM kills, leftover processes and cgroup ownership.
+"""Faults under cgroup isolation: OOM kills, leftover processes and cgroup ownership.
 
 The agents are real. Their cgroups are nested under one that belongs to this test run.
 """

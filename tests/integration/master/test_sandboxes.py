@@ -1,4 +1,4 @@
-"""Field cases about sandboxes: logs of tasks in any state, and garbage collection.
+"""Sandboxes: logs of tasks in any state, and garbage collection.
 
 The client connects only to the master.
 """

@@ -1,4 +1,4 @@
-"""Field cases about tasks: lost or duplicate terminal updates, leftover processes and logs."""
+"""The end of a task: lost or duplicate terminal updates, leftover processes and logs."""
 
 import shutil
 import signal

@@ -1,4 +1,4 @@
-"""Field cases about offers: unresponsive and idle frameworks, and lost wake-ups."""
+"""Causes of offer starvation: unresponsive and idle frameworks, and lost wake-ups."""
 
 import sys
 from collections.abc import Iterator

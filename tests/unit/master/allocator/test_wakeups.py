@@ -12,7 +12,7 @@ from mesos_py.constraints import Host
 from mesos_py.policy import RolePolicy
 from mesos_py.resources import Resources
 from mesos_py.testing.allocator_harness import AllocatorHarness, only_hosts, winners
-from tests.unit.master.allocator.test_field_cases import Counting
+from tests.unit.master.allocator.test_starvation import Counting
 
 ALLOCATORS = [DrfAllocator, LotteryAllocator, PriorityAllocator]
 ONE_CPU = [Resources.of(cpus=1)]

@@ -1,4 +1,4 @@
-"""Field cases about links: half-open connections, slow readers and consecutive failovers."""
+"""Connection faults: half-open connections, slow readers and consecutive failovers."""
 
 import random
 from functools import partial

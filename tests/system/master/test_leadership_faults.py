@@ -1,4 +1,4 @@
-"""The field cases "ZooKeeper", and those of "Failover & recovery" that concern leadership.
+"""Leadership under faults of ZooKeeper, the masters and the network.
 
 Each master, agent, scheduler and ZooKeeper server runs on its own simulated host. A writer keeps
 asking all masters to store numbers, so that `prove` detects two masters accepting writes at once.
