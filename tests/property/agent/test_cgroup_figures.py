@@ -54,12 +54,28 @@ def test_cpu_list_parser_returns_non_negative_cpus_for_any_text(text):
     assert all(cpu >= 0 for cpu in cpu_list(text))
 
 
+paths = st.lists(st.sampled_from(["a", "b", "..", ""]), max_size=3).map(lambda p: "/" + "/".join(p))
+
+
 @given(texts, texts)
 def test_arbitrary_mountinfo_never_yields_an_absolute_cgroup_path(mountinfo, own):
+    assert_paths_are_relative(mountinfo, own)
+
+
+@given(paths, paths)
+def test_any_mount_root_and_own_group_yield_a_relative_cgroup_path(root, own):
+    mountinfo = f"30 20 0:25 {root} /sys/fs/cgroup rw - cgroup2 cgroup2 rw"
+    assert assert_paths_are_relative(mountinfo, f"0::{own}") == 1
+
+
+def assert_paths_are_relative(mountinfo, own):
+    """Check our cgroup's path in each chosen mount, and return the number of mounts."""
     groups = own_groups(own)
-    for key, mount in choose_mounts(mounts_of(mountinfo), groups).items():
+    mounts = choose_mounts(mounts_of(mountinfo), groups)
+    for key, mount in mounts.items():
         where = mount.group_of(groups.get(key))
         assert where is None or not where.startswith("/")
+    return len(mounts)
 
 
 @given(texts)

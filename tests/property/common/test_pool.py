@@ -1,7 +1,7 @@
 """The pool's counts and member states under any order of calls."""
 
 from hypothesis import strategies as st
-from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
+from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule
 
 from frameworks.common.pool import Phase, Pool, PoolRules
 from mesos_py import Resources
@@ -25,6 +25,27 @@ class PoolMachine(RuleBasedStateMachine):
         """Pick a task id: usually a current member, sometimes a former one."""
         ids = [member.task_id for member in self.pool]
         return ids[number % len(ids)] if ids and number < 25 else f"t{number % (self.begun + 1)}"
+
+    @initialize(
+        agents=st.lists(AGENTS, unique=True),
+        idle_s=st.sampled_from([RULES.idle_s, 0.0]),
+        late=st.booleans(),
+    )
+    def start_with_members(self, agents, idle_s, late):
+        """Make members late or unneeded, which takes steps in an order that chance seldom finds."""
+        for agent in agents:
+            self.start(agent, RULES.max_size)
+        if late:
+            self.now_s += RULES.start_s
+            assert len(self.pool.overdue(self.now_s)) == len(agents)
+            self.give_up_who_is_late()
+            return
+        for member in self.pool:
+            self.pool.mark_serving(member.task_id, self.now_s)
+            self.pool.set_busy(member.task_id, False, self.now_s)
+        self.now_s += idle_s
+        surplus = max(len(agents) - RULES.min_size, 0) if idle_s else 0
+        assert len(self.pool.unneeded(self.now_s)) == surplus
 
     @rule(seconds=st.floats(0.0, 40.0))
     def time_passes(self, seconds):

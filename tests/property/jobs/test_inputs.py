@@ -60,6 +60,7 @@ def mutations(document):
 
 
 def check_request(path, body):
+    """Check the effects of a request, and return whether it was accepted."""
     world = World(0, checked=False)
     world.add_host(8, "licenses:4", rack="a")
     for job in (service("bystander"), service(), batch()):
@@ -71,7 +72,7 @@ def check_request(path, body):
         world.request("POST", path, body)
     except REFUSALS:
         assert world.shell.records == before
-        return
+        return False
 
     world.run_for(1)
     world.fail_over()
@@ -80,12 +81,19 @@ def check_request(path, body):
         world.request("GET", f"/jobs/{name}")
         world.request("GET", f"/jobs/{name}:history")
     assert world.status("bystander")["ready"] == len(world.launches("bystander")) == 1
+    return True
 
 
 @given(JSON | st.sampled_from(FULL_JOBS).flatmap(mutations))
 def test_any_document_yields_a_spec_or_invalid_value(document):
     with contextlib.suppress(InvalidValue):
         parse_job(document)
+
+
+def test_unchanged_requests_are_applied_without_harming_another_job():
+    refused = [path for path, body in REQUESTS if not check_request(path, body)]
+    # The service has no canary.
+    assert refused == ["/jobs/web:promote"]
 
 
 @given(st.sampled_from(REQUESTS), st.data())

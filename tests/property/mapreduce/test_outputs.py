@@ -9,7 +9,7 @@ from __future__ import annotations
 import random
 
 from hypothesis import strategies as st
-from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
+from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 
 from frameworks.mapreduce.data.shuffle.fetch_state import MAX_RETRY_S, FetchScheduler
 from frameworks.mapreduce.model.messages import MapOutput, MapOutputs
@@ -28,6 +28,23 @@ class Reduce(RuleBasedStateMachine):
         self.listed: list[MapOutput] = []
         self.fetching: list[MapOutput] = []
         self.fetched: list[int] = []
+
+    @initialize(hosts=st.lists(st.sampled_from(HOSTS), max_size=MAPS), nearly_done=st.booleans())
+    def start_with_fetches(self, hosts: list[str], nearly_done: bool) -> None:
+        """Take the steps that start a fetch, which chance seldom takes in order."""
+        hosts = [*hosts, *HOSTS * MAPS][:MAPS] if nearly_done else hosts
+        for number, host in enumerate(hosts):
+            self.a_map_ends(number, host, 1)
+        self.the_tracker_says(0, MAPS)
+        self.a_fetch_begins()
+        assert bool(self.fetching) == bool(hosts)
+        while nearly_done and len(self.fetched) < MAPS - 1:
+            self._finish(self.fetching.pop())
+            self.a_fetch_begins()
+
+    def _finish(self, output: MapOutput) -> None:
+        self.outputs.done(output)
+        self.fetched.append(output.map)
 
     @rule(number=st.integers(0, MAPS - 1), host=st.sampled_from(HOSTS), length=st.integers(0, 3))
     def a_map_ends(self, number: int, host: str, length: int) -> None:
@@ -73,9 +90,7 @@ class Reduce(RuleBasedStateMachine):
     @precondition(lambda self: self.fetching)
     @rule(data=st.data())
     def a_fetch_ends_well(self, data: st.DataObject) -> None:
-        output = self.fetching.pop(data.draw(st.integers(0, len(self.fetching) - 1)))
-        self.outputs.done(output)
-        self.fetched.append(output.map)
+        self._finish(self.fetching.pop(data.draw(st.integers(0, len(self.fetching) - 1))))
 
     @precondition(lambda self: self.fetching)
     @rule(data=st.data(), blame=st.sampled_from(FetchFault))

@@ -1,7 +1,7 @@
 from __future__ import annotations
 
 import pytest
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 
 from mesos_py.base.address import Address, parse_address, readable_peer
@@ -53,7 +53,17 @@ def test_invalid_address_is_rejected_with_a_reason(text: str, reason: str) -> No
     assert caught.value.field == "master"
 
 
+@given(
+    st.from_regex(
+        r"([a-z][a-z0-9]{0,9}|10\.0\.0\.[1-9]|\[::[1-9a-f]\]):[1-9][0-9]{0,3}", fullmatch=True
+    )
+)
+def test_valid_address_is_printed_as_it_was_written(text: str) -> None:
+    assert str(parse_address(text)) == text
+
+
 @given(st.text())
+@example("[::1]:5050")
 def test_address_parser_round_trips_any_string_or_raises_invalid_value(text: str) -> None:
     try:
         address = parse_address(text)

@@ -4,7 +4,7 @@ from collections.abc import Callable
 from functools import partial
 
 import pytest
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 
 from mesos_py.errors import InvalidValue
@@ -135,6 +135,8 @@ def test_invalid_task_check_error_names_the_field_and_value(check, words):
 
 
 @given(st.binary(max_size=200))
+@example(HealthCheck(http=Http(port=80), interval_seconds=0).SerializeToString())
+@example(CheckInfo(type=CheckInfo.TCP, tcp=CheckInfo.Tcp(port=80)).SerializeToString())
 def test_fuzzed_health_check_bytes_parse_to_valid_settings_or_a_field_error(data):
     for kind, read in ((HealthCheck, health_plan), (CheckInfo, check_plan)):
         message = kind()
@@ -158,13 +160,15 @@ def plan_or_field(read: Callable[[], Plan]) -> Plan | str:
         return error.field
 
 
+# One invalid value rejects the whole check, so each field is valid at least half of the time.
 @given(
-    delay=st.floats(),
-    interval=st.floats(),
-    failures=st.integers(0, 2**32 - 1),
-    port=st.integers(0, 2**32 - 1),
-    path=st.text(max_size=20),
+    delay=st.floats(0, 1000) | st.floats(),
+    interval=st.floats(0, 1000) | st.floats(),
+    failures=st.integers(1, 10) | st.integers(0, 2**32 - 1),
+    port=st.integers(1, 65535) | st.integers(0, 2**32 - 1),
+    path=st.just("/up") | st.text(max_size=20),
 )
+@example(delay=0.0, interval=MIN_INTERVAL_S, failures=1, port=80, path="/up")
 def test_fuzzed_http_check_values_parse_to_valid_settings_or_a_field_error(
     delay, interval, failures, port, path
 ):

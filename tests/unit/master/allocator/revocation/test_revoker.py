@@ -308,10 +308,8 @@ def test_reduced_need_cancels_only_the_unneeded_revocation():
     assert len(victims(found)) == 2
     wants(h, 1)
     h.round()
-    if len(found) == 2:
-        assert len(h.stopped) == 1
-    else:
-        assert h.stopped == []
+    assert len(found) == 2
+    assert len(h.stopped) == 1
 
 
 def test_resources_freed_after_a_cancelled_revocation_are_offered_to_others():
