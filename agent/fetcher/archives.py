@@ -27,9 +27,12 @@ CHUNK_BYTES: Final = 256 * 1024
 MAX_ENTRIES: Final = 500_000
 _MAX_LINK: Final = 4095
 _SPECIAL: Final = stat.S_ISUID | stat.S_ISGID
+_ZIP_MEMBER_SIGNATURE: Final = b"PK\x03\x04"
 _ZIP_END_SIGNATURE: Final = b"PK\x05\x06"
 # The size of a zip's end record, which only the archive's comment may follow.
 _ZIP_END_BYTES: Final = 22
+# In an end record, this offset means that the real one is in the ZIP64 record.
+_ZIP64_OFFSET: Final = 0xFFFFFFFF
 
 
 class Kind(enum.Enum):
@@ -289,14 +292,22 @@ def _unpack_tar(source: BinaryIO, writer: _Writer) -> None:
 
 
 def _is_embedded(archive: zipfile.ZipFile, source: BinaryIO) -> bool:
-    """Return whether the zip has other data on both sides, and so is a member of another archive.
+    """Return whether the zip that `zipfile` found is only a member of another archive.
 
-    In a truncated zip, for example, `zipfile` finds the end record of the last jar inside it. Data
-    on one side only is normal: an executable zip starts with a script.
+    In a truncated zip, for example, `zipfile` finds the end record of the last jar inside it. Other
+    data on one side only is normal: an executable zip starts with a script.
     """
     start = min((each.header_offset for each in archive.infolist()), default=archive.start_dir)
+    source.seek(0)
+    starts_as_zip = source.read(len(_ZIP_MEMBER_SIGNATURE)) == _ZIP_MEMBER_SIGNATURE
     source.seek(-_ZIP_END_BYTES - len(archive.comment), os.SEEK_END)
-    return start > 0 and source.read(len(_ZIP_END_SIGNATURE)) != _ZIP_END_SIGNATURE
+    end = source.read(_ZIP_END_BYTES)
+    if not end.startswith(_ZIP_END_SIGNATURE):
+        return start > 0
+    # The outer zip may be cut exactly after the inner one, whose offsets count from its own start.
+    directory_offset = int.from_bytes(end[16:20], "little")
+    is_shifted = directory_offset not in (archive.start_dir, _ZIP64_OFFSET)
+    return starts_as_zip and start > 0 and is_shifted
 
 
 def _unpack_zip(source: BinaryIO, writer: _Writer) -> None:

@@ -271,7 +271,9 @@ def test_jar_inside_an_archive_stays_packed(sandbox, kind):
 
 
 def test_jar_inside_a_truncated_or_misnamed_archive_is_not_extracted_in_its_place(sandbox):
-    for data in (holding_a_jar("zip")[:-30], holding_a_jar("tar")):
+    outer = holding_a_jar("zip")
+    cut_after_the_jar = outer[: outer.index(b"PK\x05\x06") + 22]
+    for data in (outer[:-30], cut_after_the_jar, holding_a_jar("tar")):
         sandbox.refused(data, "a.zip", "is not a valid zip file")
     assert not list(sandbox.path.iterdir())
 
