@@ -83,7 +83,7 @@ install_test_packages() {
     local missing service
     command -v dpkg-query >/dev/null || { say "not a Debian system; tests use: $*"; return 0; }
     mapfile -t missing < <(missing_packages "$@")
-    say "these tests use $# Debian packages, of which ${#missing[@]} are missing: $*"
+    say "these tests use the following Debian packages: $*"
     [ "${#missing[@]}" -gt 0 ] || return 0
     # Without the packages the tests that need them skip, each naming its tool; CI fails instead.
     apt_install "${missing[@]}" || [ "${CI:-}" != true ] || die "test packages are missing: ${missing[*]}"

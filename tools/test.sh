@@ -16,6 +16,15 @@ case "${1:-}" in
 esac
 readonly target=$1 NO_TESTS=5 MAX_CORES=8
 user_arguments=("${@:2}")
+previous=''
+for argument in "${user_arguments[@]}"; do
+    # Every suite gets these arguments, so a path would add its tests to each suite.
+    if [[ $argument =~ ^(\./)?tests(/|$) && ! $previous =~ ^--(deselect|ignore) ]]; then
+        echo "PYTEST_ARGS: '$argument' is a path; use -k, or run: .venv/bin/python -m pytest $argument" >&2
+        exit 2
+    fi
+    previous=$argument
+done
 export HYPOTHESIS_PROFILE=${HYPOTHESIS_PROFILE:-$profile}
 # The tests start thousands of interpreters, which must not each compile their imports.
 unset PYTHONDONTWRITEBYTECODE
@@ -102,10 +111,11 @@ remove() { rm -rf "$1" 2>/dev/null || { chmod -R u+rwx "$1" && rm -rf "$1"; }; }
 
 # --- Results -------------------------------------------------------------------------------------
 
-# Add up one outcome, such as "passed", over the closing lines of all pytest runs.
+# Add up one outcome, such as "passed", over the closing lines of the suites. The check of the
+# dependency versions runs pytest too, but only repeats tests, whatever the user has selected.
 count() {
-    cat "$scratch"/*.log | grep -E '^[= ]*[0-9]+ [a-z]+.* in [0-9.]+s' | grep -oE "[0-9]+ ($1)" |
-        awk '{ total += $1 } END { print total + 0 }'
+    grep -hE --exclude=versions.log '^[= ]*[0-9]+ [a-z]+.* in [0-9.]+s' "$scratch"/*.log |
+        grep -oE "[0-9]+ ($1)" | awk '{ total += $1 } END { print total + 0 }'
 }
 
 totals() { echo "$target: $(count passed) passed, $(count 'failed|error') failed, $(count skipped) skipped"; }
@@ -196,6 +206,14 @@ run_coverage() {
 # Remove the work directories of a suite that passed. This takes a while and mostly waits for the disk.
 remove_passed() { [ "$(<"$scratch/$1.status")" != 0 ] || remove "$scratch/$1"; }
 
+interrupted() {
+    wait
+    remove "$scratch"
+    echo "$target: interrupted" >&2
+    exit 130
+}
+
+trap interrupted INT
 time_slice 30
 "run_${target//-/_}"
 stop_on_failure

@@ -85,6 +85,10 @@ def main() -> int:
         )
         path = os.pathsep.join([str(copy), str(Path(__file__).parents[2])])
         environment = {"HYPOTHESIS_PROFILE": "ci", **os.environ, "PYTHONPATH": path}
+        # Tests that are forked and then killed leave temporary files.
+        (scratch := Path(directory, "tmp")).mkdir()
+        scratch.chmod(0o1777)
+        environment["TMPDIR"] = str(scratch)
         # Without bytecode, every daemon would compile the instrumented modules again.
         environment.pop("PYTHONDONTWRITEBYTECODE", None)
         command = [*_isolation(), sys.executable, "-m", "tools.mutants.campaign", str(plan)]
