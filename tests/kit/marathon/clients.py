@@ -16,6 +16,7 @@ import pytest
 import tomlkit
 
 from mesos_py.security.identity import Identity
+from tests.kit import pki
 from tests.kit.cluster import LOOPBACK
 from tests.kit.prometheus import running_prometheus
 from tests.kit.security import request
@@ -119,11 +120,25 @@ class Traefik:
             sending.result()
 
 
+def _default_certificate(directory):
+    """Write the file that keeps Traefik from generating an RSA key before each change of routes.
+
+    On a busy machine, generating that key can take longer than an app's drain time.
+    """
+    pair = pki.issue("traefik")
+    files = pki.write_identity(directory / "traefik-tls", [pair], pair)
+    certificate = {"certFile": str(files / "cert.pem"), "keyFile": str(files / "key.pem")}
+    stores = {"default": {"defaultCertificate": certificate}}
+    (path := files / "stores.toml").write_text(tomlkit.dumps({"tls": {"stores": stores}}))
+    return path
+
+
 @contextmanager
 def traefik(site, directory, token_file=None):
     config = tomlkit.parse(site.example("toml")).unwrap()
     config["global"] = {"checkNewVersion": False, "sendAnonymousUsage": False}
     config["entryPoints"] = {"web": {"address": f"{LOOPBACK}:0"}}
+    config["providers"]["file"] = {"filename": str(_default_certificate(directory)), "watch": False}
     if token_file is not None:
         provider = config["providers"]["marathon"]
         provider["dcosToken"] = token_file.read_text().strip()
