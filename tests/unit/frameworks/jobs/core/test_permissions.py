@@ -27,7 +27,7 @@ def world():
 
 
 def act_without(world, *actions, on="first", principal="eve", **more):
-    """Act as a principal that lacks `actions` on one object, and is no monitoring identity."""
+    """Act as a principal that lacks `actions` on one object and is not a monitoring identity."""
     denied = {Action.VIEW_CONTAINERS: "anyone", **dict.fromkeys(actions, on)}
     acls = {
         action: [
