@@ -159,6 +159,17 @@ class AllocationFlags:
             "declared by frameworks), the name of a plug-in, or off"
         ),
     )
+    fair_share_wait_s: float = flag(
+        12 * 3600.0,
+        kind=config.duration_s,
+        check=at_least(0),
+        group="Revocation",
+        help=(
+            "How long work within its fair share waits before other users' tasks of any age are "
+            "preempted for it. Until then only cheap tasks are: those under a minute old, and "
+            "preemptible ones. 0 makes all tasks cheap"
+        ),
+    )
     revocation_patience_s: float = flag(
         1.0,
         kind=config.duration_s,
@@ -260,6 +271,7 @@ def allocator_options(
         preempt=flags.priority_preemption,
         seed=flags.allocator_seed,
         hold_horizon_s=flags.hold_horizon_s,
+        fair_share_wait_s=flags.fair_share_wait_s,
     )
 
 

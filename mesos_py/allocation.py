@@ -33,6 +33,7 @@ from dataclasses import dataclass, field
 from typing import Final, Protocol, TypeAlias
 
 from mesos_py.constraints import ANYWHERE, Constraint, Host, Where
+from mesos_py.model.task_units import UnitLabels
 from mesos_py.policy import RolePolicy
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import EMPTY
@@ -77,6 +78,9 @@ class Need:
         gang: Whether the units that are not running yet can only start together.
         per_agent: The most units of a gang on one agent, or 0 for no limit.
         max_task_s: The time limit of each task, if it has one.
+        priority: The rank among the user's own work, highest first.
+        service: Whether the units are instances of a service.
+        preemptible: Whether the tasks will have a low revocation cost.
     """
 
     role: str
@@ -89,6 +93,9 @@ class Need:
     gang: bool = False
     per_agent: int = 0
     max_task_s: float | None = None
+    priority: int = 0
+    service: bool = False
+    preemptible: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -111,6 +118,8 @@ class FrameworkRow:
         refines: Whether the framework may be offered refined reservations.
         watching: Whether the framework watches the cell state. It can then use revoked resources
             through transactions, even in suppressed roles.
+        user: The principal or, without logins, the Unix user. The frameworks of a user have one
+            share of a role between them. If it is empty, the framework is a user of its own.
     """
 
     framework_id: str
@@ -126,6 +135,7 @@ class FrameworkRow:
     silent: bool = False
     refines: bool = False
     watching: bool = False
+    user: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -239,6 +249,8 @@ class Tenant:
         until_s: The monotonic time at which the task reaches its time limit, or infinity.
         reserved: The reserved resources of an offer, which `resources` omits.
         missing: The part of `resources` that consists of missing devices.
+        unit: The task's gang, service and priority.
+        ready: Whether an instance of a service is running and healthy. True for other tasks.
     """
 
     framework_id: str
@@ -253,6 +265,8 @@ class Tenant:
     until_s: float = math.inf
     reserved: Resources = EMPTY
     missing: Resources = EMPTY
+    unit: UnitLabels = UnitLabels()  # noqa: RUF009 (immutable)
+    ready: bool = True
 
     @property
     def reusable(self) -> Resources:
@@ -297,6 +311,18 @@ class ClusterView(Protocol):
     def tenants(self, agent_id: str) -> Sequence[Tenant]:
         """Return the revocable tasks on an agent. O(tasks); used only for revocation."""
         ...
+
+    def tenants_of(self, framework_id: str) -> Sequence[Tenant]:
+        """Return a framework's revocable tasks on all agents. O(its tasks)."""
+        return ()
+
+    def leaving(self, agent_id: str) -> Sequence[Tenant]:
+        """Return the tasks on an agent that were killed and should exit soon. O(tasks)."""
+        return ()
+
+    def offers_to(self, framework_id: str) -> Sequence[Tenant]:
+        """Return a framework's outstanding offers, with their agents. O(its offers)."""
+        return ()
 
     def on_offer(self, agent_id: str) -> Sequence[Tenant]:
         """Return the outstanding offers of an agent. O(offers); used only for revocation.
@@ -372,6 +398,21 @@ class Standing:
     guarantee: Mapping[str, int] = field(default_factory=dict)
     limit: Mapping[str, int] = field(default_factory=dict)
     lacking: Mapping[str, int] = field(default_factory=dict)
+
+
+@dataclass(frozen=True, slots=True)
+class Outlook:
+    """What the allocator has decided for a framework's unmet needs, by the name of the need.
+
+    A need that is in neither collection can be placed wherever there is room.
+
+    Attributes:
+        ready: The units that are booked for a need and can start now, by agent ID.
+        blocked: The needs whose other units must wait. Claims for those would be refused.
+    """
+
+    ready: Mapping[str, Mapping[str, int]] = field(default_factory=dict)
+    blocked: frozenset[str] = frozenset()
 
 
 SKIP_CODES: Final = frozenset(
@@ -467,6 +508,8 @@ class AllocatorOptions:
         seed: Seed for random choices.
         hold_horizon_s: Resources are held for large work while the tasks in its way have a time
             limit, or are younger than this or than half of its wait. 0 disables such holds.
+        fair_share_wait_s: How long work within its fair share waits before tasks that are not
+            cheap are preempted for it.
     """
 
     policies: Mapping[str, RolePolicy] = field(default_factory=dict)
@@ -486,6 +529,7 @@ class AllocatorOptions:
     preempt: bool = False
     seed: int = 0
     hold_horizon_s: float = 60.0
+    fair_share_wait_s: float = 12 * 3600.0
 
 
 class ClaimGate(Protocol):
@@ -502,6 +546,10 @@ class ClaimGate(Protocol):
 
     def limit_duration(self, max_task_s: float) -> None:
         """Set the time limit (infinity for none) of the tasks in later checks. Optional."""
+        return
+
+    def serve_need(self, name: str) -> None:
+        """Set the need ("" if unknown) that the tasks in later checks are for. Optional."""
         return
 
     def check(self, agent_id: str, resources: Resources, available: Resources) -> Skip | None:
@@ -606,6 +654,13 @@ class Allocator(ABC):
 
     def waiting(self) -> Mapping[str, str]:
         """Return the reason for each framework that is not admitted, by id (default: empty)."""
+        return {}
+
+    def outlooks(self) -> Mapping[str, Outlook]:
+        """Return the outlook of each framework that has one, by id (default: empty).
+
+        The result changes only in `allocate` and `claim_gate`.
+        """
         return {}
 
     def standings(self, view: ClusterView) -> Sequence[Standing]:

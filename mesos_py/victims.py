@@ -43,8 +43,15 @@ class Victim:
 VictimPolicy: TypeAlias = Callable[[Victim], float]
 
 
+def least_work(victim: Victim) -> float:
+    """Prefer the task that loses the least: its size times its run time or lower declared cost."""
+    declared = victim.tenant.cost
+    lost_s = victim.ran_s if declared is None else min(victim.ran_s, declared)
+    return victim.share * lost_s if victim.share else 0.0
+
+
 def youngest(victim: Victim) -> float:
-    """Prefer the most recently launched tasks, which loses the least work."""
+    """Prefer the most recently launched tasks, whatever their size."""
     return victim.ran_s
 
 
@@ -60,6 +67,7 @@ def cost(victim: Victim) -> float:
 
 
 POLICIES: Final[Mapping[str, VictimPolicy]] = {
+    "least-work": least_work,
     "youngest": youngest,
     "most-over": most_over,
     "cost": cost,

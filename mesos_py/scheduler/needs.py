@@ -8,6 +8,7 @@ from typing import Any, Final, TypeAlias
 
 from mesos_py.base.ids import check_id
 from mesos_py.errors import InvalidValue
+from mesos_py.model.task_units import check_priority
 from mesos_py.resources import Resources
 from mesos_py.v1.types_pb2 import InverseOffer, Request
 
@@ -39,6 +40,12 @@ class Need:
         max_task_s: The time limit of each task. It lets the tasks backfill resources that the
             master holds for larger work, through offers with a `max_task_duration` or through
             claims with a `max_completion_time`.
+        priority: The rank among the user's own work in the role, highest first. Give the tasks the
+            same priority with `mesos_py.model.task_units.UnitLabels`.
+        service: Whether the units are instances of a service, which come before the user's batch
+            work of equal priority.
+        preemptible: Whether the tasks will have a low `revocation_cost`. Such work shares with the
+            user's other frameworks instead of being served by age.
     """
 
     name: str
@@ -53,6 +60,9 @@ class Need:
     gang: bool = False
     per_agent: int = 0
     max_task_s: float | None = None
+    priority: int = 0
+    service: bool = False
+    preemptible: bool = False
 
 
 def _unpickle(need: Need, state: list[Any]) -> None:
@@ -85,6 +95,12 @@ def requests_of(needs: Iterable[NeedLike], *, waiting: bool = False) -> list[Req
             request.mandatory = True
         if waiting:
             request.waiting = True
+        if check_priority("priority", need.priority):
+            request.priority = need.priority
+        if need.service:
+            request.service = True
+        if need.preemptible:
+            request.preemptible = True
         _add_placement(request, need)
         requests.append(request)
     if len(requests) > MAX_NEEDS:

@@ -87,6 +87,18 @@ class BookedCluster:
         """Return the revocable tasks that the test put in `tasks` for this agent."""
         return self.tasks.get(agent_id, ())
 
+    def tenants_of(self, framework_id: str) -> Sequence[Tenant]:
+        """Return a framework's entries in `tasks`."""
+        return _of_framework(self.tasks, framework_id)
+
+    def leaving(self, agent_id: str) -> Sequence[Tenant]:
+        """Return nothing, because killed tasks end at once."""
+        return ()
+
+    def offers_to(self, framework_id: str) -> Sequence[Tenant]:
+        """Return a framework's entries in `offers`."""
+        return _of_framework(self.offers, framework_id)
+
     def on_offer(self, agent_id: str) -> Sequence[Tenant]:
         """Return the offers that the test put in `offers` for this agent."""
         return self.offers.get(agent_id, ())
@@ -132,6 +144,15 @@ class BookedCluster:
             _add(self._under.setdefault(above, {}), plain, sign)
         if grant.max_task_s is None:
             _add(self._long.setdefault(grant.agent_id, {}), grant.resources, sign)
+
+
+def _of_framework(by_agent: Mapping[str, Sequence[Tenant]], framework_id: str) -> list[Tenant]:
+    return [
+        replace(each, agent_id=agent_id)
+        for agent_id, entries in by_agent.items()
+        for each in entries
+        if each.framework_id == framework_id
+    ]
 
 
 def _add(amounts: dict[str, int], resources: Resources, sign: int) -> None:

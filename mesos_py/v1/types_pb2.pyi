@@ -2326,8 +2326,8 @@ class TaskInfo(_message.Message):
     short: _builtins.bool
     """Set by the master if the task uses capacity set aside for short tasks."""
     revocation_cost: _builtins.float
-    """Cost of revoking this task, relative to other tasks in the cluster. Default: its run time
-    in seconds.
+    """The seconds of work that a kill would lose. Default: the task's run time. Below 60, the task
+    is cheap, and is preempted for a fair share at any age.
     """
     @_builtins.property
     def task_id(self) -> Global___TaskID: ...
@@ -4225,6 +4225,9 @@ class Request(_message.Message):
     HOSTS_FIELD_NUMBER: _builtins.int
     ATTRIBUTES_FIELD_NUMBER: _builtins.int
     AVOID_FIELD_NUMBER: _builtins.int
+    PRIORITY_FIELD_NUMBER: _builtins.int
+    SERVICE_FIELD_NUMBER: _builtins.int
+    PREEMPTIBLE_FIELD_NUMBER: _builtins.int
     count: _builtins.int
     """Number of units of `resources` requested (default: 1), and a description of their purpose."""
     name: _builtins.str
@@ -4243,6 +4246,12 @@ class Request(_message.Message):
     """The units that are not running yet can only start together."""
     per_agent: _builtins.int
     """The most units of a gang that can share one agent (default: no limit)."""
+    priority: _builtins.int
+    """The rank among the user's own work in the role, from -1000 to 1000, highest first."""
+    service: _builtins.bool
+    """The units are instances of a service. They come before the user's batch work of equal priority."""
+    preemptible: _builtins.bool
+    """The tasks will have a low `revocation_cost`, as the workers of an engine do."""
     @_builtins.property
     def agent_id(self) -> Global___AgentID: ...
     @_builtins.property
@@ -4279,10 +4288,13 @@ class Request(_message.Message):
         hosts: _abc.Iterable[_builtins.str] | None = ...,
         attributes: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         avoid: _abc.Iterable[_builtins.str] | None = ...,
+        priority: _builtins.int | None = ...,
+        service: _builtins.bool | None = ...,
+        preemptible: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_count", b"_count", "_gang", b"_gang", "_mandatory", b"_mandatory", "_name", b"_name", "_per_agent", b"_per_agent", "_role", b"_role", "_waiting", b"_waiting", "agent_id", b"agent_id", "count", b"count", "gang", b"gang", "mandatory", b"mandatory", "max_task_duration", b"max_task_duration", "name", b"name", "per_agent", b"per_agent", "role", b"role", "waiting", b"waiting"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_count", b"_count", "_gang", b"_gang", "_mandatory", b"_mandatory", "_name", b"_name", "_per_agent", b"_per_agent", "_preemptible", b"_preemptible", "_priority", b"_priority", "_role", b"_role", "_service", b"_service", "_waiting", b"_waiting", "agent_id", b"agent_id", "count", b"count", "gang", b"gang", "mandatory", b"mandatory", "max_task_duration", b"max_task_duration", "name", b"name", "per_agent", b"per_agent", "preemptible", b"preemptible", "priority", b"priority", "role", b"role", "service", b"service", "waiting", b"waiting"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_count", b"_count", "_gang", b"_gang", "_mandatory", b"_mandatory", "_name", b"_name", "_per_agent", b"_per_agent", "_role", b"_role", "_waiting", b"_waiting", "agent_id", b"agent_id", "attributes", b"attributes", "avoid", b"avoid", "count", b"count", "gang", b"gang", "hosts", b"hosts", "mandatory", b"mandatory", "max_task_duration", b"max_task_duration", "name", b"name", "per_agent", b"per_agent", "resources", b"resources", "role", b"role", "waiting", b"waiting"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_count", b"_count", "_gang", b"_gang", "_mandatory", b"_mandatory", "_name", b"_name", "_per_agent", b"_per_agent", "_preemptible", b"_preemptible", "_priority", b"_priority", "_role", b"_role", "_service", b"_service", "_waiting", b"_waiting", "agent_id", b"agent_id", "attributes", b"attributes", "avoid", b"avoid", "count", b"count", "gang", b"gang", "hosts", b"hosts", "mandatory", b"mandatory", "max_task_duration", b"max_task_duration", "name", b"name", "per_agent", b"per_agent", "preemptible", b"preemptible", "priority", b"priority", "resources", b"resources", "role", b"role", "service", b"service", "waiting", b"waiting"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__count: _TypeAlias = _typing.Literal["count"]  # noqa: Y015
     _WhichOneofArgType__count: _TypeAlias = _typing.Literal["_count", b"_count"]  # noqa: Y015
@@ -4294,8 +4306,14 @@ class Request(_message.Message):
     _WhichOneofArgType__name: _TypeAlias = _typing.Literal["_name", b"_name"]  # noqa: Y015
     _WhichOneofReturnType__per_agent: _TypeAlias = _typing.Literal["per_agent"]  # noqa: Y015
     _WhichOneofArgType__per_agent: _TypeAlias = _typing.Literal["_per_agent", b"_per_agent"]  # noqa: Y015
+    _WhichOneofReturnType__preemptible: _TypeAlias = _typing.Literal["preemptible"]  # noqa: Y015
+    _WhichOneofArgType__preemptible: _TypeAlias = _typing.Literal["_preemptible", b"_preemptible"]  # noqa: Y015
+    _WhichOneofReturnType__priority: _TypeAlias = _typing.Literal["priority"]  # noqa: Y015
+    _WhichOneofArgType__priority: _TypeAlias = _typing.Literal["_priority", b"_priority"]  # noqa: Y015
     _WhichOneofReturnType__role: _TypeAlias = _typing.Literal["role"]  # noqa: Y015
     _WhichOneofArgType__role: _TypeAlias = _typing.Literal["_role", b"_role"]  # noqa: Y015
+    _WhichOneofReturnType__service: _TypeAlias = _typing.Literal["service"]  # noqa: Y015
+    _WhichOneofArgType__service: _TypeAlias = _typing.Literal["_service", b"_service"]  # noqa: Y015
     _WhichOneofReturnType__waiting: _TypeAlias = _typing.Literal["waiting"]  # noqa: Y015
     _WhichOneofArgType__waiting: _TypeAlias = _typing.Literal["_waiting", b"_waiting"]  # noqa: Y015
     @_typing.overload
@@ -4309,7 +4327,13 @@ class Request(_message.Message):
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__per_agent) -> _WhichOneofReturnType__per_agent | None: ...
     @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__preemptible) -> _WhichOneofReturnType__preemptible | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__priority) -> _WhichOneofReturnType__priority | None: ...
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__role) -> _WhichOneofReturnType__role | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__service) -> _WhichOneofReturnType__service | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__waiting) -> _WhichOneofReturnType__waiting | None: ...
 

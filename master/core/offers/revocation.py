@@ -20,18 +20,15 @@ from typing import Final
 from master.core.offers import offer_lifecycle
 from master.core.state.cluster import Cluster
 from master.core.state.disclosure import Disclosure
-from master.core.state.records import Framework, KillCause, Task
+from master.core.state.records import MAX_GRACE_S, Framework, KillCause, Task
 from master.core.state.revocations import Account, AccountKey, ActiveRevocation, EndedRevocation
 from master.core.tasks.kills import send_kill
 from mesos_py import allocation as alloc
 from mesos_py.base.clock import Now
-from mesos_py.model.task_states import is_terminal
 from mesos_py.resources import Resources
 from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb
 
-# Cap on a revoked task's kill grace period, so that frameworks cannot stall revocation.
-MAX_GRACE_S: Final = 30.0
 _MAX_TASKS_SHOWN: Final = 5
 
 
@@ -244,7 +241,7 @@ def _enforce(c: Cluster, revocation: ActiveRevocation, pool: dict[str, int]) -> 
         task = framework.tasks.get(task_id) if framework is not None else None
         if not missing or task is None or task.agent_id != plan.agent_id:
             continue
-        if _is_terminating(task) or not missing & task.resources.scalars.keys():
+        if task.is_terminating or not missing & task.resources.scalars.keys():
             continue
         _kill(c, revocation, task)
         pending = True
@@ -255,7 +252,7 @@ def _enforce(c: Cluster, revocation: ActiveRevocation, pool: dict[str, int]) -> 
 
 def _kill(c: Cluster, revocation: ActiveRevocation, task: Task) -> None:
     policy = None
-    if _grace_s(task) > MAX_GRACE_S:
+    if task.kill_grace_s > MAX_GRACE_S:
         policy = pb.KillPolicy()
         policy.grace_period.nanoseconds = int(MAX_GRACE_S * 1e9)
     reason = pb.TaskStatus.REASON_CONTAINER_PREEMPTED
@@ -263,20 +260,6 @@ def _kill(c: Cluster, revocation: ActiveRevocation, task: Task) -> None:
     revocation.killed += 1
     why = Disclosure.to(c, c.frameworks[task.framework_id]).text(revocation.plan.reason)
     send_kill(c, task, policy, KillCause(reason, f"Preempted: {why}"))
-
-
-def _is_terminating(task: Task) -> bool:
-    if is_terminal(task.state):
-        return True
-    return task.kill_pending and _grace_s(task) <= MAX_GRACE_S
-
-
-def _grace_s(task: Task) -> float:
-    """Return the grace period of the pending kill or of the task's policy; 0 if unset."""
-    policy = task.pending_kill
-    if policy is None or not policy.HasField("grace_period"):
-        policy = task.extras.kill_policy if task.extras is not None else pb.KillPolicy()
-    return policy.grace_period.nanoseconds / 1e9
 
 
 def _terminating_resources(c: Cluster, key: AccountKey) -> dict[str, int]:
@@ -288,7 +271,7 @@ def _terminating_resources(c: Cluster, key: AccountKey) -> dict[str, int]:
             continue
         task = framework.tasks.get(holder.name) if framework is not None else None
         lingers = c.lingers(key.agent_id, holder.framework_id, holder.kind, holder.name)
-        if lingers or (holder.kind == "task" and task is not None and _is_terminating(task)):
+        if lingers or (holder.kind == "task" and task is not None and task.is_terminating):
             for name, milli in resources.scalars.items():
                 found[name] = found.get(name, 0) + milli
     return found

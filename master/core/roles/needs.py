@@ -20,6 +20,7 @@ from mesos_py.base.clock import Now
 from mesos_py.base.ids import check_id
 from mesos_py.constraints import where_of
 from mesos_py.errors import InvalidValue, MesosPyError, shortened
+from mesos_py.model.task_units import check_priority
 from mesos_py.policy import ancestors
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import milli_text
@@ -71,6 +72,7 @@ def _check(framework: Framework, call: sched.Call.Request) -> None:
         if item.agent_id.value:
             check_id("requests.agent_id", item.agent_id.value)
         _check_placement(item)
+        check_priority("requests.priority", item.priority)
         role = item.role
         if (item.HasField("role") or not framework.roles) and role not in framework.roles:
             raise InvalidValue("requests.role", role, "is not a role of the framework")
@@ -103,6 +105,9 @@ def need_of(item: pb.Request, role: str) -> alloc.Need:
         item.gang,
         item.per_agent,
         limit_ns / 1e9 if limit_ns > 0 else None,
+        item.priority,
+        item.service,
+        item.preemptible,
     )
 
 

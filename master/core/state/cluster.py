@@ -361,6 +361,11 @@ class Cluster:
         self.recheck_earmarks(agent.agent_id, now)
         self.request_allocation(now)
 
+    def user_of(self, framework: Framework) -> str:
+        """Return the user whose share a framework uses: the principal, or else the Unix user."""
+        info = framework.info
+        return (info.principal if self.options.authenticate_jobs else "") or info.user
+
     def framework_row(self, framework: Framework) -> FrameworkRow:
         """Describe a framework for the allocator."""
         gpu = pb.FrameworkInfo.Capability.GPU_RESOURCES
@@ -381,6 +386,7 @@ class Cluster:
             needs=framework.needs.rows,
             refines=framework.refines,
             watching=framework.framework_id in self.transactions.watchers,
+            user=self.user_of(framework),
         )
 
     def publish_framework(self, framework: Framework, now: Now) -> None:

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 
 from master.core.state.ledger import Ledger
 from master.core.state.records import Agent, Framework, Offer, Task
 from mesos_py.allocation import Tenant
 from mesos_py.model.task_devices import devices_of
-from mesos_py.model.task_states import is_terminal
+from mesos_py.model.task_states import TASK_RUNNING, is_terminal
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import EMPTY, MILLI
 
@@ -39,38 +39,49 @@ class TenantLedger(Ledger):
                 found[name] = found.get(name, 0) + milli
         return found
 
+    def offers_to(self, framework_id: str) -> list[Tenant]:
+        framework = self._frameworks.get(framework_id)
+        offers = map(self._offers.__getitem__, framework.offers if framework is not None else ())
+        return [
+            Tenant(framework_id, o.role, "", o.resources.unreserved, o.made_s, agent_id=o.agent_id)
+            for o in offers
+        ]
+
     def tenants(self, agent_id: str) -> list[Tenant]:
         """Return the agent's non-terminal tasks that are not already being killed."""
-        found = []
         devices = self._agents[agent_id].devices if agent_id in self._agents else ()
         missing = {
             each.name: each.resource for each in devices if each.problem and not each.withheld
         }
+        return [
+            _tenant(task, held, _take_missing(missing, task, held.unreserved) if missing else EMPTY)
+            for task, held in self._tasks_on(agent_id)
+            if not task.kill_pending
+        ]
+
+    def tenants_of(self, framework_id: str) -> list[Tenant]:
+        framework = self._frameworks.get(framework_id)
+        return [
+            _tenant(task, held)
+            for task in (framework.tasks.values() if framework is not None else ())
+            if not (task.kill_pending or is_terminal(task.state))
+            and (held := self.allocation(task.agent_id, task.holder)) is not None
+        ]
+
+    def leaving(self, agent_id: str) -> list[Tenant]:
+        return [
+            _tenant(task, held) for task, held in self._tasks_on(agent_id) if task.is_terminating
+        ]
+
+    def _tasks_on(self, agent_id: str) -> Iterator[tuple[Task, Resources]]:
+        """Yield the agent's non-terminal tasks, each with its allocation."""
         for holder, resources in self.allocations(agent_id).items():
             framework = self._frameworks.get(holder.framework_id)
             task = framework.tasks.get(holder.name) if framework is not None else None
             if holder.kind != "task" or task is None or task.agent_id != agent_id:
                 continue
-            if task.kill_pending or is_terminal(task.state):
-                continue
-            found.append(
-                Tenant(
-                    holder.framework_id,
-                    holder.role,
-                    holder.name,
-                    resources.unreserved,
-                    task.launched_s,
-                    task.revocation_cost,
-                    holder.short,
-                    task.precedence,
-                    agent_id,
-                    task.until_s,
-                    missing=_take_missing(missing, task, resources.unreserved)
-                    if missing
-                    else EMPTY,
-                )
-            )
-        return found
+            if not is_terminal(task.state):
+                yield task, resources
 
     def on_offer(self, agent_id: str) -> list[Tenant]:
         return [
@@ -85,6 +96,35 @@ class TenantLedger(Ledger):
             )
             for one in self.offers(agent_id)
         ]
+
+
+def _tenant(task: Task, held: Resources, missing: Resources = EMPTY) -> Tenant:
+    unit = task.unit
+    return Tenant(
+        task.framework_id,
+        task.role,
+        task.task_id,
+        held.unreserved,
+        task.launched_s,
+        task.revocation_cost,
+        task.short,
+        task.precedence,
+        task.agent_id,
+        task.until_s,
+        missing=missing,
+        unit=unit,
+        ready=not unit.service or _is_ready(task),
+    )
+
+
+def _is_ready(task: Task) -> bool:
+    """Return whether a task is running and, if it has a health check, has last passed it."""
+    if task.state != TASK_RUNNING:
+        return False
+    if task.extras is None or not task.extras.HasField("health_check"):
+        return True
+    results = (status.healthy for status in task.statuses if status.HasField("healthy"))
+    return [False, *results][-1]
 
 
 def _take_missing(missing: dict[str, str], task: Task, held: Resources) -> Resources:

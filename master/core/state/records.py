@@ -19,8 +19,10 @@ from master.core.state.status_history import StatusHistory
 from mesos_py.allocation import Need
 from mesos_py.base.clock import Now
 from mesos_py.constraints import Constraint, Host
+from mesos_py.model.job_requests import JOB_LABEL
 from mesos_py.model.precedence import precedence_of
-from mesos_py.model.task_states import TASK_STAGING, TaskState
+from mesos_py.model.task_states import TASK_STAGING, TaskState, is_terminal
+from mesos_py.model.task_units import UnitLabels, unit_labels
 from mesos_py.resources import Resources
 from mesos_py.security.authorization.launches import effective_user
 from mesos_py.security.caller import UNRESTRICTED, Caller
@@ -34,6 +36,8 @@ _EXTRA_FIELDS: Final = (
     *("labels", "discovery", "container", "health_check", "kill_policy"),
     "max_completion_time",
 )
+# Cap on a revoked task's kill grace period, so that frameworks cannot stall revocation.
+MAX_GRACE_S: Final = 30.0
 ExecutorKey: TypeAlias = tuple[str, str]  # (agent_id, executor_id)
 
 
@@ -79,6 +83,8 @@ class Task:
     kill_cause: KillCause | None = None
     # When it ended or became unreachable. Unlike `ended_wall_s`, it is on the master's clock.
     released_wall_s: float | None = None
+    # The result of `unit`, because the scheduler reads it for every candidate.
+    _unit: UnitLabels | None = field(default=None, repr=False, compare=False)
 
     @property
     def holder(self) -> Holder:
@@ -90,6 +96,26 @@ class Task:
     @property
     def precedence(self) -> int:
         return 0 if self.extras is None else precedence_of(self.extras.labels)
+
+    @property
+    def unit(self) -> UnitLabels:
+        """The gang, service and priority that the task's labels state."""
+        if self._unit is None:
+            self._unit = UnitLabels() if self.extras is None else _unit_of(self.extras)
+        return self._unit
+
+    @property
+    def kill_grace_s(self) -> float:
+        """The grace period of the pending kill or of the task's policy; 0 if unset."""
+        policy = self.pending_kill
+        if policy is None or not policy.HasField("grace_period"):
+            policy = self.extras.kill_policy if self.extras is not None else pb.KillPolicy()
+        return policy.grace_period.nanoseconds / 1e9
+
+    @property
+    def is_terminating(self) -> bool:
+        """Whether the task has ended, or will end as soon as a revocation could make it."""
+        return is_terminal(self.state) or (self.kill_pending and self.kill_grace_s <= MAX_GRACE_S)
 
     @property
     def until_s(self) -> float:
@@ -105,6 +131,13 @@ class Task:
         This keeps reconciliation from overtaking updates that are still queued.
         """
         return self.update_state if self.update_state is not None else self.state
+
+
+def _unit_of(extras: pb.Task) -> UnitLabels:
+    unit = unit_labels(extras.labels)
+    job = next((label.value for label in extras.labels.labels if label.key == JOB_LABEL), "")
+    # The job scheduler of 0.3.0 did not mark services, so any of its tasks may be a database.
+    return unit._replace(service=job) if job and not unit.need else unit
 
 
 def time_limit_s(info: pb.TaskInfo | pb.Task) -> float:

@@ -8,7 +8,7 @@ for all of its earmarks. An earmark fails when nothing more can arrive or its de
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
 from master.core.offers import offer_lifecycle, revocation
@@ -25,6 +25,7 @@ from mesos_py.allocation import ClaimGate, Tenant
 from mesos_py.base.clock import Now
 from mesos_py.errors import InsufficientResources, MesosPyError, shortened
 from mesos_py.model.task_states import TASK_KILLED
+from mesos_py.model.task_units import unit_labels
 from mesos_py.resources import Resources
 from mesos_py.resources.overlap import overlap, without
 from mesos_py.resources.vector import EMPTY, total
@@ -48,11 +49,13 @@ def launch_claims(c: Cluster, plan: LaunchPlan, now: Now) -> Resources:
     return taken
 
 
-def limit_duration(gate: ClaimGate, tasks: Iterable[pb.TaskInfo]) -> None:
-    """Tell a gate how long the claimed tasks may run, so that they can backfill a hold."""
-    # Gates written for earlier releases lack this method.
+def describe_tasks(gate: ClaimGate, tasks: Sequence[pb.TaskInfo]) -> None:
+    """Tell a gate the time limit and the need of claimed tasks, which decide what they may take."""
+    # Gates written for earlier releases lack these methods.
     if (limit := getattr(gate, "limit_duration", None)) is not None:
         limit(max(map(time_limit_s, tasks)))
+    if (serve_need := getattr(gate, "serve_need", None)) is not None:
+        serve_need(unit_labels(tasks[0].labels).need if tasks[0].HasField("labels") else "")
 
 
 def _account(c: Cluster, key: AccountKey, amounts: Mapping[str, int], sign: int = 1) -> None:
@@ -224,7 +227,7 @@ def _collect(c: Cluster, earmark: Earmark, now: Now) -> Why | None:
     if gate is None:
         return Why(Rejection.NOT_ALLOWED, f"the framework is no longer in role {pending.role!r}")
     held = _held(c, earmark)
-    limit_duration(gate, (info for info, _ in earmark.tasks.values()))
+    describe_tasks(gate, [info for info, _ in earmark.tasks.values()])
     # Ask for the whole, because a role at its CPU limit is not granted more memory.
     tenant = Tenant(pending.framework_id, pending.role, "", held.unreserved, now.monotonic_s)
     gate.release(agent_id, tenant)

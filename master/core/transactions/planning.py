@@ -133,7 +133,7 @@ class Planner:
         plan, needed, agent_id = claims.plan, valid.needed, valid.task.agent_id
         if self._allowance and (why := self._check_allowance(needed)):
             return why
-        earmarks.limit_duration(self.gate, (valid.info,))
+        earmarks.describe_tasks(self.gate, (valid.info,))
         if plan.remaining.contains(needed):
             skip = self.gate.check(agent_id, needed, plan.remaining)
             why = None if skip is None else results.why_skipped(skip)

@@ -16,6 +16,7 @@ from mesos_py.errors import InvalidValue, TooLarge
 from mesos_py.model.check_specs import check_plan, health_plan
 from mesos_py.model.executor_equality import same_executor
 from mesos_py.model.images import has_image
+from mesos_py.model.task_units import check_unit_labels
 from mesos_py.resources import Resources
 from mesos_py.resources.scalars import to_milli
 from mesos_py.resources.vector import EMPTY
@@ -92,7 +93,7 @@ def _refuse_rounded_away(field: str, messages: Sequence[pb.Resource]) -> None:
 def _check_optional_fields(task: pb.TaskInfo, resources: Resources) -> None:
     _check_volumes("container", task.container)
     _check_durations(task)
-    _check_cost(task)
+    _check_scheduling_facts(task)
     if task.HasField("health_check"):
         health_plan("health_check", task.health_check)
     if task.HasField("check"):
@@ -233,9 +234,11 @@ def _check_durations(task: pb.TaskInfo) -> None:
         )
 
 
-def _check_cost(task: pb.TaskInfo) -> None:
+def _check_scheduling_facts(task: pb.TaskInfo) -> None:
     if task.HasField("revocation_cost") and not task.revocation_cost >= 0:  # or NaN
         raise InvalidValue("revocation_cost", task.revocation_cost, "must be 0 or more")
+    if task.HasField("labels"):
+        check_unit_labels(task.labels)
 
 
 def _check_grace_period(field: str, message: pb.ExecutorInfo | pb.KillPolicy, name: str) -> None:

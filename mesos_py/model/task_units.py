@@ -1,0 +1,86 @@
+"""Labels that tell the master what a task is part of, and so what a kill would cost.
+
+Agents store labels with the task, so a new leader knows these facts before the scheduler returns.
+A task without them is ordinary batch work of priority 0 that runs on its own.
+"""
+
+from __future__ import annotations
+
+from typing import Final, NamedTuple
+
+from mesos_py.errors import InvalidValue
+from mesos_py.v1.types_pb2 import Labels, TaskInfo
+
+NEED_LABEL: Final = "mesos_py.need"
+GANG_LABEL: Final = "mesos_py.gang"
+SERVICE_LABEL: Final = "mesos_py.service"
+MIN_READY_LABEL: Final = "mesos_py.min_ready"
+PRIORITY_LABEL: Final = "mesos_py.priority"
+# In the order of the fields of `UnitLabels`.
+LABELS: Final = (NEED_LABEL, GANG_LABEL, SERVICE_LABEL, MIN_READY_LABEL, PRIORITY_LABEL)
+MAX_PRIORITY: Final = 1000
+_MAX_READY: Final = 2**31 - 1
+
+
+class UnitLabels(NamedTuple):
+    """The scheduling facts of a task. Names only have to be unique within a framework.
+
+    Attributes:
+        need: The name of the need that the task serves. Resources that are booked for another need
+            of the framework are kept from the task's claim.
+        gang: A name that is shared by tasks that all stop if one of them is killed.
+        service: The name of the service that the task is an instance of.
+        min_ready: The ready instances that batch work must leave the service. One is always left.
+        priority: The rank among the user's own work, highest first.
+    """
+
+    need: str = ""
+    gang: str = ""
+    service: str = ""
+    min_ready: int = 0
+    priority: int = 0
+
+    def add_to(self, task: TaskInfo) -> None:
+        """Add the labels that differ from the default to a task that has none of them."""
+        for key, value in zip(LABELS, self, strict=True):
+            if value:
+                task.labels.labels.add(key=key, value=str(value))
+
+
+def check_priority(field: str, value: object) -> int:
+    """Return a valid priority, or raise InvalidValue."""
+    if type(value) is not int or abs(value) > MAX_PRIORITY:
+        reason = f"must be an integer from {-MAX_PRIORITY} to {MAX_PRIORITY}"
+        raise InvalidValue(field, value, reason)
+    return value
+
+
+def unit_labels(labels: Labels) -> UnitLabels:
+    """Read a task's labels. A number that is malformed or out of range counts as 0."""
+    found = {label.key: label.value for label in labels.labels if label.key in LABELS}
+    return UnitLabels(
+        found.get(NEED_LABEL, ""),
+        found.get(GANG_LABEL, ""),
+        found.get(SERVICE_LABEL, ""),
+        _integer(found.get(MIN_READY_LABEL), 0, _MAX_READY) or 0,
+        _integer(found.get(PRIORITY_LABEL), -MAX_PRIORITY, MAX_PRIORITY) or 0,
+    )
+
+
+def check_unit_labels(labels: Labels) -> None:
+    """Raise InvalidValue for a number that `unit_labels` would not understand."""
+    ranges = {MIN_READY_LABEL: (0, _MAX_READY), PRIORITY_LABEL: (-MAX_PRIORITY, MAX_PRIORITY)}
+    for label in labels.labels:
+        if label.key in ranges and _integer(label.value, *ranges[label.key]) is None:
+            reason = "must be an integer from {} to {}".format(*ranges[label.key])
+            raise InvalidValue(f"labels.{label.key}", label.value, reason)
+
+
+def _integer(text: str | None, least: int, most: int) -> int | None:
+    if text is None:
+        return None
+    try:
+        value = int(text)
+    except ValueError:
+        return None
+    return value if least <= value <= most else None
