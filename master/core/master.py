@@ -382,6 +382,7 @@ class Master:
         offer_lifecycle.make_offers(c, grants, now)
         inverse_offers.send_pending(c, now)
         needs.send_updates(c)
+        watch.queue_outlooks(c)
         guarantees.schedule_push(c, now)
         if c.plans.allocator is not None:
             plans.update_pause(c, now)

@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from mesos_py.allocation import Outlook
 from mesos_py.cell.tables import read_table
 from mesos_py.resources import Resources
 from mesos_py.v1 import cell_pb2 as cell
@@ -90,6 +91,8 @@ class CellView:
         max_claims: The maximum number of tasks in one transaction.
         max_precedence: The highest precedence allowed in each of the framework's roles.
         has_tasks: Whether `CellAgent.tasks` is filled in.
+        outlook: Which of this framework's declared needs can start on booked resources, and which
+            must wait. It is empty if the master or its allocator does not book resources.
     """
 
     agents: Mapping[str, CellAgent]
@@ -98,6 +101,7 @@ class CellView:
     max_claims: int = 10_000
     max_precedence: Mapping[str, int] = field(default_factory=lambda: {"*": 0})
     has_tasks: bool = False
+    outlook: Outlook = field(default_factory=Outlook)
 
     def __iter__(self) -> Iterator[CellAgent]:
         return iter(self.agents.values())
@@ -114,12 +118,20 @@ class CellView:
         return max((1 - free[name] / milli for name, milli in total.items() if milli), default=0.0)
 
 
+def _read_outlook(message: cell.Outlook) -> Outlook:
+    ready: dict[str, dict[str, int]] = {}
+    for each in message.ready:
+        ready.setdefault(each.need, {})[each.agent_id] = each.count
+    return Outlook(ready, frozenset(message.blocked))
+
+
 class Replica:
     """The cell state as assembled from the master's updates."""
 
     def __init__(self) -> None:
         self._agents: dict[str, CellAgent] = {}
         self._snapshot = cell.Snapshot()
+        self._outlook = Outlook()
         self._view: CellView | None = None
         self._revision = 0
         # Whether a complete snapshot has arrived on the current stream.
@@ -128,7 +140,7 @@ class Replica:
     def apply(self, update: cell.Update) -> None:
         """Apply an update from a CELL event."""
         if update.HasField("snapshot"):
-            self._agents = {}
+            self._agents, self._outlook = {}, Outlook()
             self._snapshot.CopyFrom(update.snapshot)
         for agent_id in update.removed:
             self._agents.pop(agent_id, None)
@@ -155,7 +167,9 @@ class Replica:
         self.ready = not update.incomplete
 
     def apply_rows(self, update: cell.Update) -> None:
-        """Apply the free resources, versions and tasks of agents that are already known."""
+        """Apply the free resources, versions and tasks of known agents, and the outlook."""
+        if update.HasField("outlook"):
+            self._outlook = _read_outlook(update.outlook)
         tasks: dict[int, list[CellTask]] = {}
         for task, resources in zip(update.tasks, read_table(update.task_resources), strict=True):
             found = CellTask(task.framework_id, task.task_id, task.role, task.precedence, resources)
@@ -183,5 +197,6 @@ class Replica:
                 snapshot.max_claims,
                 dict(snapshot.max_precedence),
                 snapshot.tasks,
+                self._outlook,
             )
         return self._view

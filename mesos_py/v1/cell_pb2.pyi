@@ -210,6 +210,7 @@ class Update(_message.Message):
     FREE_FIELD_NUMBER: _builtins.int
     TASKS_FIELD_NUMBER: _builtins.int
     TASK_RESOURCES_FIELD_NUMBER: _builtins.int
+    OUTLOOK_FIELD_NUMBER: _builtins.int
     incomplete: _builtins.bool
     """More of the snapshot follows."""
     @_builtins.property
@@ -238,6 +239,10 @@ class Update(_message.Message):
 
     @_builtins.property
     def task_resources(self) -> Global___ResourceTable: ...
+    @_builtins.property
+    def outlook(self) -> Global___Outlook:
+        """Set if the framework's outlook has changed. A snapshot without it has an empty outlook."""
+
     def __init__(
         self,
         *,
@@ -251,14 +256,70 @@ class Update(_message.Message):
         free: Global___ResourceTable | None = ...,
         tasks: _abc.Iterable[Global___Update.Task] | None = ...,
         task_resources: Global___ResourceTable | None = ...,
+        outlook: Global___Outlook | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["free", b"free", "snapshot", b"snapshot", "task_resources", b"task_resources", "totals", b"totals"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["free", b"free", "outlook", b"outlook", "snapshot", b"snapshot", "task_resources", b"task_resources", "totals", b"totals"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_ids", b"agent_ids", "agents", b"agents", "free", b"free", "incomplete", b"incomplete", "removed", b"removed", "snapshot", b"snapshot", "task_resources", b"task_resources", "tasks", b"tasks", "totals", b"totals", "versions", b"versions"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_ids", b"agent_ids", "agents", b"agents", "free", b"free", "incomplete", b"incomplete", "outlook", b"outlook", "removed", b"removed", "snapshot", b"snapshot", "task_resources", b"task_resources", "tasks", b"tasks", "totals", b"totals", "versions", b"versions"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___Update: _TypeAlias = Update  # noqa: Y015
+
+@_typing.final
+class Outlook(_message.Message):
+    """What the allocator has decided for the framework's unmet needs, by the name of the need. A need
+    that is in neither list can be placed wherever there is room.
+    """
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class Ready(_message.Message):
+        """Units that are booked for a need on one agent, and can start now."""
+
+        DESCRIPTOR: _descriptor.Descriptor
+
+        NEED_FIELD_NUMBER: _builtins.int
+        AGENT_ID_FIELD_NUMBER: _builtins.int
+        COUNT_FIELD_NUMBER: _builtins.int
+        need: _builtins.str
+        agent_id: _builtins.str
+        count: _builtins.int
+        def __init__(
+            self,
+            *,
+            need: _builtins.str = ...,
+            agent_id: _builtins.str = ...,
+            count: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "count", b"count", "need", b"need"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    READY_FIELD_NUMBER: _builtins.int
+    BLOCKED_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def ready(self) -> _containers.RepeatedCompositeFieldContainer[Global___Outlook.Ready]: ...
+    @_builtins.property
+    def blocked(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The needs whose other units must wait. Claims for those units would be refused."""
+
+    def __init__(
+        self,
+        *,
+        ready: _abc.Iterable[Global___Outlook.Ready] | None = ...,
+        blocked: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["blocked", b"blocked", "ready", b"ready"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Outlook: _TypeAlias = Outlook  # noqa: Y015
 
 @_typing.final
 class Snapshot(_message.Message):

@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 from master.core.state.ledger import Holder
 from master.core.state.revocations import MAX_RECENT, ActiveRevocation
+from mesos_py.allocation import Outlook
 from mesos_py.policy import ancestors
 from mesos_py.resources import Resources
 from mesos_py.v1 import cell_pb2 as cell
@@ -47,6 +48,8 @@ class Watcher:
         snapshot_left: Entries at the front of the backlog that belong to the snapshot.
         unacknowledged: The number of updates in flight.
         settings: The framework's settings that decide which agents it may use.
+        outlook: The allocator's latest decisions about the framework's needs.
+        outlook_due: Whether the framework has yet to be sent `outlook`.
     """
 
     tasks: bool
@@ -56,11 +59,13 @@ class Watcher:
     snapshot_left: int = 0
     unacknowledged: int = 0
     settings: object = None
+    outlook: Outlook = field(default_factory=Outlook)
+    outlook_due: bool = False
 
     @property
     def wants_update(self) -> bool:
         """Whether an update is due at the end of the interval."""
-        return not self.unacknowledged and (self.restart or bool(self.backlog))
+        return not self.unacknowledged and (self.restart or self.outlook_due or bool(self.backlog))
 
     @property
     def wants_page(self) -> bool:
@@ -70,6 +75,11 @@ class Watcher:
     def describe(self, agent_ids: Iterable[str]) -> None:
         """Queue the descriptions of agents."""
         self.backlog.update(dict.fromkeys(agent_ids, True))
+
+    def set_outlook(self, outlook: Outlook) -> None:
+        """Queue an outlook, if it differs from the previous one."""
+        if outlook is not self.outlook and outlook != self.outlook:
+            self.outlook, self.outlook_due = outlook, True
 
     def restart_unless(self, settings: object) -> None:
         """Start a new snapshot if the framework's settings have changed."""

@@ -6,7 +6,7 @@ meantime are merged, so a slow scheduler neither fills its queue nor delays its 
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Container, Iterable, Mapping
 from itertools import islice
 from typing import Final, TypeAlias
 
@@ -16,7 +16,7 @@ from master.core.state.disclosure import Disclosure
 from master.core.state.records import Framework
 from master.core.state.transactions import Watcher
 from master.core.validation.permissions import authorize_roles
-from mesos_py.allocation import ClaimGate, Tenant
+from mesos_py.allocation import ClaimGate, Outlook, Tenant
 from mesos_py.base.clock import Now
 from mesos_py.cell.tables import fill_table
 from mesos_py.errors import InvalidValue, MesosPyError
@@ -28,6 +28,7 @@ from mesos_py.v1 import types_pb2 as pb
 
 # Bounds the size of an update and the time for which encoding it blocks the master.
 MAX_ROWS: Final = 2500
+_NO_OUTLOOK: Final = Outlook()
 
 # Watchers that keep up get the same rows, which are encoded once.
 # The key is (tasks, viewer, agent IDs).
@@ -59,6 +60,7 @@ def watch(c: Cluster, framework: Framework, call: cell.Watch, now: Now) -> None:
             c.ledger.changed = {}
         watcher = c.transactions.watchers.setdefault(framework.framework_id, Watcher(call.tasks))
         watcher.tasks, watcher.restart = call.tasks, True
+        queue_outlooks(c)
     c.publish_framework(framework, now)
 
 
@@ -74,6 +76,14 @@ def acknowledge(c: Cluster, framework: Framework) -> None:
     watcher = c.transactions.watchers.get(framework.framework_id)
     if watcher is not None and watcher.unacknowledged:
         watcher.unacknowledged -= 1
+
+
+def queue_outlooks(c: Cluster) -> None:
+    """Queue the outlooks that have changed. Called after each allocation cycle."""
+    if c.transactions.watchers:
+        outlooks = c.allocator.outlooks()
+        for framework_id, watcher in c.transactions.watchers.items():
+            watcher.set_outlook(outlooks.get(framework_id, _NO_OUTLOOK))
 
 
 def due_s(c: Cluster) -> float | None:
@@ -174,9 +184,21 @@ def _send_update(
         rows = encoded[key] = cell.Update()
         _add_rows(c, framework, watcher, present, rows)
     update.MergeFrom(rows)
+    _add_outlook(watcher, update)
     watcher.unacknowledged += 1
     c.counters["cell_updates"] += 1
     c.to_framework(framework, event)
+
+
+def _add_outlook(watcher: Watcher, update: cell.Update) -> None:
+    if not watcher.outlook_due:
+        return
+    watcher.outlook_due, message = False, update.outlook
+    message.SetInParent()
+    message.blocked.extend(sorted(watcher.outlook.blocked))
+    for need, counts in watcher.outlook.ready.items():
+        for agent_id, count in counts.items():
+            message.ready.add(need=need, agent_id=agent_id, count=count)
 
 
 def _first(backlog: Mapping[str, bool]) -> list[str]:
@@ -193,6 +215,7 @@ def _begin_snapshot(
         snapshot.max_precedence[role] = limits.precedence_for(role) if allowed else 0
     snapshot.tasks = watcher.tasks
     watcher.restart, watcher.known = False, set()
+    watcher.outlook_due = watcher.outlook != _NO_OUTLOOK
     watcher.backlog = dict.fromkeys(c.agents, True)
     watcher.snapshot_left = len(watcher.backlog)
 
@@ -239,6 +262,19 @@ def attach_rows(
     if watcher is not None and all(may(Action.WATCH_CELL_STATE, each) for each in framework.roles):
         present = [each for each in agent_ids if each in watcher.known and c.ledger.has(each)]
         _add_rows(c, framework, watcher, present, result.rows)
+        if result.launched and present and watcher.outlook.ready:
+            # The launch may have used these bookings up. The next cycle restores those that remain.
+            watcher.set_outlook(_without_bookings(watcher.outlook, set(present)))
+            _add_outlook(watcher, result.rows)
+
+
+def _without_bookings(outlook: Outlook, agent_ids: Container[str]) -> Outlook:
+    ready = {
+        need: left
+        for need, counts in outlook.ready.items()
+        if (left := {each: count for each, count in counts.items() if each not in agent_ids})
+    }
+    return Outlook(ready, outlook.blocked)
 
 
 def _viewer(framework: Framework, watcher: Watcher) -> str | None:
