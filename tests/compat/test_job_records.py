@@ -15,7 +15,7 @@ from tests.kit.job_world.marathon import Marathon
 
 # One file for each format, and one written by each release that has jobs.
 FILES = [
-    *(f"job-records-format-{number}.json" for number in (1, 2, 3)),
+    *(f"job-records-format-{number}.json" for number in (1, 2, 3, 4)),
     *(f"{version}/jobs/records.json" for version in versions_since("0.3.0")),
 ]
 
@@ -43,11 +43,11 @@ def test_stored_jobs_are_reported_as_when_they_were_written(world, stored):
         assert_retains(json.loads(found.body), reply)
 
 
-def test_stored_services_get_service_ports_and_the_current_format(world):
+def test_stored_services_get_service_ports_and_at_least_format_3(world, stored):
     world.run_for(1)
 
     assert world.app("shop/web")["container"]["portMappings"][0]["servicePort"] == 80
-    assert world.shell.records["jobs/format"] == b"3"
+    assert world.shell.records["jobs/format"] == max("3", stored["records"]["jobs/format"]).encode()
 
 
 def test_stored_jobs_resume_with_their_secrets_and_progress(world):

@@ -114,7 +114,11 @@ def starts_run(job: Job, new: Version) -> bool:
         return False
     # New policies, such as more retries, may help a run that has failed.
     return job.stopped or spec != replace(
-        job.spec, labels=spec.labels, delete_after_s=spec.delete_after_s
+        job.spec,
+        labels=spec.labels,
+        delete_after_s=spec.delete_after_s,
+        priority=spec.priority,
+        preemptible=spec.preemptible,
     )
 
 

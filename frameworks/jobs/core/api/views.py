@@ -28,6 +28,8 @@ def summary(s: State, job: Job) -> Json:
         "role": version.role,
         "user": version.user,
         "labels": spec.labels,
+        "priority": spec.priority,
+        "preemptible": spec.preemptible,
         "version": version.number,
         "stable_version": stable and stable.number,
         "state": _state(job, ready, last_run, next_s),

@@ -6,11 +6,13 @@ from base64 import b64decode
 from datetime import UTC, datetime
 
 from frameworks.jobs.core.control import compat_env
+from frameworks.jobs.core.spec.job import BATCH
 from frameworks.jobs.core.spec.task import TaskSpec
-from frameworks.jobs.core.state.records import Attempt, Run, Version
+from frameworks.jobs.core.state.records import Attempt, Job, Run, Version, Want
 from mesos_py.builders.tasks import command_task
 from mesos_py.model.job_requests import JOB_LABEL
 from mesos_py.model.task_output import PIPED_LABEL, needs_pipes
+from mesos_py.model.task_units import UnitLabels
 from mesos_py.resources import Resources
 from mesos_py.v1.types_pb2 import Secret, TaskInfo
 
@@ -42,6 +44,24 @@ def template_of(version: Version) -> TaskInfo:
         info.command.shell = False
     elif needs_pipes([task.command] if isinstance(task.command, str) else task.command):
         info.labels.labels.add(key=PIPED_LABEL)
+    return info
+
+
+def template_for(job: Job, want: Want) -> TaskInfo:
+    """Build the template of a want's tasks, with the facts by which the master schedules them.
+
+    These facts come from the job's newest definition, whichever version the tasks run.
+    """
+    info, spec, run = template_of(want.version), job.spec, want.run
+    labels = UnitLabels(need=job.name, priority=spec.priority)
+    if job.type != BATCH:
+        min_ready = max(1, job.instances - spec.update.unavailable)
+        labels = labels._replace(service=job.name, min_ready=min_ready)
+    elif run is not None and want.version.spec.task.gang:
+        labels = labels._replace(gang=f"{job.task_prefix}{run.number}.{run.restarts}")
+    labels.add_to(info)
+    if spec.preemptible:
+        info.revocation_cost = 0
     return info
 
 

@@ -105,7 +105,7 @@ def _commit(s: State, job: Job, want: Want, framework: Framework, placer: Placer
     link, room = framework.link, framework.room
     assert link is not None
     assert room is not None
-    transaction, template = link.commits.begin(room.view, job.name), tasks.template_of(want.version)
+    transaction, template = link.commits.begin(room.view, job.name), tasks.template_for(job, want)
     env_bytes = sum(len(k) + len(v.encode()) for k, v in want.version.spec.task.env.items())
     claim_bytes = template.ByteSize() + env_bytes + _CLAIM_OVERHEAD_BYTES
     limit = min(job.pace.window, room.view.max_claims, MAX_COMMIT_BYTES // claim_bytes)
@@ -152,7 +152,7 @@ def _commit_gang(s: State, job: Job, want: Want, framework: Framework) -> None:
     ]
     transaction = link.commits.begin(room.view, job.name)
     transaction.message.gang = True
-    for info in _gang_tasks(version, run, members, plan):
+    for info in _gang_tasks(tasks.template_for(job, want), version, run, members, plan):
         transaction.message.claims.add(task=info)
     if (size := transaction.message.ByteSize()) > MAX_GANG_BYTES:
         reason = f"the gang's tasks have {size} bytes, but at most {MAX_GANG_BYTES} are allowed"
@@ -171,9 +171,9 @@ def _commit_gang(s: State, job: Job, want: Want, framework: Framework) -> None:
 
 
 def _gang_tasks(
-    version: Version, run: Run, members: list[Attempt], plan: gangs.Plan
+    template: TaskInfo, version: Version, run: Run, members: list[Attempt], plan: gangs.Plan
 ) -> Iterator[TaskInfo]:
-    task, template = version.spec.task, tasks.template_of(version)
+    task = version.spec.task
     assert task.gang is not None
     [port] = plan.members[0][1].ports
     layout = GangLayout(

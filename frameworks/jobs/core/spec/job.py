@@ -16,6 +16,7 @@ from frameworks.jobs.core.spec.task import INDEX, TaskSpec, parse_task
 from mesos_py.base.ids import check_role
 from mesos_py.config import fields
 from mesos_py.errors import InvalidValue
+from mesos_py.model.task_units import check_priority
 from mesos_py.scheduler.needs import MIN_TIME_LIMIT_S
 from mesos_py.scheduler.retry import RetryPolicy
 
@@ -32,14 +33,14 @@ _NAME_PART: Final = re.compile(r"[A-Za-z0-9_][A-Za-z0-9._-]*")
 _SERVICE_FIELDS: Final = ("ports", "health", "drain", "update")
 _BATCH_FIELDS: Final = (
     *("parallel", "retries", "timeout", "schedule", "paused", "delete_after"),
-    "gang",
+    *("gang", "preemptible"),
 )
 _COUNTED_FIELDS: Final = ("instances", "max_per", "spread", "replace_after")
 _FIELDS: Final = (
     *("name", "type", "command", *job_fields.AMOUNTS, "resources", "role", "user", "env", "labels"),
     *("uris", "image", "docker", "network", "mounts", "volume", "secret_env", "secret_files"),
     *("kill_grace", "after", "require", "avoid", "compat_env", "containerizer", "registry_config"),
-    *(*_COUNTED_FIELDS, *_SERVICE_FIELDS, *_BATCH_FIELDS),
+    *("priority", *_COUNTED_FIELDS, *_SERVICE_FIELDS, *_BATCH_FIELDS),
 )
 _INAPPLICABLE: Final = {
     SERVICE: _BATCH_FIELDS,
@@ -88,6 +89,8 @@ class JobSpec:
     schedule: Schedule | None
     paused: bool
     delete_after_s: float | None
+    priority: int
+    preemptible: bool
 
     @property
     def hard_limit_s(self) -> float | None:
@@ -129,6 +132,8 @@ def parse_job(document: object) -> JobSpec:
         schedule=parse_schedule(job["schedule"]) if "schedule" in job else None,
         paused=fields.boolean("paused", job.get("paused", False)),
         delete_after_s=_optional_duration(job, "delete_after", 1),
+        priority=check_priority("priority", job.get("priority", 0)),
+        preemptible=fields.boolean("preemptible", job.get("preemptible", False)),
     )
     _check_combinations(job, spec)
     check_label_size(spec, spec.instances)

@@ -12,7 +12,10 @@ from typing import Any, Final, TypeAlias
 from frameworks.jobs.core.state.records import Attempt, Job, Retry, Run, Update, Version
 from mesos_py.errors import InvalidValue
 
-FORMAT: Final = 3
+FORMAT: Final = 4
+# Format 4 adds these fields of job files. Until a job has one, release 0.3.0 can read the records.
+_FORMAT_4_FIELDS: Final = ("priority", "preemptible")
+_LOWEST_WRITTEN_FORMAT: Final = 3
 FORMAT_KEY: Final = "jobs/format"
 JOB: Final = "jobs/job/"
 FRAMEWORK: Final = "jobs/framework/"
@@ -66,8 +69,8 @@ def encode(record: object) -> bytes:
 
 def load_jobs(records: Mapping[str, bytes]) -> list[Job]:
     """Decode all jobs. Raises InvalidValue for another format or a corrupt record."""
-    # Formats 2 and 3 only added fields.
-    if (found := records.get(FORMAT_KEY, encode(FORMAT))) not in map(encode, (1, 2, FORMAT)):
+    # Formats 2 to 4 only added fields.
+    if (found := records.get(FORMAT_KEY, encode(FORMAT))) not in map(encode, range(1, FORMAT + 1)):
         reason = f"this release reads formats up to {FORMAT}; upgrade the master"
         raise InvalidValue(FORMAT_KEY, found.decode(errors="replace"), reason)
     jobs: dict[str, Job] = {}
@@ -99,6 +102,11 @@ def _add_part(job: Job, kind: str, values: dict[str, Any]) -> None:
             job.update = Update(**values)
 
 
+def _format_of(record: object) -> int:
+    is_new = isinstance(record, Version) and any(key in record.document for key in _FORMAT_4_FIELDS)
+    return FORMAT if is_new else _LOWEST_WRITTEN_FORMAT
+
+
 class Journal:
     """Changes that have not been written yet, and the size of what is stored.
 
@@ -117,7 +125,7 @@ class Journal:
         self._group: dict[str, object] = {}
         self._writes: list[Write] = []
         self._last_bytes = 0
-        self._has_format = records.get(FORMAT_KEY) == encode(FORMAT)
+        self._format = int(records.get(FORMAT_KEY, b"0"))
         for key, value in records.items():
             self._resize(key, value)
 
@@ -132,9 +140,9 @@ class Journal:
         """Mark the current state as one from which a restart can continue."""
         if not self._group:
             return
-        if not self._has_format:
-            self._has_format = True
-            self.put(FORMAT_KEY, FORMAT)
+        if (needed := max(map(_format_of, self._group.values()))) > self._format:
+            self._format = needed
+            self.put(FORMAT_KEY, needed)
         group = {key: None if each is None else encode(each) for key, each in self._group.items()}
         self._group.clear()
         self.changes += 1
