@@ -6,7 +6,7 @@ import heapq
 import math
 from typing import Final
 
-from frameworks.jobs.core.control import attempts, gangs, runs, services, yielding
+from frameworks.jobs.core.control import attempts, gangs, runs, services, vacancies
 from frameworks.jobs.core.control.rollout import is_movable
 from frameworks.jobs.core.placement.demand import precedence
 from frameworks.jobs.core.spec.job import BATCH
@@ -75,8 +75,10 @@ def _on_unknown_task(s: State, framework: Framework, status: TaskStatus) -> None
             framework.orphans.pop(task_id, None)
         else:
             framework.orphans[task_id] = agent_id
+        s.sweep_soon(framework)
     elif status.state in states.TERMINAL:
         s.set_stale(framework, task_id, None)
+        s.sweep_soon(framework)
     elif not outcomes.has_ended(status) and status.state != states.TASK_KILLING:
         attempts.kill(framework, task_id, agent_id)
 
@@ -143,12 +145,13 @@ def _on_end(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> None:
     elif not attempt.stopping:
         (runs if job.type == BATCH else services).on_end(s, job, attempt, status)
     if job.type != BATCH:
-        yielding.keep_place(s, job, attempt)
+        vacancies.keep_place(s, job, attempt)
 
 
 def _resume_denied(s: State, framework: Framework, count: int) -> None:
     """End the pause of the next jobs, because the master may accept claims again."""
-    paused = (j for j in framework.watchers if j.pace.is_denied and j.pace.not_before_s > s.now_s)
+    denied = (job for job in framework.active_watchers() if job.pace.is_denied)
+    paused = (job for job in denied if job.pace.not_before_s > s.now_s)
     for job in heapq.nsmallest(count, paused, key=precedence):
         job.pace.not_before_s = s.now_s
         s.wake(job)
@@ -160,11 +163,8 @@ def on_result(s: State, framework: Framework, link: Link, result: CommitResult) 
         return
     was_denied, ahead = job.pace.is_denied, 0
     if result.rejections:
-        # Its rejected claims still count as attempts.
-        kind, tasks, since_s, name = precedence(job)
-        own = kind, tasks - len(result.rejections), since_s, name
-        others = (each for each in framework.watchers if each is not job and each.pace.is_denied)
-        ahead = sum(precedence(each) < own for each in others)
+        own, denied = precedence(job), (j for j in framework.active_watchers() if j.pace.is_denied)
+        ahead = sum(precedence(each) < own for each in denied)
     job.pace.on_result(result, link.session.cell(), ahead, s.now_s)
     if was_denied and result.launched:
         # Two for one, so that a long queue wakes quickly once the obstacle is gone.
@@ -191,13 +191,8 @@ def on_result(s: State, framework: Framework, link: Link, result: CommitResult) 
 
 
 def on_inverse_offers(s: State, framework: Framework, link: Link, event: Event) -> None:
-    """Protect services from revocations, and move them off agents with scheduled maintenance."""
-    offers = []
-    for offer in event.inverse_offers.inverse_offers:
-        if (asked := asked_back(offer)) is None:
-            offers.append(offer)
-        else:
-            yielding.substitute(s, framework, asked)
+    """Move services off agents with scheduled maintenance. A revocation needs no answer."""
+    offers = [each for each in event.inverse_offers.inverse_offers if asked_back(each) is None]
     can_leave = {offer.agent_id.value: True for offer in offers}
     for task_id, job in framework.tasks.items() if offers else ():
         if (agent_id := job.attempts[task_id].agent_id) not in can_leave:

@@ -7,7 +7,8 @@ and before it passes in more input. A restart then knows every task that may exi
 from __future__ import annotations
 
 import itertools
-from collections.abc import Callable, Iterable, Mapping
+import math
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -17,10 +18,12 @@ from frameworks.jobs.core.placement import claims, demand
 from frameworks.jobs.core.placement.placer import has_room
 from frameworks.jobs.core.spec.job import BATCH
 from frameworks.jobs.core.state.framework import Framework, Link
+from frameworks.jobs.core.state.pace import Pace
 from frameworks.jobs.core.state.records import Job
 from frameworks.jobs.core.state.room import Room
-from frameworks.jobs.core.state.state import State
+from frameworks.jobs.core.state.state import SWEEP_S, State
 from frameworks.jobs.core.state.store import Write
+from mesos_py.allocation import Outlook
 from mesos_py.base.clock import Clock
 from mesos_py.scheduler.outcomes import is_framework_removed
 from mesos_py.security.caller import Policy
@@ -30,10 +33,11 @@ from mesos_py.v1.scheduler_pb2 import Call, Calls, Event
 # Requests are answered between rounds, so rounds must be short.
 JOBS_PER_ROUND: Final = 50
 RECONNECT_S: Final = 5.0
-SWEEP_S: Final = 10.0
 MAX_TORN_DOWN: Final = 10
-# The number of sweeps between full reconciliations, which find orphans and returned tasks.
-_FULL_SWEEPS: Final = 6
+# The time between full reconciliations, which find orphans and returned tasks. It grows with the
+# age of the subscription, because orphans appear while agents return to a new leader.
+_MIN_FULL_SWEEP_S: Final = 60.0
+_MAX_FULL_SWEEP_S: Final = 86400.0
 _RECONCILE_POLL_S: Final = 0.25
 _MAX_WAKE_PAUSE_S: Final = 2.0
 _AFTER_ERROR_S: Final = 10.0
@@ -180,8 +184,10 @@ class JobScheduler:
         s = self.state
         for framework in s.frameworks.values():
             framework.queued.pop(job, None)
-            if framework.watchers.pop(job, None) is not None and job.wants:
-                s.demand_changed(framework)
+            if framework.watchers.pop(job, None) is not None:
+                s.sweep_soon(framework)
+                if job.wants:
+                    s.demand_changed(framework)
         try:
             jobs.reconcile(s, job, has_room)
             claims.place(s, job)
@@ -227,6 +233,7 @@ class JobScheduler:
             # The next sweep asks again.
             framework.problem, link.room = event.refused.message, None
             link.session.watch_cell(None)
+            s.sweep_soon(framework)
 
     def _update_watch(self, framework: Framework, link: Link) -> None:
         wanted = framework.watchers or self.state.now_s < framework.watch_until_s
@@ -243,15 +250,36 @@ class JobScheduler:
         link.room = Room(view, framework.account.role, link.commits, previous)
         if previous is None:
             s.dirty.update(dict.fromkeys(sorted(framework.watchers, key=demand.precedence)))
-        elif framework.watchers:
+            return
+        self._on_outlook(framework, previous.view.outlook, view.outlook)
+        if framework.active_watchers():
             s.remind("wake", framework.id, max(s.now_s, framework.wake_s))
+        if framework.review_s < math.inf:
+            s.remind("declare", framework.id, max(s.now_s, framework.review_s))
+
+    def _on_outlook(self, framework: Framework, old: Outlook, new: Outlook) -> None:
+        """Wake the jobs that have new bookings, or are no longer blocked."""
+        if new is old:
+            return
+        s = self.state
+        names = {name for name, counts in new.ready.items() if counts != old.ready.get(name)}
+        found = (s.jobs.get(name) for name in names | (old.blocked - new.blocked))
+        for job in sorted(
+            (j for j in found if j and j in framework.watchers), key=demand.precedence
+        ):
+            # Earlier refusals say nothing about the master's new decision.
+            job.pace = Pace()
+            s.wake(job)
+        for name in new.blocked - old.blocked:
+            if (blocked := s.jobs.get(name)) is not None:
+                claims.on_blocked(s, blocked)
 
     def _wake_watchers(self, framework: Framework, link: Link) -> None:
         s, room, items = self.state, link.room, 0
         if room is None:
             return
         watchers = framework.watchers
-        woken = (job for job, always in watchers.items() if always or _may_fit(job, room))
+        woken = (j for j in framework.active_watchers() if watchers[j] or _may_fit(j, room))
         for job in sorted(woken, key=demand.precedence):
             if job not in framework.queued:
                 items += len(room.view.agents) + len(job.attempts)
@@ -260,10 +288,14 @@ class JobScheduler:
         framework.wake_s = s.now_s + min(_MAX_WAKE_PAUSE_S, items * demand.PAUSE_PER_ITEM_S)
 
     def _sweep(self, framework: Framework, link: Link) -> None:
-        """Ask about tasks whose end may never be reported, and remove an unused framework."""
+        """Ask about tasks whose end may never be reported, and remove an unused framework.
+
+        Sweeps repeat every SWEEP_S only while something is unsettled.
+        """
         s = self.state
+        is_unused = self._is_unused(framework)
         # Orphans must have had time to appear, because a teardown would kill them.
-        if link.sweeps > _FULL_SWEEPS and self._is_unused(framework):
+        if is_unused and link.opened_s + _MIN_FULL_SWEEP_S <= link.reconciled_s < s.now_s:
             # The record stays until the master closes the stream, in case the call is lost.
             s.retire_framework(framework)
             link.session.close(teardown=True)
@@ -271,24 +303,32 @@ class JobScheduler:
         claimed = {task_id for commit in link.commits for task_id in commit.task_ids}
         live = (job.attempts[task] for task, job in framework.tasks.items() if task not in claimed)
         doubtful = [(a.task_id, a.agent_id) for a in live if a.lost_s or not a.ran]
-        if link.sweeps % _FULL_SWEEPS == 0:
+        pause_s = _MIN_FULL_SWEEP_S
+        if not (is_unused or framework.stale or framework.orphans):
+            pause_s = min(max(pause_s, link.reconciled_s - link.opened_s), _MAX_FULL_SWEEP_S)
+        if link.reconciled_s + pause_s <= s.now_s:
+            link.reconciled_s = s.now_s
             link.session.reconcile([])
             doubtful += [*framework.stale.items(), *framework.orphans.items()]
         if doubtful:
             link.session.reconcile(doubtful)
-        link.sweeps += 1
         self._update_watch(framework, link)
-        s.remind("sweep", framework.id, s.now_s + SWEEP_S)
+        is_lingering = s.now_s < framework.watch_until_s
+        if doubtful or claimed or is_unused or is_lingering or framework.problem:
+            s.sweep_soon(framework)
+        s.remind("sweep", framework.id, link.reconciled_s + pause_s)
 
     def _is_unused(self, framework: Framework) -> bool:
         busy = framework.tasks or framework.stale or framework.orphans or framework.watchers
         if busy or self.state.now_s < framework.watch_until_s:
             return False
-        return not self._jobs_of(framework)
+        return next(self._jobs_of(framework), None) is None
 
-    def _jobs_of(self, framework: Framework) -> list[Job]:
+    def _jobs_of(self, framework: Framework) -> Iterator[Job]:
         s = self.state
-        return [job for job in s.jobs.values() if s.find_framework(job.current) is framework]
+        # A framework that has just been busy is most likely to have one of the newest jobs.
+        newest_first = reversed(s.jobs.values())
+        return (job for job in newest_first if s.find_framework(job.current) is framework)
 
     def _on_teardown(self, framework: Framework) -> None:
         """Stop the framework's jobs, and keep the IDs of its tasks until the next restart.

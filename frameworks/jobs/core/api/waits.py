@@ -20,6 +20,7 @@ from mesos_py.resources import ranges
 
 MAX_WAITS: Final = 50
 _HINT_S: Final = 10.0
+_BLOCKED: Final = "the master keeps the free resources for other work, or a limit is reached"
 _OTHER: Final = "further reasons are not shown"
 
 
@@ -68,7 +69,8 @@ def _unplaced(s: State, job: Job, want: Want) -> Iterator[Wait]:
     else:
         placer = Placer(s, job, want.version, framework.room)
         refused = next((each.message for each in reversed(job.pace.refusals.values())), "")
-        otherwise = job.pace.limit or refused or "being placed"
+        state = _BLOCKED if framework.is_blocked(job) else "being placed"
+        otherwise = job.pace.limit or refused or state
         if want.version.spec.task.gang:
             obstacle = gangs.plan(s, job, want.version, framework.room).obstacle
             reasons = dict.fromkeys(kinds, obstacle or otherwise)

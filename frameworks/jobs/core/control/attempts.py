@@ -17,17 +17,19 @@ MAX_ENDED: Final = 10
 MAX_STALE: Final = 10_000
 # How long Marathon clients may take to attach their event streams to a restarted scheduler.
 RECONNECT_S: Final = 20.0
-# Timers that stand for a wall-clock time are checked at least this often, and never spin.
-_WALL_CHECK_S: Final = 30.0
+# Keeps a timer that stands for a wall-clock time from spinning.
 _MIN_SLEEP_S: Final = 0.001
 
 
-def is_due(s: State, job: Job, wall_s: float) -> bool:
-    """Return whether a wall-clock time has come. If not, wake the job when it may have."""
+def is_due(s: State, job: Job, wall_s: float, max_sleep_s: float = math.inf) -> bool:
+    """Return whether a wall-clock time has come. If not, wake the job when it may have.
+
+    `max_sleep_s` bounds how long it takes to notice that the clock was set forward.
+    """
     if (left_s := wall_s - s.now.wall_s) <= 0:
         return True
     if left_s < math.inf:
-        s.wake(job, s.now_s + min(max(left_s, _MIN_SLEEP_S), _WALL_CHECK_S))
+        s.wake(job, s.now_s + min(max(left_s, _MIN_SLEEP_S), max_sleep_s))
     return False
 
 

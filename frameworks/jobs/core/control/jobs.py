@@ -78,6 +78,7 @@ def _delete(s: State, job: Job) -> None:
     for part in (current, job.update, None):
         s.erase(job, part)
     del s.jobs[job.name]
+    s.sweep_frameworks_of(job)
     s.dirty.pop(job, None)
     s.timers.cancel(("job", job.name))
     for name in [name for name, waiting in s.dependents.items() if job in waiting]:

@@ -71,7 +71,7 @@ def reconcile(s: State, job: Job) -> None:
     for attempt in leftovers:
         attempts.stop(s, job, attempt, "its run was stopped")
     attempts.drop_retries(s, job, [r for r in job.retries.values() if r.run not in active])
-    _kill_overdue_and_evicted(s, job)
+    _kill_overdue(s, job)
     live = Counter(each.run for each in job.attempts.values())
     for run in active.values():
         if leftovers and not (run.next_index or run.verdict or run.restarts):
@@ -89,15 +89,13 @@ def deadline_s(s: State, job: Job, attempt: Attempt) -> float | None:
     return None if timeout_s is None else s.now.wall_s + timeout_s
 
 
-def _kill_overdue_and_evicted(s: State, job: Job) -> None:
+def _kill_overdue(s: State, job: Job) -> None:
     for each in job.attempts.values():
         if each.kill_sent or each.lost_s or not each.confirmed:
             continue
-        if each.evicted or attempts.is_due(s, job, each.deadline_s or math.inf):
+        if attempts.is_due(s, job, each.deadline_s or math.inf):
             each.kill_sent = True
-            attempts.kill(
-                s.frameworks[each.framework_id], each.task_id, each.agent_id, each.grace_s
-            )
+            attempts.kill(s.frameworks[each.framework_id], each.task_id, each.agent_id)
 
 
 def _plan(s: State, job: Job, run: Run, live: int) -> None:

@@ -12,6 +12,8 @@ from mesos_py.config.types import duration_text
 
 # After a restart, an active run may turn out to have finished. Overlap waits this long to learn it.
 CONFIRM_S: Final = 30.0
+# A schedule follows the wall clock, which can be set forward.
+_CLOCK_CHECK_S: Final = 30.0
 
 
 def next_time_s(job: Job) -> float | None:
@@ -26,7 +28,7 @@ def fire(s: State, job: Job) -> None:
     spec = job.spec
     if spec.schedule is not None:
         next_s = next_time_s(job)
-        is_due = next_s is not None and attempts.is_due(s, job, next_s)
+        is_due = next_s is not None and attempts.is_due(s, job, next_s, _CLOCK_CHECK_S)
         if is_due and (spec.schedule.overlap == "allow" or not _is_in_doubt(s, job)):
             _on_schedule(s, job, spec.schedule)
     elif spec.after and not spec.paused and not job.active_runs:

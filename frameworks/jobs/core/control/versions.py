@@ -26,6 +26,7 @@ def add(s: State, job: Job, version: Version, cause: str, author: str | None) ->
     version.cause, version.author = cause, author
     version.service_ports = service_ports.assign(s, job, version)
     version.stable, version.uploads = False, version.spec.task.uploads
+    s.sweep_frameworks_of(job)
     job.versions[version.number] = version
     s.save(job, version)
     s.log(job, f"version {version.number}: {cause}" + (f" by {author}" if author else ""))

@@ -1,14 +1,26 @@
-"""Turn a job's wants into stored attempts and a commit."""
+"""Turn a job's wants into stored attempts and a commit.
+
+The master's outlook for the job's need decides where the job tries:
+
+| Outlook           | The job claims                                         |
+|-------------------|--------------------------------------------------------|
+| Ready             | The booked agents first, and then any agent with room  |
+| Ready and blocked | Only the booked agents                                 |
+| Blocked           | Nothing. It sleeps until its outlook changes           |
+| Neither           | Any agent with room, and again after a pause if denied |
+
+An allocator that books nothing leaves every job in the last row.
+"""
 
 from __future__ import annotations
 
 import copy
 import math
-from collections.abc import Iterator
-from typing import Final
+from collections.abc import Iterator, Mapping
+from typing import Final, TypeAlias
 
 from frameworks.jobs.core.control import rights, runs, tasks
-from frameworks.jobs.core.placement import gangs
+from frameworks.jobs.core.placement import demand, gangs
 from frameworks.jobs.core.placement.placer import Placer
 from frameworks.jobs.core.spec.job import BATCH
 from frameworks.jobs.core.state.framework import Framework
@@ -30,6 +42,12 @@ MAX_COMMIT_BYTES: Final = 2 * 1024 * 1024
 # A gang's commit cannot be split, and must fit in one message of 32 MiB.
 MAX_GANG_BYTES: Final = 28 * 1024 * 1024
 _CLAIM_OVERHEAD_BYTES: Final = 8 * 1024
+# A blocked job tries anyway after this long, and then whenever its wait has doubled. That bounds
+# the harm of a need that does not describe the job exactly.
+FIRST_PROBE_S: Final = 300.0
+
+# The number of instances that each agent may take, or None for any agent with room.
+_Scope: TypeAlias = Mapping[str, int] | None
 
 
 def place(s: State, job: Job) -> None:
@@ -39,23 +57,46 @@ def place(s: State, job: Job) -> None:
             job.starved_s, job.pace = math.inf, Pace()
         return
     job.starved_s = min(job.starved_s, s.now_s)
+    may_retry = False
     for want in job.wants:
         room, framework = s.watch(want.version, job), s.framework_for(want.version)
         s.demand_changed(framework)
         if not rights.may_launch(s, job, want.version) or room is None:
             continue
-        if want.version.spec.task.gang:
-            if _may_commit(s, job, want, framework):
-                _commit_gang(s, job, want, framework)
-            continue
-        placer = Placer(s, job, want.version, room)
-        if want.run is not None:
-            _steer_retries(s, job, want, want.run, placer, room)
-        if _may_commit(s, job, want, framework):
-            _commit(s, job, want, framework, placer)
+        if want.run is not None and not want.version.spec.task.gang:
+            _steer_retries(s, job, want, want.run, room)
+        scopes = _scopes(s, job, framework)
+        may_retry |= bool(scopes)
+        if scopes and _may_commit(s, job, want, framework):
+            commit = _commit_gang if want.version.spec.task.gang else _commit
+            commit(s, job, want, framework, scopes)
     job.wants = [want for want in job.wants if want]
-    if job.wants and job.pace.refusals:
+    if job.wants and job.pace.refusals and may_retry:
         s.wake(job, max(s.now_s + AGAIN_S, job.pace.not_before_s))
+
+
+def _scopes(s: State, job: Job, framework: Framework) -> list[_Scope]:
+    """Return where the job may claim resources now, in order of preference."""
+    assert framework.link is not None
+    booked = framework.booked(job)
+    # Until its result arrives, a commit is not reflected in the bookings.
+    if booked and any(each.job == job.name for each in framework.link.commits):
+        return []
+    scopes: list[_Scope] = [booked] if booked else []
+    if not framework.is_blocked(job):
+        return [*scopes, None]
+    if job.pace.probe_s <= s.now_s:
+        job.pace.probe_s = math.inf
+        scopes.append(None)
+    on_blocked(s, job)
+    return scopes
+
+
+def on_blocked(s: State, job: Job) -> None:
+    """Set the time at which a blocked job tries anyway, unless it is set."""
+    if job.pace.probe_s == math.inf:
+        job.pace.probe_s = s.now_s + max(FIRST_PROBE_S, s.now_s - job.starved_s)
+    s.wake(job, job.pace.probe_s)
 
 
 def _may_commit(s: State, job: Job, want: Want, framework: Framework) -> bool:
@@ -71,9 +112,8 @@ def _may_commit(s: State, job: Job, want: Want, framework: Framework) -> bool:
             return False
     if want.run is not None and job.pace.is_held_up:
         # After a failover, services must be the first to find that the master accepts claims.
-        services = (
-            each for each in framework.watchers if each.type != BATCH and each.pace.is_held_up
-        )
+        watchers = framework.active_watchers()
+        services = (each for each in watchers if each.type != BATCH and each.pace.is_held_up)
         if any(s.now_s < each.pace.not_before_s for each in services):
             s.wake(job, s.now_s + AGAIN_S)
             return False
@@ -83,11 +123,12 @@ def _may_commit(s: State, job: Job, want: Want, framework: Framework) -> bool:
     return job.pace.window == MAX_CLAIMS or all(each.job != job.name for each in commits)
 
 
-def _steer_retries(s: State, job: Job, want: Want, run: Run, placer: Placer, room: Room) -> None:
+def _steer_retries(s: State, job: Job, want: Want, run: Run, room: Room) -> None:
     """Keep retries away from the agents on which they have failed."""
     task = want.version.spec.task
     if task.volume or not any(slot.instance in run.avoidance for slot in want.slots):
         return
+    placer = Placer(s, job, want.version, room)
     suitable = {
         agent.id
         for agent in room.view
@@ -101,7 +142,7 @@ def _steer_retries(s: State, job: Job, want: Want, run: Run, placer: Placer, roo
     s.wake(job, s.now_s + REVIEW_S)
 
 
-def _commit(s: State, job: Job, want: Want, framework: Framework, placer: Placer) -> None:
+def _commit(s: State, job: Job, want: Want, framework: Framework, scopes: list[_Scope]) -> None:
     link, room = framework.link, framework.room
     assert link is not None
     assert room is not None
@@ -111,11 +152,8 @@ def _commit(s: State, job: Job, want: Want, framework: Framework, placer: Placer
     limit = min(job.pace.window, room.view.max_claims, MAX_COMMIT_BYTES // claim_bytes)
     task_ids: list[str] = []
     claimed: dict[str, Resources] = {}
-    left = []
-    for slot in want.slots:
-        if len(task_ids) >= limit or (agent := placer.choose(slot)) is None:
-            left.append(slot)
-            continue
+    placer = Placer(s, job, want.version, room)
+    for slot, agent in _choices(want, placer, scopes, limit):
         task_id = s.new_task_id(job, want.run.number if want.run else 0, slot.instance)
         claim = placer.take(agent, slot, task_id)
         attempt = _new_attempt(s, want, slot.instance, task_id, agent, room)
@@ -126,17 +164,33 @@ def _commit(s: State, job: Job, want: Want, framework: Framework, placer: Placer
         tasks.fill_in(info, want.version, want.run, attempt, claim.resources)
         task_ids.append(task_id)
         claimed[agent.id] = claimed.get(agent.id, EMPTY) + claim.taken
-    want.slots = left
     if task_ids:
         link.commits.add(transaction, task_ids, claimed)
         link.session.commit(transaction.message)
-        if framework.hold is not None and framework.hold[0] is job:
-            job.starved_s = s.now_s
+        demand.on_commit(s, framework)
         if want:
             s.wake(job)
 
 
-def _commit_gang(s: State, job: Job, want: Want, framework: Framework) -> None:
+def _choices(
+    want: Want, placer: Placer, scopes: list[_Scope], limit: int
+) -> Iterator[tuple[Slot, CellAgent]]:
+    """Remove up to `limit` slots from a want. The caller must take each agent before the next."""
+    for scope in scopes:
+        placer.confine(scope)
+        left = []
+        for slot in want.slots:
+            if limit > 0 and (agent := placer.choose(slot)) is not None:
+                limit -= 1
+                yield slot, agent
+            else:
+                left.append(slot)
+        want.slots = left
+
+
+def _commit_gang(
+    s: State, job: Job, want: Want, framework: Framework, scopes: list[_Scope]
+) -> None:
     link, room, run, version = framework.link, framework.room, want.run, want.version
     assert link is not None
     assert room is not None
@@ -144,7 +198,8 @@ def _commit_gang(s: State, job: Job, want: Want, framework: Framework) -> None:
     if run.instances > (most := room.view.max_claims):
         _fail(s, job, want, f"a gang may have at most {most} instances (--max-commit-claims)")
         return
-    if not (plan := gangs.plan(s, job, version, room)).members:
+    plans = (gangs.plan(s, job, version, room, booked=scope) for scope in scopes)
+    if (plan := next((each for each in plans if each.members), None)) is None:
         return
     members = [
         _new_attempt(s, want, rank, s.new_task_id(job, run.number, rank), agent, room)
@@ -168,6 +223,7 @@ def _commit_gang(s: State, job: Job, want: Want, framework: Framework) -> None:
     s.save(job, run)
     link.commits.add(transaction, [each.task_id for each in members], claimed)
     link.session.commit(transaction.message)
+    demand.on_commit(s, framework)
 
 
 def _gang_tasks(

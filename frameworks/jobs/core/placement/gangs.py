@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from typing import NamedTuple
 
 from frameworks.jobs.core.placement.placer import Claim, Placer
-from frameworks.jobs.core.spec.job import BATCH
 from frameworks.jobs.core.state.records import Attempt, Job, Slot, Version
 from frameworks.jobs.core.state.room import Room
 from frameworks.jobs.core.state.state import State
@@ -26,11 +25,22 @@ class Plan(NamedTuple):
         return Counter(agent.id for agent, _ in self.members)
 
 
-def plan(s: State, job: Job, version: Version, room: Room, ended: Collection[Attempt] = ()) -> Plan:
-    """Place a gang without changing `room`, as if the attempts in `ended` did not exist."""
+def plan(
+    s: State,
+    job: Job,
+    version: Version,
+    room: Room,
+    ended: Collection[Attempt] = (),
+    booked: Mapping[str, int] | None = None,
+) -> Plan:
+    """Place a gang without changing `room`, as if the attempts in `ended` did not exist.
+
+    With `booked`, use only those agents, each for at most its number of members.
+    """
     spec, gang = version.spec, version.spec.task.gang
     assert gang is not None
     placer = Placer(s, job, version, room.copy(), ended)
+    placer.confine(booked)
     fills = gang.per_agent and not spec.task.volume and "spread" not in version.document
     members: list[tuple[CellAgent, Claim]] = []
     for slot in map(Slot, range(spec.instances)):
@@ -44,19 +54,3 @@ def plan(s: State, job: Job, version: Version, room: Room, ended: Collection[Att
         order = {agent_id: position for position, agent_id in enumerate(Plan(members).counts)}
         members.sort(key=lambda each: order[each[0].id])
     return Plan(members)
-
-
-def agents_to_hold(s: State, job: Job, version: Version, room: Room) -> frozenset[str]:
-    """Return the agents that would fit a gang once the framework's smaller batch work has ended."""
-    if plan(s, job, version, room).members:
-        return frozenset()
-    spec, later = version.spec, room.copy()
-    for task_id, other in s.framework_for(version).tasks.items():
-        attempt = other.attempts[task_id]
-        if other.type != BATCH or other is job or attempt.agent_id not in room.view.agents:
-            continue
-        theirs = other.version_of(attempt).spec
-        count = theirs.instances if theirs.task.gang else 1
-        if count < spec.instances or not theirs.task.size.contains(spec.task.size):
-            later.release(room.view.agents[attempt.agent_id], theirs.task.size)
-    return frozenset(plan(s, job, version, later).counts)

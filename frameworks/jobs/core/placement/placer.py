@@ -6,7 +6,7 @@ import heapq
 import math
 import zlib
 from collections import Counter
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Mapping
 from itertools import chain, islice
 from typing import Final, NamedTuple
 
@@ -45,12 +45,12 @@ class Placer:
         self._dynamic = sum(not port.host for port in self._task.ports)
         framework = s.framework_for(version)
         self._kept = framework.kept_agents(s.now_s) if job.type == BATCH else {}
-        if (hold := framework.hold) and hold[0] is not job and job.type == BATCH:
-            self._kept |= dict.fromkeys(hold[1], hold[0])
         # Instances by attribute and value: all of them, and those that are not being replaced.
         self._present: Counter[tuple[str, str | None]] = Counter()
         self._staying: Counter[tuple[str, str | None]] = Counter()
         self._placed: Counter[str] = Counter()
+        # The instances that each agent may still take, or None for no such limit.
+        self._allowed: Counter[str] | None = None
         self._heap: list[tuple[tuple[float, ...], str]] | None = None
         others = [each for each in job.attempts.values() if each not in ended]
         for each in others:
@@ -63,12 +63,16 @@ class Placer:
             if (agent := room.view.agents.get(agent_id)) is not None:
                 self._count(agent, count, stays)
 
+    def confine(self, counts: Mapping[str, int] | None) -> None:
+        """Let `choose` return each agent only as often as `counts` says, or with None freely."""
+        self._allowed, self._heap = None if counts is None else Counter(counts), None
+
     def choose(self, slot: Slot) -> CellAgent | None:
         """Return the best agent that can take an instance now."""
         if slot.agent_id or self._task.volume:
-            return next((a for a in self.agents_for(slot) if not self._obstacle(a, slot)), None)
+            return next((a for a in self.agents_for(slot) if self._can_take(a, slot)), None)
         if self._heap is None:
-            self._heap = [(self.rank(a), a.id) for a in self._room.fitting(self._task.size)]
+            self._heap = [(self.rank(a), a.id) for a in self._candidates()]
             heapq.heapify(self._heap)
         heap, passed, found = self._heap, [], None
         while heap and found is None:
@@ -76,7 +80,7 @@ class Placer:
             agent = self._room.view.agents[agent_id]
             if (current := self.rank(agent)) > rank:
                 heapq.heapreplace(heap, (current, agent_id))
-            elif self._obstacle(agent, Slot(slot.instance)):
+            elif not self._can_take(agent, Slot(slot.instance)):
                 heapq.heappop(heap)
             elif _excluded(agent, slot):
                 passed.append(heapq.heappop(heap))
@@ -85,6 +89,16 @@ class Placer:
         for each in passed:
             heapq.heappush(heap, each)
         return found
+
+    def _candidates(self) -> list[CellAgent]:
+        if self._allowed is None:
+            return self._room.fitting(self._task.size)
+        agents = self._room.view.agents
+        return [agents[each] for each in self._allowed if each in agents]
+
+    def _can_take(self, agent: CellAgent, slot: Slot) -> bool:
+        is_allowed = self._allowed is None or self._allowed[agent.id] > 0
+        return is_allowed and not self._obstacle(agent, slot)
 
     def take(self, agent: CellAgent, slot: Slot, seed: str) -> Claim:
         """Deduct an instance from the chosen agent. `seed` selects its ports."""
@@ -106,6 +120,8 @@ class Placer:
         self._room.take(agent, taken)
         self._count(agent, 1, True)
         self._placed[agent.id] += 1
+        if self._allowed is not None:
+            self._allowed[agent.id] -= 1
         return Claim(taken, resources, ports)
 
     def agents_for(self, slot: Slot) -> Iterable[CellAgent]:

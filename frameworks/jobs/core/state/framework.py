@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
@@ -33,7 +34,8 @@ class Link:
     session: SchedulerSession
     commits: OpenCommits
     opened_s: float
-    sweeps: int = 0
+    # When all tasks were last reconciled.
+    reconciled_s: float = -math.inf
     # None unless the cell is watched and its snapshot has arrived.
     room: Room | None = None
 
@@ -43,10 +45,6 @@ class Vacancy(NamedTuple):
 
     agent_id: str
     until_s: float
-    # Until when it is declared as a need, so that the master keeps it from other frameworks.
-    needed_until_s: float = -math.inf
-    # How often batch tasks were evicted for it.
-    evictions: int = 0
 
 
 @dataclass(eq=False)
@@ -69,19 +67,39 @@ class Framework:
     watchers: dict[Job, bool] = field(default_factory=dict)
     # Jobs that wait because too many commits are open.
     queued: dict[Job, None] = field(default_factory=dict)
-    # The job for which the framework's other batch jobs leave agents alone, and those agents.
-    hold: tuple[Job, frozenset[str]] | None = None
     # By job and index.
     vacancies: dict[tuple[Job, int], Vacancy] = field(default_factory=dict)
     watch_until_s: float = -math.inf
     # The earliest times at which to wake the watchers and to declare needs again.
     wake_s: float = -math.inf
     declare_s: float = -math.inf
+    # The earliest time at which to declare needs after a commit.
+    prompt_declare_s: float = -math.inf
+    # When to adapt the needs that name agents to a new cell state, or infinity if there are none.
+    review_s: float = math.inf
+    # The jobs whose needs cover only some of their waiting instances.
+    partly_declared: set[Job] = field(default_factory=set)
 
     @property
     def room(self) -> Room | None:
         """The current state of the agents, if it is known."""
         return None if self.link is None else self.link.room
+
+    def booked(self, job: Job) -> Mapping[str, int]:
+        """Return how many instances of a job can start on booked resources, by agent ID."""
+        room = self.room
+        return {} if room is None else room.view.outlook.ready.get(job.name, {})
+
+    def is_blocked(self, job: Job) -> bool:
+        """Return whether the master would refuse the job anything that it has not booked."""
+        room = self.room
+        is_listed = room is not None and job.name in room.view.outlook.blocked
+        return is_listed and job not in self.partly_declared
+
+    def active_watchers(self) -> list[Job]:
+        """Return the watchers, except for those that only wait for the master to book resources."""
+        watchers = self.watchers.items()
+        return [j for j, always in watchers if always or not self.is_blocked(j) or self.booked(j)]
 
     def kept_agents(self, now_s: float) -> dict[str, Job]:
         """Return the agents with a vacancy, and its job."""

@@ -51,6 +51,8 @@ class Pace:
     refusals: dict[str, _Refusal] = field(default_factory=dict)
     # Whether the latest commit ran into a limit or guarantee.
     over_quota: bool = False
+    # When to try once although the master reports the job as blocked, or infinity.
+    probe_s: float = math.inf
     _fruitless: int = 0
     _denied_s: float = math.inf
 

@@ -107,9 +107,8 @@ class Attempt:
     # Whether the agent has begun to kill it.
     dying: bool = False
     lost_s: float = 0.0
-    # The service for which a batch task is being killed, and its time to exit.
+    # The service for which release 0.3.0 was killing this batch task at the time of an upgrade.
     evicted: str = ""
-    grace_s: float | None = None
     # When its `timeout` ends.
     deadline_s: float | None = None
     message: str = field(default="", init=False)
@@ -122,8 +121,6 @@ class Attempt:
     stopped_round: int = field(default=-1, init=False)
     kill_s: float | None = field(default=None, init=False)
     kill_sent: bool = field(default=False, init=False)
-    # The deadline, in Unix seconds, of the last revocation that batch tasks took in its place.
-    spared_until_s: float = field(default=0.0, init=False)
 
     @property
     def ready(self) -> bool:

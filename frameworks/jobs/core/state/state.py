@@ -20,6 +20,7 @@ MAX_EVENTS: Final = 20
 MAX_MESSAGE: Final = 400
 # How long the cell stays watched after its last use.
 WATCH_LINGER_S: Final = 10.0
+SWEEP_S: Final = 10.0
 
 
 class State:
@@ -177,6 +178,7 @@ class State:
         """
         framework = self.framework_for(version)
         framework.watch_until_s = self.now_s + WATCH_LINGER_S
+        self.sweep_soon(framework)
         if job is not None:
             always = always or framework.room is None or framework.watchers.get(job, False)
             framework.watchers[job] = always
@@ -187,6 +189,17 @@ class State:
     def demand_changed(self, framework: Framework) -> None:
         """Declare a framework's needs again soon."""
         self.remind("declare", framework.id, max(self.now_s, framework.declare_s))
+        self.sweep_soon(framework)
+
+    def sweep_soon(self, framework: Framework) -> None:
+        """Check a framework's doubtful tasks, and whether it is still used, within SWEEP_S."""
+        self.remind("sweep", framework.id, self.now_s + SWEEP_S)
+
+    def sweep_frameworks_of(self, job: Job) -> None:
+        """Check soon whether the frameworks of a job's versions are still used."""
+        for version in job.versions.values():
+            if (framework := self.find_framework(version)) is not None:
+                self.sweep_soon(framework)
 
     def pin_uploads(self, job: Job) -> None:
         """Keep the records that stop the master from deleting the job's uploads."""

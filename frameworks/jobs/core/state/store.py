@@ -90,6 +90,8 @@ def load_jobs(records: Mapping[str, bytes]) -> list[Job]:
 def _add_part(job: Job, kind: str, values: dict[str, Any]) -> None:
     match kind:
         case "attempt":
+            # Release 0.3.0 stored the grace period of an eviction, which its agent already has.
+            values.pop("grace_s", None)
             job.attempts[values["task_id"]] = Attempt(**values)
         case "retry":
             retry = Retry(**values)
