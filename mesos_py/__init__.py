@@ -96,6 +96,7 @@ if TYPE_CHECKING:
         is_terminal,
         short_name,
     )
+    from mesos_py.model.task_units import UnitLabels
     from mesos_py.resources import Resources
     from mesos_py.scheduler.aio import SchedulerClient
     from mesos_py.scheduler.api import Scheduler
@@ -181,6 +182,7 @@ _HOMES = {
     ),
     "scheduler.avoidance": "Avoidance agent_sizes",
     "scheduler.retry": "Backoff Retry RetryPolicy",
+    "model.task_units": "UnitLabels",
     "model.task_states": (
         "TASK_DROPPED TASK_ERROR TASK_FAILED TASK_FINISHED TASK_GONE TASK_GONE_BY_OPERATOR "
         "TASK_KILLED TASK_KILLING TASK_LOST TASK_RUNNING TASK_STAGING TASK_STARTING "
@@ -299,6 +301,7 @@ __all__ = [
     "Transaction",
     "Unauthenticated",
     "Unavailable",
+    "UnitLabels",
     "UnsupportedProtocol",
     "__version__",
     "agent_sizes",

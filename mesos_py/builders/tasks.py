@@ -15,6 +15,7 @@ from mesos_py.builders.secrets import add_secret_files, secret_variable
 from mesos_py.errors import InvalidValue
 from mesos_py.model.check_specs import health_plan
 from mesos_py.model.task_states import TaskState
+from mesos_py.model.task_units import LABELS, UnitLabels, check_priority, check_unit_labels
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import EMPTY
 from mesos_py.v1.types_pb2 import (
@@ -63,6 +64,7 @@ def command_task(
     secret_files: Mapping[str, bytes | str] | None = None,
     max_completion_s: float | None = None,
     revocation_cost: float | None = None,
+    unit: UnitLabels | None = None,
 ) -> TaskInfo:
     """Build a task that runs a command.
 
@@ -86,8 +88,9 @@ def command_task(
         secret_files: File contents by path in the sandbox, readable only by the task's user.
         max_completion_s: Time limit (`max_completion_time`), after which the task is killed and
             ends as TASK_FAILED; see `is_overdue`.
-        revocation_cost: Cost of revoking the task, for `--revocation cost`. Defaults to its run
-            time in seconds.
+        revocation_cost: Seconds of work that a kill would lose. Defaults to the run time. Pass 0
+            for a preemptible task, which is stopped for a fair share at any age.
+        unit: The task's priority, gang, service and need.
 
     Raises:
         InvalidValue: An id or quantity is invalid, or the command or resources are empty.
@@ -109,10 +112,7 @@ def command_task(
         task.check.CopyFrom(check)
     if max_completion_s is not None:
         task.max_completion_time.nanoseconds = _nanoseconds("max_completion_s", max_completion_s)
-    if revocation_cost is not None:
-        if not revocation_cost >= 0:  # or NaN
-            raise InvalidValue("revocation_cost", revocation_cost, "must be 0 or more")
-        task.revocation_cost = revocation_cost
+    _add_scheduling_facts(task, revocation_cost, unit)
     return task
 
 
@@ -127,6 +127,8 @@ def executor_task(
     mem: float | None = None,
     resources: Resources | None = None,
     labels: Mapping[str, str] | None = None,
+    revocation_cost: float | None = None,
+    unit: UnitLabels | None = None,
 ) -> TaskInfo:
     """Build a task that runs in a custom executor.
 
@@ -138,6 +140,7 @@ def executor_task(
     if data:
         task.data = data
     task.labels.labels.extend(_labels(labels))
+    _add_scheduling_facts(task, revocation_cost, unit)
     return task
 
 
@@ -486,6 +489,23 @@ def _nanoseconds(field: str, seconds: float) -> int:
     if not 0 <= seconds < 2**33:
         raise InvalidValue(field, seconds, "must be zero or more seconds")
     return int(seconds * 1e9)
+
+
+def _add_scheduling_facts(task: TaskInfo, cost: float | None, unit: UnitLabels | None) -> None:
+    if cost is not None:
+        if not cost >= 0:  # or NaN
+            raise InvalidValue("revocation_cost", cost, "must be 0 or more")
+        task.revocation_cost = cost
+    if unit is None:
+        return
+    for label in task.labels.labels:
+        if label.key in LABELS:
+            raise InvalidValue("labels", label.key, "must be set through unit if that is given")
+    check_priority("unit.priority", unit.priority)
+    if unit.min_ready and not unit.service:
+        raise InvalidValue("unit.min_ready", unit.min_ready, "applies only to a service")
+    unit.add_to(task)
+    check_unit_labels(task.labels)
 
 
 def _labels(labels: Mapping[str, str] | None) -> list[Label]:

@@ -12,6 +12,7 @@ from mesos_py.cell.job import Job
 from mesos_py.cell.transaction import Transaction
 from mesos_py.cell.view import CellView
 from mesos_py.model.task_states import TASK_UNKNOWN, TASK_UNREACHABLE, TERMINAL
+from mesos_py.model.task_units import UnitLabels, unit_labels
 from mesos_py.resources import Resources
 from mesos_py.scheduler.needs import MAX_BYTES, MAX_NEEDS, Need, requests_of
 from mesos_py.v1.cell_pb2 import CommitResult
@@ -19,6 +20,8 @@ from mesos_py.v1.types_pb2 import TaskInfo, TaskStatus
 
 # An upper bound on the tag and length that precede each need in a call.
 _FRAMING_BYTES: Final = 4
+# The master counts a task with a lower `revocation_cost` as cheap.
+_CHEAP_S: Final = 60.0
 
 NeedFor: TypeAlias = Callable[[Job, TaskInfo], Need | None]
 
@@ -59,19 +62,23 @@ def total_needs(
 
 
 def default_need(job: Job, task: TaskInfo) -> Need | None:
-    """Describe a task by its scalar resources, its time limit and its agent, if it names one.
+    """Describe a task by its scalar resources, time limit, class and agent, if it names one.
 
     Returns None for a task that names reserved resources, which are never revoked.
     """
     resources = Resources.from_proto("resources", task.resources)
     if resources.has_reserved or not resources.scalars:
         return None
+    unit = unit_labels(task.labels)
     return Need(
         job.name,
         Resources(resources.scalars),
         role=job.role,
         agent_id=task.agent_id.value,
         max_task_s=max(0, task.max_completion_time.nanoseconds) / 1e9 or None,
+        priority=unit.priority,
+        service=bool(unit.service),
+        preemptible=task.HasField("revocation_cost") and task.revocation_cost < _CHEAP_S,
     )
 
 
@@ -91,6 +98,14 @@ class Demand:
         self._running: dict[str, tuple[str, Running]] = {}
         # Tasks of a pending transaction can end before its final result arrives.
         self._committing: set[str] = set()
+
+    def label_claims(self, job: Job, transaction: Transaction) -> None:
+        """Name each claim's need, so that no job takes what the master has booked for another."""
+        units = self._units_of(job)
+        for task in (claim.task for claim in transaction.message.claims):
+            unit = units.get(task.task_id.value)
+            if unit is not None and not unit_labels(task.labels).need:
+                UnitLabels(need=unit.name).add_to(task)
 
     def on_commit(self, transaction: Transaction) -> None:
         """Record a transaction that is about to be sent."""
@@ -154,7 +169,8 @@ class Demand:
             for task in job.tasks:
                 if (unit := self._need_for(job, task)) is not None:
                     hosts, avoid = _names(unit.hosts), _names(unit.avoid)
-                    unit = replace(unit, name=job.name, role=job.role, hosts=hosts, avoid=avoid)
+                    name = unit_labels(task.labels).need or job.name
+                    unit = replace(unit, name=name, role=job.role, hosts=hosts, avoid=avoid)
                     unit = shared.setdefault(unit, unit)
                 units[task.task_id.value] = unit
             self._units[job] = units

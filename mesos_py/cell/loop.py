@@ -140,6 +140,7 @@ class JobLoop:
             self._in_flight = transaction.message.transaction_id
             self._open[self._in_flight] = entry, transaction
             if self.demand is not None:
+                self.demand.label_claims(job, transaction)
                 self.demand.on_commit(transaction)
         return transaction
 

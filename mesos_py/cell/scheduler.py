@@ -67,8 +67,9 @@ class SharedStateScheduler(Scheduler, ABC):
         """Describe the size of a task and where `place` would launch it, or return None.
 
         Other frameworks' tasks may be killed for a declared task, so return None for one that
-        `place` might leave waiting although it fits. Called once per task. The name, count, role
-        and `gang` of the result are taken from the job.
+        `place` might leave waiting although it fits. Called once per task. The count, role and
+        `gang` of the result are taken from the job. So is the name, unless the task has a `need`
+        label.
         """
         return default_need(job, task)
 

@@ -38,10 +38,10 @@ class Need:
             revoked for a part of a gang.
         per_agent: The most units of a gang on one agent, or 0 for no limit.
         max_task_s: The time limit of each task. It lets the tasks backfill resources that the
-            master holds for larger work, through offers with a `max_task_duration` or through
+            master has booked for later, through offers with a `max_task_duration` or through
             claims with a `max_completion_time`.
         priority: The rank among the user's own work in the role, highest first. Give the tasks the
-            same priority with `mesos_py.model.task_units.UnitLabels`.
+            same priority with `UnitLabels`.
         service: Whether the units are instances of a service, which come before the user's batch
             work of equal priority.
         preemptible: Whether the tasks will have a low `revocation_cost`. Such work shares with the

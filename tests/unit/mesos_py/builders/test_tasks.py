@@ -17,6 +17,7 @@ from mesos_py.builders.tasks import (
 )
 from mesos_py.errors import InvalidValue
 from mesos_py.model.task_states import TASK_FAILED
+from mesos_py.model.task_units import UnitLabels, unit_labels
 from mesos_py.resources import Resources
 from mesos_py.testing.builders import make_executor, make_offer, make_task
 from mesos_py.v1.types_pb2 import (
@@ -67,6 +68,31 @@ def test_command_task_sets_its_time_limit_and_revocation_cost():
 def test_invalid_time_limit_or_revocation_cost_is_named_in_the_error(field, value):
     with pytest.raises(InvalidValue, match=field):
         command_task("n", "t", None, "true", cpus=1, **{field: value})
+
+
+def test_task_builders_set_the_unit_labels_and_the_revocation_cost():
+    unit = UnitLabels(need="n", gang="g", service="s", min_ready=2, priority=-1)
+    facts = {"cpus": 1, "unit": unit, "revocation_cost": 0, "labels": {"kind": "x"}}
+    executor = custom_executor("e", "true")
+    for task in (
+        command_task("n", "t", None, "true", **facts),
+        executor_task("n", "t", "a", executor, **facts),
+    ):
+        assert (unit_labels(task.labels), task.HasField("revocation_cost")) == (unit, True)
+
+
+@pytest.mark.parametrize(
+    ("fields", "named"),
+    [
+        ({"unit": UnitLabels(priority=1001)}, "unit.priority: 1001"),
+        ({"unit": UnitLabels(min_ready=1)}, "unit.min_ready: 1"),
+        ({"unit": UnitLabels(service="s", min_ready=-1)}, "min_ready: '-1'"),
+        ({"unit": UnitLabels(gang="g"), "labels": {"mesos_py.gang": "h"}}, "mesos_py.gang"),
+    ],
+)
+def test_invalid_unit_labels_are_named_in_the_error(fields, named):
+    with pytest.raises(InvalidValue, match=named):
+        command_task("n", "t", None, "true", cpus=1, **fields)
 
 
 def test_list_command_runs_without_a_shell():

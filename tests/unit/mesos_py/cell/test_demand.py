@@ -17,10 +17,13 @@ from mesos_py import (
     SharedStateScheduler,
     TaskID,
     TaskStatus,
+    UnitLabels,
+    command_task,
 )
 from mesos_py.cell import scheduler as scheduler_module
 from mesos_py.cell.demand import Running, total_needs
 from mesos_py.cell.transaction import Transaction
+from mesos_py.model.task_units import unit_labels
 from mesos_py.scheduler.needs import MAX_BYTES, MAX_NEEDS, requests_of
 from mesos_py.v1.scheduler_pb2 import Call
 from tests.kit.sdk.cell import agent, task, view
@@ -196,3 +199,26 @@ def test_rejected_commit_does_not_change_which_tasks_are_reconciled():
     scheduler.cancel(repeated)
     scheduler.answer(Rejection.INVALID)
     assert reconciled(scheduler) == [("x", "a")]
+
+
+def test_need_of_a_waiting_task_has_the_tasks_priority_and_class():
+    web = command_task("w", "w", None, "true", cpus=1, unit=UnitLabels(service="web", priority=2))
+    cheap = command_task("c", "c", None, "true", cpus=1, revocation_cost=0)
+    dear = command_task("d", "d", None, "true", cpus=1, revocation_cost=60)
+    needs = FirstFit(Job("j", [web, cheap, dear])).declared()
+    assert [(each.priority, each.service, each.preemptible) for each in needs] == [
+        (2, True, False),
+        (0, False, True),
+        (0, False, False),
+    ]
+
+
+@pytest.mark.parametrize(("label", "name"), [("", "job"), ("own", "own")])
+def test_claim_names_the_need_that_was_declared_for_its_task(label, name):
+    waiting = command_task("t", "t", None, "true", cpus=1, unit=UnitLabels(need=label))
+    scheduler = FirstFit(Job("job", [waiting]))
+    assert scheduler.counts() == [(name, 1)]
+    scheduler.declared(replace(view(agent("a", "cpus:1")), revision=FULL.revision + 1))
+    (claim,) = scheduler.sent[-1].message.claims
+    assert [each.value for each in claim.task.labels.labels] == [name]
+    assert unit_labels(waiting.labels).need == label
