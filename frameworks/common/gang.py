@@ -96,6 +96,8 @@ class GangOffer:
     resources: Resources
     # Whether the machine is due for maintenance.
     last_resort: bool = False
+    # Whether the offer has a `max_task_duration`.
+    short: bool = False
 
 
 @dataclass(frozen=True)
@@ -124,6 +126,11 @@ class Gang:
     def held(self) -> int:
         """The number of slots that fit in the held offers, possibly more than requested."""
         return sum(self.ask.slots_in(resources) for resources in self._held_by_agent().values())
+
+    def conflicts(self, offer: GangOffer) -> bool:
+        """Return whether one launch could not combine the offer with those held on its agent."""
+        held = self._held.values()
+        return any(each.agent_id == offer.agent_id and each.short != offer.short for each in held)
 
     def offered(self, offer: GangOffer, now_s: float, hold_s: float) -> bool:
         """Hold the offer if it adds a slot; return False if the caller should decline it.

@@ -23,9 +23,11 @@ from frameworks.mpi.requests import ProxyRequests
 from frameworks.mpi.settings import Settings
 from frameworks.runtime.addresses import own_address
 from frameworks.runtime.task_secrets import add_secrets
-from mesos_py import MesosPyError, TaskInfo, TaskStatus, command_task
+from mesos_py import MesosPyError, TaskInfo, TaskStatus, UnitLabels, command_task
 from mesos_py.base.local_hosts import agent_name
 
+# The name of the need that all ranks serve.
+NEED: Final = "rank"
 # Timeout for the launcher to produce its proxy commands, generous for overloaded machines. Offers
 # may expire meanwhile; the runner checks them again before launching.
 LAUNCHER_TIMEOUT_S: Final = 30.0
@@ -175,6 +177,8 @@ class Attempt:
             uris=[*settings.uris, *self._delivery.uris],
             container=settings.container,
             kill_grace_s=1.0,
+            max_completion_s=settings.limit_s,
+            unit=UnitLabels(NEED, gang=f"mpi-{self._token[:8]}", priority=settings.priority),
         )
         add_secrets(task.command, self._delivery.secrets)
         return task

@@ -9,7 +9,14 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
-from mesos_py.cli.options import DURATION, MEGABYTES, master_option, naming_the_default, role_option
+from mesos_py.cli.options import (
+    DURATION,
+    MEGABYTES,
+    master_option,
+    naming_the_default,
+    priority_option,
+    role_option,
+)
 from mesos_py.cli.summaries import SUMMARIES
 from mesos_py.errors import InvalidValue
 
@@ -70,12 +77,8 @@ def command() -> None:
 @click.option("--image", help="Docker image to run the ranks in. It must include MPI.")
 @role_option
 @click.option("--user", help="User to run as on the agents.  [default: the identity's, or yours]")
-@click.option(
-    "--beyond-guarantee",
-    "beyond",
-    is_flag=True,
-    help="Start the job even if it exceeds its guaranteed share, which makes revocation likelier.",
-)
+@priority_option
+@click.option("--beyond-guarantee", "beyond", is_flag=True, hidden=True)
 @click.option(
     "--start-timeout",
     "start_timeout_s",
@@ -91,7 +94,14 @@ def command() -> None:
     "--timeout",
     "timeout_s",
     type=DURATION,
-    help="Kill the job and exit with code 124 after this time.",
+    help="Kill the job and exit with code 124 after this time, including any wait.",
+)
+@click.option(
+    "--time-limit",
+    "time_limit_s",
+    type=DURATION,
+    help="Kill the job when it has run this long, with code 124. A job with a limit can use "
+    "resources that are booked for a later start.",
 )
 @click.option(
     "-l/--no-prefix",
@@ -164,8 +174,8 @@ def run(master: str | None, **options: Any) -> None:
     terminated.
 
     Exits with the code of the first failed rank (128+N for signal N), 4 if the job was revoked or
-    lost a proxy or agent, 5 if it exceeds the cluster, role limit or guarantee, 124 after
-    --timeout, or 130 after Ctrl-C.
+    lost a proxy or agent, 5 if it exceeds the cluster or a limit of its role, 124 after
+    --timeout or --time-limit, or 130 after Ctrl-C.
     """
     import asyncio
 
@@ -175,6 +185,9 @@ def run(master: str | None, **options: Any) -> None:
     from mesos_py.telemetry import logs
 
     settings = build_settings(master or default_master(), options)
+    if options["beyond"]:
+        text = "--beyond-guarantee has no effect, because any job may exceed its guarantee"
+        click.echo(f"mesos-py mpi: warning: {text}", err=True)
 
     async def go() -> int:
         return await Runner(settings).run()
@@ -200,6 +213,8 @@ def build_settings(master: str, options: dict[str, Any]) -> Settings:
     from mesos_py import Resources, docker_container
     from mesos_py.base.ids import check_role
     from mesos_py.cli.uri_option import uri_of
+    from mesos_py.model.task_units import check_priority
+    from mesos_py.scheduler.needs import MIN_TIME_LIMIT_S
     from mesos_py.security.identity import Identity
 
     program = options["program"]
@@ -222,7 +237,9 @@ def build_settings(master: str, options: dict[str, Any]) -> Settings:
             ipaddress.IPv4Address(options["address"])
         except ValueError:
             raise InvalidValue("--address", options["address"], "must be an IPv4 address") from None
-    image = options["image"]
+    image, limit_s = options["image"], options["time_limit_s"]
+    if limit_s is not None and limit_s < MIN_TIME_LIMIT_S:
+        raise InvalidValue("--time-limit", limit_s, "must be at least 1ms")
     return Settings(
         master=master,
         name=options["name"] or PurePath(program[0]).name or "mpi",
@@ -240,7 +257,8 @@ def build_settings(master: str, options: dict[str, Any]) -> Settings:
         container=docker_container(image, network="host") if image else None,
         directory=options["directory"],
         address=options["address"],
-        beyond_guarantee=options["beyond"],
+        priority=check_priority("--priority", options["priority"]),
+        time_limit_s=limit_s,
         timeout_s=options["timeout_s"],
         start_timeout_s=options["start_timeout_s"],
         prefix=options["prefix"],

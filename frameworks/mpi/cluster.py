@@ -12,14 +12,11 @@ from functools import partial
 from typing import Final, TypeVar
 
 from frameworks.common.gang import GangRequest, exceeds_limit, never_fits
-from frameworks.mpi.core.contention import with_reserved
 from frameworks.runtime.addresses import address_of
 from mesos_py import Resources
 from mesos_py.election import ELECTION_TIMEOUT_S
 from mesos_py.operator import OperatorClient
-from mesos_py.resources.reservation_keys import is_reserved
-from mesos_py.resources.usable import for_role, usable
-from mesos_py.resources.vector import total
+from mesos_py.resources.usable import for_role
 from mesos_py.v1.types_pb2 import Value
 from mesos_py.wait_reasons import awaits_agents, fetch_findings
 
@@ -45,11 +42,10 @@ class Agent:
 
 @dataclass(frozen=True)
 class RoleLimits:
-    """The limit and guarantee of one role."""
+    """The limit of one role."""
 
     role: str
     limit: Resources
-    guarantee: Resources
 
 
 class MasterClient:
@@ -67,7 +63,7 @@ class MasterClient:
         return await _in_background(self._awaits_agents)
 
     async def limits(self, role: str) -> list[RoleLimits]:
-        """Return the limits and guarantees of a role and its ancestors."""
+        """Return the limits of a role and its ancestors."""
         return await _in_background(lambda: self._limits(role))
 
     async def reasons(self, framework_id: str) -> list[str]:
@@ -100,9 +96,7 @@ class MasterClient:
         names = {"/".join(parts[:count]) for count in range(1, len(parts) + 1)}
         with self._connect() as client:
             return [
-                RoleLimits(
-                    row.name, _to_resources(row.policy.limits), _to_resources(row.policy.guarantees)
-                )
+                RoleLimits(row.name, _to_resources(row.policy.limits))
                 for row in client.roles()
                 if row.name in names
             ]
@@ -128,26 +122,13 @@ def rejection_reason(
     agents: Mapping[str, Agent],
     limits: Sequence[RoleLimits],
     *,
-    beyond_guarantee: bool,
     role: str = "*",
 ) -> str:
     """Explain why the job cannot fit the cluster or its role, or return "" if it can."""
     found = never_fits(request, [agent.size_for(role) for agent in agents.values()])
-    reserved = reserved_for(role, agents)
     for each in limits:
         found = found or exceeds_limit(request, each.limit, f"role {each.role!r} is limited to")
-        if not beyond_guarantee:
-            message = f"without --beyond-guarantee, role {each.role!r} is guaranteed"
-            found = found or exceeds_limit(
-                request, with_reserved(each.guarantee, reserved), message
-            )
     return found
-
-
-def reserved_for(role: str, agents: Mapping[str, Agent]) -> Resources:
-    """Return the total of the scalar resources that are reserved for a role."""
-    sizes = (agent.size_for(role).only(is_reserved) for agent in agents.values())
-    return total(Resources(usable(size).scalars) for size in sizes if size)
 
 
 def _to_resources(found: Mapping[str, Value.Scalar]) -> Resources:

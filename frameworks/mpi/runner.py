@@ -12,9 +12,9 @@ from dataclasses import replace
 from typing import Final, cast
 
 from frameworks.common.gang import AgentSlots, Gang, GangOffer
-from frameworks.mpi.attempt import Attempt
-from frameworks.mpi.cluster import Agent, MasterClient, rejection_reason, reserved_for
-from frameworks.mpi.core.contention import ContentionBackoff, Transition
+from frameworks.mpi.attempt import NEED, Attempt
+from frameworks.mpi.cluster import Agent, MasterClient, rejection_reason
+from frameworks.mpi.core.contention import ContentionBackoff
 from frameworks.mpi.core.job import LOST, JobResult
 from frameworks.mpi.core.relaunch import Relaunch
 from frameworks.mpi.core.shared import SharedGang
@@ -43,9 +43,11 @@ from mesos_py.scheduler.avoidance import (
     NO_AGENTS,
     describe_avoided,
 )
+from mesos_py.scheduler.offers import allows_duration
 from mesos_py.v1.scheduler_pb2 import Event
+from mesos_py.wait_reasons import WaitingLine, main_reason
 
-# The exit code of a job that exceeds the cluster, role limit or guarantee.
+# The exit code of a job that exceeds the cluster or a limit of its role.
 TOO_LARGE: Final = 5
 CONNECT_S: Final = 10.0
 # Tasks survive a disconnection of this length, and outlive a SIGKILLed runner by as much.
@@ -93,8 +95,8 @@ class Runner:
         self._starting: asyncio.Task[None] | None = None
         self._result: JobResult | None = None
         self._wake = asyncio.Event()
-        self._last_wait_reason = ""
-        self._not_admitted = ""
+        self._waiting_line = WaitingLine()
+        self._backoff = ContentionBackoff()
         self._wants_offers = True
         self._relaunch = Relaunch(settings.request)
         self._avoided = NO_AGENTS
@@ -113,10 +115,6 @@ class Runner:
         if why:
             self._info(why)
             return TOO_LARGE
-        self._backoff = ContentionBackoff(
-            settings.request, beyond_guarantee=settings.beyond_guarantee
-        )
-        self._backoff.reserved = reserved_for(settings.role, self._agents)
         if self._shared is not None:
             self._client.watch_cell()
         with on_ending_signals(self._on_signal):
@@ -148,13 +146,7 @@ class Runner:
         recovering = True
         while True:
             self._agents = await self._master.agents()
-            why = rejection_reason(
-                settings.request,
-                self._agents,
-                limits,
-                beyond_guarantee=settings.beyond_guarantee,
-                role=settings.role,
-            )
+            why = rejection_reason(settings.request, self._agents, limits, role=settings.role)
             if not why or not recovering or self._now_s() >= deadline_s:
                 return why
             if recovering := await self._master.awaits_agents():
@@ -205,19 +197,21 @@ class Runner:
         for offer in offers:
             if not gathering:
                 # A lasting refusal would tell the master that the ranks cannot run there.
-                waits = self._attempt is None and bool(self._needs())
-                self._client.decline_offers(offer, 0.0 if waits else REFUSE_S)
+                self._client.decline_offers(offer, 0.0 if self._gathering else REFUSE_S)
                 continue
             piece = GangOffer(
                 offer.id.value,
                 offer.agent_id.value,
                 Resources.from_proto("offer", offer.resources),
                 offer.HasField("unavailability"),
+                offer.HasField("max_task_duration"),
             )
             hold_s = self._settings.hold_s * (1 + random.random())
             known = piece.agent_id in self._agents and piece.agent_id not in self._avoided
-            short = offer.HasField("max_task_duration")
-            if short or not known or not self._gang.offered(piece, now_s, hold_s):
+            usable = known and allows_duration(offer, self._settings.limit_s)
+            if usable and self._gang.conflicts(piece):
+                self._client.decline_offers(offer, PARTIAL_REFUSE_S)
+            elif not usable or not self._gang.offered(piece, now_s, hold_s):
                 self._client.decline_offers(offer, REFUSE_S)
         if gathering and not self._backoff.contending:
             if self._gang.complete() is None:
@@ -254,8 +248,7 @@ class Runner:
 
     @property
     def _gathering(self) -> bool:
-        waiting = self._result is None and self._attempt is None
-        return waiting and (self._backoff.contending or bool(self._needs()))
+        return self._result is None and self._attempt is None
 
     def _rescinded(self, offer_id: str) -> None:
         self._gang.gone(offer_id)
@@ -266,7 +259,6 @@ class Runner:
         self._info(f"lost the master ({why}); trying again")
 
     def _on_needs(self, response: Event.Needs) -> None:
-        self._not_admitted = "" if response.admitted else response.message
         granted = sum(each.count for each in response.accepted)
         # An answer without a message concerns needs that the job itself has reduced.
         trimmed = response.message and granted < self._settings.request.slots
@@ -276,7 +268,13 @@ class Runner:
     # --- Collecting offers -----------------------------------------------------------------------
 
     def _rank_need(self) -> Need:
-        return replace(self._settings.request.need("rank"), avoid=tuple(sorted(self._avoided)))
+        settings = self._settings
+        return replace(
+            settings.request.need(NEED),
+            avoid=tuple(sorted(self._avoided)),
+            max_task_s=settings.limit_s,
+            priority=settings.priority,
+        )
 
     def _review_avoided(self) -> bool:
         """Update the agents to avoid, and return whether they have changed."""
@@ -285,14 +283,11 @@ class Runner:
         return before != self._avoided
 
     def _needs(self) -> list[Need]:
-        """Return the running ranks, or all ranks if the job would start once they fit."""
-        # The master admits mandatory needs against unreserved resources only.
-        need = replace(self._rank_need(), mandatory=not self._backoff.reserved)
+        """Return the running ranks, or all ranks if the job has yet to start."""
         if self._result is not None:
             return []
-        if self._attempt is None:
-            return [] if self._backoff.shortfall(self._client.guaranteed_share()) else [need]
-        job = self._attempt.job
+        need = self._rank_need()
+        job = self._attempt.job if self._attempt is not None else None
         if job is None or (job.result is not None and job.result.retryable):
             return [need]
         live = sum(host.slots for host in job.live_tasks)
@@ -300,13 +295,9 @@ class Runner:
 
     def _declare(self) -> None:
         """Bring the job's needs and its interest in offers up to date."""
-        needs = self._needs()
-        self._client.request_resources(needs)
+        self._client.request_resources(self._needs())
         launched = self._attempt is not None and self._attempt.job is not None
-        # The master ignores the needs of a framework that neither takes offers nor watches the
-        # cell. Without needs, only a framework that takes offers is given a share.
-        wanted = self._shared is None if needs else self._backoff.contending
-        wanted = wanted and self._result is None and not launched
+        wanted = self._shared is None and self._result is None and not launched
         if wanted != self._wants_offers:
             self._wants_offers = wanted
             self._client.set_needs_offers(wanted)
@@ -321,7 +312,6 @@ class Runner:
             self._client.set_needs_offers(True)
 
     def _withdraw(self) -> None:
-        self._declare()
         if held := self._gang.release():
             self._client.decline_offers(held, PARTIAL_REFUSE_S)
 
@@ -344,12 +334,8 @@ class Runner:
     def _poll_offers(self, now_s: float) -> None:
         if self._avoided and self._review_avoided():
             self._contend()
-        share = self._client.guaranteed_share()
-        transition = self._backoff.poll(share, now_s, random.random())
-        if transition is Transition.CONTEND:
+        if self._backoff.poll(now_s):
             self._contend()
-        elif transition is Transition.WITHDRAW:
-            self._withdraw()
         if not self._gathering:
             return
         if self._shared is None:
@@ -358,7 +344,7 @@ class Runner:
             shares = self._shared.place(
                 self._client.cell(), self._agents.keys() - self._avoided, now_s
             )
-        if shares is not None and not self._backoff.shortfall(share):
+        if shares is not None:
             self._launch(shares)
         elif self._gang.due(now_s):
             self._backoff.back_off(now_s, self._settings.hold_s, random.random())
@@ -441,7 +427,7 @@ class Runner:
         job.poll(now_s)
         if job.result is None:
             return
-        self._attempts -= job.result.handed_back
+        self._attempts -= job.result.interrupted
         if job.result.failed_agent:
             self._relaunch.failed(job.result.failed_agent, now_s)
             self._review_avoided()
@@ -506,14 +492,11 @@ class Runner:
         await asyncio.sleep(EXPLAIN_AFTER_S)
         while True:
             if self._attempt is None and self._client.connected:
-                why = self._backoff.shortfall(self._client.guaranteed_share()) or self._not_admitted
-                if not why:
-                    found = await self._master.reasons(self._client.framework_id)
-                    why = found[0] if found else "no offers so far"
+                findings = await self._master.reasons(self._client.framework_id)
+                why = main_reason(findings) or "no offers so far"
                 if avoided := self._avoided & self._agents.keys():
                     why = f"{describe_avoided(self._agents[a].hostname for a in avoided)}; {why}"
-                if why != self._last_wait_reason and self._attempt is None:
-                    self._last_wait_reason = why
+                if self._attempt is None and self._waiting_line.update(why, self._now_s()):
                     self._info(f"waiting for {self._settings.request.slots} slots: {why}")
             await asyncio.sleep(EXPLAIN_EVERY_S)
 

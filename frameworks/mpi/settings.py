@@ -22,7 +22,8 @@ class Settings:
         files: Local files to copy into the sandboxes.
         directory: The working directory of the ranks, or "" for the sandbox.
         address: The launcher's address, or "" to derive it from the route to the agents.
-        beyond_guarantee: Whether the job may exceed its guaranteed share.
+        timeout_s: The limit of the whole command, including its wait.
+        time_limit_s: The limit of the ranks' run time.
         hold_s: An incomplete set of offers is held for one to two times this duration.
         shared: Whether to claim all slots with one transaction instead of collecting offers.
         secure: Whether the cluster uses TLS or logins.
@@ -41,11 +42,17 @@ class Settings:
     container: ContainerInfo | None = None
     directory: str = ""
     address: str = ""
-    beyond_guarantee: bool = False
+    priority: int = 0
     timeout_s: float | None = None
+    time_limit_s: float | None = None
     start_timeout_s: float = 30.0
     hold_s: float = 0.7
     prefix: bool = True
     quiet: bool = False
     shared: bool = False
     secure: bool = False
+
+    @property
+    def limit_s(self) -> float | None:
+        """The longest time that the ranks can run, or None if it is unlimited."""
+        return min(filter(None, (self.time_limit_s, self.timeout_s)), default=None)

@@ -97,6 +97,14 @@ def master_option(function: F) -> F:
 role_option: Final = click.option(
     "--role", default=_identity_role, help="Role to run under.  [default: the identity's, or *]"
 )
+priority_option: Final = click.option(
+    "--priority",
+    type=int,
+    default=0,
+    metavar="N",
+    help="Rank among your own work in the role, from -1000 to 1000. A higher priority starts first "
+    "and preempts a lower one.  [default: 0]",
+)
 timeout_option: Final = click.option(
     "--timeout",
     "timeout_s",

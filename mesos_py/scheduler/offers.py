@@ -11,6 +11,16 @@ from mesos_py.v1.types_pb2 import Offer
 
 # Number of ended offers whose outcome is remembered.
 REMEMBERED: Final = 10_000
+# A time limit comes back from the master through two conversions between seconds and nanoseconds.
+_ROUNDING_S: Final = 1e-6
+
+
+def allows_duration(offer: Offer, limit_s: float | None) -> bool:
+    """Return whether a task with this time limit, or with none, may use an offer."""
+    if not offer.HasField("max_task_duration"):
+        return True
+    allowed_s = offer.max_task_duration.nanoseconds / 1e9
+    return limit_s is not None and limit_s <= allowed_s + _ROUNDING_S
 
 
 class Held(NamedTuple):

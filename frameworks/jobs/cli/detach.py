@@ -37,7 +37,7 @@ _MAPPED: Final = frozenset(
     | {"env", "secret_env", "secret_files", "uris", "uploads", "upload_exclude", "chdir"}
     | {"image", "volumes", "network", "pull", "own_network", "hosts", "retry", "time_limit_s"}
     | {"together", "torch", "per_agent", "until_leader_exits", "resources"}
-    | {"containerizer", "registry_config"}
+    | {"containerizer", "registry_config", "priority", "preemptible"}
     | {"master", "detach", "quiet"}
 )
 _ADVICE: Final = {
@@ -158,6 +158,8 @@ def _request_of(options: dict[str, Any]) -> Json:
         "network": "bridge" if options["own_network"] else options["network"],
         "require": options["hosts"] and {"hostname": "|".join(map(re.escape, options["hosts"]))},
         "retries": spec.retries,
+        "priority": spec.priority,
+        "preemptible": spec.preemptible,
         "timeout": spec.time_limit_s and duration_text(spec.time_limit_s),
         # As in an attached run, only --retry lets an instance run twice at once.
         "replace_after": None if spec.retries else "never",

@@ -33,7 +33,8 @@ from mesos_py import (
     is_terminal,
     short_name,
 )
-from mesos_py.scheduler.outcomes import is_fault, is_handed_back
+from mesos_py.base.exit_codes import Exit
+from mesos_py.scheduler.outcomes import is_fault, is_handed_back, is_overdue
 
 # Rank reports travel through the launcher and may arrive after the task's terminal update.
 REPORT_GRACE_S: Final = 5.0
@@ -94,14 +95,15 @@ class JobResult:
 
     `why` is the error message, empty on success. `retryable` means that nothing ran, because an
     offer was lost, or a proxy failed to start or was revoked before any was running.
-    `failed_agent` is where it failed to start, and `handed_back` means that its agent refused it.
+    `failed_agent` is where it failed to start, and `interrupted` means that a proxy was preempted
+    or refused by its agent, so that the launch does not count.
     """
 
     code: int
     why: str = ""
     retryable: bool = False
     failed_agent: str = ""
-    handed_back: bool = False
+    interrupted: bool = False
 
 
 @dataclass
@@ -301,6 +303,10 @@ class Job:
     def _task_ended(self, task: _Task, status: TaskStatus, now_s: float) -> None:
         if status.state == TASK_FINISHED:
             return  # `poll` waits for the reports of its ranks.
+        if is_overdue(status):
+            overdue = JobResult(Exit.TIMED_OUT, "killed at its time limit")
+            self._record_failure(overdue, now_s, _Cause.KILLED, task)
+            return
         if status.exit_status.exit_code in self._orphan_codes:
             return  # The proxy exited only because the launcher did.
         explained = self._aborting and self._cause is _Cause.RANK
@@ -315,7 +321,8 @@ class Job:
             message += "; to protect the job, give its role a guarantee or a reservation"
         cause = _Cause.KILLED if _was_killed(status) else _Cause.PROXY
         failed_agent = task.host.agent_id if retryable and is_fault(status) else ""
-        result = JobResult(LOST, message, retryable, failed_agent, is_handed_back(status))
+        interrupted = is_handed_back(status) or is_preempted(status)
+        result = JobResult(LOST, message, retryable, failed_agent, interrupted)
         self._record_failure(result, now_s, cause, task)
 
     def _record_failure(

@@ -13,6 +13,7 @@ from dataclasses import dataclass, field, replace
 from mesos_py.base.exit_codes import Exit
 from mesos_py.cli.running.job import Heard, Instance, Job, OfferCapacity, Spec, Stage
 from mesos_py.model.task_states import TASK_KILLED, is_preempted
+from mesos_py.model.task_units import UnitLabels
 from mesos_py.resources import Resources
 from mesos_py.resources.usable import usable
 from mesos_py.scheduler.gang_verdict import Verdict, new_verdict
@@ -33,6 +34,7 @@ class _Attempt:
     retry: Retry | None = None
     # Whether a retry is ruled out, whatever the other members report.
     final: bool = False
+    preempted: bool = False
     suspects: set[str] = field(default_factory=set)
 
     @property
@@ -95,6 +97,10 @@ class GangJob(Job):
         del task.resources[:]
         task.resources.extend(resources.to_proto())
 
+    def _unit(self) -> UnitLabels:
+        # Members of an earlier attempt may still run on an agent that was unreachable.
+        return super()._unit()._replace(gang=f"{self.spec.ids}-{self._number}")
+
     def _attempt_number(self, instance: Instance) -> int:
         return instance.launches
 
@@ -120,9 +126,12 @@ class GangJob(Job):
         if outcome is None or not outcome.ended or self.given_up is not None:
             return outcome
         attempt, was_stopping = self._attempt, self._attempt.stopping
+        # The master preempts all members at once, and only the first of those updates is news.
+        first_preempted = is_preempted(status) and not attempt.preempted
+        attempt.preempted |= first_preempted
         self._record_exit(outcome.instance, status)
         if was_stopping:
-            killed = status.state == TASK_KILLED and not is_preempted(status)
+            killed = (status.state == TASK_KILLED or is_preempted(status)) and not first_preempted
             outcome = replace(outcome, expected=killed or not attempt.code)
         elif attempt.stopping:
             outcome = replace(outcome, kill=tuple(self.live))

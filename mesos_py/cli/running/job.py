@@ -27,11 +27,13 @@ from mesos_py.model.task_states import (
     TERMINAL,
     short_name,
 )
+from mesos_py.model.task_units import UnitLabels
 from mesos_py.resources import Resources, ranges
 from mesos_py.resources.usable import take_any, usable
 from mesos_py.scheduler.avoidance import Avoidance, describe_avoided
 from mesos_py.scheduler.gangs import Member, add_variables
 from mesos_py.scheduler.needs import Need
+from mesos_py.scheduler.offers import allows_duration
 from mesos_py.scheduler.outcomes import code_of, is_maintenance, is_overdue
 from mesos_py.scheduler.outcomes import is_retryable as is_retryable  # noqa: PLC0414
 from mesos_py.scheduler.outcomes import never_arrived as never_arrived  # noqa: PLC0414
@@ -46,8 +48,6 @@ from mesos_py.v1.types_pb2 import (
 )
 
 MAX_RETRY_DELAY_S: Final = 60.0
-# A time limit comes back from the master through two conversions between seconds and nanoseconds.
-_ROUNDING_S: Final = 1e-6
 
 
 @dataclass(frozen=True)
@@ -81,6 +81,8 @@ class Spec:
     time_limit_s: float | None = None
     stdin: bool = False
     together: Together | None = None
+    priority: int = 0
+    preemptible: bool = False
 
     @property
     def is_session(self) -> bool:
@@ -255,9 +257,16 @@ class Job:
         count = len(self._queue) + self._counts[Stage.LAUNCHED] + self._counts[Stage.RUNNING]
         if not count:
             return []
-        spec, limit_s = self.spec, self.spec.time_limit_s
-        groups = self.groups()
-        need = Need(spec.name, spec.each, count, gang=gang and not any(groups), max_task_s=limit_s)
+        spec, groups = self.spec, self.groups()
+        need = Need(
+            spec.name,
+            spec.each,
+            count,
+            gang=gang and not any(groups),
+            max_task_s=spec.time_limit_s,
+            priority=spec.priority,
+            preemptible=spec.preemptible,
+        )
         if not groups or not (avoid or any(groups)):
             return [need]
         live = [replace(need, count=count - self.queued)] if count > self.queued else []
@@ -360,9 +369,15 @@ class Job:
             task.labels.labels.add(key=PIPED_LABEL)
         if self.spec.stdin:
             task.labels.labels.add(key=STDIN_LABEL)
+        self._unit().add_to(task)
+        if self.spec.preemptible:
+            task.revocation_cost = 0
         task.task_id.value = instance.task_id
         task.agent_id.value = instance.agent_id
         return task
+
+    def _unit(self) -> UnitLabels:
+        return UnitLabels(need=self.spec.name, priority=self.spec.priority)
 
     def _attempt_number(self, instance: Instance) -> int:
         return instance.attempt
@@ -524,11 +539,7 @@ class OfferCapacity:
             taken = take_any(self.remaining, spec.each) if self.remaining.has_reserved else None
             if taken is None or not taken.has_reserved:
                 return False
-        if self.offer.HasField("max_task_duration"):
-            allowed_s = self.offer.max_task_duration.nanoseconds / 1e9
-            if spec.time_limit_s is None or spec.time_limit_s > allowed_s + _ROUNDING_S:
-                return False
-        return spec.slots_in(self.remaining) > 0
+        return allows_duration(self.offer, spec.time_limit_s) and spec.slots_in(self.remaining) > 0
 
     def take(self, spec: Spec) -> tuple[Resources, Sequence[int]]:
         wanted = spec.each

@@ -37,6 +37,7 @@ from mesos_py.transport.rpc import LinkTimeouts
 from mesos_py.v1.cell_pb2 import CommitResult
 from mesos_py.v1.scheduler_pb2 import Call, Event
 from mesos_py.v1.types_pb2 import FrameworkInfo, Offer, TaskStatus
+from mesos_py.wait_reasons import WaitingLine, main_reason
 
 CONNECT_S: Final = 10.0
 # Tasks survive a disconnection of this length by default.
@@ -114,7 +115,7 @@ class Runner:
         self._placement = settings.placement(job, settings.shared) if settings.shared else None
         self._signalled_at: float | None = None
         self._launched_at = 0.0
-        self._last_wait_reason = ""
+        self._waiting_line = WaitingLine()
         self._needs_timer: asyncio.TimerHandle | None = None
         # Offers of machines that are due for maintenance, kept until the timer fires.
         self._last_resort: dict[str, Offer] = {}
@@ -472,14 +473,12 @@ class Runner:
 
     async def _print_wait_reason(self) -> None:
         findings = await self._relay.explain(self._client.framework_id)
-        text = findings[0] if findings else "no offer so far"
-        if self._placement is not None:
-            text = self._placement.wait_reason or text
+        own = self._placement.wait_reason if self._placement is not None else ""
+        text = main_reason(findings, own) or "no offer so far"
         if avoided := self._job.avoidance_reason:
             text = f"{avoided}; {text}"
         waiting = len(self._job.waiting)
-        if waiting and text != self._last_wait_reason:
-            self._last_wait_reason = text
+        if waiting and self._waiting_line.update(text, asyncio.get_running_loop().time()):
             which = "" if len(self._job.instances) == 1 else f" for {waiting} more"
             self._info(f"waiting{which}: {text}")
 

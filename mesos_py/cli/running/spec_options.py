@@ -32,6 +32,7 @@ def spec_of(options: dict[str, Any]) -> Spec:
     """Build the job specification from the options. Raises InvalidValue naming the option."""
     from mesos_py.builders.containers import fit
     from mesos_py.cli.running.job import Spec
+    from mesos_py.model.task_units import check_priority
     from mesos_py.scheduler.needs import MIN_TIME_LIMIT_S
 
     words: Sequence[str] = options["command"]
@@ -72,6 +73,8 @@ def spec_of(options: dict[str, Any]) -> Spec:
         time_limit_s=limit_s,
         stdin=stdio_options.forwards_stdin(options),
         together=together_of(options),
+        priority=check_priority("--priority", options.get("priority", 0)),
+        preemptible=options.get("preemptible", False),
     )
 
 

@@ -5,6 +5,7 @@ from collections.abc import Iterator
 
 import pytest
 
+from mesos_py.model.task_units import unit_labels
 from tests.kit.cluster import Cluster
 from tests.kit.local import Ended
 from tests.kit.mpi.jobs import MPICH, end, run
@@ -25,6 +26,8 @@ def cluster(tmp_path_factory) -> Iterator[Cluster]:
         cluster.start_agents("a", "b", resources="cpus:4;mem:2048")
         for name, output in {"limited": "--limit", "promised": "--guarantee"}.items():
             assert cluster.cli("roles", "set", name, output, "cpus:1").code == 0
+        # Connect here, because a test must not leave a new socket open.
+        cluster.operator.tasks()
         yield cluster
 
 
@@ -70,10 +73,23 @@ def test_mpi_job_is_terminated_on_timeout_or_when_a_rank_exits_early(cluster, pr
     assert re.search(r"rank 3 on [ab] exited with code 0 without", early.err), early.err
 
 
-def test_mpi_job_above_its_roles_limit_or_guarantee_is_refused(cluster):
+def test_mpi_job_above_its_roles_limit_is_refused(cluster):
     ended = job(cluster, "-n", "2", "--role", "limited", "true")
     assert (ended.code, "role 'limited' is limited to 1" in ended.err) == (5, True), ended.err
+
+
+def test_mpi_job_may_exceed_its_roles_guarantee(cluster):
     ended = job(cluster, "-n", "2", "--role", "promised", "true")
-    assert (ended.code, "role 'promised' is guaranteed" in ended.err) == (5, True), ended.err
-    ended = job(cluster, "-n", "2", "--role", "promised", "--beyond-guarantee", "true")
     assert ended.code == 0, ended.err
+    ended = job(cluster, "-n", "2", "--role", "promised", "--beyond-guarantee", "true")
+    assert (ended.code, "--beyond-guarantee has no effect" in ended.err) == (0, True), ended.err
+
+
+def test_proxies_form_one_gang_with_the_jobs_priority_and_end_at_its_time_limit(cluster):
+    options = ("-n", "2", "--ppn", "1", "--priority", "4", "--time-limit", "2s")
+    ended = job(cluster, *options, "--name", "ranked", "sleep", "900")
+    assert (ended.code, "killed at its time limit" in ended.err) == (124, True), ended.err
+    tasks = [each for each in cluster.operator.tasks() if "ranked" in each.name]
+    first, second = (unit_labels(each.labels) for each in tasks)
+    assert first == second
+    assert (first.need, first.priority, bool(first.gang)) == ("rank", 4, True)

@@ -229,7 +229,7 @@ def test_opportunistic_mapreduce_job_succeeds_without_permission_to_watch_cluste
 )
 def test_mpi_job_runs_on_a_secure_cluster_without_leaking_secrets(alice, backend):
     program = build(alice.home, f"mpicc.{backend}", ROOT / "examples/mpi_pi.c")
-    options = ("--backend", backend, "-n", "2", "--beyond-guarantee", "--file", program)
+    options = ("--backend", backend, "-n", "2", "--file", program)
     out = alice.output("mpi", "run", *options, "sh", "-c", "env; id -un; ./mpi_pi")
     assert "pi is about 3.14159" in out
     assert "] nobody\n" in out
@@ -266,7 +266,7 @@ def test_shared_state_scheduling_without_permission_fails_with_an_error(cluster,
     [
         "rdd submit --master MASTER --executor-cores 1 --executor-memory 256m job.py",
         "mapreduce run -input job.py -output out -mapper cat",
-        "mpi run --beyond-guarantee -n 1 true",
+        "mpi run -n 1 true",
         "flow run true",
     ],
 )

@@ -92,7 +92,7 @@ class Job:
 
     def __init__(self, ask: GangRequest) -> None:
         self.gang = Gang(ask)
-        self.contest = ContentionBackoff(ask, beyond_guarantee=True)
+        self.contest = ContentionBackoff()
         self.slots: Counter[str] = Counter()
         self.runs_until_s: float | None = None
         self.done = False
@@ -139,7 +139,7 @@ class World:
             assert job.gang.release()
             self._release(job)
             job.contest.back_off(now_s, HOLD_S, self.rng.random())
-        job.contest.poll(Resources(), now_s, self.rng.random())
+        job.contest.poll(now_s)
 
     def _release(self, job: Job) -> None:
         self.free.update(job.slots)

@@ -9,7 +9,13 @@ from typing import TYPE_CHECKING, Any, Final
 import click
 
 from mesos_py.cli.env_option import HELP as VARIABLES_HELP
-from mesos_py.cli.options import DURATION, master_option, naming_the_default, role_option
+from mesos_py.cli.options import (
+    DURATION,
+    master_option,
+    naming_the_default,
+    priority_option,
+    role_option,
+)
 from mesos_py.cli.running import local_files, stdio_options
 from mesos_py.cli.running.container_options import container_of
 from mesos_py.cli.running.gang_options import gang_flag, gang_options
@@ -146,6 +152,13 @@ MAX_FAILOVER_S: Final = 365 * 86400.0
 )
 @click.option("--name", help="Framework and task name.  [default: the program name]")
 @role_option
+@priority_option
+@click.option(
+    "--preemptible",
+    is_flag=True,
+    help="Let other work preempt the instances at any age to get its share. They restart without "
+    "using a retry.",
+)
 @click.option(
     "--scheduling",
     type=click.Choice(["offers", "shared"]),
@@ -226,7 +239,7 @@ MAX_FAILOVER_S: Final = 365 * 86400.0
     "time_limit_s",
     type=DURATION,
     help="Kill an instance that has run this long, with code 124. Instances with a limit can use "
-    "resources that are held for larger work.",
+    "resources that are booked for a later start.",
 )
 @click.option(
     "--health-cmd",

@@ -50,12 +50,22 @@ def test_file_option_keeps_the_symlink_name_not_the_target_name(tmp_path):
         (("--cpus", "0", "--mem", "0", "true"), "at least one of --cpus and --mem"),
         (("--cpus", "-1", "true"), "--cpus"),
         (("--uri", "", "true"), "--uri"),
+        (("--priority", "1001", "true"), "--priority: 1001: must be an integer from -1000 to 1000"),
+        (("--time-limit", "0s", "true"), "--time-limit"),
     ],
 )
 def test_invalid_option_value_is_rejected_with_an_explanation(words, expected):
     with pytest.raises(InvalidValue) as raised:
         settings(*words)
     assert expected in str(raised.value)
+
+
+@pytest.mark.parametrize(
+    ("words", "limit_s"),
+    [("", None), ("--timeout 9s", 9), ("--time-limit 5s", 5), ("--timeout 3s --time-limit 5s", 3)],
+)
+def test_mpi_job_declares_the_shorter_of_its_timeout_and_time_limit(words, limit_s):
+    assert settings(*words.split(), "true").limit_s == limit_s
 
 
 def test_two_shipped_mpi_files_with_the_same_name_are_rejected(tmp_path):

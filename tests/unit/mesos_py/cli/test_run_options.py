@@ -2,12 +2,13 @@
 
 import pytest
 
-from mesos_py import FrameworkInfo
+from mesos_py import FrameworkInfo, Offer
 from mesos_py.cli.commands.tasks.run import command, settings_of
 from mesos_py.cli.running.job import Job
 from mesos_py.cli.running.spec_options import default_name, spec_of
 from mesos_py.cli.workdir_option import as_shell_text
 from mesos_py.errors import InvalidValue
+from mesos_py.model.task_units import unit_labels
 from mesos_py.resources import Resources
 
 
@@ -322,3 +323,27 @@ def test_runc_options_require_an_image(option):
 def test_user_option_overrides_the_user_of_an_image():
     assert spec("--image", "i", "--user", "nobody", "id").command.user == "nobody"
     assert not spec("--image", "i", "id").command.user
+
+
+@pytest.mark.parametrize(
+    ("args", "priority", "preemptible"),
+    [((), 0, False), (("--priority", "7"), 7, False), (("--preemptible",), 0, True)],
+)
+def test_priority_and_preemptible_reach_the_need_and_the_task(args, priority, preemptible):
+    job = Job(spec(*args, "true"))
+    (need,) = job.needs()
+    assert (need.priority, need.preemptible) == (priority, preemptible)
+    (answer,) = job.on_offers([Offer(resources=job.spec.each.to_proto())])
+    (task,) = answer.tasks
+    assert unit_labels(task.labels).priority == priority
+    assert task.HasField("revocation_cost") == preemptible
+
+
+@pytest.mark.parametrize("value", ["1001", "-1001"])
+def test_priority_out_of_range_is_named_in_the_error(value):
+    with pytest.raises(InvalidValue, match=f"--priority: {value}: must be an integer from -1000"):
+        spec("--priority", value, "true")
+
+
+def test_run_uses_the_share_of_the_user_that_its_tasks_run_as():
+    assert settings("--user", "ada", "true").framework.user == "ada"

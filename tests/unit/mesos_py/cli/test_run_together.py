@@ -7,6 +7,7 @@ from mesos_py.cli.commands.tasks.run import command, settings_of
 from mesos_py.cli.running.gang_job import GangJob
 from mesos_py.cli.running.job import Job
 from mesos_py.cli.running.spec_options import spec_of
+from mesos_py.model.task_units import unit_labels
 from mesos_py.scheduler.gangs import GangLayout, Member
 from mesos_py.v1 import types_pb2 as pb
 from tests.kit.sdk.cell import agent, view
@@ -187,6 +188,55 @@ def test_preemption_or_partial_start_restarts_the_gang_without_a_retry(first, se
     run.update(0, FINISHED)
     run.update(1, FINISHED)
     assert (run.job.done, run.job.exit_code) == (True, 0)
+
+
+def gangs(run):
+    return {unit_labels(task.labels).gang for task in run.tasks}
+
+
+def test_members_share_a_gang_label_that_changes_with_each_attempt():
+    run = Run("--together -n 2")
+    run.start()
+    (first,) = gangs(run)
+    run.update(0, PREEMPTED)
+    run.update(1, PREEMPTED)
+    run.start()
+    (second,) = gangs(run)
+    assert "" != first != second != ""
+
+
+def test_preemption_of_all_members_is_reported_once_and_uses_no_retry():
+    run = Run("--together -n 3 --retry 1")
+    run.start()
+    outcomes = [run.update(rank, PREEMPTED) for rank in range(3)]
+    assert [(each.expected, each.again) for each in outcomes] == [
+        (False, False),
+        (True, False),
+        (True, True),
+    ]
+    run.start()
+    last = [run.update(rank, FAILED) for rank in range(3)][-1]
+    assert (last.again, last.delay_s) == (True, 0.5)
+
+
+def test_member_of_a_plain_gang_has_no_gang_label_and_restarts_alone():
+    run = Run("--gang -n 3")
+    run.start()
+    assert gangs(run) == {""}
+    assert run.update(1, PREEMPTED).kill == ()
+    assert len(run.start()) == 1
+
+
+@pytest.mark.parametrize("mode", ["--scheduling shared", "--gang", "--together"])
+def test_claims_and_needs_of_a_run_carry_the_same_name_and_class(mode):
+    run = Run(f"{mode} -n 2 --priority -3 --preemptible")
+    (need,) = run.placement.needs()
+    assert (need.priority, need.preemptible) == (-3, True)
+    run.start()
+    for task in run.tasks:
+        unit = unit_labels(task.labels)
+        assert (unit.need, unit.priority) == (need.name, -3)
+        assert (task.HasField("revocation_cost"), task.revocation_cost) == (True, 0)
 
 
 def test_gang_restarts_if_a_member_is_reported_lost_before_the_commit_is_rejected():

@@ -29,4 +29,14 @@ def test_result_tells_a_failed_start_from_a_launch_that_was_handed_back(fields, 
     job.poll(2.0)
     assert job.result is not None
     assert job.result.retryable
-    assert (job.result.failed_agent, job.result.handed_back) == (failed_agent, not failed_agent)
+    assert (job.result.failed_agent, job.result.interrupted) == (failed_agent, not failed_agent)
+
+
+def test_preemption_of_all_proxies_before_they_run_does_not_count_as_a_launch():
+    job = Job([Host("A", "a", "t", 1), Host("B", "b", "u", 1)], start_timeout_s=30, now_s=0)
+    for task_id in "tu":
+        fields = {"state": "TASK_KILLED", "reason": "REASON_CONTAINER_PREEMPTED"}
+        job.status(TaskStatus(task_id={"value": task_id}, **fields), 0.0)
+    job.poll(2.0)
+    assert job.result is not None
+    assert (job.result.retryable, job.result.interrupted) == (True, True)
