@@ -243,11 +243,11 @@ class ExecutorPool:
         pool, needed = self._pool, max(self._needed(now_s), self._retry_target())
         if not (missing := pool.missing(needed, now_s)):
             active = [member for member in pool if member.phase <= Phase.SERVING]
-            return held_needs(self.PLURAL, active[: pool.wanted(needed)])
+            return held_needs(self.PLURAL, active[: pool.wanted(needed)], preemptible=True)
         # The master would count unlisted executors that are stopping towards the missing ones.
-        name = f"{WAITING} {self.PLURAL}"
-        more = Need(name, self.shape.resources, missing, avoid=pool.avoided(now_s) | self._unwanted)
-        return [*held_needs(self.PLURAL, pool), more]
+        name, avoid = f"{WAITING} {self.PLURAL}", pool.avoided(now_s) | self._unwanted
+        more = Need(name, self.shape.resources, missing, avoid=avoid, preemptible=True)
+        return [*held_needs(self.PLURAL, pool, preemptible=True), more]
 
     def wake_s(self, now_s: float) -> float | None:
         """Return the time at which `schedule` must next be called, or None."""

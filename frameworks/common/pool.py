@@ -363,10 +363,15 @@ class Pool:
             del self._agent_backoffs[agent_id]
 
 
-def held_needs(name: str, members: Iterable[Member]) -> list[Need]:
+def held_needs(
+    name: str, members: Iterable[Member], *, service: bool = False, preemptible: bool = False
+) -> list[Need]:
     """Return the needs that running members meet. Declare them before any waiting work."""
     sizes = Counter(member.size for member in members)
-    return [Need(name, size, count) for size, count in sizes.items()]
+    return [
+        Need(name, size, count, service=service, preemptible=preemptible)
+        for size, count in sizes.items()
+    ]
 
 
 def _removal_order(member: Member) -> tuple[int, float]:

@@ -249,6 +249,8 @@ class ElasticWorkers(PoolScheduler[WorkerPool]):
             container=self._container,
             user=self._user,
             kill_grace_s=GRACE_S,
+            # A worker hands over its data, and the engine repeats its unfinished tasks.
+            revocation_cost=0,
         )
 
     def _warn_if_starved(self, now_s: float) -> None:

@@ -34,6 +34,7 @@ from mesos_py import Need, Offer, Resources, Room, TaskStatus
 from mesos_py.scheduler.outcomes import describe_status, has_ended, is_fault
 from mesos_py.scheduler.retry import Backoff
 from mesos_py.telemetry import logs
+from mesos_py.wait_reasons import main_reason
 
 log = logs.get("torque")
 
@@ -533,8 +534,10 @@ class Engine:
             return f"backoff after repeated node failures: next launch in {pause_s:.0f} s"
         if len(self._pool) >= self._options.max_nodes:
             return f"there are {len(self._pool)} nodes, as many as --max-nodes allows"
-        return self._share_shortfall(node_plan.unplaced[0]) or next(
-            iter(self.cluster_info.findings), "offers that are large enough"
+        return (
+            self._share_shortfall(node_plan.unplaced[0])
+            or main_reason(self.cluster_info.findings)
+            or "offers that are large enough"
         )
 
     def _share_shortfall(self, job: Job) -> str:

@@ -29,6 +29,7 @@ from mesos_py import (
     Room,
     SchedulerClient,
     TaskStatus,
+    UnitLabels,
     asked_back,
     command_task,
     is_preempted,
@@ -307,6 +308,7 @@ class Wrapper:
             labels={"webfarm.version": str(rollout.version), "webfarm.at": instance.at},
             uris=uris,
             health=health,
+            unit=UnitLabels(service=self._settings.name, min_ready=self._settings.limits.minimum),
         )
         self._farm.begin(instance, now_s)
         # Persist before launching, so that a restarted wrapper reconciles the task.

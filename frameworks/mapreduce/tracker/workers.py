@@ -76,8 +76,17 @@ class Workers:
             left -= resources
             data = encode(start.work)
             name = start.attempt
+            # A preempted attempt is repeated, and does not count as failed.
             tasks.append(
-                executor_task(name, name, launch.agent_id, executor, data=data, resources=resources)
+                executor_task(
+                    name,
+                    name,
+                    launch.agent_id,
+                    executor,
+                    data=data,
+                    resources=resources,
+                    revocation_cost=0,
+                )
             )
         return tasks
 

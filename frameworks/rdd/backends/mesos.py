@@ -53,7 +53,7 @@ from mesos_py.security.defaults import default_role, default_user
 from mesos_py.security.identity import Identity
 from mesos_py.security.tokens import new_token
 from mesos_py.telemetry import logs
-from mesos_py.wait_reasons import fetch_findings
+from mesos_py.wait_reasons import fetch_findings, main_reason
 
 log = logs.get("rdd.mesos")
 
@@ -330,7 +330,7 @@ class MesosBackend(PoolScheduler[ExecutorPool]):
             return
 
         def store() -> None:
-            self._explanation = findings[0] if findings else ""
+            self._explanation = main_reason(findings)
 
         self._core.post(store)
 
@@ -374,6 +374,8 @@ class MesosBackend(PoolScheduler[ExecutorPool]):
             if self._image
             else None,
             kill_grace_s=_KILL_GRACE_S,
+            # The driver recomputes what an executor loses.
+            revocation_cost=0,
         )
         add_secrets(task.command, self._secret_env)
         return task

@@ -160,12 +160,13 @@ class Farm:
         """Return the demand to declare: the instances in use, then the next one to start."""
         if not self.to_start(now_s):
             active = [member for member in self.pool if member.phase <= Phase.SERVING]
-            return held_needs("web servers", active)
+            return held_needs("web servers", active, service=True)
         version = self.rollout.version
         used = {each.agent_id for each in self._instances.values() if each.version == version}
         # Only one, because the master could free room for several on the same agent.
-        more = Need("next web server", self.rules.each, avoid=self.pool.avoided(now_s) | used)
-        return [*held_needs("web servers", self.pool), more]
+        avoid = self.pool.avoided(now_s) | used
+        more = Need("next web server", self.rules.each, avoid=avoid, service=True)
+        return [*held_needs("web servers", self.pool, service=True), more]
 
     def refusal_s(self, agent_id: str, now_s: float) -> float | None:
         """Return how long to decline an agent's offers, or None if it can be used.

@@ -46,7 +46,7 @@ def declared(state: State) -> list[Need]:
     workers = sum(worker.confirmed for worker in state.cluster.workers())
     if needs and workers and state.options.worker_needs:
         needs.insert(0, Need("workers", state.options.worker_needs, workers))
-    return needs
+    return [replace(need, preemptible=True) for need in needs]
 
 
 def start_locality_wait(state: State, job: Job) -> None:

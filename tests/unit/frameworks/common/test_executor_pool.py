@@ -81,13 +81,15 @@ def test_pool_starts_only_the_executors_that_are_needed_and_fit_the_offers(scene
     assert scene.schedule().needs_offers is True
     assert scene.started(cpus=4, mem=2999) == ["job-1", "job-2"]
     assert scene.pool.needs(scene.now_s)[-1] == Need(
-        "waiting executors", SHAPE.resources, avoid=set()
+        "waiting executors", SHAPE.resources, avoid=set(), preemptible=True
     )
     scene.offer(cpus=1, mem=5000)
     scene.offer(cpus=5, mem=999)
     assert scene.schedule().starts == []
     assert scene.started() == ["job-3"]
-    assert scene.pool.needs(scene.now_s) == [Need("executors", SHAPE.resources, 3)]
+    assert scene.pool.needs(scene.now_s) == [
+        Need("executors", SHAPE.resources, 3, preemptible=True)
+    ]
 
 
 def test_executors_are_spread_across_agents(scene):

@@ -105,3 +105,8 @@ def test_worker_config_runs_the_worker_module_with_pythonpath_set():
     start = worker_config(TrackerOptions(master="m:1", state="/s", worker_python="python3"))
     assert start.command == ("python3", "-P", "-m", "frameworks.mapreduce.worker")
     assert "PYTHONPATH" in start.env
+
+
+def test_attempt_is_preemptible(workers):
+    task = launch(workers, "worker-7-1")
+    assert (task.HasField("revocation_cost"), task.revocation_cost) == (True, 0)

@@ -48,6 +48,13 @@ def test_executor_command_uses_the_configured_python_with_or_without_an_image(im
     assert words == ["/opt/python", "-P", "-m", "frameworks.rdd.executor"]
 
 
+def test_executor_task_is_preemptible():
+    backend = MesosBackend("127.0.0.1:1", {"spark.driver.host": "127.0.0.1"})
+    offer = Offer(agent_id=AgentID(value="a"), hostname="h")
+    task = backend._task(LaunchExecutor("rdd-1", offer, Resources.of(cpus=1)))
+    assert (task.HasField("revocation_cost"), task.revocation_cost) == (True, 0)
+
+
 @pytest.mark.parametrize(
     ("more", "bounds"),
     [

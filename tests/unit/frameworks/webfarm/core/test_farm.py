@@ -28,6 +28,7 @@ def test_growing_web_farm_requests_one_more_instance_on_an_unused_agent():
     farm, (instance,) = world.farm, world.farm.instances
     assert [(need.count, need.avoid) for need in farm.needs(world.now_s)] == [(1, ())]
     farm.wanted = 3
+    assert all(need.service for need in farm.needs(world.now_s))
     found = [(need.count, set(need.avoid)) for need in farm.needs(world.now_s)]
     assert found == [(1, set()), (1, {instance.agent_id})]
 

@@ -23,6 +23,7 @@ def test_declared_demand_includes_all_tasks_with_the_running_ones_first():
     shell.agent("a0", cpus=2.1)
     shell.offer()
     assert sizes(shell) == [WORKER, (TASK, 2), (WAITING, 6)]
+    assert all(need.preemptible for need in shell.core.needs())
 
 
 def test_min_slots_caps_the_number_of_tasks_declared_as_demand():
