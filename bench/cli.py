@@ -33,6 +33,7 @@ BENCHES: Final = {
     "transactions": "bench.transactions",
     "simulator": "bench.simulator",
     "replay": "bench.replay",
+    "replay_queue": "bench.replay_queue",
     "allocation": "bench.allocation",
     "plans": "bench.plans",
     "plan_figures": "bench.plans.figures",
@@ -124,7 +125,7 @@ def _warn_of_peer_load(_context: click.Context, _option: click.Parameter, path: 
 @click.option(
     "--trace",
     type=click.Path(path_type=Path, exists=True, dir_okay=False, resolve_path=True),
-    help="Trace file to use instead of a generated one (replay).",
+    help="Trace file to use instead of a generated one (replay, replay_queue).",
 )
 def main(
     *,
@@ -149,8 +150,8 @@ def main(
     """Run the benchmarks NAMES (default: all) and compare them with their baselines."""
     if dump is not None and names and "flow" not in names:
         raise click.UsageError("--dump requires the flow benchmark")
-    if trace is not None and names and "replay" not in names:
-        raise click.UsageError("--trace requires the replay benchmark")
+    if trace is not None and names and {"replay", "replay_queue"}.isdisjoint(names):
+        raise click.UsageError("--trace requires the replay or replay_queue benchmark")
     if tls and not (names and {"scale", "failover"}.issuperset(names)):
         raise click.UsageError("--tls applies only to the scale and failover benchmarks")
     # Unwind on SIGTERM so that child processes are stopped too.
@@ -165,6 +166,7 @@ def main(
             "transactions": (front,),
             "flow": (front, dump),
             "replay": (trace,),
+            "replay_queue": (trace,),
         }
         args: tuple[object, ...] = (quick, *extra.get(name, ()))
         if name == "scale":

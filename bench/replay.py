@@ -1,17 +1,15 @@
-"""Benchmark of `mesos-py simulate replay`, beside a bare queue simulation of the same trace."""
+"""Benchmark of the scheduler on a trace: lost work, turnaround, and the CPU time of the replay."""
 
 from __future__ import annotations
 
-import heapq
+import csv
 import json
 import random
 import resource
 import subprocess
 import sys
 import tempfile
-import time
-from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, Final
 
@@ -19,62 +17,84 @@ from bench.processes import BenchFailed
 from bench.report import Result, Row
 from bench.stats import Spread
 from master.simulator.replay.formats import read_trace
-from master.simulator.replay.scenario import multiple
-from master.simulator.replay.summary import Start, summarize
-from master.simulator.replay.trace import TraceJob
-from mesos_py.resources import Resources
 
-# The target is the NASA Ames iPSC/860 log in 20 s.
-JOBS: Final = 18_239
-MAX_SECONDS: Final = 20
-RUNS: Final = 3
+MAX_LOST: Final = 0.005
+MAX_SECONDS: Final = 180
+# For a trace that does not state the size of its cluster.
+AGENTS: Final = 8
+_HOUR_S: Final = 3600
+_MAX_USERS_SHOWN: Final = 8
+_COLUMNS: Final = ("submit", "job", "user", "kind", "cpus", "duration", "time_limit")
 
 
 def run(quick: bool, trace: Path | None = None) -> Result:
-    seconds, split_seconds, floor_seconds = [], [], []
     with tempfile.TemporaryDirectory() as directory:
-        path = trace or _generate(Path(directory, "generated.swf"), 200 if quick else JOBS)
-        for _ in range(1 if quick else RUNS):
-            cpu_s, scenario = _replay(path)
-            seconds.append(cpu_s)
-            if scenario["agents"] == 1 and path.name.removesuffix(".gz").endswith(".swf"):
-                split_seconds.append(_replay(path, "--agent-resources", "cpus:8")[0])
-            total = multiple(Resources.of(**scenario["agent_resources"]), scenario["agents"])
-            start_s = time.process_time()
-            jobs = read_trace(path).jobs
-            floor = summarize(jobs, _first_come_first_served(jobs, total.scalars), total)
-            floor_seconds.append(time.process_time() - start_s)
-    scaled_s = max(seconds) * JOBS / len(jobs)
-    waits = [f"mean wait {each['wait_mean_s']:.1f} s" for each in (scenario, floor)]
+        path = trace or write_lab_trace(Path(directory, "lab.csv"), hours=3 if quick else 48)
+        size = [] if read_trace(path).cpus else ["--agents", str(AGENTS)]
+        shape = ["--agent-resources", "cpus:8"] if _needs_only_cpus(path) else []
+        cpu_s, found = timed_replay(path, "--scheduler", "jobs", *size, *shape)
+    lost = found["lost_fraction"]["cpus"]
+    rows = [
+        Row("lost work", Spread.of([100 * lost]), "%", note=f"{found['kills']} kills", digits=2)
+    ]
+    hours = {"mean delay": found["delay_mean_s"], "longest delay": found["delay_max_s"]}
+    if found["wide"]:
+        hours["mean delay of wide jobs"] = found["wide"]["delay_mean_s"]
+    if len(found["users"]) <= _MAX_USERS_SHOWN:
+        hours |= {f"turnaround of {n}": u["turnaround_mean_s"] for n, u in found["users"].items()}
+    rows += [
+        Row(what, Spread.of([seconds / _HOUR_S]), "h", digits=2)
+        for what, seconds in hours.items()
+        if seconds is not None
+    ]
     return Result(
         name="replay",
-        title=f"replay: CPU time for {len(jobs):,} jobs of {path.name} ({scenario['name']})",
-        rows=[
-            Row("simulate replay", Spread.of(seconds), "s", note=waits[0]),
-            *([Row("on agents of 8 CPUs", Spread.of(split_seconds), "s")] if split_seconds else []),
-            Row("bare FCFS queue", Spread.of(floor_seconds), "s", True, waits[1], digits=2),
-        ],
-        aim=f"under {MAX_SECONDS} s per {JOBS:,} jobs",
-        reached=f"at most {scaled_s:.1f} s",
-        met=scaled_s < MAX_SECONDS,
-        parameters={"trace": path.name, "jobs": len(jobs)},
-        details={"replay": scenario, "floor": floor},
+        title=f"replay: {found['jobs']:,} jobs of {path.name} ({found['name']})",
+        rows=[*rows, Row("CPU time", Spread.of([cpu_s]), "s")],
+        aim=f"under {MAX_LOST:.1%} of the work lost, in under {MAX_SECONDS} s",
+        reached=f"{lost:.2%} in {cpu_s:.0f} s",
+        met=lost < MAX_LOST and cpu_s < MAX_SECONDS,
+        parameters={"trace": path.name, "jobs": found["jobs"]},
+        details={"replay": found},
     )
 
 
-def _generate(path: Path, count: int) -> Path:
-    """Write a lightly loaded log of two groups on 128 CPUs."""
-    rng, submit_s, lines = random.Random(0), 0, ["; MaxProcs: 128"]
-    for number in range(1, count + 1):
-        submit_s += rng.randrange(800)
-        job = f"{number} {submit_s} -1 {rng.randrange(1200)} {2 ** rng.randrange(7)}"
-        lines.append(f"{job} -1 -1 -1 -1 -1 1 1 {rng.randint(1, 2)} -1 -1 -1 -1 -1")
-    path.write_text("\n".join(lines))
+def _needs_only_cpus(path: Path) -> bool:
+    sizes = {job.each for job in read_trace(path).jobs}
+    return all(each.scalars.keys() == {"cpus"} and each.scalars["cpus"] <= 8000 for each in sizes)
+
+
+def write_lab_trace(path: Path, hours: int = 48, seed: int = 0) -> Path:
+    """Write what a research group with 64 CPUs submits in some hours."""
+    with path.open("w", newline="") as file:
+        csv.writer(file).writerows([_COLUMNS, *_lab_rows(hours * _HOUR_S, random.Random(seed))])
     return path
 
 
-def _replay(path: Path, *options: str) -> tuple[float, Any]:
-    """Run the command, and return its CPU seconds and its scenario."""
+def _lab_rows(span_s: int, rng: random.Random) -> Iterator[tuple[object, ...]]:
+    def times(every_hours: float) -> Iterator[tuple[int, int]]:
+        every_s = int(every_hours * _HOUR_S)
+        return enumerate(at_s + rng.randrange(900) for at_s in range(0, span_s, every_s))
+
+    yield 0, "site", "web", "service", 2, span_s, ""
+    for number, at_s in times(11):
+        members, run_s = rng.choice((16, 20, 28)), rng.randrange(5 * _HOUR_S, 9 * _HOUR_S)
+        yield at_s, f"solver-{number}", "mpi", "gang", members, run_s, 10 * _HOUR_S
+    # The user, the hours between jobs, the tasks of a job, and the range of durations in seconds.
+    for user, every_hours, tasks, shortest_s, longest_s in (
+        ("long", 20, 22, 7 * _HOUR_S, 12 * _HOUR_S),
+        ("mid", 9, 30, _HOUR_S, 3 * _HOUR_S),
+        ("burst1", 3, 20, 10, 90),
+        ("burst2", 4, 32, 10, 90),
+    ):
+        for number, at_s in times(every_hours):
+            for _ in range(tasks):
+                run_s = rng.randrange(shortest_s, longest_s)
+                yield at_s, f"{user}-{number}", user, "task", 1, run_s, longest_s * 4 // 3
+
+
+def timed_replay(path: Path, *options: str) -> tuple[float, Any]:
+    """Run `mesos-py simulate replay`, and return its CPU seconds and its scenario."""
     argv = [sys.executable, "-m", "mesos_py.cli", "simulate", "replay", "--json", str(path)]
     before = resource.getrusage(resource.RUSAGE_CHILDREN)
     done = subprocess.run([*argv, *options], capture_output=True, text=True, check=False)
@@ -83,19 +103,3 @@ def _replay(path: Path, *options: str) -> tuple[float, Any]:
         raise BenchFailed(done.stderr.strip())
     cpu_s = after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime
     return cpu_s, json.loads(done.stdout)["scenarios"][0]
-
-
-def _first_come_first_served(jobs: Sequence[TraceJob], total: Mapping[str, int]) -> list[Start]:
-    """Start whole jobs in order from one pool, without agents, roles or backfilling."""
-    free, now_s, starts = Counter(total), 0.0, []
-    running: list[tuple[float, int, dict[str, int]]] = []
-    for number, job in enumerate(jobs):
-        need, now_s = multiple(job.each, job.count).scalars, max(now_s, job.submit_s)
-        while running and any(free[name] < milli for name, milli in need.items()):
-            end_s, _, released = heapq.heappop(running)
-            now_s = max(now_s, end_s)
-            free.update(released)
-        free.subtract(need)
-        heapq.heappush(running, (now_s + job.duration_s, number, need))
-        starts.append(Start(job, job.count, now_s - job.submit_s))
-    return starts

@@ -27,6 +27,10 @@ class EventLoop:
         """Schedule `callback(argument)` after a delay."""
         heapq.heappush(self._heap, (self.now_s + delay_s, next(self._numbers), callback, argument))
 
+    def next_s(self) -> float:
+        """Return the time of the next callback, or infinity."""
+        return self._heap[0][0] if self._heap else math.inf
+
     def run(self, until_s: float = math.inf) -> None:
         """Run the callbacks that are due up to and including `until_s`."""
         heap, pop = self._heap, heapq.heappop

@@ -15,7 +15,7 @@ from typing import Final, NamedTuple
 from master.simulator.cluster import VirtualCluster, VirtualFramework
 from master.simulator.events import EventLoop
 from master.simulator.figures.comparison import Comparison, check, close, trend
-from master.simulator.replay.player import play
+from master.simulator.replay.queue_player import play
 from master.simulator.replay.scenario import Scenario
 from master.simulator.replay.trace import TraceJob
 from mesos_py.allocation import AllocatorOptions

@@ -69,6 +69,23 @@ def _role_option(name: str, metavar: str, text: str) -> Callable[[F], F]:
 @_role_option("--priority", "N", "Priority of a role under --allocator priority.")
 @_role_option("--guarantee", "AMOUNTS", "Resources set aside for a role, such as web=cpus:8.")
 @_role_option("--limit", "AMOUNTS", "Maximum resources of a role.")
+@click.option(
+    "--plan",
+    type=click.Path(path_type=Path, dir_okay=False),
+    help="Resource plan to compare with the baseline. Implies --allocator plan.",
+)
+@click.option(
+    "--master-flag",
+    multiple=True,
+    metavar="NAME=VALUE",
+    help="A scheduling flag of the master, such as fair-share-wait=1h. Repeatable.",
+)
+@click.option(
+    "--scheduler",
+    type=click.Choice(["jobs", "queue"]),
+    help="What runs the jobs: the real job scheduler, or a faster model with one queue per role "
+    "and no users or preemption.  [default: jobs, if it can run the trace]",
+)
 @click.option("--seed", type=int, default=0, show_default=True, help="Seed of the allocator.")
 @click.option("--json", "as_json", is_flag=True, help="Print JSON instead of a table.")
 @click.option(
@@ -79,47 +96,60 @@ def _role_option(name: str, metavar: str, text: str) -> Callable[[F], F]:
 def command(
     trace: Path, kind: str | None, *, as_json: bool, html: Path | None, **options: Any
 ) -> int:
-    """Replay TRACE on the real master core in virtual time, and compare waits and utilization.
+    """Replay TRACE on the real master and job scheduler in virtual time.
+
+    Reports waits and utilization by role, and turnaround, kills and lost work by user.
 
     TRACE is the output of `mesos-py tasks --all --json` or Slurm's `sacct -P`, a Standard Workload
     Format file, or a CSV file. CSV needs the fields submit, duration or end, and cpus or gpus, and
-    may have start, mem, disk, role, count, gang and time_limit. The first scenario is the baseline:
-    drf on the first size, without a policy.
+    may have start, mem, disk, role, user, job, kind, count, gang and time_limit. The first
+    scenario is the baseline: drf on the first size, with default flags and without a policy.
 
     \b
     mesos-py simulate replay log.csv --column submit=Queued --html report.html
     mesos-py simulate replay tasks.json --agents 10 --agents 6
     mesos-py simulate replay jobs.csv --agents 4 --weight research=3 --limit ci=cpus:8
+    mesos-py simulate replay jobs.csv --agents 4 --master-flag fair-share-wait=1h
 
     Exits with 1 if a policy keeps some task from ever starting.
     """
-    from master.simulator.replay import player, summary
+    from master.simulator.replay import job_player, queue_player, summary
     from master.simulator.replay.formats import read_trace
 
     if html is not None:
         _check_report(html, trace)
     found = read_trace(trace, kind, options["columns"])
     jobs, scenarios = found.jobs, _scenarios(found, options)
+    scheduler = _scheduler(found, scenarios, options)
     for note in found.note_lines():
         click.echo(f"note: {note}", err=True)
     for scenario in scenarios:
         scenario.require_fit(jobs)
-    runs = {"recorded": summary.recorded_starts(jobs)}
     with progress_bar("replaying", len(scenarios) * sum(job.count for job in jobs)) as advance:
-        runs |= {each.name: player.play(jobs, each, advance) for each in scenarios}
-    results = [summary.replayed(jobs, each, runs[each.name]) for each in scenarios]
+        outcomes = {
+            each.name: job_player.play(jobs, each, advance)
+            if scheduler == "jobs"
+            else summary.Outcome(queue_player.play(jobs, each, advance))
+            # The baseline is last, so that an invalid plan or flag fails at once.
+            for each in reversed(scenarios)
+        }
+    runs = {"recorded": summary.recorded_starts(jobs)}
+    runs |= {each.name: outcomes[each.name].starts for each in scenarios}
+    results = [summary.replayed(jobs, each, outcomes[each.name]) for each in scenarios]
     recorded = summary.recorded(runs["recorded"])
     compared = [recorded, *results] if recorded else results
     if as_json:
         output = {"recorded": recorded, "scenarios": results, "notes": found.notes}
-        click.echo(json.dumps(output, indent=2))
+        click.echo(json.dumps(output | {"scheduler": scheduler}, indent=2))
     else:
         click.echo(f"Each agent has {scenarios[0].each}.")
-        _show(compared)
+        _show_roles(compared)
+        click.echo()
+        _show_users(summary.user_rows(compared))
     if html is not None:
         from master.simulator.replay.report import render
 
-        facts = _facts(found, scenarios[0], options)
+        facts = _facts(found, scenarios[0], options) | {"Scheduler": scheduler}
         html.write_text(render(trace.name, facts, found.note_lines(), compared, runs), "utf-8")
     stuck = [result for result in results if result["never_started"]]
     for result in stuck:
@@ -142,17 +172,45 @@ def _check_report(path: Path, trace: Path) -> None:
 
 def _facts(trace: Trace, baseline: Scenario, options: dict[str, Any]) -> dict[str, str]:
     fields = "weight", "priority", "guarantee", "limit"
+    plan = {"Plan": options["plan"].name} if options["plan"] else {}
     return {
-        "Jobs": f"{len(trace.jobs):,}",
+        "Jobs": f"{len({job.key for job in trace.jobs}):,}",
         "Each agent": str(baseline.each),
         "Policy": " ".join(f"--{name} {item}" for name in fields for item in options[name])
         or "none",
+        **plan,
+        "Master flags": " ".join(options["master_flag"]) or "defaults",
         "Seed": str(options["seed"]),
     }
 
 
+def _scheduler(trace: Trace, scenarios: Sequence[Scenario], options: dict[str, Any]) -> str:
+    """Return "jobs" or "queue". Without --scheduler, note why the queue model is needed."""
+    from master.simulator.replay import job_player, queue_player
+
+    chosen, obstacle = options["scheduler"], ""
+    if chosen != "queue":
+        obstacle = job_player.oversized(trace.jobs)
+        for name in sorted({each.allocator for each in scenarios}):
+            if not queue_player.accepts_transactions(name):
+                obstacle = f"the job scheduler needs transactions, which {name} does not accept"
+        if not obstacle:
+            return "jobs"
+        if chosen == "jobs":
+            raise InvalidValue("--scheduler", chosen, f"cannot run this replay: {obstacle}")
+    reason = "requires --scheduler jobs" + (f", but {obstacle}" if obstacle else "")
+    if options["master_flag"]:
+        raise InvalidValue("--master-flag", options["master_flag"][0], reason)
+    if options["plan"]:
+        raise InvalidValue("--plan", str(options["plan"]), reason)
+    if obstacle:
+        trace.notes[f"used --scheduler queue, which never preempts, because {obstacle}"] = 0
+    return "queue"
+
+
 def _scenarios(trace: Trace, options: dict[str, Any]) -> list[Scenario]:
     from master.simulator.cluster import allocator_factory
+    from master.simulator.replay.master_flags import parse_master_flags
     from master.simulator.replay.scenario import (
         Scenario,
         agents_with,
@@ -161,6 +219,7 @@ def _scenarios(trace: Trace, options: dict[str, Any]) -> list[Scenario]:
         smallest_offer,
     )
     from mesos_py.allocation import AllocatorOptions
+    from mesos_py.config.textfiles import read_text
     from mesos_py.resources import Resources
 
     jobs, text = trace.jobs, options["agent_resources"]
@@ -174,7 +233,11 @@ def _scenarios(trace: Trace, options: dict[str, Any]) -> list[Scenario]:
         sizes = [agents_with(trace.cpus, each)]
         trace.notes[f"took the cluster size of {trace.cpus} CPUs from the header"] = 0
     sizes = sizes or [default_agents(jobs, each)]
-    allocators = options["allocator"] or ["drf"]
+    allocators, plan = list(options["allocator"]), None
+    if options["plan"]:
+        plan = read_text("--plan", options["plan"])
+        allocators.append("plan")
+    allocators = allocators or ["drf"]
     for name in allocators:
         allocator_factory(name)
     if options["priority"] and set(allocators) <= {"drf", "lottery"}:
@@ -182,7 +245,12 @@ def _scenarios(trace: Trace, options: dict[str, Any]) -> list[Scenario]:
     plain = AllocatorOptions(min_offer=smallest_offer(jobs), seed=options["seed"])
     changed = replace(plain, policies=_policies({job.role for job in jobs}, options, each.scalars))
     scenarios = [Scenario(sizes[0], each, "drf", plain)]
-    scenarios += [Scenario(size, each, name, changed) for size in sizes for name in allocators]
+    flags = parse_master_flags(options["master_flag"])
+    scenarios += [
+        Scenario(size, each, name, changed, flags=flags, plan=plan if name == "plan" else None)
+        for size in sizes
+        for name in allocators
+    ]
     return list({scenario.name: scenario for scenario in scenarios}.values())
 
 
@@ -231,7 +299,7 @@ def _assignments(
         yield role, text
 
 
-def _show(results: Sequence[Json]) -> None:
+def _show_roles(results: Sequence[Json]) -> None:
     """Print each role's scenarios next to each other, and then the totals."""
     roles = sorted({role for result in results for role in result["roles"]})
     rows = [
@@ -256,4 +324,31 @@ def _show(results: Sequence[Json]) -> None:
         *([number_column("GPU USE", "gpu", ".1%")] if any(row["gpu"] for row in rows) else []),
         number_column("MAKESPAN S", "makespan_s", ".1f"),
     ]
+    show_rows(rows, columns)
+
+
+def _show_users(rows: Sequence[Json]) -> None:
+    """Print the turnaround and the lost work of each row."""
+    from mesos_py.base.human_units import format_duration
+
+    def duration(title: str, key: str) -> Column:
+        return Column(
+            title, lambda row: "-" if row[key] is None else format_duration(row[key]), right=True
+        )
+
+    columns = [
+        Column("USER", lambda row: row["user"]),
+        Column("SCENARIO", lambda row: row["name"]),
+        number_column("JOBS", "jobs", "d"),
+        duration("TURNAROUND", "turnaround_mean_s"),
+        duration("DELAY", "delay_mean_s"),
+        duration("MAX DELAY", "delay_max_s"),
+        number_column("KILLS", "kills", "d"),
+    ]
+    for name, title in (("cpus", "CPU"), ("gpus", "GPU")):
+        if any(name in row["lost_hours"] for row in rows):
+            for row in rows:
+                row[name], row[title] = row["lost_hours"].get(name), row["lost_fraction"].get(name)
+            columns.append(number_column(f"LOST {title}-HOURS", name, ".1f"))
+            columns.append(number_column("LOST", title, ".2%"))
     show_rows(rows, columns)

@@ -28,6 +28,9 @@ NAMES: Final = {
     "processors": "requested_number_of_resources requested_number_of_processors",
     "role": "role vc",
     "gang": "gang",
+    "user": "user",
+    "job": "job",
+    "kind": "kind",
 }
 _OWN_NAMES: Final = {field: field for field, names in NAMES.items() if field in names.split()}
 

@@ -8,7 +8,7 @@ from collections.abc import Mapping, Sequence
 from typing import Final
 
 from master.simulator.metrics import Json
-from master.simulator.replay import plots, timeline
+from master.simulator.replay import plots, summary, timeline
 from mesos_py.base.human_units import format_duration
 from mesos_py.cli.output import printable
 
@@ -40,6 +40,11 @@ _DURATIONS: Final = {
     "Longest wait": "wait_max_s",
     "Makespan": "makespan_s",
 }
+_JOB_DURATIONS: Final = {
+    "Mean turnaround": "turnaround_mean_s",
+    "Mean delay": "delay_mean_s",
+    "Longest delay": "delay_max_s",
+}
 
 
 def render(
@@ -66,6 +71,11 @@ def render(
         *(_figure(title, svg) for title, svg in plots.draw(runs)),
         "</div>",
     ]
+    rows = [
+        {"User": row["user"], "Scenario": row["name"], **_user_cells(row)}
+        for row in summary.user_rows(results)
+    ]
+    page += ["<h2>Turnaround and lost work</h2>", _table("roles", rows)]
     if notes:
         page += ["<h2>Notes on the trace</h2><ul>", *(_tag("li", note) for note in notes), "</ul>"]
     if len(roles) > 1:
@@ -86,6 +96,14 @@ def _cells(part: Json, resources: Sequence[str]) -> dict[str, str]:
             cells[title] = "-" if part[key] is None else format_duration(part[key])
     used = part["utilization"]
     return cells | {f"{n} used": f"{used[n]:.1%}" if n in used else "-" for n in resources}
+
+
+def _user_cells(part: Json) -> dict[str, str]:
+    cells = {"Jobs": f"{part['jobs']:,}"}
+    for title, key in _JOB_DURATIONS.items():
+        cells[title] = "-" if part[key] is None else format_duration(part[key])
+    lost = (f"{name}: {share:.1%}" for name, share in part["lost_fraction"].items() if share)
+    return cells | {"Kills": f"{part['kills']:,}", "Lost work": ", ".join(lost) or "-"}
 
 
 def _table(kind: str, rows: Sequence[Mapping[str, str]]) -> str:

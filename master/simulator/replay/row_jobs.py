@@ -31,7 +31,9 @@ class JobRow(Cells):
         """Return the job. Raises Skipped, or InvalidValue for a malformed value."""
         submit_s, wait_s, run_s = self._times()
         amounts, count = self.amounts(), self.count()
-        is_split = self.is_split()
+        is_split, kind = self.is_split(), self._kind(notes)
+        if kind == "gang" and not any(map(self.has, COUNTS)) and amounts["cpus"] > 1:
+            is_split, count = True, self.checked_count("cpus", amounts["cpus"])
         if is_split:
             amounts = {name: amount / count for name, amount in amounts.items()}
             # Round down, so that jobs that shared a node still do.
@@ -52,8 +54,19 @@ class JobRow(Cells):
             notes["jobs whose time_limit was shorter than their duration and was raised to it"] += 1
             limit_s = run_s
         role = check_role(f"{self.where}: role", "_".join(self.raw("role").split()) or "*")
-        gang = self.boolean("gang", default=is_split and count > 1)
-        return TraceJob(self.where, role, submit_s, run_s, each, count, gang, wait_s, limit_s)
+        gang = self.boolean("gang", default=kind == "gang" if kind else is_split and count > 1)
+        if gang and kind == "service":
+            raise self.invalid("gang", "must be false for a service")
+        job = role, submit_s, run_s, each, count, gang, wait_s, limit_s
+        return TraceJob(self.where, *job, self.raw("user"), self.raw("job"), kind == "service")
+
+    def _kind(self, notes: Counter[str]) -> str:
+        """Return "task", "gang", "service", or "" if the row does not say."""
+        if (kind := self.raw("kind").lower()) in ("", "task", "gang", "service"):
+            return kind
+        # Other tools use a column of this name for other things.
+        notes["rows whose kind is not task, gang or service, and was ignored"] += 1
+        return ""
 
     def is_split(self) -> bool:
         """Return whether the amounts are totals, which a gang divides equally."""

@@ -15,7 +15,7 @@ from master.simulator.replay.trace import Trace, TraceJob
 from mesos_py.errors import InvalidValue
 
 COMMAND: Final = (
-    "sacct -aXP -S DATE -o JobID,Account,Submit,Start,Elapsed,Timelimit,State,AllocTRES"
+    "sacct -aXP -S DATE -o JobID,Account,User,Submit,Start,Elapsed,Timelimit,State,AllocTRES"
 )
 NAMES: Final = {
     "job_id": "JobID JobIDRaw",
@@ -31,6 +31,7 @@ NAMES: Final = {
     "mem": "ReqMem",
     "nodes": "NNodes AllocNodes ReqNodes",
     "role": "Account",
+    "user": "User",
 }
 _CPU_KEYS: Final = frozenset(f"{NAMES['cpus']} {NAMES['tres']}".lower().split())
 # sacct does not quote these, although they can contain the delimiter.

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from functools import lru_cache, reduce
 from typing import Final
 
+from master.flags import MasterFlags
 from master.simulator.replay.trace import TraceJob
 from mesos_py.allocation import AllocatorOptions
 from mesos_py.errors import InvalidValue
@@ -18,13 +19,18 @@ from mesos_py.resources.vector import MILLI
 
 MAX_AGENTS: Final = 100_000
 _DEFAULT_CPUS: Final = 8 * MILLI
+_DEFAULT_FLAGS: Final = MasterFlags()
 
 
 @dataclass(frozen=True, slots=True)
 class Scenario:
     """A cluster of equal agents with an allocator and its options.
 
-    `offers_only` rules out transactions, for experiments on the sizes of offers.
+    Attributes:
+        options: The allocator's options. With the job scheduler only the policies and the seed
+            count, and `flags` supply the rest.
+        offers_only: Whether the queue model avoids transactions, for experiments on offers.
+        plan: The text of a resource plan.
     """
 
     agents: int
@@ -32,12 +38,15 @@ class Scenario:
     allocator: str = "drf"
     options: AllocatorOptions = field(default_factory=AllocatorOptions)
     offers_only: bool = False
+    flags: MasterFlags = _DEFAULT_FLAGS
+    plan: str | None = None
 
     @property
     def name(self) -> str:
         """A short description for tables."""
         agents = "1 agent" if self.agents == 1 else f"{self.agents} agents"
-        return f"{self.allocator}, {agents}" + (", policy" if self.options.policies else "")
+        changes = {"policy": self.options.policies, "flags": self.flags != _DEFAULT_FLAGS}
+        return ", ".join([self.allocator, agents, *filter(changes.get, changes)])
 
     def require_fit(self, jobs: Sequence[TraceJob]) -> None:
         """Raise InvalidValue for the first job that would not fit the empty cluster."""

@@ -29,6 +29,7 @@ class _Line(NamedTuple):
     allocated: float
     requested: float
     limit: float
+    user: float
     group: float
 
 
@@ -71,7 +72,7 @@ def _lines(name: str, text: str, notes: Counter[str]) -> Iterator[_Line]:
             raise InvalidValue(where, line, f"has {len(words)} fields instead of {_FIELDS}")
         if len(words) > _FIELDS:
             notes[f"lines whose fields after the {_FIELDS}th were ignored"] += 1
-        numbers = (_number(where, words, position) for position in (2, 3, 4, 5, 8, 9, 13))
+        numbers = (_number(where, words, position) for position in (2, 3, 4, 5, 8, 9, 12, 13))
         yield _Line(where, words[0], words[10] in _PARTIAL, *numbers)
 
 
@@ -108,6 +109,7 @@ def _job(line: _Line, processors: float) -> TraceJob:
         gang=True,
         wait_s=None if line.wait < 0 else checked_seconds(f"{where}: wait time", line.wait),
         limit_s=max(line.limit, line.run) if 0 < line.limit <= MAX_SECONDS else math.inf,
+        user=f"user-{line.user:.0f}" if line.user >= 0 else "",
     )
 
 

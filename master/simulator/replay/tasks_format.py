@@ -45,7 +45,7 @@ def read_tasks(name: str, text: str) -> Trace:
             continue
         start_s = checked_seconds(f"{where}: launched", entry["launched"])
         role = check_role(f"{where}: role", str(entry.get("role") or "*"))
-        job = TraceJob(where, role, start_s, 0.0, each)
+        job = TraceJob(where, role, start_s, 0.0, each, user=str(entry.get("user") or ""))
         if entry["ended"] is None:
             unfinished.append(job)
         else:

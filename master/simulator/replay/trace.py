@@ -24,6 +24,9 @@ class TraceJob:
         wait_s: The recorded time from submission to start, if known.
         gang: Whether the tasks must start together.
         limit_s: The time limit, which is at least the duration, or infinity.
+        user: Who submitted the job, if known.
+        name: A name that the user's rows share if they are parts of one job.
+        service: Whether the tasks are instances of a service, which is stopped after the duration.
     """
 
     where: str
@@ -35,6 +38,19 @@ class TraceJob:
     gang: bool = False
     wait_s: float | None = None
     limit_s: float = math.inf
+    user: str = ""
+    name: str = ""
+    service: bool = False
+
+    @property
+    def owner(self) -> str:
+        """The user. In a trace without users, each role has one of the same name."""
+        return self.user or self.role
+
+    @property
+    def key(self) -> tuple[str, str]:
+        """A value that is equal for the rows of one job."""
+        return (self.owner, self.name) if self.name else ("", self.where)
 
 
 @dataclass(slots=True)

@@ -1,4 +1,4 @@
-"""Trace formats and replays."""
+"""Trace formats, and replays with the queue model."""
 
 import gc
 import gzip
@@ -12,7 +12,7 @@ import pytest
 from master.allocator.engine import Engine
 from master.simulator.replay import timeline
 from master.simulator.replay.formats import read_trace
-from master.simulator.replay.player import play
+from master.simulator.replay.queue_player import play
 from master.simulator.replay.role_queue import RoleQueue
 from master.simulator.replay.scenario import Scenario
 from master.simulator.replay.summary import Start
@@ -45,7 +45,8 @@ def write(tmp_path):
 @pytest.fixture
 def replay(write, capsys):
     def replay(content, *args, code=0):
-        assert main(["simulate", "replay", str(write(content)), "--json", *args]) == code
+        argv = ["simulate", "replay", str(write(content)), "--json", "--scheduler", "queue"]
+        assert main([*argv, *args]) == code
         out, err = capsys.readouterr()
         return json.loads(out) if out else err
 

@@ -1,4 +1,4 @@
-"""Run a trace's jobs on a virtual cluster, with one framework per role.
+"""Run a trace's jobs with the queue model: one simple framework per role.
 
 When several roles can start a job, the allocator's offers decide whose turn it is. A role without
 rivals uses transactions, which obey the same policy and avoid an offer for every idle agent. Gangs
@@ -15,13 +15,14 @@ from dataclasses import replace
 from functools import partial
 
 from master.core.roles.guarantees import PUSH_INTERVAL_S
-from master.simulator.cluster import VirtualCluster
+from master.simulator.cluster import VirtualCluster, VirtualFramework
 from master.simulator.events import EventLoop
 from master.simulator.replay.free_pool import FreePool
 from master.simulator.replay.role_queue import RoleQueue
 from master.simulator.replay.scenario import Scenario
 from master.simulator.replay.summary import Start
 from master.simulator.replay.trace import TraceJob
+from mesos_py.allocation import AllocatorOptions
 from mesos_py.errors import InvalidValue
 from mesos_py.victims import OFF
 
@@ -135,6 +136,12 @@ class _Player:
         for role in [each for each in self._revived if each not in kept]:
             del self._revived[role]
             role.framework.set_needs_offers(False)
+
+
+def accepts_transactions(allocator: str) -> bool:
+    """Return whether an allocator lets frameworks claim resources without offers."""
+    cluster = VirtualCluster(EventLoop(), allocator, AllocatorOptions())
+    return VirtualFramework(cluster, "*").gate() is not None
 
 
 def play(

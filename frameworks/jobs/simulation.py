@@ -1,0 +1,76 @@
+"""The job scheduler as `mesos-py simulate replay` runs it, which loads it through an entry point.
+
+A simulated cluster never restarts and loses no message. So nothing is stored or reconciled, which
+changes no decision and saves most of the time.
+"""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Iterable, Mapping
+
+from frameworks.jobs.core import api
+from frameworks.jobs.core.api import definitions, proposals
+from frameworks.jobs.core.scheduler import Effects, JobScheduler
+from frameworks.jobs.core.spec import parse_job
+from frameworks.jobs.core.spec.gang import MAX_MEMBERS
+from frameworks.jobs.core.spec.job import MAX_BATCH_INSTANCES, MAX_SERVICE_INSTANCES
+from frameworks.jobs.core.state.framework import Framework, Link
+from frameworks.jobs.core.state.store import Journal
+from mesos_py.base.clock import Clock
+from mesos_py.security.caller import UNRESTRICTED, Policy
+from mesos_py.v1.scheduler_pb2 import Event
+
+
+class _NoJournal(Journal):
+    def put(self, key: str, record: object) -> None:
+        pass
+
+
+class _Scheduler(JobScheduler):
+    def _sweep(self, framework: Framework, link: Link) -> None:
+        """Do nothing, because no status update is ever lost."""
+
+    def _update_watch(self, framework: Framework, link: Link) -> None:
+        super()._update_watch(framework, link)
+        if self.state.now_s < framework.watch_until_s:
+            self.state.remind("watch", framework.id, framework.watch_until_s)
+
+
+class Simulation:
+    """A job scheduler without storage. It implements the replay's `JobService` protocol."""
+
+    def __init__(self, clock: Clock) -> None:
+        numbers = itertools.count()
+        self._core = _Scheduler(
+            {}, policy=Policy(), clock=clock, new_id=lambda: f"{next(numbers):08x}"
+        )
+        self._core.state.journal = _NoJournal({})
+
+    def max_instances(self, *, gang: bool, service: bool) -> int:
+        """Return the size of the largest job of a kind."""
+        return MAX_MEMBERS if gang else MAX_SERVICE_INSTANCES if service else MAX_BATCH_INSTANCES
+
+    def submit(self, document: Mapping[str, object]) -> None:
+        """Apply a job file, without the limits on storage. Raises InvalidValue."""
+        s, spec = self._core.state, parse_job(document)
+        s.now = self._core.clock.now()
+        version = definitions.version_from({"job": document}, spec, None, None, "nobody")
+        job = proposals.job_for(s, UNRESTRICTED, spec)
+        proposals.install(s, UNRESTRICTED, proposals.Proposal(job, version, [], 0))
+
+    def delete(self, name: str) -> None:
+        """Stop a job and forget it."""
+        api.handle(self._core, UNRESTRICTED, "DELETE", f"/jobs/{name}", {}, None)
+
+    def receive(self, stream: int, batch: Iterable[Event]) -> None:
+        """Apply events from the master."""
+        self._core.receive(stream, batch)
+
+    def next_s(self) -> float | None:
+        """Return the time at which `step` has work to do."""
+        return self._core.next_s()
+
+    def step(self) -> Effects:
+        """Run one round."""
+        return self._core.step()

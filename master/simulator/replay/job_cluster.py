@@ -1,0 +1,290 @@
+"""The real master core and the real job scheduler in virtual time, with simulated agents.
+
+Messages take no time. The master's batching windows and the job scheduler's pauses still apply.
+"""
+
+from __future__ import annotations
+
+import itertools
+import math
+from collections import deque
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import replace
+from functools import partial
+from typing import Final, NamedTuple, Protocol
+
+from master.core.master import Master
+from master.core.roles import plans
+from master.flags import options_of
+from master.plans import checks, cluster_checks, parser
+from master.plans.problems import raise_first
+from master.simulator.cluster import NEVER_S
+from master.simulator.events import EventLoop
+from master.simulator.replay.scenario import Scenario
+from master.term import make_allocator
+from mesos_py.base import plugins
+from mesos_py.base.clock import Clock, Now
+from mesos_py.base.ids import MasterIds
+from mesos_py.errors import InternalError
+from mesos_py.model.task_states import TASK_FINISHED, TASK_KILLED, TASK_RUNNING, TaskState
+from mesos_py.resources import Resources
+from mesos_py.security.caller import JOB_LOGIN, Caller, Login, Policy
+from mesos_py.v1 import agent_pb2
+from mesos_py.v1 import types_pb2 as pb
+from mesos_py.v1.plan_pb2 import Revision
+from mesos_py.v1.scheduler_pb2 import Calls, Event
+
+# A Monday at 00:00 UTC, which matters to the intervals of a plan.
+START_WALL_S: Final = 1_704_067_200.0
+# A gang's leader takes a port.
+_PORTS: Final = Resources.parse("ports:[1024-65535]")
+_UPDATE: Final = agent_pb2.Call.UPDATE
+
+
+class Round(Protocol):
+    """The output of one round of the job scheduler."""
+
+    @property
+    def opens(self) -> Sequence[tuple[int, str | None]]: ...
+
+    @property
+    def calls(self) -> Sequence[tuple[int, Calls]]: ...
+
+    @property
+    def closes(self) -> Sequence[int]: ...
+
+
+class JobService(Protocol):
+    """The job scheduler, which the master's packages may not import."""
+
+    def max_instances(self, *, gang: bool, service: bool) -> int: ...
+
+    def submit(self, document: Mapping[str, object]) -> None: ...
+
+    def delete(self, name: str) -> None: ...
+
+    def receive(self, stream: int, batch: Iterable[Event]) -> None: ...
+
+    def next_s(self) -> float | None: ...
+
+    def step(self) -> Round: ...
+
+
+def job_service(clock: Clock) -> JobService:
+    """Create a job scheduler without jobs."""
+    service: JobService = plugins.resolve("mesos_py.jobs", {}, "simulation")(clock)
+    return service
+
+
+class Launch(NamedTuple):
+    """A task on a simulated agent."""
+
+    link: int
+    framework_id: str
+    task_id: str
+
+
+class Workload(Protocol):
+    """The programs that the tasks run."""
+
+    def launched(self, launch: Launch, task: pb.TaskInfo) -> None:
+        """Handle a task that has started."""
+
+    def kill(self, task_id: str) -> bool:
+        """Stop a task. Return False if it has ended, or is about to end by itself."""
+
+
+class _Alarm:
+    """A callback that is scheduled for the earliest of the times that were asked for."""
+
+    def __init__(self, loop: EventLoop, callback: Callable[[], None]) -> None:
+        self._loop, self._callback = loop, callback
+        self._at_s = math.inf
+
+    def set(self, at_s: float | None) -> None:
+        if at_s is not None and (at_s := max(at_s, self._loop.now_s)) < self._at_s:
+            self._at_s = at_s
+            self._loop.at(at_s, self._ring, at_s)
+
+    def _ring(self, at_s: float) -> None:
+        if at_s == self._at_s:
+            self._at_s = math.inf
+            self._callback()
+
+
+class JobCluster:
+    """The cluster of a scenario. It is also the master's outbox and the job scheduler's clock.
+
+    Raises InvalidValue if the scenario's flags conflict, or its plan does not fit the agents.
+    """
+
+    def __init__(self, loop: EventLoop, scenario: Scenario, workload: Workload) -> None:
+        self._loop, self._workload = loop, workload
+        self._numbers = itertools.count(1)
+        self._agent_ids: dict[int, str] = {}
+        # The job scheduler's streams and the master's links, by each other.
+        self._links: dict[int, int] = {}
+        self._streams: dict[int, int] = {}
+        # Neither core may be called while the master runs, so the master's output waits here.
+        self._events: dict[int, list[Event]] = {}
+        self._pending: deque[Callable[[], None]] = deque()
+        self._master_alarm = _Alarm(loop, self._run_master)
+        self._jobs_alarm = _Alarm(loop, self._run_jobs)
+        self._jobs = job_service(self)
+        self.core = self._new_master(scenario)
+        for _ in range(scenario.agents):
+            self._add_agent(scenario.each + _PORTS)
+        for role, policy in scenario.options.policies.items():
+            self.core.set_policy(role, policy, self.now())
+        if scenario.plan is not None:
+            self._apply_plan(scenario.plan)
+
+    def now(self) -> Now:
+        """Return the virtual time."""
+        return Now(self._loop.now_s, START_WALL_S + self._loop.now_s)
+
+    def _uuid(self) -> bytes:
+        return next(self._numbers).to_bytes(16, "big")
+
+    def _new_master(self, scenario: Scenario) -> Master:
+        seed = scenario.options.seed
+        flags = replace(scenario.flags, allocator=scenario.allocator, allocator_seed=seed)
+        options = options_of(flags, durable=True)
+        options = replace(options, heartbeat_s=NEVER_S, agent_ping_s=NEVER_S, max_completed_tasks=0)
+        info, ids = pb.MasterInfo(id="simulated"), MasterIds("sim", self._uuid)
+        core = Master(options, info, ids, self, make_allocator(flags, {}))
+        # GUARANTEE events only inform, and are costly to compute.
+        core.cluster.guarantees.muted = True
+        return core
+
+    def _add_agent(self, resources: Resources) -> None:
+        call = agent_pb2.Call(type=agent_pb2.Call.REGISTER)
+        call.register.protocol_version = self.core.cluster.options.protocol_version
+        info = call.register.agent_info
+        info.hostname, info.port = f"machine-{len(self._agent_ids)}", 5051
+        info.resources.extend(resources.to_proto())
+        self.core.agent_call(next(self._numbers), call, self.now())
+        self._run_pending()
+
+    def _apply_plan(self, text: str) -> None:
+        c, plan = self.core.cluster, parser.load(text)
+        capacities, problems = cluster_checks.survey(plan, cluster_checks.known_agents(c))
+        raise_first([*checks.check(plan, capacities, START_WALL_S).problems, *problems])
+        raise_first(cluster_checks.check_roles(c, plan, ()))
+        plans.apply(c, plan, Revision(text=text), lambda: None, self.now())
+        self._run_pending()
+
+    # --- Users and their tasks -------------------------------------------------------------------
+
+    def submit(self, document: Mapping[str, object]) -> None:
+        """Apply a job file."""
+        self._jobs.submit(document)
+        self._jobs_alarm.set(self._loop.now_s)
+
+    def delete(self, name: str) -> None:
+        """Stop a job and forget it."""
+        self._jobs.delete(name)
+        self._jobs_alarm.set(self._loop.now_s)
+
+    def finish(self, launch: Launch) -> None:
+        """Report that a task has exited with 0."""
+        self._report(launch, TASK_FINISHED)
+        self._master_alarm.set(self._loop.now_s)
+
+    # --- The two cores ---------------------------------------------------------------------------
+
+    def _run_pending(self) -> None:
+        while self._pending:
+            self._pending.popleft()()
+
+    def _run_master(self) -> None:
+        self._run_pending()
+        due_s = self.core.next_deadline_s()
+        if due_s is not None and due_s <= self._loop.now_s:
+            self.core.tick(self.now())
+            self._run_pending()
+            due_s = self.core.next_deadline_s()
+        self._master_alarm.set(due_s)
+        if self._events:
+            self._jobs_alarm.set(self._loop.now_s)
+
+    def _run_jobs(self) -> None:
+        events, self._events = self._events, {}
+        for link, batch in events.items():
+            self._jobs.receive(self._streams[link], batch)
+        output, core, now = self._jobs.step(), self.core, self.now()
+        for stream, principal in output.opens:
+            link = self._links[stream] = next(self._numbers)
+            self._streams[link] = stream
+            core.link_opened(link, Caller(Policy(), Login(principal, JOB_LOGIN)))
+        for stream, calls in output.calls:
+            for call in calls.calls:
+                core.framework_call(self._links[stream], call, now)
+        if output.closes:
+            raise InternalError("the simulated job scheduler closed a stream")
+        if output.calls:
+            self._master_alarm.set(self._loop.now_s)
+        self._jobs_alarm.set(self._jobs.next_s())
+
+    # --- Agents ----------------------------------------------------------------------------------
+
+    def _launch(self, link: int, command: agent_pb2.Event.RunTasks) -> None:
+        framework_id = command.framework_info.id.value
+        for task in command.tasks:
+            launch = Launch(link, framework_id, task.task_id.value)
+            self._workload.launched(launch, task)
+            self._report(launch, TASK_RUNNING)
+
+    def _kill(self, link: int, command: agent_pb2.Event.KillTask) -> None:
+        launch = Launch(link, command.framework_id.value, command.task_id.value)
+        if self._workload.kill(launch.task_id):
+            self._report(launch, TASK_KILLED, command)
+
+    def _report(
+        self,
+        launch: Launch,
+        state: TaskState.ValueType,
+        cause: agent_pb2.Event.KillTask | None = None,
+    ) -> None:
+        call = agent_pb2.Call(type=_UPDATE)
+        update = call.update
+        status = update.status
+        update.framework_id.value, status.task_id.value = launch.framework_id, launch.task_id
+        status.agent_id.value, status.uuid = self._agent_ids[launch.link], self._uuid()
+        status.state = update.latest_state = state
+        if cause is not None and cause.message:
+            status.reason, status.message = cause.reason, cause.message
+        self.core.agent_call(launch.link, call, self.now())
+
+    # --- Outbox of the master --------------------------------------------------------------------
+
+    def to_framework(self, link: int, event: Event) -> None:
+        self._events.setdefault(link, []).append(event)
+
+    def encoded_to_framework(self, link: int, event: bytes) -> None:
+        self.to_framework(link, Event.FromString(event))
+
+    def to_agent(self, link: int, event: agent_pb2.Event) -> None:
+        if event.HasField("run_tasks"):
+            self._pending.append(partial(self._launch, link, event.run_tasks))
+        elif event.HasField("kill_task"):
+            self._pending.append(partial(self._kill, link, event.kill_task))
+        elif event.HasField("registered"):
+            self._agent_ids[link] = event.registered.agent_id.value
+
+    def encoded_to_agent(self, link: int, event: bytes) -> None:
+        self.to_agent(link, agent_pb2.Event.FromString(event))
+
+    def store(self, number: int, changes: Mapping[str, bytes | None]) -> None:
+        self._pending.append(lambda: self.core.stored(number, self.now()))
+
+    def close(self, link: int, reason: str) -> None:
+        raise InternalError(f"the simulated master closed a stream: {reason}")
+
+    def newer_epoch(self, epoch: int) -> None:
+        raise InternalError("a simulated agent reported an epoch")
+
+    def dropped(self, reason: str, **ids: object) -> None:
+        # A fault in the allocator would otherwise look like a long wait.
+        if reason == "allocator-record-failed":
+            raise InternalError(f"the allocator failed: {ids}")

@@ -1,0 +1,221 @@
+"""Submit a trace's jobs to the real job scheduler, and record what happens to their tasks."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, field, replace
+from typing import Final, NamedTuple
+
+from master.simulator.events import EventLoop
+from master.simulator.replay.job_cluster import JobCluster, Launch, job_service
+from master.simulator.replay.scenario import Scenario
+from master.simulator.replay.summary import Kill, Outcome, Start
+from master.simulator.replay.trace import TraceJob
+from mesos_py.base.clock import ManualClock
+from mesos_py.resources.vector import MILLI
+from mesos_py.v1.types_pb2 import TaskInfo
+
+_DAY_S: Final = 86_400.0
+# Job files accept no longer timeout.
+_MAX_LIMIT_S: Final = 3650 * _DAY_S
+# A task whose duration equals its time limit must finish despite rounding.
+_TOLERANCE_S: Final = 0.001
+# Every pause of the master and the job scheduler is shorter.
+_IDLE_S: Final = 900.0
+# The intervals of a plan repeat within this time.
+_WEEK_S: Final = 7 * _DAY_S
+# The replay is abandoned if tasks are only killed for this many times the longest duration.
+_MAX_RESTARTS: Final = 20
+_STANDARD: Final = ("cpus", "mem", "disk", "gpus")
+
+
+@dataclass(eq=False, slots=True)
+class _Submission:
+    """One job of the job scheduler.
+
+    Attributes:
+        rows: The trace's row for each instance. They differ only in their durations.
+        left: The instances that have not finished.
+        is_intact: Whether none of a gang's members was killed since the last one started.
+        uptimes: The first start and the total running time of a service's instances, by index.
+    """
+
+    name: str
+    rows: list[TraceJob] = field(default_factory=list)
+    left: int = 0
+    is_intact: bool = True
+    is_deleted: bool = False
+    uptimes: dict[int, tuple[float, float]] = field(default_factory=dict)
+
+
+class _Running(NamedTuple):
+    submission: _Submission
+    instance: int
+    start_s: float
+
+    @property
+    def row(self) -> TraceJob:
+        return self.submission.rows[self.instance]
+
+
+def _groups(jobs: Sequence[TraceJob]) -> Iterator[list[TraceJob]]:
+    """Yield the rows that one job file can describe."""
+    groups: dict[object, list[TraceJob]] = {}
+    for number, job in enumerate(jobs):
+        shared = job.name, job.user, job.role, job.submit_s, job.each, job.limit_s
+        is_array = job.name and not (job.gang or job.service)
+        groups.setdefault(shared if is_array else number, []).append(job)
+    yield from groups.values()
+
+
+def oversized(jobs: Sequence[TraceJob]) -> str:
+    """Describe the first job that has too many tasks for the job scheduler, or return ""."""
+    service = job_service(ManualClock())
+    for rows in _groups(jobs):
+        most = service.max_instances(gang=rows[0].gang, service=rows[0].service)
+        if (count := sum(row.count for row in rows)) > most:
+            return f"{rows[0].where} has {count} tasks, and the job scheduler allows {most}"
+    return ""
+
+
+class _Player:
+    def __init__(
+        self, jobs: Sequence[TraceJob], scenario: Scenario, progress: Callable[[int], None]
+    ) -> None:
+        self.outcome = Outcome()
+        self._loop, self._progress = EventLoop(), progress
+        self._cluster = JobCluster(self._loop, scenario, self)
+        self._submissions: dict[str, _Submission] = {}
+        self._unfinished: set[_Submission] = set()
+        self._running: dict[str, _Running] = {}
+        # The trace's names need not be valid Unix user names.
+        self._users: dict[str, str] = {}
+        for number, rows in enumerate(_groups(jobs)):
+            self._loop.at(rows[0].submit_s, self._submit, (f"job-{number:07}", rows))
+        self._last_submit_s = self._progress_s = max(job.submit_s for job in jobs)
+        self._idle_s = _IDLE_S + (_WEEK_S if scenario.plan is not None else 0.0)
+        longest_s = max(job.duration_s for job in jobs) + scenario.flags.fair_share_wait_s
+        self._futile_s = self._idle_s + _MAX_RESTARTS * longest_s
+        self._ended_s = 0.0
+
+    def run(self) -> None:
+        """Run until every job has finished, or the rest evidently never will."""
+        loop = self._loop
+        loop.run(self._last_submit_s)
+        while self._unfinished and loop.next_s() <= self._give_up_s():
+            loop.run(loop.next_s())
+
+    def _give_up_s(self) -> float:
+        if self._running:
+            return self._progress_s + self._futile_s
+        return max(self._progress_s, self._ended_s) + self._idle_s
+
+    def _submit(self, given: tuple[str, list[TraceJob]]) -> None:
+        name, rows = given
+        submission = self._submissions[name] = _Submission(name)
+        self._unfinished.add(submission)
+        submission.rows = [row for row in rows for _ in range(row.count)]
+        submission.left = len(submission.rows)
+        self._cluster.submit(self._job_file(submission))
+
+    def _job_file(self, submission: _Submission) -> dict[str, object]:
+        job = submission.rows[0]
+        amounts = {name: milli / MILLI for name, milli in job.each.scalars.items()}
+        document: dict[str, object] = {
+            "name": submission.name,
+            "type": "service" if job.service else "batch",
+            "command": "true",
+            "role": job.role,
+            "user": self._users.setdefault(job.owner, f"user{len(self._users)}"),
+            "instances": len(submission.rows),
+            **{name: amounts.pop(name, 0) for name in _STANDARD},
+            "resources": amounts,
+        }
+        if job.gang:
+            document["gang"] = True
+        if job.limit_s <= _MAX_LIMIT_S and not job.service:
+            document["timeout"] = max(job.limit_s, _TOLERANCE_S)
+        return document
+
+    def _delete(self, submission: _Submission) -> None:
+        submission.is_deleted = True
+        self._cluster.delete(submission.name)
+
+    def launched(self, launch: Launch, task: TaskInfo) -> None:
+        """Start the clock of a task."""
+        submission, now_s = self._submissions[task.name], self._loop.now_s
+        instance = 0 if submission.rows[0].gang else _instance_of(task)
+        running = self._running[launch.task_id] = _Running(submission, instance, now_s)
+        if running.row.service:
+            if not submission.uptimes:
+                self._loop.after(running.row.duration_s, self._end_service, submission)
+            submission.uptimes.setdefault(instance, (now_s, 0.0))
+        else:
+            submission.is_intact = True
+            self._loop.after(running.row.duration_s, self._finish, launch)
+
+    def kill(self, task_id: str) -> bool:
+        """Stop a task, and record the work that is lost with it."""
+        if (running := self._running.get(task_id)) is None:
+            return False
+        submission, row, ran_s = running.submission, running.row, self._loop.now_s - running.start_s
+        if not row.service and ran_s >= row.duration_s - _TOLERANCE_S:
+            return False
+        del self._running[task_id]
+        self._ended_s = self._loop.now_s
+        if row.service:
+            first_s, uptime_s = submission.uptimes[running.instance]
+            submission.uptimes[running.instance] = first_s, uptime_s + ran_s
+        if submission.is_deleted:
+            self._record_service(submission)
+        elif not row.gang or submission.is_intact:
+            submission.is_intact = False
+            lost_s = 0.0 if row.service else ran_s
+            self.outcome.kills.append(Kill(row, row.count if row.gang else 1, lost_s))
+        return True
+
+    def _finish(self, launch: Launch) -> None:
+        if (running := self._running.pop(launch.task_id, None)) is None:
+            return
+        submission, row = running.submission, running.row
+        self._cluster.finish(launch)
+        submission.left -= 1
+        if not (row.gang and submission.left):
+            self._record(Start(row, row.count if row.gang else 1, running.start_s - row.submit_s))
+        if not submission.left:
+            self._unfinished.remove(submission)
+            # The scheduler must see the end first, or it would try to kill the task.
+            self._loop.after(_TOLERANCE_S, self._delete, submission)
+
+    def _end_service(self, submission: _Submission) -> None:
+        self._delete(submission)
+        self._record_service(submission)
+
+    def _record_service(self, submission: _Submission) -> None:
+        """Record a deleted service once its last instance has stopped."""
+        is_running = any(each.submission is submission for each in self._running.values())
+        if is_running or submission not in self._unfinished:
+            return
+        row = submission.rows[0]
+        for first_s, uptime_s in submission.uptimes.values():
+            self._record(Start(replace(row, duration_s=uptime_s), 1, first_s - row.submit_s))
+        self._unfinished.remove(submission)
+
+    def _record(self, start: Start) -> None:
+        self.outcome.starts.append(start)
+        self._progress_s = max(self._progress_s, self._loop.now_s)
+        self._progress(start.count)
+
+
+def _instance_of(task: TaskInfo) -> int:
+    variables = task.command.environment.variables
+    return int(next(each.value for each in variables if each.name == "MESOS_PY_INSTANCE"))
+
+
+def play(
+    jobs: Sequence[TraceJob], scenario: Scenario, progress: Callable[[int], None] = lambda _: None
+) -> Outcome:
+    """Replay jobs until nothing more can run. `progress` receives counts of finished tasks."""
+    player = _Player(jobs, scenario, progress)
+    player.run()
+    return player.outcome
