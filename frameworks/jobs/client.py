@@ -78,6 +78,13 @@ class JobClient:
                     raise
             time.sleep(backoff.next())
 
+    def explain(self, framework_id: str) -> list[str]:
+        """Return the master's findings about one of a job's `framework_ids`, most important first.
+
+        Raises MesosPyError, without repeating the call during a failover.
+        """
+        return [text for each in self._operator.explain(framework_id) for text in each.findings]
+
     def _find_leader(self) -> None:
         """Make a quick call that only a leader answers, to skip unresponsive masters early."""
         self._operator.execute(op.Call(type=op.Call.GET_WEIGHTS))

@@ -201,6 +201,7 @@ def show_job(job: Json) -> None:
         ("Owner", job["owner"]),
         ("Runs as", f"user {job['user']}, role {job['role']}"),
         ("Framework", ", ".join(job["framework_ids"])),
+        ("Priority", job.get("priority")),
         ("Labels", ", ".join(f"{key}={value}" for key, value in job["labels"].items())),
         ("Instances", counts if is_batch else f"{_ready(job)} ready, {counts}"),
         ("Update", job["update"] and describe_update(job)),

@@ -12,6 +12,7 @@ import click
 
 from frameworks.jobs.cli import display, job_file, waiting
 from frameworks.jobs.cli.connection import Json, complete_name, connect, job_path
+from frameworks.jobs.cli.explaining import Explainer
 from mesos_py.base.exit_codes import Exit
 from mesos_py.cli.env_option import HELP as VARIABLES_HELP
 from mesos_py.cli.env_option import variables_of
@@ -242,7 +243,7 @@ def status(session: _Session, name: str | None, limit: int | None) -> int:
         if last is None:
             return code
         job = client.request("GET", job_path(name), query)
-    session.show(job, display.show_job)
+    session.show(Explainer(session.client).explained(job), display.show_job)
     if limit is None and len(job["tasks"]) < job["task_count"]:
         display.say(f"listed {len(job['tasks'])} of {job['task_count']} tasks; raise --limit")
     return code

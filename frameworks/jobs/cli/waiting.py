@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
 
 from frameworks.jobs.cli import display
 from frameworks.jobs.cli.connection import Json, job_path
+from frameworks.jobs.cli.explaining import Explainer
 from mesos_py.base.exit_codes import Exit
 from mesos_py.errors import NotFound, NotLeader, Unavailable
 
@@ -130,7 +131,7 @@ def wait(
 ) -> tuple[Exit, Json | None]:
     """Report progress on stderr until `goal` ends. Return the exit code and the last status."""
     until_s = time.monotonic() + (math.inf if timeout_s is None else timeout_s)
-    reporter = _Reporter(name)
+    reporter = _Reporter(name, Explainer(client))
     for job in poll(client, name):
         progress = (
             Progress("the master or its job scheduler is unavailable") if job is None else goal(job)
@@ -148,8 +149,8 @@ def wait(
 class _Reporter:
     """A printer of the progress, wait reasons and task failures that are new."""
 
-    def __init__(self, name: str) -> None:
-        self._name = name
+    def __init__(self, name: str, explainer: Explainer) -> None:
+        self._name, self._explainer = name, explainer
         self._began_s = time.monotonic()
         self._text = ""
         self._reasons: set[str] = set()
@@ -160,7 +161,7 @@ class _Reporter:
         if job is not None and progress.code != Exit.OK:
             self._report_failures(job)
             if progress.code or time.monotonic() - self._began_s >= _QUIET_S:
-                self._report_waits(job)
+                self._report_waits(self._explainer.explained(job))
         if progress.text != self._text:
             self._text = progress.text
             self._say(progress.text)

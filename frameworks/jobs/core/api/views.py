@@ -62,6 +62,7 @@ def status(s: State, job: Job, limit: int) -> Json:
         "ended": job.ended[::-1],
         "runs": [_run(each) for each in reversed(job.runs.values())],
         "waits": waits.describe(s, job),
+        "blocked": waits.is_blocked(s, job),
         "task_prefix": job.task_prefix,
         "framework_ids": sorted(frameworks),
     }

@@ -35,6 +35,12 @@ def count(s: State, job: Job) -> int:
     return held + sum(map(len, job.wants)) + sum(r.due_s > s.now_s for r in job.retries.values())
 
 
+def is_blocked(s: State, job: Job) -> bool:
+    """Return whether the master makes some of the job's instances wait."""
+    rooms = (each.room for want in job.wants if (each := s.find_framework(want.version)))
+    return any(room is not None and job.name in room.view.outlook.blocked for room in rooms)
+
+
 def describe(s: State, job: Job) -> list[dict[str, Any]]:
     """Group the waiting instances by reason."""
     unplaced = (wait for want in job.wants for wait in _unplaced(s, job, want))

@@ -5,6 +5,8 @@ from unittest import mock
 import pytest
 
 from frameworks.jobs.cli import waiting
+from frameworks.jobs.client import JobClient
+from frameworks.jobs.core.api import waits
 from mesos_py.errors import MasterUnreachable, NotFound
 
 OUTAGE = MasterUnreachable("down")
@@ -60,3 +62,26 @@ def test_wait_returns_the_result_of_its_own_run(apply, cli, state, code):
     job = cli("job", "status", "a", "--json").json
     (run,) = job["runs"]
     assert wait(job, job | {"runs": [run | {"run": 2}, run | {"state": state}]}) == code
+
+
+@pytest.mark.parametrize("options", [(), ("--wait-timeout", "0s")])
+def test_blocked_job_shows_the_masters_findings_about_it_only(apply, cli, monkeypatch, options):
+    apply()
+    findings = ["'ab' waits for a limit", "'a' should start in 2 h", "rank 1 of 2 roles"]
+    monkeypatch.setattr(waits, "is_blocked", lambda *_: True)
+    monkeypatch.setattr(JobClient, "explain", lambda *_: findings)
+
+    ended = cli("job", "status", "a", *options)
+
+    shown = ended.err if options else ended.out
+    assert [each in shown for each in findings] == [False, True, False]
+
+
+def test_wait_continues_and_rarely_asks_again_if_the_master_does_not_explain(job, monkeypatch):
+    monkeypatch.setattr(waiting, "_QUIET_S", 0)
+    done = job | {"state": "running", "update": job["update"] | {"state": "complete"}}
+    replies = [job | {"blocked": True}] * 5 + [done]
+    client = mock.Mock(**{"request.side_effect": replies, "explain.side_effect": OUTAGE})
+
+    assert waiting.wait(client, "a", waiting.current_goal(job), None)[0] == 0
+    assert client.explain.call_count == 1

@@ -1,0 +1,48 @@
+"""Add the master's reasons to the status of a job that waits for the master."""
+
+from __future__ import annotations
+
+import math
+import time
+from typing import TYPE_CHECKING, Final
+
+from frameworks.jobs.cli.connection import Json
+from mesos_py.errors import MesosPyError
+
+if TYPE_CHECKING:
+    from frameworks.jobs.client import JobClient
+
+# An explanation costs the master much more than a status does.
+_ASK_AGAIN_S: Final = 5.0
+_MAX_REASONS: Final = 3
+
+
+class Explainer:
+    """A cache of the master's findings about one job."""
+
+    def __init__(self, client: JobClient) -> None:
+        self._client = client
+        self._asked_s = -math.inf
+        self._reasons: list[str] = []
+
+    def explained(self, job: Json) -> Json:
+        """Return a job's status, with the master's reasons after its own `waits`."""
+        # The job scheduler of release 0.3.0 does not report this key.
+        if not job.get("blocked"):
+            return job
+        if time.monotonic() - self._asked_s >= _ASK_AGAIN_S:
+            self._asked_s, self._reasons = time.monotonic(), self._ask(job)
+        added = ({"run": None, "count": 0, "indices": "", "reason": each} for each in self._reasons)
+        return job | {"waits": [*job["waits"], *added]}
+
+    def _ask(self, job: Json) -> list[str]:
+        reasons: list[str] = []
+        for framework_id in job["framework_ids"]:
+            try:
+                findings = self._client.explain(framework_id)
+            except MesosPyError:
+                # The status is useful without them, and the caller may lack the right to ask.
+                continue
+            # A finding about a need quotes the need's name, which is the job's name.
+            reasons += (each for each in findings if repr(job["name"]) in each)
+        return reasons[:_MAX_REASONS]
