@@ -21,10 +21,13 @@ from master.history.store import KEY, OWN_PERIOD, PERIOD, first_id
 from mesos_py.base.history_file import Db, insert
 from mesos_py.errors import InvalidValue
 from mesos_py.model.history_records import MAX_PAGE
+from mesos_py.model.task_states import TASK_KILLED
+from mesos_py.model.task_units import loses_work
 from mesos_py.resources.vector import MILLI
 from mesos_py.security.authorization.actions import Action
 from mesos_py.security.caller import Caller
 from mesos_py.v1 import history_pb2
+from mesos_py.v1 import types_pb2 as pb
 
 GROUPS: Final = ("role", "user")
 VIEW: Final = (Action.VIEW_FRAMEWORKS, Action.VIEW_TASKS, Action.VIEW_EXECUTORS)
@@ -40,6 +43,10 @@ _FILTERS: Final = {
     "launched_time": "launched = :launched_time",
 }
 _COLUMNS: Final = ", ".join([*Stored._fields[:-1], *Profile._fields])
+_USAGE_FIELDS: Final = (
+    *("name", "tasks", "cpu_hours", "mem_gb_hours", "gpu_hours"),
+    *("preempted_tasks", "lost_cpu_hours", "lost_mem_gb_hours", "lost_gpu_hours"),
+)
 _JOIN: Final = "CROSS JOIN profiles USING (profile)"
 _NEXT_PERIOD: Final = f"""SELECT {OWN_PERIOD} FROM launches INDEXED BY by_launch
     WHERE {OWN_PERIOD} > period ORDER BY {OWN_PERIOD} LIMIT 1"""
@@ -106,9 +113,9 @@ def usage(
     db: Db, query: history_pb2.UsageQuery, live: Sequence[Row], caller: Caller
 ) -> history_pb2.Usage:
     """Sum the stored and the `live` allocations within a validated query's window."""
-    names = f"ended, {KEY}, {', '.join(Profile._fields)}"
+    names = f"ended, {KEY}, details, {', '.join(Profile._fields)}"
     db.execute(f"CREATE TEMP TABLE live AS SELECT {names} FROM launches {_JOIN} LIMIT 0")
-    insert(db, "INSERT INTO live VALUES {}", [(*row[2:6], *row[0]) for row in live])
+    insert(db, "INSERT INTO live VALUES {}", [(*row[2:6], row[-1], *row[0]) for row in live])
     # A launch can be in both tables, for example after its agent was unreachable.
     same = [f"launches.{name} = live.{name}" for name in KEY.split(", ")]
     same.append(f"{PERIOD.format('launches.launched')} = {PERIOD.format('live.launched')}")
@@ -118,13 +125,17 @@ def usage(
     users = (
         "SELECT name FROM users UNION SELECT user FROM live UNION SELECT framework_user FROM live"
     )
+    db.create_function("lost_work", 1, _lost_work, deterministic=True)
+    # Only killed tasks are parsed.
     columns = f"""{query.by} AS owner, kind, cpus, mem, gpus,
+        CASE state WHEN {TASK_KILLED} THEN lost_work(details) ELSE 0 END AS lost,
         max(0, min(ended, :until) - max(launched, :since)) / 3600.0 / {MILLI} AS hours"""
     where = f"""ended > :since AND launched <= :until AND kind != {REJECTED}
         AND {_visible(db, caller, users)}"""
     sums = db.execute(
         f"""SELECT owner, sum(kind = {TASK}), total(cpus * hours), total(mem * hours) / 1024,
-            total(gpus * hours)
+            total(gpus * hours), sum(lost), total(lost * cpus * hours),
+            total(lost * mem * hours) / 1024, total(lost * gpus * hours)
         FROM (
             SELECT {columns} FROM launches {_JOIN}
             WHERE {where} AND id >= {first_id(query.since)} AND id NOT IN (SELECT id {both})
@@ -133,9 +144,14 @@ def usage(
         {"since": query.since, "until": query.until},
     )
     report = history_pb2.Usage(since=query.since, until=query.until)
-    for name, count, cpus, mem, gpus in sums:
-        report.rows.add(name=name, tasks=count, cpu_hours=cpus, mem_gb_hours=mem, gpu_hours=gpus)
+    for values in sums:
+        report.rows.add(**dict(zip(_USAGE_FIELDS, values, strict=True)))
     return report
+
+
+def _lost_work(details: bytes) -> bool:
+    task = pb.Task.FromString(details)
+    return bool(task.statuses) and loses_work(task.statuses[-1], task.labels)
 
 
 def _visible(db: Db, caller: Caller, select_users: str) -> str:

@@ -9,7 +9,8 @@ from __future__ import annotations
 from typing import Final, NamedTuple
 
 from mesos_py.errors import InvalidValue
-from mesos_py.v1.types_pb2 import Labels, TaskInfo
+from mesos_py.model.task_states import is_preempted
+from mesos_py.v1.types_pb2 import Labels, TaskInfo, TaskStatus
 
 NEED_LABEL: Final = "mesos_py.need"
 GANG_LABEL: Final = "mesos_py.gang"
@@ -65,6 +66,11 @@ def unit_labels(labels: Labels) -> UnitLabels:
         _integer(found.get(MIN_READY_LABEL), 0, _MAX_READY) or 0,
         _integer(found.get(PRIORITY_LABEL), -MAX_PRIORITY, MAX_PRIORITY) or 0,
     )
+
+
+def loses_work(status: TaskStatus, labels: Labels) -> bool:
+    """Return whether a task was preempted and must start over, which a service need not."""
+    return is_preempted(status) and not unit_labels(labels).service
 
 
 def check_unit_labels(labels: Labels) -> None:

@@ -322,12 +322,23 @@ class Usage(_message.Message):
         CPU_HOURS_FIELD_NUMBER: _builtins.int
         MEM_GB_HOURS_FIELD_NUMBER: _builtins.int
         GPU_HOURS_FIELD_NUMBER: _builtins.int
+        PREEMPTED_TASKS_FIELD_NUMBER: _builtins.int
+        LOST_CPU_HOURS_FIELD_NUMBER: _builtins.int
+        LOST_MEM_GB_HOURS_FIELD_NUMBER: _builtins.int
+        LOST_GPU_HOURS_FIELD_NUMBER: _builtins.int
         name: _builtins.str
         tasks: _builtins.int
         cpu_hours: _builtins.float
         mem_gb_hours: _builtins.float
         """1 GB is 1,024 MB."""
         gpu_hours: _builtins.float
+        preempted_tasks: _builtins.int
+        """The part of the above that is due to preempted tasks, except services. Masters of 0.3.0 do
+        not set these fields.
+        """
+        lost_cpu_hours: _builtins.float
+        lost_mem_gb_hours: _builtins.float
+        lost_gpu_hours: _builtins.float
         def __init__(
             self,
             *,
@@ -336,12 +347,31 @@ class Usage(_message.Message):
             cpu_hours: _builtins.float = ...,
             mem_gb_hours: _builtins.float = ...,
             gpu_hours: _builtins.float = ...,
+            preempted_tasks: _builtins.int | None = ...,
+            lost_cpu_hours: _builtins.float | None = ...,
+            lost_mem_gb_hours: _builtins.float | None = ...,
+            lost_gpu_hours: _builtins.float | None = ...,
         ) -> None: ...
-        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        _HasFieldArgType: _TypeAlias = _typing.Literal["_lost_cpu_hours", b"_lost_cpu_hours", "_lost_gpu_hours", b"_lost_gpu_hours", "_lost_mem_gb_hours", b"_lost_mem_gb_hours", "_preempted_tasks", b"_preempted_tasks", "lost_cpu_hours", b"lost_cpu_hours", "lost_gpu_hours", b"lost_gpu_hours", "lost_mem_gb_hours", b"lost_mem_gb_hours", "preempted_tasks", b"preempted_tasks"]  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["cpu_hours", b"cpu_hours", "gpu_hours", b"gpu_hours", "mem_gb_hours", b"mem_gb_hours", "name", b"name", "tasks", b"tasks"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["_lost_cpu_hours", b"_lost_cpu_hours", "_lost_gpu_hours", b"_lost_gpu_hours", "_lost_mem_gb_hours", b"_lost_mem_gb_hours", "_preempted_tasks", b"_preempted_tasks", "cpu_hours", b"cpu_hours", "gpu_hours", b"gpu_hours", "lost_cpu_hours", b"lost_cpu_hours", "lost_gpu_hours", b"lost_gpu_hours", "lost_mem_gb_hours", b"lost_mem_gb_hours", "mem_gb_hours", b"mem_gb_hours", "name", b"name", "preempted_tasks", b"preempted_tasks", "tasks", b"tasks"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-        def WhichOneof(self, oneof_group: _Never) -> None: ...
+        _WhichOneofReturnType__lost_cpu_hours: _TypeAlias = _typing.Literal["lost_cpu_hours"]  # noqa: Y015
+        _WhichOneofArgType__lost_cpu_hours: _TypeAlias = _typing.Literal["_lost_cpu_hours", b"_lost_cpu_hours"]  # noqa: Y015
+        _WhichOneofReturnType__lost_gpu_hours: _TypeAlias = _typing.Literal["lost_gpu_hours"]  # noqa: Y015
+        _WhichOneofArgType__lost_gpu_hours: _TypeAlias = _typing.Literal["_lost_gpu_hours", b"_lost_gpu_hours"]  # noqa: Y015
+        _WhichOneofReturnType__lost_mem_gb_hours: _TypeAlias = _typing.Literal["lost_mem_gb_hours"]  # noqa: Y015
+        _WhichOneofArgType__lost_mem_gb_hours: _TypeAlias = _typing.Literal["_lost_mem_gb_hours", b"_lost_mem_gb_hours"]  # noqa: Y015
+        _WhichOneofReturnType__preempted_tasks: _TypeAlias = _typing.Literal["preempted_tasks"]  # noqa: Y015
+        _WhichOneofArgType__preempted_tasks: _TypeAlias = _typing.Literal["_preempted_tasks", b"_preempted_tasks"]  # noqa: Y015
+        @_typing.overload
+        def WhichOneof(self, oneof_group: _WhichOneofArgType__lost_cpu_hours) -> _WhichOneofReturnType__lost_cpu_hours | None: ...
+        @_typing.overload
+        def WhichOneof(self, oneof_group: _WhichOneofArgType__lost_gpu_hours) -> _WhichOneofReturnType__lost_gpu_hours | None: ...
+        @_typing.overload
+        def WhichOneof(self, oneof_group: _WhichOneofArgType__lost_mem_gb_hours) -> _WhichOneofReturnType__lost_mem_gb_hours | None: ...
+        @_typing.overload
+        def WhichOneof(self, oneof_group: _WhichOneofArgType__preempted_tasks) -> _WhichOneofReturnType__preempted_tasks | None: ...
 
     ROWS_FIELD_NUMBER: _builtins.int
     SINCE_FIELD_NUMBER: _builtins.int

@@ -122,6 +122,10 @@ REVOCATION: Final = {
         "(cancelled), freed or void (nothing was freed)"
     ),
     "tasks_preempted_total": "Tasks killed by revocation, reclaim or precedence",
+    "preempted_resource_seconds_total{resource}": (
+        "Work lost to preemption: the resources of preempted tasks, except services, multiplied by "
+        "how long they had run. Divide by 3600 for resource hours"
+    ),
     "guarantees_told_total": "Guarantee changes sent to schedulers",
     "cell_watchers": "Schedulers that watch the cell state",
     "cell_updates_total": "Cell state updates sent to schedulers",
@@ -175,11 +179,12 @@ def _index(*tables: Mapping[str, str]) -> dict[str, tuple[str, list[str]]]:
 
 # Name -> help text and label names.
 METRICS: Final = _index(PROCESS, LEADER, CAPACITY, AGENTS, FRAMEWORKS, REVOCATION, SHARES, JOBS)
+_OTHER_COUNTERS: Final = ("held_total", "preempted_resource_seconds_total")
 # The metrics whose values are in `Cluster.counters`.
 CORE_COUNTERS: Final = tuple(
     name
     for name in _index(LEADER, AGENTS, FRAMEWORKS, REVOCATION)
-    if name.endswith("_total") and name != "held_total" and not name.startswith("registry_")
+    if name.endswith("_total") and name not in _OTHER_COUNTERS and not name.startswith("registry_")
 )
 
 

@@ -67,6 +67,7 @@ def families(c: Cluster, step_failures: int) -> list[Metric]:
     return [
         *unlabelled(gauges(c, step_failures)),
         *_counter_families(c),
+        _lost_work(c),
         *agent_families(c),
         *capacity_families(c),
         *demand_families(c),
@@ -87,6 +88,11 @@ def _counter_families(c: Cluster) -> list[Metric]:
         if (known := samples.get(f"{name}_total")) is not None:
             known[tuple(label)] = value
     return [family(name, sorted(values.items())) for name, values in samples.items()]
+
+
+def _lost_work(c: Cluster) -> Metric:
+    lost = {"cpus": 0.0, "gpus": 0.0, "mem": 0.0} | c.revocations.lost_seconds
+    return family("preempted_resource_seconds_total", [([n], lost[n]) for n in sorted(lost)])
 
 
 def registry_families(stats: RegistrarStats, waiting: int) -> list[Metric]:

@@ -156,6 +156,7 @@ async def reclaims(query: Query) -> Json:
         "completed": c.counters["revocations/freed"],
         "withdrawn": c.counters["revocations/called_off"],
         "tasks killed": c.counters["tasks_preempted"],
+        "CPU hours lost": round(c.revocations.lost_seconds.get("cpus", 0.0) / 3600, 1),
     }
     if c.plans.allocator is not None:
         counts["left unused"] = c.plans.allocator.revoker.wasted

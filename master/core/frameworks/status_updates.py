@@ -8,7 +8,7 @@ from master.core.frameworks.framework_lifecycle import send_shutdown
 from master.core.state import encoded_events
 from master.core.state.cluster import Cluster
 from master.core.state.records import Agent, Framework, Task
-from master.core.tasks import master_updates, reconcile
+from master.core.tasks import master_updates, preemption, reconcile
 from master.core.tasks.kills import copy_policy, send_kill
 from master.core.transactions import earmarks
 from mesos_py.base.clock import Now
@@ -17,6 +17,7 @@ from mesos_py.errors import InvalidValue
 from mesos_py.model.task_states import (
     REPORTED,
     STORED,
+    TASK_KILLED,
     TERMINAL,
     TaskState,
     is_terminal,
@@ -114,6 +115,8 @@ def apply(
     if task.update_state is None or (task.update_state, state) in _TRANSITIONS:
         if state in _RETURNED and state != task.update_state and status.not_on_agent:
             c.counters["launches_returned"] += 1
+        if state == TASK_KILLED and task.update_state != TASK_KILLED:
+            preemption.count_loss(c, task, status)
         master_updates.record(c, task, status, now, raw)
         task.update_state = state
         task.update_uuid = status.uuid
@@ -222,6 +225,7 @@ def kill(c: Cluster, framework: Framework, call: sched.Call.Kill, now: Now) -> N
         return
     if is_terminal(task.state):
         return
+    preemption.mark_if_revoked(c, task)
     send_kill(c, task, policy)
 
 

@@ -20,8 +20,9 @@ from typing import Final
 from master.core.offers import offer_lifecycle
 from master.core.state.cluster import Cluster
 from master.core.state.disclosure import Disclosure
-from master.core.state.records import MAX_GRACE_S, Framework, KillCause, Task
+from master.core.state.records import MAX_GRACE_S, Framework, Task
 from master.core.state.revocations import Account, AccountKey, ActiveRevocation, EndedRevocation
+from master.core.tasks import preemption
 from master.core.tasks.kills import send_kill
 from mesos_py import allocation as alloc
 from mesos_py.base.clock import Now
@@ -255,11 +256,10 @@ def _kill(c: Cluster, revocation: ActiveRevocation, task: Task) -> None:
     if task.kill_grace_s > MAX_GRACE_S:
         policy = pb.KillPolicy()
         policy.grace_period.nanoseconds = int(MAX_GRACE_S * 1e9)
-    reason = pb.TaskStatus.REASON_CONTAINER_PREEMPTED
     c.counters["tasks_preempted"] += 1
     revocation.killed += 1
-    why = Disclosure.to(c, c.frameworks[task.framework_id]).text(revocation.plan.reason)
-    send_kill(c, task, policy, KillCause(reason, f"Preempted: {why}"))
+    preemption.mark(c, task, revocation.plan.reason)
+    send_kill(c, task, policy)
 
 
 def _terminating_resources(c: Cluster, key: AccountKey) -> dict[str, int]:

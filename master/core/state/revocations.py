@@ -89,7 +89,12 @@ class Account:
 
 @dataclass(slots=True)
 class Revocations:
-    """All ongoing revocations. `touched` lists agents that changed since the last check."""
+    """All ongoing revocations.
+
+    Attributes:
+        touched: The agents that changed since the last check.
+        lost_seconds: Whole resources multiplied by the running times of preempted tasks, by name.
+    """
 
     accounts: dict[AccountKey, Account] = field(default_factory=dict)
     agents: dict[str, dict[AccountKey, None]] = field(default_factory=dict)
@@ -97,6 +102,7 @@ class Revocations:
     by_offer: dict[str, ActiveRevocation] = field(default_factory=dict)
     touched: set[str] = field(default_factory=set)
     recent: deque[EndedRevocation] = field(default_factory=lambda: deque(maxlen=MAX_RECENT))
+    lost_seconds: dict[str, float] = field(default_factory=dict)
 
     def open(self, revocation: ActiveRevocation, held: Mapping[str, int]) -> None:
         key = revocation.key

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from master.core.state.cluster import Cluster
-from master.core.state.records import KillCause, Task
+from master.core.state.records import Task
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import types_pb2 as pb
 
@@ -17,18 +17,14 @@ def copy_policy(policy: pb.KillPolicy | None) -> pb.KillPolicy | None:
     return copy
 
 
-def send_kill(
-    c: Cluster, task: Task, policy: pb.KillPolicy | None, cause: KillCause | None = None
-) -> None:
+def send_kill(c: Cluster, task: Task, policy: pb.KillPolicy | None) -> None:
     """Ask the agent to kill a task, and mark the kill as pending.
 
     A kill can be lost with its stream, so it is resent if the agent re-registers with the task
-    alive. `cause` sets the reason of the terminal update and persists across repeated kills.
+    alive. The task's `kill_cause` sets the reason of the terminal update.
     """
     task.kill_pending = True
     task.pending_kill = copy_policy(policy)
-    if cause is not None:
-        task.kill_cause = cause
     agent = c.agents.get(task.agent_id)
     if agent is None:
         return

@@ -59,6 +59,10 @@ def test_commands_find_tasks_that_a_new_leader_copied_from_the_agent(tmp_path):
         assert cluster.cli("logs", "night").out == b"second\n"
         usage = cluster.cli("usage", "--csv")
         assert (usage.code, usage.out.splitlines()[1][:6]) == (0, b'"*",2,')
+        header, row = usage.out.splitlines()
+        assert header.endswith(b'"lost_cpu_hours","lost_mem_gb_hours","lost_gpu_hours"')
+        assert row.endswith(b",0,0.0,0.0,0.0")
+        assert b"LOST-CPU-HOURS" in cluster.cli("usage").out
 
 
 @pytest.mark.extended

@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from mesos_py.operator import OperatorClient
 
 _HOURS = ("cpu_hours", "mem_gb_hours", "gpu_hours")
+_LOSSES = ("preempted_tasks", "lost_cpu_hours", "lost_mem_gb_hours", "lost_gpu_hours")
 
 
 @click.command(short_help=SUMMARIES["usage"])
@@ -45,6 +46,7 @@ def command(
 ) -> int:
     """Report the CPU, memory and GPU hours allocated to each role or user.
 
+    The LOST columns show the part that preempted tasks had used, and that has to be repeated.
     Running tasks and executors' own resources count, and only time within the window does. If
     the history lacks part of the window, the command says why and exits with status 5.
     """
@@ -70,21 +72,31 @@ def command(
             **{name: round(getattr(each, name), 9) for name in _HOURS},
             # In each row, so that a saved report still shows it.
             "complete": complete,
+            # Older masters do not report losses.
+            **{n: round(getattr(each, n), 9) if each.HasField(n) else None for n in _LOSSES},
         }
         for each in report.rows
     ]
     if as_csv:
-        output.show_csv(rows, [by, "tasks", *_HOURS, "complete"])
+        output.show_csv(rows, [by, "tasks", *_HOURS, "complete", *_LOSSES])
     else:
         columns = [
             Column(by.upper(), lambda row: row[by]),
             Column("TASKS", lambda row: str(row["tasks"]), right=True),
             *map(_hours_column, _HOURS),
+            Column("PREEMPTED", lambda row: _shown(row["preempted_tasks"], "d"), right=True),
+            _hours_column("lost_cpu_hours"),
         ]
+        if any(row["gpu_hours"] for row in rows):
+            columns.append(_hours_column("lost_gpu_hours"))
         output.show(rows, columns, as_json=as_json, empty="no allocations in this window")
     history.report("usage", report.coverage)
     return Exit.OK if complete else Exit.INCOMPLETE
 
 
 def _hours_column(name: str) -> Column:
-    return Column(name.upper().replace("_", "-"), lambda row: f"{row[name]:.3f}", right=True)
+    return Column(name.upper().replace("_", "-"), lambda row: _shown(row[name]), right=True)
+
+
+def _shown(value: float | None, spec: str = ".3f") -> str:
+    return "-" if value is None else format(value, spec)

@@ -15,6 +15,7 @@ from master.history.service import TaskHistory
 from master.history.store import Limits
 from mesos_py.base import history_file
 from mesos_py.errors import Conflict, InvalidValue, Unavailable
+from mesos_py.model.task_units import UnitLabels
 from mesos_py.security.authorization.actions import Action
 from mesos_py.security.caller import UNRESTRICTED
 from mesos_py.v1 import history_pb2 as hist
@@ -188,6 +189,25 @@ async def test_usage_counts_running_tasks_and_clips_to_the_window(lead):
     [row] = (await m.usage(since=began_s + HOUR, until=began_s + 4 * HOUR)).rows
     found = (row.tasks, row.cpu_hours, row.mem_gb_hours, row.gpu_hours)
     assert found == pytest.approx((2, 5, 4 + 1 / 32, 2), abs=0.01)
+
+
+@pytest.mark.parametrize("is_acknowledged", [True, False])
+async def test_usage_reports_the_hours_of_preempted_batch_tasks_as_lost(lead, is_acknowledged):
+    m = await lead()
+    framework, began_s = m.framework(), m.world.clock.wall_s
+    service = m.world.task("service")
+    UnitLabels(service="web").add_to(service)
+    preempted = m.world.task("preempted", text="cpus:2;mem:2048;gpus:1")
+    framework.launch(framework.offers()[0], preempted, service, m.world.task("killed"))
+    m.wait(3)
+    cause = {"reason": pb.TaskStatus.REASON_CONTAINER_PREEMPTED}
+    for task_id, status in (("preempted", cause), ("service", cause), ("killed", {})):
+        uuid = m.agent.report(task_id, pb.TASK_KILLED, framework, **status)
+        if is_acknowledged:
+            framework.acknowledge(m.agent, task_id, uuid)
+    [row] = (await m.usage(since=began_s + HOUR)).rows
+    found = row.preempted_tasks, row.lost_cpu_hours, row.lost_mem_gb_hours, row.lost_gpu_hours
+    assert (row.cpu_hours, *found) == pytest.approx((8, 1, 4, 4, 2), abs=0.01)
 
 
 async def test_usage_stops_when_a_task_ends_not_when_it_is_acknowledged(lead):

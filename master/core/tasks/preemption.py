@@ -1,0 +1,50 @@
+"""Attribute the end of a task to preemption, and count the work that is lost with it.
+
+The cause travels with the kill, so the agent reports and stores REASON_CONTAINER_PREEMPTED. The
+usage report reads that reason from the history.
+"""
+
+from __future__ import annotations
+
+from master.core.state.cluster import Cluster
+from master.core.state.disclosure import Disclosure
+from master.core.state.records import KillCause, Task
+from master.core.state.revocations import AccountKey
+from mesos_py.model.task_units import loses_work
+from mesos_py.resources.vector import MILLI
+from mesos_py.v1 import types_pb2 as pb
+
+
+def mark(c: Cluster, task: Task, reason: str) -> None:
+    """Make preemption the cause of any later kill of a task or of another member of its gang."""
+    framework, is_marked = c.frameworks[task.framework_id], task.kill_cause is not None
+    why = Disclosure.to(c, framework).text(reason)
+    task.kill_cause = KillCause(pb.TaskStatus.REASON_CONTAINER_PREEMPTED, f"Preempted: {why}")
+    if task.unit.gang and not is_marked:
+        for other in framework.tasks.values():
+            if other.unit.gang == task.unit.gang:
+                other.kill_cause = other.kill_cause or task.kill_cause
+
+
+def mark_if_revoked(c: Cluster, task: Task) -> None:
+    """Handle a scheduler's own kill, which is a preemption if a revocation names the task.
+
+    A task with a declared cost is exempt: a worker that leaves when asked has saved its work.
+    """
+    account = c.revocations.accounts.get(AccountKey(task.agent_id, task.framework_id, task.role))
+    if account is None or task.revocation_cost is not None or task.unit.service:
+        return
+    for revocation in account.revocations:
+        if task.task_id in revocation.plan.task_ids:
+            mark(c, task, revocation.plan.reason)
+            return
+
+
+def count_loss(c: Cluster, task: Task, status: pb.TaskStatus) -> None:
+    """Add a task to the lost work if its terminal status says that it was preempted."""
+    labels = task.extras.labels if task.extras is not None else pb.Labels()
+    if task.launched_wall_s and task.released_wall_s and loses_work(status, labels):
+        ran_s = max(0.0, task.released_wall_s - task.launched_wall_s)
+        lost = c.revocations.lost_seconds
+        for name, milli in task.resources.plain.scalars.items():
+            lost[name] = lost.get(name, 0.0) + ran_s * milli / MILLI
