@@ -1,7 +1,6 @@
 """The job scheduler as `mesos-py simulate replay` runs it, which loads it through an entry point.
 
-A simulated cluster never restarts and loses no message. So nothing is stored or reconciled, which
-changes no decision and saves most of the time.
+A simulated scheduler never restarts, so it stores nothing. That changes no decision and saves time.
 """
 
 from __future__ import annotations
@@ -15,7 +14,6 @@ from frameworks.jobs.core.scheduler import Effects, JobScheduler
 from frameworks.jobs.core.spec import parse_job
 from frameworks.jobs.core.spec.gang import MAX_MEMBERS
 from frameworks.jobs.core.spec.job import MAX_BATCH_INSTANCES, MAX_SERVICE_INSTANCES
-from frameworks.jobs.core.state.framework import Framework, Link
 from frameworks.jobs.core.state.store import Journal
 from mesos_py.base.clock import Clock
 from mesos_py.security.caller import UNRESTRICTED, Policy
@@ -27,22 +25,12 @@ class _NoJournal(Journal):
         pass
 
 
-class _Scheduler(JobScheduler):
-    def _sweep(self, framework: Framework, link: Link) -> None:
-        """Do nothing, because no status update is ever lost."""
-
-    def _update_watch(self, framework: Framework, link: Link) -> None:
-        super()._update_watch(framework, link)
-        if self.state.now_s < framework.watch_until_s:
-            self.state.remind("watch", framework.id, framework.watch_until_s)
-
-
 class Simulation:
     """A job scheduler without storage. It implements the replay's `JobService` protocol."""
 
     def __init__(self, clock: Clock) -> None:
         numbers = itertools.count()
-        self._core = _Scheduler(
+        self._core = JobScheduler(
             {}, policy=Policy(), clock=clock, new_id=lambda: f"{next(numbers):08x}"
         )
         self._core.state.journal = _NoJournal({})
@@ -66,6 +54,10 @@ class Simulation:
     def receive(self, stream: int, batch: Iterable[Event]) -> None:
         """Apply events from the master."""
         self._core.receive(stream, batch)
+
+    def closed(self, stream: int, reason: str) -> None:
+        """Handle a stream that the master has closed."""
+        self._core.closed(stream, reason)
 
     def next_s(self) -> float | None:
         """Return the time at which `step` has work to do."""

@@ -65,6 +65,8 @@ class JobService(Protocol):
 
     def receive(self, stream: int, batch: Iterable[Event]) -> None: ...
 
+    def closed(self, stream: int, reason: str) -> None: ...
+
     def next_s(self) -> float | None: ...
 
     def step(self) -> Round: ...
@@ -127,6 +129,7 @@ class JobCluster:
         self._streams: dict[int, int] = {}
         # Neither core may be called while the master runs, so the master's output waits here.
         self._events: dict[int, list[Event]] = {}
+        self._closed: dict[int, str] = {}
         self._pending: deque[Callable[[], None]] = deque()
         self._master_alarm = _Alarm(loop, self._run_master)
         self._jobs_alarm = _Alarm(loop, self._run_jobs)
@@ -205,13 +208,17 @@ class JobCluster:
             self._run_pending()
             due_s = self.core.next_deadline_s()
         self._master_alarm.set(due_s)
-        if self._events:
+        if self._events or self._closed:
             self._jobs_alarm.set(self._loop.now_s)
 
     def _run_jobs(self) -> None:
         events, self._events = self._events, {}
         for link, batch in events.items():
             self._jobs.receive(self._streams[link], batch)
+        while self._closed:
+            link, reason = self._closed.popitem()
+            self._jobs.closed(self._streams[link], reason)
+            self.core.framework_disconnected(link, self.now())
         output, core, now = self._jobs.step(), self.core, self.now()
         for stream, principal in output.opens:
             link = self._links[stream] = next(self._numbers)
@@ -220,9 +227,9 @@ class JobCluster:
         for stream, calls in output.calls:
             for call in calls.calls:
                 core.framework_call(self._links[stream], call, now)
-        if output.closes:
-            raise InternalError("the simulated job scheduler closed a stream")
-        if output.calls:
+        for stream in output.closes:
+            core.framework_disconnected(self._links[stream], now)
+        if output.calls or output.closes:
             self._master_alarm.set(self._loop.now_s)
         self._jobs_alarm.set(self._jobs.next_s())
 
@@ -279,7 +286,8 @@ class JobCluster:
         self._pending.append(lambda: self.core.stored(number, self.now()))
 
     def close(self, link: int, reason: str) -> None:
-        raise InternalError(f"the simulated master closed a stream: {reason}")
+        # The job scheduler tears down a framework that has been idle for a minute.
+        self._closed[link] = reason
 
     def newer_epoch(self, epoch: int) -> None:
         raise InternalError("a simulated agent reported an epoch")

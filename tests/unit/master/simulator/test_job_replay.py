@@ -135,6 +135,11 @@ def test_service_holds_its_resources_for_its_duration(replay):
     assert scenario["delay_max_s"] == about(95)
 
 
+def test_user_who_returns_after_a_long_pause_starts_promptly(replay):
+    [scenario] = replay(HEADER + "0,a,ann,task,1,5,\n1e7,b,ann,task,1,5,\n")["scenarios"]
+    assert (scenario["never_started"], scenario["delay_max_s"]) == (0, about(0))
+
+
 def test_replay_gives_the_same_output_twice(replay):
     assert replay(YOUNG_GANG, "--agents", "2") == replay(YOUNG_GANG, "--agents", "2")
 
