@@ -14,6 +14,7 @@ from frameworks.mpi.backends.base import Host, Launch
 from frameworks.mpi.cluster import Agent, is_reachable
 from frameworks.mpi.core import job
 from frameworks.mpi.core.mismatch import MismatchGuard
+from frameworks.mpi.core.shared import NEED
 from frameworks.mpi.core.streams import Chunk, ReportParser
 from frameworks.mpi.files import Delivery, FileServer
 from frameworks.mpi.launcher import Launcher
@@ -26,8 +27,6 @@ from frameworks.runtime.task_secrets import add_secrets
 from mesos_py import MesosPyError, TaskInfo, TaskStatus, UnitLabels, command_task
 from mesos_py.base.local_hosts import agent_name
 
-# The name of the need that all ranks serve.
-NEED: Final = "rank"
 # Timeout for the launcher to produce its proxy commands, generous for overloaded machines. Offers
 # may expire meanwhile; the runner checks them again before launching.
 LAUNCHER_TIMEOUT_S: Final = 30.0

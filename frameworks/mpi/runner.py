@@ -12,12 +12,12 @@ from dataclasses import replace
 from typing import Final, cast
 
 from frameworks.common.gang import AgentSlots, Gang, GangOffer
-from frameworks.mpi.attempt import NEED, Attempt
+from frameworks.mpi.attempt import Attempt
 from frameworks.mpi.cluster import Agent, MasterClient, rejection_reason
 from frameworks.mpi.core.contention import ContentionBackoff
 from frameworks.mpi.core.job import LOST, JobResult
 from frameworks.mpi.core.relaunch import Relaunch
-from frameworks.mpi.core.shared import SharedGang
+from frameworks.mpi.core.shared import NEED, SharedGang
 from frameworks.mpi.output import Output
 from frameworks.mpi.settings import Settings
 from frameworks.runtime import failover

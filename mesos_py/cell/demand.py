@@ -99,6 +99,13 @@ class Demand:
         # Tasks of a pending transaction can end before its final result arrives.
         self._committing: set[str] = set()
 
+    def only_need(self, job: Job) -> Need | None:
+        """Return the need of one task if the same need describes all remaining tasks of a job."""
+        units = self._units_of(job)
+        found = (units.get(task.task_id.value) for task in job.tasks)
+        first = next(found, None)
+        return first if all(unit is first for unit in found) else None
+
     def label_claims(self, job: Job, transaction: Transaction) -> None:
         """Name each claim's need, so that no job takes what the master has booked for another."""
         units = self._units_of(job)

@@ -18,6 +18,7 @@ from mesos_py.cell.transaction import CONFLICTS, Transaction
 from mesos_py.cell.view import CellView
 from mesos_py.errors import InvalidValue
 from mesos_py.resources import Resources
+from mesos_py.resources.vector import EMPTY
 from mesos_py.v1.cell_pb2 import CommitResult, Rejection
 from mesos_py.v1.types_pb2 import TaskInfo
 
@@ -133,7 +134,7 @@ class JobLoop:
         if job.gang and len(job.tasks) > view.max_claims:
             reason = f"a gang may have at most {view.max_claims} (--max-commit-claims)"
             raise InvalidValue("tasks", len(job.tasks), reason)
-        transaction = entry.backoff.refusals.place(view, partial(self._place, job))
+        transaction = self._follow_outlook(entry, view)
         if transaction is not None:
             self._count += 1
             job.attempts += 1
@@ -143,6 +144,18 @@ class JobLoop:
                 self.demand.label_claims(job, transaction)
                 self.demand.on_commit(transaction)
         return transaction
+
+    def _follow_outlook(self, entry: _Entry, view: CellView) -> Transaction | None:
+        job, outlook, refusals = entry.job, view.outlook, entry.backoff.refusals
+        attempt, need = partial(self._place, job), None
+        # Precedence does not depend on what the master has booked.
+        if self.demand is not None and not job.preempt and (outlook.ready or outlook.blocked):
+            need = self.demand.only_need(job)
+        if need is None:
+            return refusals.place(view, attempt)
+        if need.name in outlook.blocked and need.name not in outlook.ready:
+            return None
+        return refusals.place_need(view, need.name, attempt, need.resources if job.gang else EMPTY)
 
     def _place(self, job: Job, view: CellView) -> Transaction | None:
         transaction = Transaction(

@@ -1,12 +1,13 @@
 """Steer retries around free resources that the master will not give to this framework.
 
-The cell state shows resources that are held for another framework, or set aside for a guarantee, as
-free. Only a rejected claim reveals them.
+The cell state shows resources that are booked for another framework, or set aside for a guarantee,
+as free. The outlook says where a declared need can start. Without an outlook, only a rejected claim
+reveals which resources are taken.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import replace
 from typing import Final, TypeVar
 
@@ -51,6 +52,24 @@ class Refusals:
         """Return the pause to make after the latest result, given the usual backoff."""
         return pause_s if self._max_pause_s is None else min(pause_s, self._max_pause_s)
 
+    def place_need(
+        self,
+        view: CellView,
+        need: str,
+        attempt: Callable[[CellView], T | None],
+        member: Resources = EMPTY,
+    ) -> T | None:
+        """Try a placement on a need's booked agents, and then anywhere unless the need is blocked.
+
+        `member` is the size of a gang's members. One claim beyond a booking would fail the gang.
+        """
+        booked, blocked = view.outlook.ready.get(need, {}), need in view.outlook.blocked
+        if booked or blocked:
+            found = attempt(_only_booked(view, booked, member))
+            if found is not None or blocked:
+                return found
+        return self.place(view, attempt)
+
     def place(self, view: CellView, attempt: Callable[[CellView], T | None]) -> T | None:
         """Try a placement without the refused resources. If it fails, forget them and try again."""
         narrowed = {
@@ -64,3 +83,17 @@ class Refusals:
                 return found
         self.allowed.clear()
         return attempt(view)
+
+
+def _only_booked(view: CellView, booked: Mapping[str, int], member: Resources) -> CellView:
+    """Return the view without the free resources that lie outside a booking."""
+    agents = {agent.id: agent._replace(free=EMPTY) for agent in view}
+    for agent_id in booked.keys() & agents.keys():
+        free = view.agents[agent_id].free
+        scalars = dict(free.scalars)
+        for name in scalars.keys() & member.scalars.keys():
+            scalars[name] = min(scalars[name], booked[agent_id] * member.scalars[name])
+        agents[agent_id] = agents[agent_id]._replace(
+            free=Resources(scalars, free.ranges, free.sets)
+        )
+    return replace(view, agents=agents)

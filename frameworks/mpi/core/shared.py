@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Container, Sequence
+from functools import partial
+from typing import Final
 
 from frameworks.common.gang import AgentSlots, GangRequest
 from mesos_py.cell.backoff import CommitBackoff
@@ -14,6 +16,9 @@ from mesos_py.resources.overlap import without
 from mesos_py.resources.vector import EMPTY
 from mesos_py.v1.cell_pb2 import Commit, CommitResult
 from mesos_py.v1.types_pb2 import TaskInfo
+
+# The name of the need that all ranks serve.
+NEED: Final = "rank"
 
 
 class SharedGang:
@@ -31,7 +36,9 @@ class SharedGang:
         """Choose slots on the `known` agents, or return None if the job must wait."""
         if view is None or now_s < self._backoff.not_before_s:
             return None
-        placed = self._backoff.refusals.place(view, lambda narrowed: self._place(narrowed, known))
+        placed = self._backoff.refusals.place_need(
+            view, NEED, partial(self._place, known=known), self._request.each
+        )
         if placed is None:
             return None
         return tuple(AgentSlots(agent_id, (), slots) for agent_id, slots in placed.items())

@@ -81,7 +81,12 @@ class SharedPlacement:
         if options.gang and job.queued > view.max_claims:
             reason = f"a gang may have at most {view.max_claims} (the master's --max-commit-claims)"
             raise InvalidValue("--instances", job.queued, reason)
-        transaction = self._backoff.refusals.place(view, self._place)
+        refusals, member = self._backoff.refusals, job.spec.each if options.gang else EMPTY
+        if options.preempt:
+            # Precedence does not depend on what the master has booked.
+            transaction = refusals.place(view, self._place)
+        else:
+            transaction = refusals.place_need(view, job.spec.name, self._place, member)
         if transaction is not None:
             self._commit = transaction.message
         return transaction

@@ -20,6 +20,7 @@ from mesos_py import (
     UnitLabels,
     command_task,
 )
+from mesos_py.allocation import Outlook
 from mesos_py.cell import scheduler as scheduler_module
 from mesos_py.cell.demand import Running, total_needs
 from mesos_py.cell.transaction import Transaction
@@ -222,3 +223,13 @@ def test_claim_names_the_need_that_was_declared_for_its_task(label, name):
     (claim,) = scheduler.sent[-1].message.claims
     assert [each.value for each in claim.task.labels.labels] == [name]
     assert unit_labels(waiting.labels).need == label
+
+
+def test_blocked_job_commits_nothing_and_then_claims_its_booked_agent():
+    scheduler = FirstFit(Job("job", [command_task("t", "t", None, "true", cpus=1)]))
+    cell = view(agent("a", "cpus:1"), agent("b", "cpus:1"))
+    assert scheduler.counts(replace(cell, outlook=Outlook(blocked=frozenset({"job"}))))
+    assert not scheduler.sent
+    booked = Outlook({"job": {"b": 1}})
+    scheduler.declared(replace(cell, outlook=booked, revision=cell.revision + 1))
+    assert [claim.task.agent_id.value for claim in scheduler.sent[-1].message.claims] == ["b"]

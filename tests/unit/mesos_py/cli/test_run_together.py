@@ -1,8 +1,11 @@
 """The placement, environment and life cycle of `mesos-py run --together`."""
 
+from dataclasses import replace
+
 import pytest
 
 from mesos_py import CommitResult, InvalidValue, Rejection, Resources
+from mesos_py.allocation import Outlook
 from mesos_py.cli.commands.tasks.run import command, settings_of
 from mesos_py.cli.running.gang_job import GangJob
 from mesos_py.cli.running.job import Job
@@ -125,6 +128,29 @@ def test_bridged_image_publishes_the_leader_port():
 )
 def test_gang_is_packed_with_a_spare_port_for_its_leader(arguments, first, expected):
     assert Run(f"--together {arguments}", node("a", first), node("b")).start() == expected
+
+
+@pytest.mark.parametrize(
+    ("arguments", "outlook", "agents"),
+    [
+        ("--together", Outlook({"true": {"b": 1, "c": 1}}), "bc"),
+        ("--gang", Outlook({"true": {"c": 2}}), "cc"),
+        ("--together", Outlook(blocked=frozenset({"true"})), ""),
+        ("--together --precedence 1", Outlook(blocked=frozenset({"true"})), "aa"),
+        ("--together", Outlook({"true": {"gone": 2}}), "aa"),
+    ],
+)
+def test_gang_claims_what_is_booked_for_it_and_nothing_while_blocked(arguments, outlook, agents):
+    run = Run(f"{arguments} -n 2", node("a"), node("b"), node("c"))
+    run.view = replace(run.view, outlook=outlook)
+    assert run.place() == agents
+
+
+def test_blocked_gang_still_notices_that_it_can_never_fit():
+    run = Run("--together -n 5")
+    run.view = replace(run.view, outlook=Outlook(blocked=frozenset({"true"})))
+    assert not run.place()
+    assert "room for 4 when empty" in run.placement.too_large
 
 
 def test_gang_uses_free_resources_before_preempting():

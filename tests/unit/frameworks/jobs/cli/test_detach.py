@@ -54,6 +54,11 @@ def test_scheduling_options_become_job_fields(submit):
     assert submit("true").document["replace_after"] == "never"
 
 
+def test_priority_and_preemptible_become_job_fields(submit):
+    wanted = {"priority": -2, "preemptible": True}
+    assert wanted.items() <= submit("--priority -2 --preemptible true").document.items()
+
+
 def test_registry_config_is_stored_as_a_secret(submit, tmp_path):
     (tmp_path / "login").write_text(login := '{"auths": {"r": {"auth": "YTpi"}}}')
     version = submit(f"--image i --registry-config {tmp_path}/login true")
