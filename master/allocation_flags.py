@@ -86,7 +86,7 @@ class AllocationFlags:
         group="Offers",
         help=(
             "Percentage of an agent's unreserved cpus and mem that must be free before they "
-            "are offered. Higher values favour large tasks over small ones"
+            "are offered, unless they are booked for a need. Higher values favour large tasks"
         ),
     )
     max_offer: Resources = flag(
@@ -119,8 +119,9 @@ class AllocationFlags:
         check=at_least(0),
         group="Allocation",
         help=(
-            "Hold freed resources for a waiting gang or large task while the tasks in its way have "
-            "a time limit, or are younger than this or than half of its wait; 0 disables such holds"
+            "A gang or large task beyond its share books resources only while the tasks in its way "
+            "have a time limit, or are younger than this or than half of its wait; 0 disables all "
+            "bookings of a later start"
         ),
     )
     short_task_share: float = flag(
@@ -144,19 +145,19 @@ class AllocationFlags:
         kind=config.boolean,
         group="Revocation",
         help=(
-            "Guarantee each role without an explicit guarantee a fair share of the remaining "
-            "resources. Needs up to that share can trigger revocation"
+            "Give every role a fair share, for which tasks can be preempted. Without this, only "
+            "explicit guarantees preempt"
         ),
     )
     revocation: str = flag(
-        "youngest",
+        "least-work",
         kind=config.text,
         check=known_victims,
         group="Revocation",
         help=(
             "Policy for choosing tasks to revoke when a framework's needs are unmet: "
-            "youngest, most-over (frameworks furthest above their guarantee), cost (as "
-            "declared by frameworks), the name of a plug-in, or off"
+            "least-work (size times age), youngest, most-over (users furthest above their share), "
+            "cost (as declared by frameworks), the name of a plug-in, or off"
         ),
     )
     fair_share_wait_s: float = flag(
@@ -196,7 +197,7 @@ class AllocationFlags:
         kind=config.duration_s,
         check=at_least(0),
         group="Revocation",
-        help="How long revoked resources are held for the framework that needs them",
+        help="How long resources that are booked for a framework are kept while it does not use them",
     )
     revocation_grace_s: float = flag(
         5.0,
@@ -272,6 +273,7 @@ def allocator_options(
         seed=flags.allocator_seed,
         hold_horizon_s=flags.hold_horizon_s,
         fair_share_wait_s=flags.fair_share_wait_s,
+        revocation_grace_s=flags.revocation_grace_s,
     )
 
 

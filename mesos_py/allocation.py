@@ -496,8 +496,8 @@ class AllocatorOptions:
         short_max_s: Maximum duration of a short task.
         fair_guarantee: Whether a fair share of the remaining resources is guaranteed where the
             operator has set no guarantee.
-        victims: Victim policy: "youngest", "most-over", "cost", a name from the entry-point group
-            `mesos_py.victims`, or "off" to disable revocation.
+        victims: Victim policy: "least-work", "youngest", "most-over", "cost", a name from the
+            entry-point group `mesos_py.victims`, or "off" to disable revocation.
         victim_policy: The `mesos_py.victims.VictimPolicy` named by `victims`. The built-in
             allocators need it only for third-party policies.
         revocation_patience_s: How long needs must stay unmet before revocation starts.
@@ -508,6 +508,8 @@ class AllocatorOptions:
         seed: Seed for random choices.
         hold_horizon_s: Resources are held for large work while the tasks in its way have a time
             limit, or are younger than this or than half of its wait. 0 disables such holds.
+        revocation_grace_s: The master's notice period. Tasks whose time limit ends within it are
+            not preempted.
         fair_share_wait_s: How long work within its fair share waits before tasks that are not
             cheap are preempted for it.
     """
@@ -520,7 +522,7 @@ class AllocatorOptions:
     short_share: float = 0.0
     short_max_s: float = 60.0
     fair_guarantee: bool = True
-    victims: str = "youngest"
+    victims: str = "least-work"
     victim_policy: Callable[..., float] | None = None
     revocation_patience_s: float = 1.0
     revocation_interval_s: float = 1.0
@@ -530,6 +532,7 @@ class AllocatorOptions:
     seed: int = 0
     hold_horizon_s: float = 60.0
     fair_share_wait_s: float = 12 * 3600.0
+    revocation_grace_s: float = 5.0
 
 
 class ClaimGate(Protocol):

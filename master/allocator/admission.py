@@ -13,11 +13,10 @@ without mandatory needs are ignored.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from master.allocator.free_totals import reserved_scalars
 from master.allocator.reservations import Reservations, may_use
-from master.allocator.revocation.needs import Bundle, bundle_of
 from master.allocator.roles import Roster
 from mesos_py.allocation import AgentRow, FrameworkRow, Need
 from mesos_py.constraints import Constraint
@@ -133,12 +132,12 @@ def mandatory_needs(row: FrameworkRow) -> tuple[Need, ...]:
 
 def _covers(before: Iterable[Need], now: Iterable[Need]) -> bool:
     """Return whether the new needs are a subset of the previous ones."""
-    previous: dict[tuple[str, Bundle], int] = {}
+    previous: dict[Need, int] = {}
     for need in before:
-        key = need.role, bundle_of(need)._replace(gang="")
+        key = replace(need, count=1, name="", gang=False)
         previous[key] = previous.get(key, 0) + need.count
     for need in now:
-        key = need.role, bundle_of(need)._replace(gang="")
+        key = replace(need, count=1, name="", gang=False)
         previous[key] = previous.get(key, 0) - need.count
         if previous[key] < 0:
             return False

@@ -2,37 +2,57 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+import math
+from collections.abc import Callable, Collection, Mapping
 
 from master.allocator.headroom import Headroom
+from master.allocator.headroom_reasons import refusal_reason
 from master.allocator.placement import exclusion
+from master.allocator.quantities import Quantities
 from master.allocator.roles import Contender
+from master.allocator.scheduler.calendar import Booking, State
 from mesos_py.allocation import AgentRow, Grant, Skip, Tenant
 from mesos_py.resources import Resources
-from mesos_py.resources.vector import milli_text
 
 
 class Gate:
-    """The `ClaimGate` of the built-in allocators. `Headroom.begin` must have been called."""
+    """The `ClaimGate` of the built-in allocators. `Headroom.begin` must have been called.
+
+    Args:
+        preempting: The agents on which the framework's transactions have preempted tasks.
+        on_claimed: Receives each allocation, with the name of the need that it serves.
+    """
 
     def __init__(
         self,
         contender: Contender,
         agents: Mapping[str, AgentRow],
         headroom: Headroom,
-        on_claimed: Callable[[Grant], None],
+        preempting: Collection[str],
+        on_claimed: Callable[[Grant, str], None],
         now_s: float,
     ) -> None:
-        self._contender = contender
+        self.contender = contender
         self._agents = agents
         self._headroom = headroom
+        self._preempting = preempting
         self._on_claimed = on_claimed
-        self._restricted = headroom.restricts(contender)
+        self._is_restricted = bool(
+            headroom.has_rules
+            or headroom.calendar
+            or contender.framework_id in headroom.admission.waiting
+        )
         self._now_s = now_s
-        headroom.credit_gang_holds(contender)
+        self._ends_s = math.inf
+        self._need_name = ""
+        # The need and end time for which bookings were last opened.
+        self._opened: tuple[str, float] | None = None
+        self._deficit: Quantities = {}
+        # By agent, the need and the resources of each charged task.
+        self._charged: dict[str, list[tuple[str, Resources]]] = {}
 
     def excludes(self, agent_id: str) -> Skip | None:
-        contender, agent = self._contender, self._agents[agent_id]
+        contender, agent = self.contender, self._agents[agent_id]
         reservations = self._headroom.reservations
         match code := exclusion(contender, agent, reservations):
             case "":
@@ -46,55 +66,58 @@ class Gate:
         return Skip(code, text, agent_id)
 
     def limit_duration(self, max_task_s: float) -> None:
-        self._headroom.held.ends_s = self._now_s + max_task_s
+        self._ends_s = self._now_s + max_task_s
+
+    def serve_need(self, name: str) -> None:
+        self._need_name = name
+
+    def is_open(self, booking: Booking) -> bool:
+        """Return whether the tasks at hand may use a booking's resources."""
+        if booking.is_for(self.contender, self._need_name) or booking.agent_id in self._preempting:
+            return True
+        return booking.state is State.FUTURE and self._ends_s <= booking.start_s
+
+    def is_booked(self, agent_id: str) -> bool:
+        """Return whether a pass has placed the tasks at hand on an agent."""
+        bookings = self._headroom.calendar.on(agent_id)
+        return any(each.is_for(self.contender, self._need_name) for each in bookings)
 
     def check(self, agent_id: str, resources: Resources, available: Resources) -> Skip | None:
-        if not self._restricted and not available.has_reserved:
+        if not self._is_restricted and not available.has_reserved:
             return None
-        agent = self._agents[agent_id]
-        part = self._headroom.part(self._contender, agent, available, "claim")
-        if part.resources is available or part.resources.contains(resources):
-            return None
-        code = part.code or "reserved"
-        if code in ("limit", "quota"):
-            for name, cap in self._headroom.caps(self._contender.role, agent).items():
-                if cap.maximum < resources.scalars.get(name, 0):
-                    return Skip(cap.code, self._describe_cap(name, cap.role), agent_id)
-        return Skip(code, self._describe(code), agent_id)
+        headroom, agent = self._headroom, self._agents[agent_id]
+        if headroom.calendar and self._opened != (self._need_name, self._ends_s):
+            self._opened, headroom.may_claim = (self._need_name, self._ends_s), self.is_open
+            opened = list(filter(self.is_open, headroom.calendar))
+            headroom.discharge(opened)
+            paid = (b.wait for b in opened if b.owner is self.contender and b.wait.paid)
+            self._deficit = next((wait.deficit for wait in paid), {})
+        with headroom.quota.tolerating(self._deficit):
+            part = headroom.part(self.contender, agent, available, "claim")
+            if part.resources is available or part.resources.contains(resources):
+                return None
+            code = headroom.refusal(self.contender, agent, resources.unreserved.scalars)
+            code = code if code and part.code != "held" else part.code or "reserved"
+            return Skip(
+                code, refusal_reason(headroom, code, self.contender, agent, resources), agent_id
+            )
 
     def charge(self, agent_id: str, resources: Resources) -> None:
-        if self._restricted:
-            self._headroom.charge_claim(self._contender, self._agents[agent_id], resources)
+        self._charged.setdefault(agent_id, []).append((self._need_name, resources))
+        if self._is_restricted:
+            amounts = resources.unreserved.scalars
+            self._headroom.calendar.use(agent_id, amounts, self.is_open)
+            self._headroom.assume(self.contender.pair, self._agents[agent_id], amounts)
 
     def release(self, agent_id: str, tenant: Tenant, sign: int = 1) -> None:
-        agent, amounts = self._agents[agent_id], tenant.resources.scalars
-        self._headroom.assume(tenant.role, agent, amounts, -sign, short=tenant.short)
+        pair, amounts = (tenant.framework_id, tenant.role), tenant.resources.scalars
+        self._headroom.assume(pair, self._agents[agent_id], amounts, -sign, short=tenant.short)
 
     def protects(self, tenant: Tenant) -> bool:
         quota = self._headroom.quota
-        return quota.breaks_guarantee(tenant.role, tenant.resources.scalars, self._contender.role)
+        return quota.breaks_guarantee(tenant.role, tenant.resources.scalars, self.contender.role)
 
     def claimed(self, agent_id: str, resources: Resources) -> None:
-        contender = self._contender
-        self._on_claimed(Grant(contender.framework_id, contender.role, agent_id, resources))
-
-    def _describe_cap(self, name: str, limited_role: str) -> str:
-        if not limited_role:
-            return f"the free {name} are set aside for the guarantees of other roles"
-        limit = milli_text(self._headroom.quota.limit(limited_role, name))
-        return f"role {limited_role!r} is limited to {limit} {name}"
-
-    def _describe(self, code: str) -> str:
-        match code:
-            case "not-admitted":
-                return self._headroom.admission.waiting[self._contender.framework_id]
-            case "held":
-                return "the resources are held for another framework"
-            case "short-only":
-                return "the resources are set aside for short tasks"
-            case "limit":
-                return f"role {self._contender.role!r} has reached its limit"
-            case "quota":
-                return "the resources are set aside for the guarantees of other roles"
-            case _:
-                return "the resources are reserved for another role"
+        # An earmark collects resources without charging them, and reports them under its need.
+        for name, amount in self._charged.pop(agent_id, None) or [(self._need_name, resources)]:
+            self._on_claimed(Grant(*self.contender.pair, agent_id, amount), name)

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Generator, Iterable, Iterator
 from dataclasses import dataclass
 
 from master.allocator.filters import blocked_until
-from master.allocator.headroom import NOTHING, Headroom, Part, Stage
+from master.allocator.headroom import BOOKED_STAGES, NOTHING, Headroom, Part, Stage
 from master.allocator.roles import Contender
 from master.allocator.sorter import OnFailure, Sorter
 from mesos_py.allocation import AgentRow, ClusterView
@@ -35,7 +35,6 @@ def skip_code(
     free: Resources,
     part: Part,
     now_s: float,
-    ignore_filters: bool = False,
 ) -> str:
     """Return the skip code that prevents offering `part` to the contender, or "" if none."""
     if not contender.gpu_capable and "gpus" in agent.total.plain.scalars:
@@ -43,10 +42,10 @@ def skip_code(
     if not part.resources:
         return part.code or "too-small"
     offered = part.whole
-    refusals = contender.refusals.get(agent.agent_id) if not ignore_filters else None
+    refusals = contender.refusals.get(agent.agent_id)
     if refusals and blocked_until(refusals, offered, now_s, part.max_task_s) is not None:
         return "filtered"
-    if contender.min_free and not contender.is_enough(offered):
+    if contender.min_free and part.booking is None and not contender.is_enough(offered):
         # If enough is free, report the rule that reduced the offer, not the agent's size.
         enough = part.code and any(map(free.plain.contains, contender.min_free))
         return part.code if enough else "too-small"
@@ -89,6 +88,7 @@ class Cycle:
         # Grants of this cycle: by agent, and by (contender, agent, maximum task duration).
         self._granted: dict[str, Resources] = {}
         self._taken: dict[tuple[Contender, str, float | None], Resources] = {}
+        self._backfills: set[tuple[Contender, str, float | None]] = set()
         # The contender through which a multi-role framework got its one part of an agent.
         self._part_winners: dict[tuple[str, str, float | None], Contender] = {}
         # Cache: (last contenders checked, number of exhausted roles, all exhausted).
@@ -102,9 +102,7 @@ class Cycle:
         Yields one outcome per grant, then one without a winner for each agent visited.
         """
         unrestricted, whole = self._headroom.is_unrestricted(), NOTHING
-        if self._headroom.wanted:
-            # Leftover memory would use up a share or limit that a whole bundle needs.
-            agents = sorted(agents, key=lambda item: not self._has_cpus(item[0]))
+        calendar = self._headroom.calendar
         for agent, contenders in agents:
             if contenders is None:
                 self._headroom.clear_constrained(agent.agent_id)
@@ -115,7 +113,8 @@ class Cycle:
             except Exception as error:
                 yield Outcome(agent, EMPTY, failed=error)
                 continue
-            if unrestricted and free.scalars and not free.has_reserved:
+            is_whole = unrestricted and not (calendar and calendar.on(agent.agent_id))
+            if is_whole and free.scalars and not free.has_reserved:
                 if whole.resources is not free:
                     whole = Part(free, "", None, free)
                 winner = self._first_taker(agent, whole, contenders)
@@ -127,7 +126,10 @@ class Cycle:
                 yield Outcome(agent, free)
                 continue
             enough = self._headroom.meets_min_share(agent, free)
-            for stage in self._headroom.stages(free, enough) if free else ():
+            for stage in self._headroom.stages(agent, free, enough) if free else ():
+                if stage in BOOKED_STAGES:
+                    free = yield from self._deliver(agent, free, stage)
+                    continue
                 served: set[Contender] = set()
                 while free and (
                     found := self._find_winner(agent, free, stage, contenders, served, enough)
@@ -137,11 +139,28 @@ class Cycle:
                     served.add(found[0])
             yield Outcome(agent, free)
 
-    def _has_cpus(self, agent: AgentRow) -> bool:
-        try:
-            return "cpus" in self._free(agent).plain.scalars
-        except Exception:  # Reported when the cycle reaches this agent.
-            return False
+    def _deliver(
+        self, agent: AgentRow, free: Resources, stage: Stage
+    ) -> Generator[Outcome, None, Resources]:
+        """Grant an agent's ready bookings to their owners, and return what remains free."""
+        for booking in self._headroom.offerable(agent, stage):
+            owner = booking.owner
+            key = (
+                owner,
+                agent.agent_id,
+                booking.wait.need.max_task_s if booking.is_backfill else None,
+            )
+            try:
+                part = self._headroom.booked_part(booking, agent, free, self._taken.get(key, EMPTY))
+                if skip_code(owner, agent, free, part, self._now_s):
+                    continue
+            except Exception as error:
+                self._on_failure(owner.framework_id, error)
+                continue
+            yield Outcome(agent, free, owner, part)
+            free = self._record_grant(agent, free, owner, part)
+            self._backfills.add(key)
+        return free
 
     def _free(self, agent: AgentRow) -> Resources:
         if not agent.active:
@@ -194,22 +213,19 @@ class Cycle:
             return None
         agent_id, length_s = agent.agent_id, self._headroom.max_duration_s(stage)
         exhausted = self._headroom.exhausted_roles(agent)
-        for contender in self._headroom.order(self._sorter, stage, agent, free, contenders):
+        for contender in self._headroom.order(self._sorter, stage, agent, contenders):
             if contender.role in exhausted or contender in self._broken or contender in served:
                 continue
-            if self._part_winners and stage != "needed":
+            if self._part_winners:
                 key = contender.framework_id, agent_id, length_s
                 if self._part_winners.get(key, contender) is not contender:
                     continue
             taken = self._taken.get((contender, agent_id, length_s), EMPTY)
-            if stage == "backfill" and self._has_limited_offer(contender, agent_id):
-                continue
+            if length_s is not None and (contender, agent_id, length_s) in self._backfills:
+                continue  # The two grants would be merged, although only one is for short tasks.
             try:
                 part = self._headroom.part(contender, agent, free, stage, taken, enough=enough)
-                ignore_filters = (
-                    stage == "needed" and self._headroom.wanted[contender].ignore_filters
-                )
-                code = skip_code(contender, agent, free, part, self._now_s, ignore_filters)
+                code = skip_code(contender, agent, free, part, self._now_s)
                 if not code:
                     return contender, part
                 # Every contender is considered in these stages, so count each skip only there.
@@ -219,10 +235,6 @@ class Cycle:
                 self._broken.add(contender)
                 self._on_failure(contender.framework_id, error)
         return None
-
-    def _has_limited_offer(self, contender: Contender, agent_id: str) -> bool:
-        """Return whether it has a short-task grant, with which backfill could share a limit."""
-        return (contender, agent_id, self._headroom.max_duration_s("short")) in self._taken
 
     def _record_grant(
         self, agent: AgentRow, free: Resources, winner: Contender, part: Part

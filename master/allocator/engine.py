@@ -15,9 +15,8 @@ import math
 from abc import abstractmethod
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
-from functools import partial
 from itertools import islice
-from typing import ClassVar, Final, Protocol, TypeAlias
+from typing import ClassVar, Final, TypeAlias
 
 from master.allocator.claims import Gate
 from master.allocator.cycle import Cycle, Outcome
@@ -26,11 +25,20 @@ from master.allocator.failures import Failures
 from master.allocator.filters import Filters
 from master.allocator.headroom import Headroom
 from master.allocator.interest import at_limit, can_use, showed_no_interest
-from master.allocator.revocation import recheck
-from master.allocator.revocation.guarantees import Guarantees
-from master.allocator.revocation.quantities import subtract, whole
-from master.allocator.revocation.revoker import Revoker
+from master.allocator.quantities import add, subtract, whole
 from master.allocator.roles import Contender, Roster, RosterChange
+from master.allocator.scheduler import reasons
+from master.allocator.scheduler.passes import Pass
+from master.allocator.scheduler.policy import (
+    FrameworkRole,
+    Policy,
+    Ranking,
+    guarantees_by_framework,
+    least_shares,
+)
+from master.allocator.scheduler.scheduler import Scheduler
+from master.allocator.scheduler.shares import Key, ShareTree
+from master.allocator.scheduler.waits import Wait
 from master.allocator.share_report import Entitlement, EntitlementLookup, from_policies, standings
 from master.allocator.sorter import OnFailure, Shares, Sorter
 from mesos_py.allocation import (
@@ -48,6 +56,7 @@ from mesos_py.allocation import (
     FrameworkRow,
     Freed,
     Grant,
+    Outlook,
     PassedOver,
     PolicyChanged,
     Refusal,
@@ -66,26 +75,19 @@ Candidates: TypeAlias = dict[str, Collection[Contender] | None]
 MAX_AGENTS: Final = 600
 # Delay before revisiting an agent that was only partly granted because of `max_offer`.
 NEXT_PART_S: Final = 0.02
-
-
-class FrameworkRole(Protocol):
-    """A framework and role pair, such as a `Contender` or the owner of a `Tenant`."""
-
-    @property
-    def framework_id(self) -> str: ...
-
-    @property
-    def role(self) -> str: ...
+MAX_EXPLAINED_NEEDS: Final = 5
 
 
 class Engine(Allocator):
     """Base allocator that implements everything except the ordering of frameworks.
 
     Subclasses supply the order through `make_ranking`. On each agent, frameworks are granted, in
-    that order, everything that `Headroom` allows.
+    that order, everything that `Headroom` allows. The bookings of the `Scheduler` come first.
     """
 
-    revoker_class: ClassVar[type[Revoker]] = Revoker
+    # See `Ranking`.
+    by_priority: ClassVar[bool] = False
+    by_chance: ClassVar[bool] = False
     headroom_class: ClassVar[type[Headroom]] = Headroom
 
     def __init__(self, options: AllocatorOptions | None = None) -> None:
@@ -94,14 +96,17 @@ class Engine(Allocator):
         self._agents: dict[str, AgentRow] = {}
         # Agents with free resources that no framework could use when last examined.
         self._open: dict[str, None] = {}
-        self.revoker = self.revoker_class(self.options, self.roster, self._agents, self._open)
-        self._headroom = self.headroom_class(
-            self.options, self.roster, self._agents, holds=self.revoker.progress.holds
-        )
-        self.revoker.has_priority = self.outranks
-        self.revoker.unadmitted = self._headroom.admission.waiting
+        self._headroom = self.headroom_class(self.options, self.roster, self._agents)
         self._filters = Filters()
         self._failures = Failures()
+        self._ranking = Ranking(self.outranks, self.by_priority, self.by_chance)
+        self.scheduler = Scheduler(
+            self.options, self.roster, self._agents, self.make_policy, self._failures.record
+        )
+        self._gate_class = Gate
+        self._now_s = -math.inf
+        # Whether resources were freed since the last pass.
+        self._has_freed = False
         # Changes since the last cycle. Dicts serve as ordered sets.
         self._dirty: dict[str, None] = {}
         self._awake: dict[Contender, None] = {}
@@ -126,32 +131,53 @@ class Engine(Allocator):
     def outranks(self, one: FrameworkRole, other: FrameworkRole) -> bool:
         """Return whether `one` has the priority to preempt `other`.
 
-        It also orders holds, but preempts only with `AllocatorOptions.preempt`. The relation must
+        It also passes bookings, but preempts only with `AllocatorOptions.preempt`. The relation must
         be asymmetric, free of side effects and valid for frameworks that have been removed. It is
         always false by default.
         """
         return False
 
+    def make_policy(
+        self, view: ClusterView, rules: Headroom, waits: Sequence[Wait], now_s: float
+    ) -> Policy:
+        """Compute the shares for a pass over some waits."""
+        reach = self.scheduler.reach_index.at(now_s)
+        return Policy(self.options, self.roster, view, reach, self._ranking, waits)
+
+    def _least_shares(self, view: ClusterView) -> ShareTree:
+        return least_shares(
+            self.options, self.roster, view, self.scheduler.reach_index.at(self._now_s)
+        )
+
     def entitled(self, view: ClusterView) -> EntitlementLookup:
         """Return a lookup for the guarantee, limit and unmet needs of a role or framework."""
-        configured, guarantees = from_policies(self.roster), self.revoker.guarantees(view)
+        configured, nodes = from_policies(self.roster), self._least_shares(view).nodes
 
         def entitled(role: str, framework_id: str) -> Entitlement:
-            if not framework_id:
-                return configured(role, "")._replace(guarantee=whole(guarantees.of_role(role)))
-            guarantee = whole(guarantees.of(framework_id, role))
-            lacking = self.revoker.lacks(framework_id, role, view)
-            return Entitlement(guarantee=guarantee, lacking=lacking)
+            node = nodes.get(Key("framework" if framework_id else "role", "", role, framework_id))
+            share = whole(node.share) if node is not None else {}
+            if framework_id:
+                return Entitlement(share, lacking=self._lacking(view, framework_id, role))
+            return configured(role, "")._replace(guarantee=share)
 
         return entitled
+
+    def _lacking(self, view: ClusterView, framework_id: str, role: str) -> dict[str, int]:
+        """Return by how much a framework's needs in a role exceed its holdings."""
+        total: dict[str, int] = {}
+        for need in self.roster.roles[role].members[framework_id].needs:
+            add(total, need.resources.scalars, need.count)
+        return subtract(total, view.held(framework_id, role))
 
     # --- Events ----------------------------------------------------------------------------------
 
     def tell(self, event: Event) -> None:
+        self.scheduler.is_stale = True
         # The most frequent event is tested without a class pattern, which is slow.
         if isinstance(event, Freed):
             if event.agent_id in self._agents:
                 self._dirty[event.agent_id] = None
+                self._has_freed = True
             return
         match event:
             case Refusal():
@@ -164,21 +190,19 @@ class Engine(Allocator):
                 self._framework_changed(framework)
             case FrameworkRemoved(framework_id):
                 self._apply(self.roster.remove(framework_id))
-                self.revoker.forget(framework_id)
                 self._failures.forget(framework_id)
                 self._headroom.admission.forget(framework_id)
             case Revived(framework_id, roles):
                 self._revived(framework_id, roles)
             case PolicyChanged(role, policy):
                 self.roster.set_policy(role, policy)
-                self.revoker.reach_index.stale = True
-                self.revoker.progress.excuse()
+                self.scheduler.reach_index.stale = True
                 if not self._policies_changed:
                     # Resources that nobody could use may be usable now.
                     self._dirty.update(self._open)
                 self._policies_changed = True
-            case RevocationEnded(revocation, freed):
-                self.revoker.ended(revocation, freed)
+            case RevocationEnded(revocation):
+                self.scheduler.notices.ended(revocation)
 
     def _refused(self, refusal: Refusal) -> None:
         contender = self.roster.contender(refusal.framework_id, refusal.role)
@@ -192,7 +216,6 @@ class Engine(Allocator):
             return
         granted = contender.granted_for(refusal.max_task_s).get(refusal.agent_id)
         contender.declined = granted is None or refusal.resources.contains(granted)
-        self.revoker.refused(refusal)
         if self._filters.add(contender.refusals, refusal):
             self._unblocked[_filter_key(refusal)] = None
 
@@ -201,9 +224,7 @@ class Engine(Allocator):
         self._agents[agent.agent_id] = agent
         if known is None or replace(known, why_inactive=agent.why_inactive) != agent:
             self._headroom.admission.touch()
-            self.revoker.reach_index.stale = True
-        if known is not None and known.active and not agent.active:
-            self.revoker.progress.excuse()
+            self.scheduler.reach_index.stale = True
         if attributes_changed:
             self._forget_refusals(agent.agent_id)
         self._dirty[agent.agent_id] = None
@@ -211,12 +232,11 @@ class Engine(Allocator):
     def _agent_removed(self, agent_id: str) -> None:
         if self._agents.pop(agent_id, None) is None:
             return
-        self.revoker.reach_index.stale = True
+        self.scheduler.forget_agent(agent_id)
         self._open.pop(agent_id, None)
         self._dirty.pop(agent_id, None)
         self._deferred.pop(agent_id, None)
         self._forget_refusals(agent_id)
-        self.revoker.progress.forget_agent(agent_id)
         self._failures.forget(agent_id)
         self._headroom.remove_agent(agent_id)
         for contender in self.roster.all_contenders():
@@ -227,16 +247,16 @@ class Engine(Allocator):
         self._filters.drop_agent(agent_id, tables)
 
     def _framework_changed(self, row: FrameworkRow) -> None:
+        before = self.roster.row(row.framework_id)
+        needs_changed = row.needs != (before.needs if before is not None else ())
         try:
             change = self.roster.change(row)
             self._headroom.admission.update(row)
-            needs_changed = self.revoker.update(row)
         except Exception as error:
             # Exclude the framework until its next change; its state may be half updated.
             self._failures.record(row.framework_id, error)
             change = self.roster.remove(row.framework_id)
             self._headroom.admission.forget(row.framework_id)
-            self.revoker.forget(row.framework_id)
             needs_changed = False
         self._apply(change)
         if needs_changed:
@@ -272,26 +292,7 @@ class Engine(Allocator):
     def allocate(self, view: ClusterView, now_s: float) -> list[Grant]:
         self._reload_policies()
         self._next_part_s = None
-        released = self.revoker.begin_cycle(view, now_s, self._failures.record)
-        self.revoker.keep_freed(view, now_s, self._dirty, None)
-        self._dirty.update(dict.fromkeys(released))
-        # A rule may have kept a finished hold from its framework, and may have changed since.
-        holds = self.revoker.progress.holds
-        self._dirty.update((hold.agent_id, None) for hold in holds if not hold.in_progress)
-        for contender in self.revoker.newly_unmet:
-            self._awake[contender] = None
-        due = self.revoker.due_offers
-        for contender, agent_id in due.ready:
-            if agent_id in self._agents:
-                self._dirty[agent_id] = None
-            if (contender.framework_id, contender.role) in due.with_gangs:
-                # It has declined these resources only because the others were missing.
-                self._filters.drop_agent(agent_id, [contender.refusals])
-        self._headroom.begin(view, self._dirty)
-        self._headroom.wanted, self._headroom.backfill = self.revoker.wanted, due.backfill
-        self._headroom.now_s = now_s
-        for framework_id in self._headroom.admission.refresh():
-            self._awake.update(dict.fromkeys(self.roster.contenders_of(framework_id)))
+        self._begin(view, now_s, is_cycle=True)
         candidates = self._candidates(now_s)
         self._add_grown(candidates)
         if not candidates:
@@ -322,26 +323,44 @@ class Engine(Allocator):
             self._add_grown(candidates)
         if self.options.max_offer:
             self._schedule_next_parts(grants.values(), now_s)
-        self.revoker.progress.granted(grants.values(), partial(self.revoker.allocated_to, view))
         for framework_id, error in failed.items():
             self._failures.record(framework_id, error)
             self._failures.retry_later(self.roster.contenders_of(framework_id), now_s)
         return list(grants.values())
 
+    def _begin(self, view: ClusterView, now_s: float, *, is_cycle: bool) -> None:
+        """Bring the accounts and the calendar up to date for a cycle or a transaction."""
+        headroom, self._now_s = self._headroom, now_s
+        headroom.begin(view, self._dirty)
+        self.scheduler.vacancies.changed(self._dirty)
+        for framework_id in headroom.admission.refresh() if is_cycle else ():
+            self._awake.update(dict.fromkeys(self.roster.contenders_of(framework_id)))
+        self._update_calendar(view, now_s, is_cycle=is_cycle)
+        headroom.load(self.scheduler.calendar)
+
+    def _update_calendar(self, view: ClusterView, now_s: float, *, is_cycle: bool) -> None:
+        scheduler = self.scheduler
+        # A transaction must not take what has just been freed before a pass has assigned it.
+        if is_cycle or (self._has_freed and scheduler.waits):
+            self._has_freed = False
+            for agent_id in scheduler.update(view, self._headroom, now_s, may_preempt=is_cycle):
+                if agent_id in self._agents:
+                    self._dirty[agent_id] = None
+            while scheduler.due:
+                booking = scheduler.due.pop()
+                self._filters.drop_agent(booking.agent_id, [booking.owner.refusals])
+
     def revocations(self, view: ClusterView, now_s: float) -> list[Revocation]:
-        self._reload_policies()
-        if self._headroom.quota and self.revoker.is_recheck_due(now_s):
-            recheck.trim_to_quota(
-                self.revoker.progress, view, self._agents, self.roster, self._headroom
-            )
-        return self.revoker.plan(
-            view,
-            now_s,
-            lambda: self.make_ranking(view, self._grants, self._failures.record),
-            lambda: self._headroom.planning_copy(view),
-            lambda one, other: self.options.preempt and self.outranks(one, other),
-            self._failures.record,
-        )
+        found, self.scheduler.notices.new = self.scheduler.notices.new, []
+        return found
+
+    def reduced(self) -> list[tuple[Revocation, Revocation]]:
+        found, self.scheduler.notices.reduced = self.scheduler.notices.reduced, []
+        return found
+
+    def called_off(self) -> list[Revocation]:
+        found, self.scheduler.notices.called_off = self.scheduler.notices.called_off, []
+        return found
 
     def claim_gate(
         self, framework_id: str, role: str, view: ClusterView, now_s: float
@@ -350,41 +369,29 @@ class Engine(Allocator):
         if contender is None:
             return None
         self._reload_policies()
-        if self._dirty:
-            self.revoker.keep_freed(view, now_s, self._dirty, contender)
-        self._headroom.begin(view, self._dirty)
+        self._begin(view, now_s, is_cycle=False)
         # These agents still need a cycle, but the next gate need not read them again.
         self._deferred.update(self._dirty)
         self._dirty.clear()
-        return Gate(contender, self._agents, self._headroom, partial(self._claimed, view), now_s)
+        own = [a for a, pairs in self.scheduler.preempting.items() if contender.pair in pairs]
+        return self._gate_class(contender, self._agents, self._headroom, own, self._claimed, now_s)
 
-    def _claimed(self, view: ClusterView, grant: Grant) -> None:
+    def _claimed(self, grant: Grant, need_name: str) -> None:
         if self._headroom.quota:
             # The free totals behind quota are refreshed only for changed agents.
             self._dirty[grant.agent_id] = None
-        claimed = grant.resources.plain.scalars
-        self.revoker.progress.granted(
-            [grant], lambda pair: subtract(self.revoker.allocated_to(view, pair), claimed)
-        )
+        contender = self.roster.contender(grant.framework_id, grant.role)
+        if contender is not None:
+            self.scheduler.claimed(contender, need_name, grant)
 
     def set_preempting(self, agent_id: str, claimants: Collection[tuple[str, str]]) -> None:
         if claimants:
-            self.revoker.preempting[agent_id] = claimants
+            self.scheduler.preempting[agent_id] = claimants
         else:
-            self.revoker.preempting.pop(agent_id, None)
-
-    def reduced(self) -> list[tuple[Revocation, Revocation]]:
-        return self.revoker.progress.reduced()
-
-    def called_off(self) -> list[Revocation]:
-        return self.revoker.progress.called_off()
+            self.scheduler.preempting.pop(agent_id, None)
 
     def guarantees(self, view: ClusterView) -> Mapping[str, Mapping[str, int]]:
-        return self.guaranteed(view).by_framework()
-
-    def guaranteed(self, view: ClusterView) -> Guarantees:
-        """Compute the current guarantees of all roles and frameworks."""
-        return self.revoker.guarantees(view, self._failures.record)
+        return guarantees_by_framework(self._least_shares(view))
 
     def next_wake_s(self) -> float | None:
         if self._deferred:
@@ -393,7 +400,7 @@ class Engine(Allocator):
             self._filters.next_end_s(),
             self._failures.retry_s(),
             self._next_part_s,
-            self.revoker.next_wake_s(),
+            self.scheduler.wake_s if self.scheduler.wake_s < math.inf else None,
         )
         earliest = None
         # This runs after every input, and a loop is several times faster than min().
@@ -426,13 +433,26 @@ class Engine(Allocator):
         ).skips(framework_id)
 
     def explain_needs(self, framework_id: str, view: ClusterView, now_s: float) -> list[str]:
-        contenders = self.roster.contenders_of(framework_id)
-        return [text for one in contenders for text in self.revoker.explain_needs(one, view, now_s)]
+        waits = [w for w in self.scheduler.waits if w.contender.framework_id == framework_id]
+        done = self.dry_pass(view, now_s) if waits else None
+        texts = (
+            f"{reasons.subject(wait)}: {why}"
+            for wait in waits
+            if done is not None and not wait.is_guess and (why := reasons.describe(done, wait))
+        )
+        return list(dict.fromkeys(islice(texts, MAX_EXPLAINED_NEEDS)))
+
+    def dry_pass(self, view: ClusterView, now_s: float) -> Pass:
+        """Run a pass on a copy of the accounts, to explain its verdicts."""
+        self._reload_policies()
+        rules = self._headroom.dry_run_copy(view)
+        policy = self.make_policy(view, rules, self.scheduler.current(rules, now_s), now_s)
+        return self.scheduler.run_pass(policy, rules, now_s, is_thorough=True)
 
     def _dry_run_headroom(self, view: ClusterView, now_s: float) -> Headroom:
         self._reload_policies()
         headroom = self._headroom.dry_run_copy(view)
-        headroom.wanted = self.revoker.preview(view, now_s)
+        headroom.load(self.scheduler.calendar)
         return headroom
 
     def may_want(self, framework_id: str, offered: Grant, view: ClusterView, now_s: float) -> bool:
@@ -444,11 +464,18 @@ class Engine(Allocator):
             return any(
                 can_use(one, agent, offered, self._headroom, now_s)
                 and not at_limit(self.roster, one.role, offered, view)
-                and (not showed_no_interest(one, offered) or one in self.revoker.wanted)
+                and (not showed_no_interest(one, offered) or self._is_booked(one, agent))
                 for one in self.roster.contenders_of(framework_id)
             )
         except Exception:  # a broken record gets no offers; the next cycle reports it
             return False
+
+    def _is_booked(self, contender: Contender, agent: AgentRow) -> bool:
+        bookings = self.scheduler.calendar.on(agent.agent_id)
+        return any(each.owner is contender and each.kept for each in bookings)
+
+    def outlooks(self) -> Mapping[str, Outlook]:
+        return self.scheduler.outlooks
 
     def standings(self, view: ClusterView) -> Sequence[Standing]:
         order = self.make_ranking(view, self._grants, _ignore_failure)
@@ -469,11 +496,6 @@ class Engine(Allocator):
         found = self._deferred
         found.update(dict.fromkeys(self._dirty))
         expired = self._filters.due(now_s)
-        if with_gangs := self.revoker.due_offers.with_gangs:
-            # A gang needs its offers at once, so its filters expire together.
-            pairs = {_filter_key(each)[:2] for each in expired} & with_gangs
-            for framework_id, role in sorted(pairs):
-                self._revived(framework_id, (role,))
         awake = frozenset(
             contender
             for contender in (*self._awake, *self._failures.due(now_s))
@@ -554,6 +576,7 @@ class Engine(Allocator):
         self._grants += 1
         self.roster.granted(winner, self._grants)
         part = outcome.part
+        self.scheduler.is_stale = True
         winner.record_grant(agent_id, part.whole, part.max_task_s)
         key = winner.framework_id, winner.role, agent_id, part.max_task_s
         grants.pop(key, None)

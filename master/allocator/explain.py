@@ -10,8 +10,12 @@ from master.allocator.cycle import Cycle, Outcome, diagnose_skip
 from master.allocator.failures import Failures
 from master.allocator.filters import blocked_until
 from master.allocator.headroom import Headroom, Part
-from master.allocator.headroom_reasons import cap_reason, short_task_reason, size_reason
-from master.allocator.revocation.holds import describe_holders
+from master.allocator.headroom_reasons import (
+    booking_reason,
+    cap_reason,
+    short_task_reason,
+    size_reason,
+)
 from master.allocator.roles import Contender, Roster
 from master.allocator.sorter import OnFailure, Shares, Sorter
 from mesos_py.allocation import AgentRow, ClusterView, FrameworkRow, Skip
@@ -193,22 +197,17 @@ class Explainer:
             return f"reserved for role {owners} and its subroles"
         if code in ("limit", "quota", "plan"):
             if code == "plan":
-                text = headroom.explain_plan(contender, agent)
+                text = headroom.explain_plan(contender, agent, {})
             else:
                 text = cap_reason(headroom, contender, agent, free)
-            if holds := headroom.charged_holds(contender):
-                held = f"free resources are held for {describe_holders(holds, self._names())}"
-                return f"{text}; {held}" if text else held
-            return text
+            charged = (b for b in headroom.calendar if b.charged and b.owner is not contender)
+            return "; ".join(filter(None, (text, booking_reason(charged, contender))))
         if code == "held":
-            holders = headroom.held.names(agent, contender, self._names())
-            return f"free resources are held for {holders}"
+            kept = (each for each in headroom.calendar.on(agent.agent_id) if each.kept)
+            return booking_reason(kept, contender)
         if code == "short-only":
             return short_task_reason(headroom, agent, free)
         return "has gpus, so it is offered only to GPU-capable frameworks"
-
-    def _names(self) -> dict[str, str]:
-        return {row.framework_id: row.name for row in self.roster.rows()}
 
     def _holders(self, framework_id: str) -> str:
         """Describe the frameworks that hold the most resources cluster-wide."""

@@ -1,10 +1,9 @@
-"""Compute how much of an agent's free resources a framework may be offered."""
+"""Compute how much of an agent's free resources a framework may take."""
 
 from __future__ import annotations
 
-import math
-from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import replace
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from contextlib import contextmanager
 from functools import partial
 from typing import Final, Literal, NamedTuple, TypeAlias
 
@@ -17,27 +16,22 @@ from master.allocator.free_totals import (
     ReservedTotals,
     reserved_scalars,
 )
+from master.allocator.quantities import Quantities, add, cap_scalars, covers, scaled
 from master.allocator.quota import Cap, Quota
 from master.allocator.reservations import Reservations, may_use, shared_scalars
-from master.allocator.revocation.holds import Hold, Holds, HoldsView
-from master.allocator.revocation.needs import Bundle, UnmetNeeds
-from master.allocator.revocation.quantities import add, subtract
 from master.allocator.roles import Contender, Roster
+from master.allocator.scheduler.calendar import Booking, Calendar, IsOpen, State
 from master.allocator.sorter import Sorter
 from mesos_py.allocation import AgentRow, AllocatorOptions, ClusterView
-from mesos_py.policy import RolePolicy
 from mesos_py.resources import Resources
 from mesos_py.resources.reservation_keys import is_for, is_refined, is_reserved
 from mesos_py.resources.vector import EMPTY, MILLI, WHOLE_ONLY
 
-# Allocation stages, in order: unmet role guarantees, unmet framework needs within guarantees,
-# resources for tasks of any duration, the short-task share, and resources held for large work.
-# Transactions use "claim", which is "long" without the cap on offer sizes. The last two belong to
-# the plan allocator.
-Stage: TypeAlias = Literal["owed", "needed", "long", "short", "backfill", "claim", "poll", "target"]
-
-UnmetByContender: TypeAlias = dict[Contender, UnmetNeeds]
-
+# The stages in which an agent is offered, in order: ready bookings without and with a binding time
+# limit, unmet role guarantees, the two stages of a plan, resources for tasks of any duration, and
+# the short-task share. Transactions use "claim", which is "long" without the cap on offer sizes.
+Stage: TypeAlias = Literal["booked", "backfill", "owed", "poll", "target", "long", "short", "claim"]
+BOOKED_STAGES: Final = ("booked", "backfill")
 # No task can run without these, so a zero cap on either blocks the whole offer.
 ESSENTIAL: Final = ("cpus", "mem")
 
@@ -47,14 +41,19 @@ class Part(NamedTuple):
 
     `max_task_s` limits task duration (None means no limit). `whole` also includes the contender's
     earlier grants on the agent in this cycle. `code` is the skip code of the rule that withheld the
-    rest, or "". `backfill` marks a duration limit that comes from a hold.
+    rest, or "". `booking` is the booking that the part delivers.
     """
 
     resources: Resources
     code: str = ""
     max_task_s: float | None = None
     whole: Resources = EMPTY
-    backfill: bool = False
+    booking: Booking | None = None
+
+    @property
+    def backfill(self) -> bool:
+        """Whether the duration limit comes from a future booking."""
+        return self.booking is not None and self.booking.is_backfill
 
 
 NOTHING = Part(EMPTY)
@@ -63,10 +62,14 @@ _TOO_SMALL = Part(EMPTY, "too-small")
 
 
 class Headroom:
-    """The restrictions that quota, reservations, holds and offer sizes place on free resources.
+    """The restrictions that quota, reservations, bookings and offer sizes place on free resources.
 
-    Call `begin` at the start of a cycle and `charge` for each grant, because the cluster view does
-    not reflect grants until the cycle ends.
+    Call `begin` and `load` at the start of a cycle and `charge` for each grant, because the cluster
+    view does not reflect grants until the cycle ends.
+
+    Attributes:
+        calendar: A copy of the bookings, less what this cycle has delivered.
+        may_claim: The bookings that the transaction at hand may use.
     """
 
     def __init__(
@@ -75,23 +78,12 @@ class Headroom:
         roster: Roster,
         agents: Mapping[str, AgentRow],
         admission: Admission | None = None,
-        holds: Holds | None = None,
     ) -> None:
         self.options = options
         self._roster = roster
         self._agents = agents
-        self._holds = holds if holds is not None else Holds()
-        self.held = HoldsView(self._holds)
-        # Unmet needs that lie within each framework's guarantee.
-        self.wanted: UnmetByContender = {}
-        # Unmet needs with a time limit, while a hold could be backfilled, and the current time.
-        self.backfill: Mapping[Contender, Sequence[Bundle]] = {}
-        self.now_s = -math.inf
-        # Free scalars under holds, by (agent, framework, role).
-        self._held_free: dict[tuple[str, str, str], dict[str, int]] = {}
-        # By agent, the part of that which is held for large work.
-        self._passable: dict[str, dict[str, int]] = {}
-        self._agents_with_holds: set[str] = set()
+        self.calendar = _NO_BOOKINGS
+        self.may_claim: IsOpen = _is_never_open
         self._free_totals = FreeTotals()
         self._reserved = ReservedTotals()
         self._max_offer = dict(options.max_offer.scalars)
@@ -115,11 +107,8 @@ class Headroom:
 
     def reload_policies(self) -> None:
         """Rebuild the quota and reservation state from the current role policies."""
-        policies: dict[str, RolePolicy] = {
-            role.name: role.policy
-            for role in self._roster.roles.values()
-            if not role.policy.is_default
-        }
+        roles = self._roster.roles.values()
+        policies = {role.name: role.policy for role in roles if not role.policy.is_default}
         self.reservations = Reservations(policies)
         self.quota = Quota(policies)
         self.admission.set_policy(policies, self.reservations)
@@ -135,21 +124,108 @@ class Headroom:
         self._constrained.pop(agent_id, None)
         self.admission.touch()
 
-    # --- One cycle -------------------------------------------------------------------------------
+    # --- Accounts --------------------------------------------------------------------------------
 
     def begin(self, view: ClusterView, changed: Iterable[str]) -> None:
-        """Start a cycle, re-reading the free resources of the `changed` agents."""
+        """Forget tentative charges and bookings, and re-read the `changed` agents."""
         self._view = view
         self._long.clear()
         self._duration_split_cache = None
         self._reset_exhausted()
-        self.held = HoldsView(self._holds)
+        self.calendar, self.may_claim = _NO_BOOKINGS, _is_never_open
         if self.quota:
             for agent_id in self._counted_agents() if self._totals_stale else changed:
                 self._refresh_totals(agent_id)
             self._totals_stale = False
             self.quota.begin(view, self._free_totals.pools(), self._reserved.by_role())
-        self._charge_holds()
+
+    def load(self, calendar: Calendar) -> None:
+        """Withhold the bookings, and charge them so that nobody uses up their limits elsewhere."""
+        if calendar:
+            self.calendar = calendar.copy()
+            self._charge_bookings(self.calendar, 1)
+
+    def dry_run_copy(self, view: ClusterView) -> Headroom:
+        """Return an independent copy, on which `begin` has been called."""
+        headroom = Headroom(self.options, self._roster, self._agents, self.admission.copy())
+        headroom.begin(view, ())
+        return headroom
+
+    @property
+    def has_rules(self) -> bool:
+        """Whether anything but its size can deny unreserved resources to a task."""
+        return bool(self.quota or self.options.short_share)
+
+    def assume(
+        self,
+        pair: tuple[str, str],
+        agent: AgentRow,
+        amounts: Quantities,
+        sign: int = 1,
+        *,
+        short: bool = False,
+    ) -> None:
+        """Charge a framework and role for hypothetical usage, or credit it if `sign` is -1."""
+        if self.options.short_share and not short:
+            self._duration_split_cache = None
+            add(self._long.setdefault(agent.agent_id, {}), amounts, sign)
+        if self.quota:
+            self.quota.charge(pair[1], scaled(amounts, sign), self._pool(agent))
+
+    def forget_offers(self) -> None:
+        """Count all outstanding offers as declined."""
+        # Views written for earlier releases lack this method.
+        for row in (
+            self._roster.rows() if self.has_rules and hasattr(self._view, "offers_to") else ()
+        ):
+            for offer in self._view.offers_to(row.framework_id):
+                if (agent := self._agents.get(offer.agent_id)) is not None:
+                    pair, amounts = (offer.framework_id, offer.role), offer.resources.scalars
+                    self.assume(pair, agent, amounts, -1, short=offer.short)
+
+    def discharge(self, bookings: Iterable[Booking]) -> None:
+        """Stop charging for some bookings, because the request at hand may use them."""
+        for booking in bookings:
+            self._charge_bookings((booking,), -1)
+            booking.charged = {}
+
+    @contextmanager
+    def relaxed(self, bookings: Collection[Booking], deficit: Quantities) -> Iterator[None]:
+        """Suspend the charges for some bookings, and tolerate a deficit of the guarantees."""
+        self._charge_bookings(bookings, -1)
+        try:
+            with self.quota.tolerating(deficit):
+                yield
+        finally:
+            self._charge_bookings(bookings, 1)
+
+    def _charge_bookings(self, bookings: Iterable[Booking], sign: int) -> None:
+        for each in bookings if self.has_rules else ():
+            if each.charged and (agent := self._agents.get(each.agent_id)) is not None:
+                self.assume(each.owner.pair, agent, each.charged, sign)
+
+    def charge(self, contender: Contender, agent: AgentRow, part: Part, left: Resources) -> None:
+        """Account for a grant; `left` is what remains free on the agent."""
+        if part.booking is not None:
+            self.discharge((part.booking,))
+            part.booking.kept = {}
+        if self.options.short_share and (part.max_task_s is None or part.backfill):
+            add(self._long.setdefault(agent.agent_id, {}), part.resources.scalars)
+        if self.quota:
+            pool = self._pool(agent)
+            # A grant on a dedicated agent can reduce an unmet guarantee without using shared
+            # resources, which raises other roles' caps.
+            if pool != SHARED and self.quota.has_unmet_guarantee:
+                self._backlog.update(self.quota)
+            self.quota.charge(contender.role, part.resources.scalars, pool)
+            if self.quota.guarantees:
+                self._free_totals.put(agent.agent_id, pool, left.scalars)
+            if agent.total.has_reserved:
+                for owner, amounts in reserved_scalars(part.resources).items():
+                    if self.quota.has_unmet_guarantee:
+                        self._backlog.update(self.quota)
+                    self.quota.charge_reserved(contender.role, owner, amounts)
+                self._reserved.put(agent.agent_id, left)
 
     def _counted_agents(self) -> Iterable[str]:
         """Return the agents whose free resources affect quota."""
@@ -157,71 +233,24 @@ class Headroom:
             return self._agents
         return (one.agent_id for one in self._agents.values() if one.total.has_reserved)
 
-    def _charge_holds(self) -> None:
-        """Charge held resources to their beneficiaries' quota.
-
-        Otherwise other frameworks could use up the shared headroom on other agents.
-        """
-        self._held_free.clear()
-        self._passable.clear()
-        self._agents_with_holds.clear()
-        if not self.quota and not self.options.short_share:
+    def _refresh_totals(self, agent_id: str) -> None:
+        agent = self._agents.get(agent_id)
+        if agent is None:
             return
-        earlier: dict[str, dict[str, int]] = {}
-        for hold in self._holds.all():
-            agent, kept = self._agents.get(hold.agent_id), earlier.setdefault(hold.agent_id, {})
-            try:
-                free = subtract(self._view.free(hold.agent_id).scalars, kept)
-                uncovered = hold.uncovered(self._view)
-            except Exception:  # Reported when the cycle reaches this agent.
-                continue
-            add(kept, uncovered)
-            if self._holds.waiting.get(hold.agent_id) is hold:
-                # No victim will return what it takes beyond its role's caps.
-                caps = self.caps(hold.role, agent) if agent is not None else {}
-                free = {n: min(m, caps[n].maximum) if n in caps else m for n, m in free.items()}
-            amounts = {name: min(m, free.get(name, 0)) for name, m in uncovered.items()}
-            # Inactive agents are not included in the free totals.
-            if agent is not None and agent.active:
-                key = hold.agent_id, hold.framework_id, hold.role
-                add(self._held_free.setdefault(key, {}), amounts)
-                if self._holds.waiting.get(hold.agent_id) is hold:
-                    self._passable[hold.agent_id] = amounts
-                self._agents_with_holds.add(hold.agent_id)
-                self.assume(hold.role, agent, amounts)
+        try:
+            free = self._view.free(agent_id) if agent.active else EMPTY
+        except Exception:  # Reported when the cycle reaches this agent.
+            free = EMPTY
+        self._free_totals.put(agent_id, self._pool(agent), free.scalars)
+        self._reserved.put(agent_id, free)
 
-    def dry_run_copy(self, view: ClusterView) -> Headroom:
-        """Return an independent copy at the start of a cycle, for a dry run."""
-        admission = self.admission.copy()
-        headroom = Headroom(self.options, self._roster, self._agents, admission, self._holds)
-        headroom.begin(view, ())
-        return headroom
+    def _pool(self, agent: AgentRow) -> str | None:
+        owners = self.reservations.owners(agent)
+        if not owners:
+            return SHARED
+        return next(iter(owners)) if len(owners) == 1 else UNCOUNTED
 
-    def planning_copy(self, view: ClusterView) -> Headroom:
-        """Return a copy for revocation planning, which ignores `max_offer` and existing holds."""
-        options = replace(self.options, max_offer=EMPTY)
-        headroom = Headroom(options, self._roster, self._agents, self.admission.copy())
-        headroom.begin(view, ())
-        return headroom
-
-    def assume(
-        self,
-        role: str,
-        agent: AgentRow,
-        amounts: Mapping[str, int],
-        sign: int = 1,
-        *,
-        short: bool = False,
-    ) -> None:
-        """Charge the role for hypothetical usage on the agent, or credit it if `sign` is -1."""
-        changed = {name: sign * milli for name, milli in amounts.items()}
-        if self.options.short_share and not short:
-            self._duration_split_cache = None
-            long = self._long.setdefault(agent.agent_id, {})
-            for name, milli in changed.items():
-                long[name] = long.get(name, 0) + milli
-        if self.quota:
-            self.quota.charge(role, changed, self._pool(agent))
+    # --- Who takes part in a cycle ---------------------------------------------------------------
 
     def grown(self) -> list[Contender]:
         """Return the contenders whose quota caps have risen since they were constrained."""
@@ -243,28 +272,23 @@ class Headroom:
         self._constrained.pop(agent_id, None)
 
     def is_unrestricted(self) -> bool:
-        """Return whether any framework may take all unreserved resources of any agent."""
-        options = self.options
+        """Return whether any framework may take all unreserved resources that are not booked."""
         return not (
-            self.quota
+            self.has_rules
             or self.reservations
-            or self._holds
-            or self._holds.waiting
-            or self.wanted
             or self.admission.waiting
             or self._max_offer
-            or options.short_share
-            or options.min_offer_share
+            or self.options.min_offer_share
         )
 
-    def stages(self, free: Resources, enough: bool) -> tuple[Stage, ...]:
+    def stages(self, agent: AgentRow, free: Resources, enough: bool) -> tuple[Stage, ...]:
         """Return the stages to run on an agent, given the result of `meets_min_share`."""
+        first: tuple[Stage, ...] = BOOKED_STAGES if self.calendar.on(agent.agent_id) else ()
         if not enough:
-            return ("long",) if free.has_reserved else ()
-        first: tuple[Stage, ...] = ("owed",) if self.quota.has_unmet_guarantee else ()
-        if self.wanted:
-            first += ("needed",)
-        return first + self.general_stages() + (("backfill",) if self.backfill else ())
+            return (*first, "long") if free.has_reserved else first
+        if self.quota.has_unmet_guarantee:
+            first += ("owed",)
+        return first + self.general_stages()
 
     def general_stages(self) -> tuple[Stage, ...]:
         """Return the stages that are open to every framework."""
@@ -275,37 +299,20 @@ class Headroom:
         sorter: Sorter,
         stage: Stage,
         agent: AgentRow,
-        free: Resources,
         contenders: Collection[Contender] | None,
     ) -> Iterable[Contender]:
         """Return the given contenders (None means all) that take part in a stage, in order."""
-        if stage == "needed":
-            contenders = self.contenders_in_need(agent, free, contenders)
-        elif stage == "backfill":
-            contenders = [
-                one
-                for one in (self.backfill if agent.agent_id in self._holds.waiting else ())
-                if contenders is None or one in contenders
-            ]
         return sorter.walk(contenders, agent.agent_id)
 
-    def explain_plan(self, contender: Contender, agent: AgentRow) -> str:
-        """Explain a "plan" skip, which only subclasses produce."""
-        raise NotImplementedError
-
-    def contenders_in_need(
-        self, agent: AgentRow, free: Resources, contenders: Collection[Contender] | None
-    ) -> list[Contender]:
-        """Return the given contenders (None means all) with unmet needs that fit in `free`."""
+    def offerable(self, agent: AgentRow, stage: Stage) -> list[Booking]:
+        """Return the bookings that a stage of `BOOKED_STAGES` delivers on an agent."""
         return [
-            one
-            for one, lacking in self.wanted.items()
-            if (contenders is None or one in contenders) and lacking.of(agent, free)
+            each
+            for each in self.calendar.on(agent.agent_id)
+            if each.is_offerable
+            and each.owner.contending
+            and each.is_backfill == (stage == "backfill")
         ]
-
-    def max_duration_s(self, stage: Stage) -> float | None:
-        """Return the stage's maximum task duration, or None if it is unlimited."""
-        return self.options.short_max_s if stage == "short" else None
 
     def meets_min_share(self, agent: AgentRow, free: Resources) -> bool:
         """Return whether the agent's free unreserved resources reach `min_offer_share`.
@@ -325,8 +332,8 @@ class Headroom:
         """
         if not self._exhausted or self.reservations.owners(agent) or agent.total.has_reserved:
             return ()
-        if agent.agent_id in self._agents_with_holds:
-            # The beneficiary of a hold is already charged for it and may still take it.
+        if self.calendar.on(agent.agent_id):
+            # The owner of a booking is already charged for it and may still take it.
             return ()
         self._constrained[agent.agent_id] = None
         return self._exhausted
@@ -337,11 +344,49 @@ class Headroom:
             return False
         if not self.options.short_share or (stage == "long" and free.has_reserved):
             return True
-        if agent.agent_id in self._agents_with_holds:
-            # Held resources count as allocated here, but their beneficiary may take them.
-            return True
         rest = free.unreserved
         return bool(self._split_by_duration(agent, rest, stage, rest))
+
+    # --- Sizes -----------------------------------------------------------------------------------
+
+    def refusal(self, contender: Contender, agent: AgentRow, amounts: Quantities) -> str:
+        """Return the skip code of the hard rule that denies unreserved resources, or ""."""
+        for name, cap in self.caps(contender.role, agent).items():
+            if cap.maximum < amounts.get(name, 0):
+                return cap.code
+        if self.options.short_share and not covers(self.long_task_allowance(agent), amounts):
+            return "short-only"
+        return ""
+
+    def booked_part(
+        self, booking: Booking, agent: AgentRow, free: Resources, taken: Resources
+    ) -> Part:
+        """Return the offer for a ready booking, or NOTHING if offers elsewhere use up a limit.
+
+        The offer also has the resources that the need does not mention, such as ports.
+        """
+        owner, wait = booking.owner, booking.wait
+        rest = self.calendar.available(agent.agent_id, free.unreserved, lambda b: b is booking)
+        passed = (
+            [b for b in self.calendar if b.state is State.FUTURE] if booking.is_backfill else []
+        )
+        with self.relaxed([booking, *passed], wait.deficit if wait.paid else {}):
+            if not covers(rest.scalars, booking.kept) or self.refusal(owner, agent, booking.kept):
+                return NOTHING
+            maximum = self.maxima(owner, agent)
+        maximum.update((name, booking.kept.get(name, 0)) for name in (*ESSENTIAL, *wait.size))
+        offered = cap_scalars(rest, maximum) if booking.kept else EMPTY
+        if free.has_reserved:
+            offered += free.only(partial(_is_reserved_for, owner))
+        limit_s = wait.need.max_task_s if booking.is_backfill else None
+        return Part(offered, "", limit_s, taken + offered, booking) if offered else NOTHING
+
+    def maxima(self, contender: Contender, agent: AgentRow) -> dict[str, int]:
+        """Return the most of each restricted resource that the hard rules allow on an agent."""
+        maximum = self.long_task_allowance(agent) if self.options.short_share else {}
+        for name, cap in self.caps(contender.role, agent).items():
+            maximum[name] = min(cap.maximum, maximum.get(name, cap.maximum))
+        return maximum
 
     def part(
         self,
@@ -363,199 +408,65 @@ class Headroom:
         owners = self.reservations.owners(agent)
         if owners and not may_use(contender.role, owners):
             return Part(EMPTY, "reserved")
-        if stage == "backfill":
-            return self._backfill(contender, agent, free.unreserved)
         if not free.has_reserved:
-            return self._apply_rules(contender, agent, free, stage, taken) if enough else _TOO_SMALL
-        own = EMPTY
-        if stage in ("long", "claim"):
-            # A role's own reservations are exempt from all rules.
-            own = free.only(partial(_is_reserved_for, contender))
-            for hold in self._holds.on(agent.agent_id) if own else ():
-                if hold.unit is not None and not hold.is_for(contender):
-                    # Tasks have been revoked for a gang that counts on these too.
-                    own = own - own.only(partial(is_for, role=hold.role))
+            return self._part(contender, agent, free, stage, taken) if enough else _TOO_SMALL
+        # A role's own reservations are exempt from all rules.
+        own = (
+            free.only(partial(_is_reserved_for, contender)) if stage in ("long", "claim") else EMPTY
+        )
         rest = free.unreserved
-        if not enough:
-            part = _TOO_SMALL
-        else:
-            part = (
-                self._apply_rules(contender, agent, rest, stage, taken)
-                if rest
-                else _RESERVED_FOR_OTHERS
-            )
+        part = _RESERVED_FOR_OTHERS if enough else _TOO_SMALL
+        if enough and rest:
+            part = self._part(contender, agent, rest, stage, taken)
         if not own:
             return part
         whole = (part.whole if part.resources else taken) + own
         return Part(part.resources + own, part.code, part.max_task_s, whole)
 
-    def _backfill(self, contender: Contender, agent: AgentRow, free: Resources) -> Part:
-        """Return held resources for the first need that fits and ends before they are needed."""
-        is_held = agent.agent_id in self._holds.waiting
-        for bundle in self.backfill.get(contender, ()) if is_held else ():
-            self.held.ends_s = self.now_s + (bundle.max_task_s or math.inf)
-            try:
-                part = self._apply_rules(contender, agent, free, "backfill", EMPTY)
-            finally:
-                self.held.ends_s = math.inf
-            if bundle.allows(agent) and part.resources.contains(bundle.resources):
-                return part._replace(max_task_s=bundle.max_task_s, backfill=True)
-        return Part(EMPTY, "held")
-
-    def _apply_rules(
-        self,
-        contender: Contender,
-        agent: AgentRow,
-        free: Resources,
-        stage: Stage,
-        taken: Resources,
-    ) -> Part:
-        """Apply the rules to unreserved resources, crediting holds that the contender may take."""
-        held_free, role = self._held_free.get(_key(contender, agent)), contender.role
-        if not held_free and (hold := self._holds.waiting.get(agent.agent_id)) is not None:
-            assert hold.unit is not None
-            if self.held.may_pass(contender, hold.unit):
-                role = hold.role
-                held_free = self._passable.get(agent.agent_id)
-        if not held_free or not any(held_free.values()):
-            return self._part(contender, agent, free, stage, taken)
-        transfer = stage != "short" and any(
-            hold.is_for(contender) and hold.bypasses_deficit
-            for hold in self._holds.on(agent.agent_id)
-        )
-        deficit = self.quota.deficit() if transfer else {}
-        self.assume(role, agent, held_free, -1)
-        try:
-            with self.quota.tolerating(deficit):
-                return self._part(contender, agent, free, stage, taken)
-        finally:
-            self.assume(role, agent, held_free)
-
     def _part(
-        self,
-        contender: Contender,
-        agent: AgentRow,
-        free: Resources,
-        stage: Stage,
-        taken: Resources,
+        self, contender: Contender, agent: AgentRow, free: Resources, stage: Stage, taken: Resources
     ) -> Part:
-        rest, max_task_s = (
-            self.held.available_to(contender, agent, free, claim=stage == "claim"),
-            None,
-        )
-        if not rest:
-            return Part(EMPTY, "held")
-        if stage == "owed" and any(h.is_for(contender) for h in self._holds.on(agent.agent_id)):
-            # A guarantee smaller than the held bundle would split it.
-            return Part(EMPTY, "quota")
+        """Apply the rules to unreserved resources."""
+        rest, max_task_s = free, None
+        if self.calendar.on(agent.agent_id):
+            rest = self.calendar.available(
+                agent.agent_id, free, self._is_open(contender, agent, stage)
+            )
+            if not rest:
+                return Part(EMPTY, "held")
         code = "held" if rest is not free else ""
         if self.options.short_share:
-            # What is held for others counts as taken by long tasks, not as free.
+            # What is booked for others counts as taken by long tasks, not as free.
             long = self._split_by_duration(agent, rest if stage == "short" else free, stage, rest)
             code = "short-only" if long is not rest else code
-            rest = long
-            max_task_s = self.max_duration_s(stage)
+            rest, max_task_s = long, self.max_duration_s(stage)
         if self.quota:
-            own = bool(self.reservations.owners(agent))
-            rest, code = self._within_caps(contender.role, agent, rest, stage, own, code)
-            if code in ("quota", "limit") and self._splits_hold(contender, agent, rest):
-                return Part(EMPTY, code)
-        if stage == "needed":
-            lacking = self.wanted.get(contender)
-            rest = lacking.of(agent, rest) if lacking is not None else EMPTY
-        elif self._max_offer and stage != "claim":
-            rest = self._cap_to_max_offer(rest, taken)
+            rest, code = self._within_caps(contender.role, agent, rest, stage, code)
+        if self._max_offer and stage != "claim":
+            left = {n: max(m - taken.scalars.get(n, 0), 0) for n, m in self._max_offer.items()}
+            rest = cap_scalars(rest, left)
         if not rest:
             return Part(EMPTY, code)
         return Part(rest, code, max_task_s, taken + rest if taken else rest)
 
-    def _splits_hold(self, contender: Contender, agent: AgentRow, rest: Resources) -> bool:
-        """Return whether a capped offer would be a useless part of the framework's hold."""
-        own = [h for h in self._holds.on(agent.agent_id) if h.is_for(contender) and h.unit is None]
-        return bool(own) and not any(hold.is_ready(rest) for hold in own)
+    def _is_open(self, contender: Contender, agent: AgentRow, stage: Stage) -> IsOpen:
+        if stage == "claim":
+            return self.may_claim
+        # A pass puts the guarantees of frameworks with needs first. The others get theirs here.
+        is_owed = not contender.needs and self.is_owed(contender, agent, stage)
+        return _is_unpaid if is_owed else _is_never_open
 
-    def charge(self, contender: Contender, agent: AgentRow, part: Part, left: Resources) -> None:
-        """Account for a grant; `left` is what remains free on the agent."""
-        is_long = part.max_task_s is None or part.backfill
-        if is_long:
-            self._charge_hold(contender, agent, part)
-        if contender in self.wanted and not self.wanted[contender].take(part.resources):
-            del self.wanted[contender]
-        if is_long and self.options.short_share:
-            long = self._long.setdefault(agent.agent_id, {})
-            for name, milli in part.resources.scalars.items():
-                long[name] = long.get(name, 0) + milli
-        if self.quota:
-            pool = self._pool(agent)
-            # A grant on a dedicated agent can reduce an unmet guarantee without using shared
-            # resources, which raises other roles' caps.
-            if pool != SHARED and self.quota.has_unmet_guarantee:
-                self._backlog.update(self.quota)
-            self.quota.charge(contender.role, part.resources.scalars, pool)
-            if self.quota.guarantees:
-                self._free_totals.put(agent.agent_id, pool, left.scalars)
-            if agent.total.has_reserved:
-                for owner, amounts in reserved_scalars(part.resources).items():
-                    if self.quota.has_unmet_guarantee:
-                        self._backlog.update(self.quota)
-                    self.quota.charge_reserved(contender.role, owner, amounts)
-                self._reserved.put(agent.agent_id, left)
+    def is_owed(self, contender: Contender, agent: AgentRow, stage: Stage) -> bool:
+        """Return whether a stage offers the contender what an operator has guaranteed to it."""
+        return stage == "owed" and not self.quota.has_met(contender.role, ESSENTIAL)
 
-    def restricts(self, contender: Contender) -> bool:
-        """Return whether a rule may keep unreserved resources of shared agents from a claim."""
-        return bool(
-            self.quota
-            or self._holds
-            or self._holds.waiting
-            or self.options.short_share
-            or contender.framework_id in self.admission.waiting
-        )
+    def max_duration_s(self, stage: Stage) -> float | None:
+        """Return the stage's maximum task duration, or None if it is unlimited."""
+        return self.options.short_max_s if stage == "short" else None
 
-    def charged_holds(self, contender: Contender) -> list[Hold]:
-        """Return the holds of other frameworks that count against quota."""
-        return [
-            hold
-            for hold in self._holds.all()
-            if not hold.is_for(contender)
-            and any(self._held_free.get((hold.agent_id, hold.framework_id, hold.role), {}).values())
-        ]
-
-    def credit_gang_holds(self, contender: Contender) -> None:
-        """Stop charging a framework for its gangs' holds, because it may claim other agents."""
-        for hold in self._holds.all() if self._held_free else ():
-            agent = self._agents.get(hold.agent_id)
-            if agent is not None and hold.unit and hold.is_for(contender) and not hold.in_deficit:
-                held = self._held_free.pop(_key(contender, agent), {})
-                self.assume(contender.role, agent, held, -1)
-
-    def charge_claim(self, contender: Contender, agent: AgentRow, resources: Resources) -> None:
-        """Account for a tentative claim, which `begin` forgets."""
-        if self._holds or self._holds.waiting:
-            self._charge_hold(contender, agent, Part(resources))
-        if self.quota or self.options.short_share:
-            self.assume(contender.role, agent, resources.unreserved.scalars)
-
-    def _charge_hold(self, contender: Contender, agent: AgentRow, part: Part) -> None:
-        self.held.charge(contender, agent, part.resources)
-        held_free = self._held_free.get(_key(contender, agent))
-        if held_free:
-            used = {n: min(m, part.resources.scalars.get(n, 0)) for n, m in held_free.items()}
-            self.assume(contender.role, agent, used, -1)
-            for name, milli in used.items():
-                held_free[name] -= milli
-            passable = self._passable.get(agent.agent_id, {})
-            waiting = self._holds.waiting.get(agent.agent_id)
-            for name in passable if waiting is not None and waiting.is_for(contender) else ():
-                passable[name] = min(passable[name], held_free[name])
-
-    # --- Rules -----------------------------------------------------------------------------------
-
-    def withheld(self, role: str, agent: AgentRow, free: Resources) -> dict[str, int]:
-        """Return the free scalars that quota or the short-task share keep from the role."""
-        maximum = self.long_task_allowance(agent) if self.options.short_share else {}
-        for name, cap in self.caps(role, agent).items():
-            maximum[name] = min(cap.maximum, maximum.get(name, cap.maximum))
-        return {n: m - maximum[n] for n, m in free.scalars.items() if m > maximum.get(n, m)}
+    def explain_plan(self, contender: Contender, agent: AgentRow, wanted: Quantities) -> str:
+        """Explain a "plan" skip, which only subclasses produce."""
+        raise NotImplementedError
 
     def caps(self, role: str, agent: AgentRow) -> Mapping[str, Cap]:
         """Return the quota caps that apply to the role on the agent."""
@@ -575,23 +486,13 @@ class Headroom:
     def long_task_allowance(self, agent: AgentRow) -> dict[str, int]:
         """Return the agent's remaining allowance for long tasks, whether or not it is free."""
         held = self._view.held_for_long(agent.agent_id)
-        granted = self._long.get(agent.agent_id, {})
-        whole = shared_scalars(agent.total)
-        return {
-            name: max(
-                milli
-                - self._short_task_share(name, whole)
-                - held.get(name, 0)
-                - granted.get(name, 0),
-                0,
-            )
-            for name, milli in agent.total.scalars.items()
-        }
-
-    def _short_task_share(self, name: str, whole: Mapping[str, int]) -> int:
-        """Return the short-task share of a resource, rounded down if it is indivisible."""
-        kept = int(whole.get(name, 0) * self.options.short_share)
-        return kept - kept % MILLI if name in WHOLE_ONLY else kept
+        granted, whole = self._long.get(agent.agent_id, {}), shared_scalars(agent.total)
+        found = {}
+        for name, milli in agent.total.scalars.items():
+            kept = int(whole.get(name, 0) * self.options.short_share)
+            kept -= kept % MILLI if name in WHOLE_ONLY else 0
+            found[name] = max(milli - kept - held.get(name, 0) - granted.get(name, 0), 0)
+        return found
 
     def _split_by_duration(
         self, agent: AgentRow, free: Resources, stage: Stage, rest: Resources
@@ -611,22 +512,18 @@ class Headroom:
         return last[4] if rest is free else cap_scalars(rest, last[3])
 
     def _within_caps(
-        self, role: str, agent: AgentRow, rest: Resources, stage: Stage, own: bool, code: str
+        self, role: str, agent: AgentRow, rest: Resources, stage: Stage, code: str
     ) -> tuple[Resources, str]:
-        caps = self.quota.caps(role, own)
+        own = bool(self.reservations.owners(agent))
         owed = self.quota.owed(role) if stage == "owed" else {}
+        caps = self.quota.caps(role, own)
         if stage == "owed" and not any(name in rest.scalars for name in owed):
-            return EMPTY, "quota"
-        # Every further task would exceed the guarantee, so needs within a share come first.
-        if stage == "owed" and self.wanted and self.quota.has_met(role, ESSENTIAL):
             return EMPTY, "quota"
         maximum = {}
         exhausted = False
         for name, cap in caps.items():
-            amount = cap.maximum
-            if name in owed:
-                # Beyond its guarantee, the role competes normally in a later stage.
-                amount = min(amount, owed[name])
+            # Beyond its guarantee, the role competes normally in a later stage.
+            amount = min(cap.maximum, owed.get(name, cap.maximum))
             # A claim may take from a reservation what the agent has no more of.
             is_needed = stage != "claim" or name in rest.scalars
             nothing = not amount and name in ESSENTIAL and is_needed
@@ -635,50 +532,26 @@ class Headroom:
                 maximum[name] = amount
                 if nothing or stage != "owed":
                     code = cap.code
-                    self._record_constraint(role, own, agent.agent_id, name, amount)
+                    self._constrained[agent.agent_id] = None
+                    self._backlog.record(role, own, name, amount)
         if exhausted:
             if not own:
-                self._mark_exhausted(role)
+                self._exhausted.add(role)
+                roles = (one for one in self._roster.roles.values() if one.contending)
+                self._all_exhausted = all(one.name in self._exhausted for one in roles)
             return EMPTY, code
         return (cap_scalars(rest, maximum) if maximum else rest), code
 
-    def _mark_exhausted(self, role: str) -> None:
-        self._exhausted.add(role)
-        self._all_exhausted = all(
-            one.name in self._exhausted for one in self._roster.roles.values() if one.contending
-        )
 
-    def _cap_to_max_offer(self, rest: Resources, taken: Resources) -> Resources:
-        maximum = {
-            name: max(milli - taken.scalars.get(name, 0), 0)
-            for name, milli in self._max_offer.items()
-        }
-        return cap_scalars(rest, maximum)
+_NO_BOOKINGS: Final = Calendar()
 
-    def _record_constraint(
-        self, role: str, own: bool, agent_id: str, name: str, maximum: int
-    ) -> None:
-        self._constrained[agent_id] = None
-        self._backlog.record(role, own, name, maximum)
 
-    # --- Free totals -----------------------------------------------------------------------------
+def _is_never_open(booking: Booking) -> bool:
+    return False
 
-    def _refresh_totals(self, agent_id: str) -> None:
-        agent = self._agents.get(agent_id)
-        if agent is None:
-            return
-        try:
-            free = self._view.free(agent_id) if agent.active else EMPTY
-        except Exception:  # Reported when the cycle reaches this agent.
-            free = EMPTY
-        self._free_totals.put(agent_id, self._pool(agent), free.scalars)
-        self._reserved.put(agent_id, free)
 
-    def _pool(self, agent: AgentRow) -> str | None:
-        owners = self.reservations.owners(agent)
-        if not owners:
-            return SHARED
-        return next(iter(owners)) if len(owners) == 1 else UNCOUNTED
+def _is_unpaid(booking: Booking) -> bool:
+    return not booking.wait.paid
 
 
 def _is_reserved_for(contender: Contender, name: str) -> bool:
@@ -688,25 +561,3 @@ def _is_reserved_for(contender: Contender, name: str) -> bool:
         and is_for(name, contender.role)
         and (contender.refines or not is_refined(name))
     )
-
-
-def _key(contender: Contender, agent: AgentRow) -> tuple[str, str, str]:
-    return agent.agent_id, contender.framework_id, contender.role
-
-
-def cap_scalars(resources: Resources, maximum: Mapping[str, int]) -> Resources:
-    """Cap the scalars named in `maximum`, leaving other resources unchanged.
-
-    Returns the same object if nothing exceeds its cap, and EMPTY if no scalar remains.
-    """
-    scalars = resources.scalars
-    if not any(name in scalars and scalars[name] > amount for name, amount in maximum.items()):
-        return resources
-    cut = {}
-    for name, milli in scalars.items():
-        amount = min(milli, maximum.get(name, milli))
-        if name in WHOLE_ONLY:
-            amount -= amount % MILLI
-        if amount:
-            cut[name] = amount
-    return Resources(cut, resources.ranges, resources.sets) if cut else EMPTY

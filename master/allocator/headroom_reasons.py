@@ -2,13 +2,54 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from master.allocator.headroom import ESSENTIAL, Headroom, Part
 from master.allocator.roles import Contender
+from master.allocator.scheduler.calendar import Booking
 from mesos_py.allocation import AgentRow
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import milli_text
 
 _MAX_ROLES = 3
+
+
+def refusal_reason(
+    headroom: Headroom, code: str, contender: Contender, agent: AgentRow, wanted: Resources
+) -> str:
+    """Explain why a rule denies a task of a given size."""
+    if code in ("limit", "quota"):
+        for name, cap in headroom.caps(contender.role, agent).items():
+            if cap.maximum >= wanted.scalars.get(name, 0):
+                continue
+            if not cap.role:
+                others = _describe_unmet(headroom, contender.role, name)
+                return f"the free {name} are set aside for the guarantees of other roles{others}"
+            limit = milli_text(headroom.quota.limit(cap.role, name))
+            return f"role {cap.role!r} is limited to {limit} {name}"
+    match code:
+        case "not-admitted":
+            return headroom.admission.waiting[contender.framework_id]
+        case "held":
+            return "the resources are booked for other work"
+        case "short-only":
+            return "the resources are set aside for short tasks"
+        case "limit":
+            return f"role {contender.role!r} has reached its limit"
+        case "quota":
+            return "the resources are set aside for the guarantees of other roles"
+        case "plan":
+            return headroom.explain_plan(contender, agent, wanted.scalars)
+        case _:
+            return "the resources are reserved for another role"
+
+
+def booking_reason(bookings: Iterable[Booking], contender: Contender) -> str:
+    """Name the frameworks for which resources are booked, or return "" if there are none."""
+    owners = dict.fromkeys(each.owner for each in bookings)
+    others = [f"framework {c.name!r} ({c.framework_id})" for c in owners if c is not contender]
+    who = ", ".join(others[:_MAX_ROLES]) or "the framework itself, until a whole task or gang fits"
+    return f"free resources are booked for {who}" if owners else ""
 
 
 def size_reason(

@@ -1,8 +1,8 @@
 """The lottery allocator, which holds a weighted random draw for each agent.
 
 The draw descends the role tree. Sibling roles win in proportion to their weights, and the
-frameworks of a role have equal chances. If the winner cannot use the agent, drawing continues
-without replacement. Agents that several frameworks prefer are therefore shared by weight, whereas
+users of a role, like the frameworks of a user, have equal chances. If the winner cannot use the
+agent, drawing continues without replacement. Agents that several frameworks prefer are therefore shared by weight, whereas
 DRF would give them all to the framework with the lowest share. See Hindman et al., "Mesos", NSDI
 2011, section 4.3, and Waldspurger and Weihl, OSDI 1994.
 
@@ -168,7 +168,13 @@ def _build_pool_for(tree: Mapping[str, Role], contenders: Iterable[Contender]) -
 
 
 def _role_pool(below: list[tuple[TicketPool, float]], frameworks: list[Contender]) -> TicketPool:
-    alone = TicketPool(list(frameworks), [1.0] * len(frameworks))
+    by_user: dict[str, list[TicketPool | Contender]] = {}
+    for contender in frameworks:
+        by_user.setdefault(contender.user, []).append(contender)
+    users = [
+        TicketPool(own, [1.0] * len(own)) if len(own) > 1 else own[0] for own in by_user.values()
+    ]
+    alone = TicketPool(users, [1.0] * len(users))
     if not below:
         return alone
     both = [*below, (alone, 1.0)] if frameworks else below
@@ -181,6 +187,8 @@ def _depth(role: str) -> int:
 
 class LotteryAllocator(Engine):
     """An allocator that offers each agent by weighted random draw."""
+
+    by_chance = True
 
     def __init__(self, options: AllocatorOptions | None = None) -> None:
         super().__init__(options)

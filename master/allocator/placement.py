@@ -1,11 +1,11 @@
-"""Decide where a framework's needs can run. Every allocator, revocation and `explain` use this."""
+"""Decide where a framework's needs can run. Passes, transactions and `explain` use this."""
 
 from __future__ import annotations
 
+from master.allocator.needs import allows
 from master.allocator.reservations import Reservations, may_use
-from master.allocator.revocation.needs import Bundle
 from master.allocator.roles import Contender
-from mesos_py.allocation import AgentRow
+from mesos_py.allocation import AgentRow, Need
 from mesos_py.resources import Resources
 from mesos_py.resources.usable import for_role, usable
 
@@ -28,13 +28,11 @@ def usable_by(contender: Contender, resources: Resources) -> Resources:
     return usable(for_role(resources, contender.role, refines=contender.refines))
 
 
-def can_host(
-    contender: Contender, bundle: Bundle, agent: AgentRow, reservations: Reservations
-) -> bool:
+def can_host(contender: Contender, need: Need, agent: AgentRow, reservations: Reservations) -> bool:
     """Return whether the agent could run one unit of a need if it were empty."""
     return (
         agent.active
-        and bundle.allows(agent)
-        and usable_by(contender, agent.total).contains(bundle.resources)
+        and allows(need, agent)
+        and usable_by(contender, agent.total).contains(need.resources)
         and not exclusion(contender, agent, reservations)
     )

@@ -12,7 +12,8 @@ from __future__ import annotations
 
 from itertools import zip_longest
 
-from master.allocator.engine import Engine, FrameworkRole
+from master.allocator.engine import Engine
+from master.allocator.scheduler.policy import FrameworkRole
 from master.allocator.sorter import OnFailure, PrioritySorter, Sorter
 from mesos_py.allocation import ClusterView
 from mesos_py.policy import ancestors
@@ -20,6 +21,8 @@ from mesos_py.policy import ancestors
 
 class PriorityAllocator(Engine):
     """An allocator that offers resources to the highest-priority role and framework first."""
+
+    by_priority = True
 
     def make_ranking(self, view: ClusterView, grants_made: int, on_failure: OnFailure) -> Sorter:
         return PrioritySorter(

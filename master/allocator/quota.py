@@ -245,6 +245,9 @@ class Quota:
 
         Moving resources from one framework to another takes nothing from a third role.
         """
+        if not deficit:
+            yield
+            return
         self._tolerated = deficit
         self._caps.clear()
         try:

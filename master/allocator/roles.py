@@ -7,7 +7,8 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from master.allocator.filters import FilterTable
-from mesos_py.allocation import AllocatorOptions, FrameworkRow
+from master.allocator.needs import needs_in
+from mesos_py.allocation import AllocatorOptions, FrameworkRow, Need
 from mesos_py.constraints import Constraint, Host
 from mesos_py.policy import DEFAULT_POLICY, RolePolicy, ancestors
 from mesos_py.resources import Resources
@@ -43,20 +44,29 @@ class Contender:
         "granted",
         "granted_at",
         "granted_short",
+        "launched",
         "min_free",
         "name",
+        "needs",
+        "pair",
         "priority",
         "refines",
         "refusals",
         "role",
         "skips",
+        "user",
         "watching",
     )
 
     def __init__(self, framework_id: str, role: str) -> None:
         self.framework_id = framework_id
         self.role = role
+        self.pair = framework_id, role
+        self.user = framework_id
         self.name = ""
+        self.needs: list[Need] = []
+        # By the name of a need, the tasks claimed for it since the needs were declared.
+        self.launched: dict[str, int] = {}
         self.priority = 0
         self.contending = False
         self.watching = False
@@ -92,6 +102,9 @@ class Contender:
         )
         if constraint != self.constraint:
             self._allowed.clear()
+        if (needs := needs_in(row, self.role)) != self.needs:
+            self.needs, self.launched = needs, {}
+        self.user = row.user or row.framework_id
         self.name = row.name
         self.priority = row.priority
         self.contending = contending
@@ -101,6 +114,11 @@ class Contender:
         self.constraint = constraint
         self.min_free, self._enough = min_free, None
         return changed
+
+    @property
+    def owner(self) -> tuple[str, str]:
+        """The role and user, which have one share for all of the user's frameworks."""
+        return self.role, self.user
 
     def granted_for(self, max_task_s: float | None) -> dict[str, Resources]:
         """Return the last grant per agent: regular if `max_task_s` is None, else short-task."""
@@ -165,6 +183,7 @@ class Role:
         "own_granted_at",
         "parent",
         "policy",
+        "users",
     )
 
     def __init__(self, name: str, parent: Role | None = None) -> None:
@@ -175,6 +194,8 @@ class Role:
         # By framework ID: all subscribers of the role, and those that may receive offers.
         self.members: dict[str, Contender] = {}
         self.contending: dict[str, Contender] = {}
+        # The number of members of each user.
+        self.users: dict[str, int] = {}
         # Number of active contenders in this subtree.
         self.competing = 0
         # Sequence number of the last grant to the subtree, and to the role's own frameworks.
@@ -189,6 +210,15 @@ class Role:
     def branches(self) -> bool:
         """Whether any descendant role has active contenders."""
         return self.competing > len(self.contending)
+
+    @property
+    def has_user_level(self) -> bool:
+        """Whether dividing by user first differs from dividing by framework."""
+        return 1 < len(self.users) < len(self.members)
+
+    def count_user(self, user: str, change: int) -> None:
+        if count := self.users.pop(user, 0) + change:
+            self.users[user] = count
 
     def declined(self) -> bool:
         """Return whether all active contenders in the subtree declined their last grant."""
@@ -235,6 +265,7 @@ class Roster:
         # Roles with a framework: there may be far more that only have a policy.
         self._populated: dict[str, Role] = {}
         self.root = Role("")
+        self.with_needs: dict[Contender, None] = {}
         # Incremented when the active contenders or a policy change.
         self.version = 0
         for role, policy in options.policies.items():
@@ -279,9 +310,19 @@ class Roster:
             known = role.members.get(row.framework_id)
             contender = known if known is not None else Contender(row.framework_id, name)
             role.members[row.framework_id] = contender
-            was = contender.contending
+            was, user = contender.contending, contender.user
+            if known is None:
+                role.count_user(user, 1)
             if contender.update(row, self._default_min):
                 change.woken.append(contender)
+            if contender.user != user:
+                role.count_user(user, -1)
+                role.count_user(contender.user, 1)
+                self.version += 1
+            if contender.needs:
+                self.with_needs[contender] = None
+            else:
+                self.with_needs.pop(contender, None)
             if contender.contending and not was:
                 # Reactivation signals new demand, so forget the last decline.
                 contender.declined = False
@@ -337,6 +378,8 @@ class Roster:
     def _drop(self, contender: Contender, change: RosterChange) -> None:
         role = self.roles[contender.role]
         del role.members[contender.framework_id]
+        role.count_user(contender.user, -1)
+        self.with_needs.pop(contender, None)
         if not role.members:
             del self._populated[role.name]
         if role.contending.pop(contender.framework_id, None) is not None:

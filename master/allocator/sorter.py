@@ -2,9 +2,9 @@
 
 A dominant share is the largest fraction of any one cluster resource that is offered or allocated to
 a holder (Ghodsi et al., NSDI 2011, section 4). Sibling roles are ordered by the share of their
-subtree divided by their weight, lowest first. Frameworks within a role are ordered by share. A
-role's own frameworks compete with its subroles as one more sibling of weight 1 (the virtual leaf
-"." in Mesos, sorter/drf/sorter.cpp).
+subtree divided by their weight, lowest first. The users of a role, and then the frameworks of a
+user, are ordered by their own dominant shares. A role's own frameworks compete with its subroles as
+one more sibling of weight 1 (the virtual leaf "." in Mesos, sorter/drf/sorter.cpp).
 
 On equal shares, contenders that declined their last grant in full come last. Remaining ties go to
 the least recent grant, then to the name. Roles are compared by their whole subtree.
@@ -20,6 +20,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from operator import attrgetter, itemgetter
 from typing import Final, Protocol, TypeAlias
 
+from master.allocator.quantities import add
 from master.allocator.roles import Contender, Role
 from mesos_py.allocation import ClusterView
 from mesos_py.policy import ancestors
@@ -110,9 +111,14 @@ class FrameworkNode(Node):
 
 
 class RoleNode(Node):
-    """The sorter node for a role's subtree or, if `own`, for only its direct frameworks."""
+    """The sorter node for a role's subtree or, if `own`, for only its direct frameworks.
 
-    __slots__ = ("below", "branches", "frameworks", "own", "parent", "role", "siblings")
+    If the node has `members`, it stands for the frameworks of one user in the role.
+    """
+
+    __slots__ = ("below", "branches", "frameworks", "members", "own", "parent", "role", "siblings")
+
+    members: list[Contender] | None
 
     role: Role
     own: bool
@@ -120,7 +126,7 @@ class RoleNode(Node):
     parent: RoleNode | None
     # The sorted list that contains this node.
     siblings: list[RoleNode]
-    # Sorted children, built lazily: subroles if the node branches, otherwise frameworks.
+    # Sorted children, built lazily: subroles or users if the node branches, otherwise frameworks.
     below: list[RoleNode] | None
     frameworks: list[FrameworkNode] | None
 
@@ -174,6 +180,7 @@ class DrfSorter:
         # `_own` has the virtual leaves for the direct frameworks of roles with subroles.
         self._by_role: dict[str, RoleNode] = {}
         self._own: dict[str, RoleNode] = {}
+        self._by_user: dict[tuple[str, str], RoleNode] = {}
         self._by_contender: dict[Contender, FrameworkNode] = {}
         self._top = self._children(root, None)
 
@@ -247,7 +254,9 @@ class DrfSorter:
             text = f"the same share, {mine.share:.3f}, and waiting longer"
         if isinstance(theirs, RoleNode) and isinstance(mine, RoleNode):
             names = theirs.role.name, mine.role.name
-            if names != (winner.role, contender.role):
+            if theirs.members is not None:
+                text += ", comparing their users"
+            elif names != (winner.role, contender.role):
                 text += f", comparing role {names[0]!r} and role {names[1]!r}"
         return text
 
@@ -259,10 +268,11 @@ class DrfSorter:
             for position, node in enumerate(siblings, 1):
                 if not node.own:
                     found[node.role.name, ""] = position, len(siblings)
-                if node.branches:
+                if node.branches and not self._has_users(node):
                     waiting.append(self._below(node))
                     continue
-                frameworks = self._frameworks(node)
+                groups = self._below(node) if node.branches else [node]
+                frameworks = [leaf for group in groups for leaf in self._frameworks(group)]
                 for own_position, leaf in enumerate(frameworks, 1):
                     key = node.role.name, leaf.contender.framework_id
                     found[key] = own_position, len(frameworks)
@@ -272,8 +282,33 @@ class DrfSorter:
 
     def _below(self, node: RoleNode) -> list[RoleNode]:
         if node.below is None:
-            node.below = self._children(node.role, node)
+            is_users = self._has_users(node)
+            node.below = self._users(node) if is_users else self._children(node.role, node)
         return node.below
+
+    def _has_users(self, node: RoleNode) -> bool:
+        """Return whether the children of a branching node are users, and not subroles."""
+        return node.own or not node.role.branches
+
+    def _users(self, parent: RoleNode) -> list[RoleNode]:
+        role, siblings = parent.role, list[RoleNode]()
+        held: dict[str, dict[str, int]] = {}
+        active: dict[str, list[Contender]] = {}
+        for contender in role.members.values():
+            try:
+                add(held.setdefault(contender.user, {}), self._view.held(*contender.pair))
+            except Exception as error:
+                self._on_failure(contender.framework_id, error)
+                continue
+            if contender.contending:
+                active.setdefault(contender.user, []).append(contender)
+        for user, members in active.items():
+            tie = all(m.declined for m in members), max(m.granted_at for m in members), user
+            node = RoleNode(held[user], self._totals, min(map(self.level_of, members)), tie)
+            self._link(node, role, parent, siblings, own=True, branches=False)
+            node.members, self._by_user[role.name, user] = members, node
+        siblings.sort(key=_by_key)
+        return siblings
 
     def _children(self, role: Role, parent: RoleNode | None) -> list[RoleNode]:
         siblings: list[RoleNode] = []
@@ -308,19 +343,32 @@ class DrfSorter:
                 for framework_id in node.contending:
                     self._on_failure(framework_id, error)
             return
-        leaf.role = role
-        leaf.own = own
-        leaf.branches = not own and role.branches
-        leaf.parent = parent
-        leaf.siblings = siblings
-        leaf.below = leaf.frameworks = None
-        siblings.append(leaf)
+        branches = (not own and role.branches) or role.has_user_level
+        self._link(leaf, role, parent, siblings, own, branches)
         (self._own if own else self._by_role)[role.name] = leaf
+
+    @staticmethod
+    def _link(
+        node: RoleNode,
+        role: Role,
+        parent: RoleNode | None,
+        siblings: list[RoleNode],
+        own: bool,
+        branches: bool,
+    ) -> None:
+        node.role = role
+        node.own = own
+        node.branches = branches
+        node.parent = parent
+        node.siblings = siblings
+        node.below = node.frameworks = node.members = None
+        siblings.append(node)
 
     def _frameworks(self, node: RoleNode) -> list[FrameworkNode]:
         if node.frameworks is None:
             node.frameworks = []
-            for framework_id, contender in node.role.contending.items():
+            for contender in node.members or node.role.contending.values():
+                framework_id = contender.framework_id
                 try:
                     leaf = FrameworkNode(
                         self._view.held(framework_id, contender.role),
@@ -344,21 +392,26 @@ class DrfSorter:
         """Return the contender's node, or None if it is inactive or a share is unreadable."""
         leaf = self._by_contender.get(contender)
         if leaf is None:
-            node = self._group(contender.role)
+            node = self._group(contender)
             if node is not None:
                 self._frameworks(node)
             leaf = self._by_contender.get(contender)
         return leaf
 
-    def _group(self, role_name: str) -> RoleNode | None:
+    def _group(self, contender: Contender) -> RoleNode | None:
         node = None
-        for name in reversed(ancestors(role_name)):
+        for name in reversed(ancestors(contender.role)):
             node = self._by_role.get(name)
             if node is None:
                 return None
             if node.branches:
                 self._below(node)
-        return self._own.get(role_name) if node is not None and node.branches else node
+        if node is not None and node.role.branches:
+            node = self._own.get(contender.role)
+        if node is None or not node.branches:
+            return node
+        self._below(node)
+        return self._by_user.get(contender.owner)
 
     def _path(self, contender: Contender) -> list[Node]:
         """Return the nodes from the top-level role to the framework; empty if it has no node."""

@@ -226,8 +226,7 @@ def role_findings(c: Cluster, role: str, now: Now, caller: Caller = UNRESTRICTED
         _describe_share(each, own=False) for each in _path(c.allocator.standings(c.ledger), role)
     ]
     if allocator is not None:
-        state = allocator.snapshot(c.ledger, now.monotonic_s)
-        found[:0] = allocator.demand_of(state, role, "", now.monotonic_s)
+        found[:0] = allocator.report(c.ledger, now.monotonic_s).of_role(role)
     found += _policy_findings(c, role)
     disclosure = Disclosure(c, caller)
     if below := list(filter(disclosure.role, below)):

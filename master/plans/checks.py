@@ -9,7 +9,7 @@ from operator import sub
 from typing import Final, NamedTuple
 
 from master.allocator.plan import schedule
-from master.allocator.plan.groups import Vector, scale_of
+from master.allocator.plan.groups import Vector
 from master.allocator.plan.model import Amount, Interval, Plan
 from master.allocator.plan.reasons import units_text
 from master.allocator.plan.tree import Column, Node, Tree
@@ -218,7 +218,7 @@ class _Auditor:
         return [sum(column.owned[node.index] for node in nodes) for column in self._columns]
 
     def _text(self, units: Sequence[int]) -> str:
-        return units_text(self._plan, (each * scale_of(self._plan) for each in units))
+        return units_text(self._plan, units)
 
     def _sum_text(self, nodes: Sequence[Node]) -> str:
         amounts = [each for node in nodes if (each := node.settings.owned)]

@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterable, Iterator
 from operator import add
 from typing import Final
 
-from master.allocator.plan.groups import DEFAULT_SLOT, matching_groups, measure, scale_of
+from master.allocator.plan.groups import DEFAULT_SLOT, matching_groups, measure, units_of
 from master.allocator.plan.model import REST, UNPLANNED, Group, Plan
 from master.core.roles import plans
 from master.core.state.cluster import Cluster
@@ -40,7 +40,7 @@ def survey(plan: Plan, agents: Iterable[AgentRow]) -> tuple[dict[str, Capacity],
         for other in others[:-1]:
             overlaps.setdefault((group.name, other.name), []).append(agent.host.hostname)
         units, hosts = capacities[group.name]
-        size = [units // scale_of(plan) for units in measure(plan, group, agent)[1]]
+        size = units_of(plan, measure(plan, group, agent))
         capacities[group.name] = Capacity(tuple(map(add, units, size)), hosts + any(size))
         if _cpus(agent) >= _cpus(largest.get(group.name, agent)):
             largest[group.name] = agent

@@ -21,11 +21,6 @@ def quantity(plan: Plan, units: Iterable[int]) -> dict[str, float]:
     return {name: each if plan.rules.units == "slots" else each / MILLI for name, each in pairs}
 
 
-def booked(plan: Plan, units: Iterable[int]) -> dict[str, float]:
-    """Convert the units of a `Book`, which are thousandths, to amounts by name."""
-    return {name: each / MILLI for name, each in zip(plan.dimensions, units, strict=True)}
-
-
 def review_of(checked: Checked, changes: Iterable[Change] = ()) -> pl.Review:
     """Build the review of a checked plan."""
     review = pl.Review()

@@ -3,15 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from functools import lru_cache
-from typing import Final, Protocol, TypeAlias
+from typing import Final, NamedTuple, TypeAlias
 
 from master.allocator.plan.model import Group, Plan
 from mesos_py.allocation import AgentRow
 from mesos_py.base.local_hosts import agent_names
 from mesos_py.resources.vector import MILLI
 
-# One integer per dimension of the plan. Accounts count thousandths of a slot or resource.
+# One integer per dimension: whole slots, or thousandths of a resource.
 Vector: TypeAlias = tuple[int, ...]
 
 DEFAULT_SLOT: Final = {"cpus": MILLI}
@@ -20,52 +19,14 @@ MAX_SLOTS_PER_AGENT: Final = 1_000_000
 _ALWAYS_METERED: Final = ("cpus", "mem", "gpus")
 
 
-class Meter(Protocol):
-    """The conversion between the resources of an agent and plan units."""
+class Size(NamedTuple):
+    """What an agent adds to its group: the resources that the plan counts, and its slots."""
 
-    def cost(self, scalars: Mapping[str, int]) -> Vector:
-        """Return the units that one framework pays for holding these resources."""
-        ...
-
-    def amounts(self, units: Vector) -> dict[str, int]:
-        """Return the most of each metered resource that the units pay for."""
-        ...
+    scalars: Mapping[str, int]
+    slots: int = 0
 
 
-class SlotMeter:
-    """A meter that charges the dominant share, where `count` units consist of `size`."""
-
-    __slots__ = ("_count", "_size")
-
-    def __init__(self, size: Mapping[str, int], count: int = 1) -> None:
-        self._size = tuple(size.items())
-        self._count = count
-
-    def cost(self, scalars: Mapping[str, int]) -> Vector:
-        slots = 0
-        for name, milli in self._size:
-            needed = -(-scalars.get(name, 0) * self._count // milli)
-            if needed > slots:  # noqa: PLR1730 (faster than max)
-                slots = needed
-        return (slots,)
-
-    def amounts(self, units: Vector) -> dict[str, int]:
-        return {name: milli * units[0] // self._count for name, milli in self._size}
-
-
-class ResourceMeter:
-    """A meter that counts each resource separately."""
-
-    __slots__ = ("_names",)
-
-    def __init__(self, names: tuple[str, ...]) -> None:
-        self._names = names
-
-    def cost(self, scalars: Mapping[str, int]) -> Vector:
-        return tuple([scalars.get(name, 0) for name in self._names])
-
-    def amounts(self, units: Vector) -> dict[str, int]:
-        return dict(zip(self._names, units, strict=True))
+NO_SIZE: Final = Size({})
 
 
 def matching_groups(plan: Plan, agent: AgentRow) -> Iterator[Group]:
@@ -79,24 +40,11 @@ def matching_groups(plan: Plan, agent: AgentRow) -> Iterator[Group]:
             yield group
 
 
-def scale_of(plan: Plan) -> int:
-    """Return how many accounting units make up one unit of a plan's amounts."""
-    return MILLI if plan.rules.units == "slots" else 1
-
-
-def group_meter(plan: Plan, group: Group) -> Meter:
-    """Return the meter of the resources that a group's definition names."""
-    if plan.rules.units == "resources":
-        return _resource_meter(plan.dimensions)
-    return SlotMeter(group.slot or DEFAULT_SLOT, MILLI)
-
-
-def measure(plan: Plan, group: Group, agent: AgentRow) -> tuple[Meter, Vector]:
-    """Return an agent's meter and its capacity in accounting units."""
+def measure(plan: Plan, group: Group, agent: AgentRow) -> Size:
+    """Return an agent's size. What is left beyond its whole slots does not count."""
     total = agent.total.plain.scalars
     if plan.rules.units == "resources":
-        meter = group_meter(plan, group)
-        return meter, meter.cost(total)
+        return Size({name: total[name] for name in plan.dimensions if name in total})
     size: dict[str, int] = {name: total[name] for name in _ALWAYS_METERED if name in total}
     if group.slots is None:
         slot = group.slot or DEFAULT_SLOT
@@ -106,18 +54,14 @@ def measure(plan: Plan, group: Group, agent: AgentRow) -> tuple[Meter, Vector]:
         value = group.slots.evaluate(_properties(agent))
         is_valid = size and isinstance(value, (int, float)) and value >= 1
         count = int(min(float(value), MAX_SLOTS_PER_AGENT, *size.values())) if is_valid else 0
-    if not count:
-        return group_meter(plan, group), (0,)
-    return _slot_meter(tuple(size.items()), count * MILLI), (count * MILLI,)
+    return Size(size, count) if count else NO_SIZE
 
 
-# Equal agents share a meter, so that meters can be compared by identity.
-@lru_cache(maxsize=4096)
-def _slot_meter(size: tuple[tuple[str, int], ...], count: int) -> Meter:
-    return SlotMeter(dict(size), count)
-
-
-_resource_meter: Final = lru_cache(maxsize=16)(ResourceMeter)
+def units_of(plan: Plan, size: Size) -> Vector:
+    """Return a size in the units of the plan's amounts."""
+    if plan.rules.units == "slots":
+        return (size.slots,)
+    return tuple([size.scalars.get(name, 0) for name in plan.dimensions])
 
 
 def _properties(agent: AgentRow) -> dict[str, str | float]:

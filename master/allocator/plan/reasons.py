@@ -7,16 +7,24 @@ from collections.abc import Iterable, Sequence
 from master.allocator.plan.book import Book
 from master.allocator.plan.model import Plan
 from master.allocator.plan.tree import Node
+from master.allocator.quantities import Quantities
 from master.allocator.roles import Contender
 from mesos_py.resources.vector import MILLI, milli_text
 
 
 def units_text(plan: Plan, units: Iterable[int]) -> str:
-    """Format accounting units as "32" for slots, or as "cpus:4;mem:1024"."""
+    """Format an amount of a plan as "32" for slots, or as "cpus:4;mem:1024"."""
     if plan.rules.units == "slots":
-        return milli_text(next(iter(units)))
+        return str(next(iter(units)))
     pairs = zip(plan.dimensions, units, strict=True)
     return ";".join(f"{name}:{milli_text(each)}" for name, each in pairs if each) or "0"
+
+
+def amount_text(book: Book, amounts: Sequence[int]) -> str:
+    """Format a vector of a book in the units of its plan."""
+    if book.in_slots:
+        return milli_text(round(book.shown(amounts)["slots"] * MILLI))
+    return units_text(book.tree.plan, amounts)
 
 
 def framework_text(contender: Contender) -> str:
@@ -24,10 +32,10 @@ def framework_text(contender: Contender) -> str:
     return f"framework {contender.name!r} ({contender.framework_id})"
 
 
-def reclaimed(book: Book, beneficiary: Contender, victim: Node) -> str:
+def reclaimed(book: Book, beneficiary: Contender, victim_role: str) -> str:
     """Build the reason that a victim's framework is given."""
-    plan, claimant = book.tree.plan, book.leaf(beneficiary.role)
-    owned = units_text(plan, (room.column.owned[claimant.index] for room in book.rooms))
+    claimant, victim = book.leaf(beneficiary.role), book.leaf(victim_role)
+    owned = amount_text(book, [room.column.owned[claimant.index] for room in book.rooms])
     if victim is claimant:
         return (
             f"reclaimed for {framework_text(beneficiary)}, which has less than its share of "
@@ -47,18 +55,18 @@ def rebalanced(book: Book, victim: Node) -> str:
 
 def position(book: Book, leaf: Node) -> str:
     """Describe what a leaf holds and should hold."""
-    plan = book.tree.plan
-    return (
-        f"holds {units_text(plan, book.held(leaf))}, target {units_text(plan, book.target(leaf))}"
-    )
+    held, target = amount_text(book, book.held(leaf)), amount_text(book, book.target(leaf))
+    return f"holds {held}, target {target}"
 
 
-def why_no_room(book: Book, leaf: Node, price: Sequence[int] = ()) -> str:
-    """Name the hard rule that keeps a leaf from taking free units."""
+def why_no_room(book: Book, leaf: Node, wanted: Quantities) -> str:
+    """Name the hard rule that keeps a leaf from taking `wanted` or, if that is empty, anything."""
     available = book.available(leaf)
-    short = [d for d, units in enumerate(available) if units < (price[d] if price else 1)]
-    dimension = short[0] if short else 0
-    room, more = book.rooms[dimension], available[dimension]
+    short = [
+        n for n, milli in available.items() if milli < wanted.get(n, not wanted and n != "gpus")
+    ]
+    dimension = book.names.index(short[0]) if short else 0
+    room, more = book.rooms[dimension], available[book.names[dimension]]
     found = _limit_reached(book, leaf, dimension, room.held, more)
     if found is not None:
         return found
@@ -81,7 +89,9 @@ def why_not_more(book: Book, leaf: Node) -> str | None:
     if not short:
         return None
     # The contested resource is the one of which the least is left.
-    dimension = max(short, key=lambda d: sum(book.targets[d].total) / (book.capacity[d] or 1))
+    dimension = max(
+        short, key=lambda d: sum(book.targets[d].total) / (book.rooms[d].column.capacity or 1)
+    )
     target, column = book.targets[dimension], book.rooms[dimension].column
     if target.own[index] < min(target.want[index], column.owned[index]):
         own = _amount(book, dimension, target.own[index])
@@ -134,7 +144,8 @@ def _subject(leaf: Node, node: Node) -> str:
 
 
 def _amount(book: Book, dimension: int, units: int) -> str:
-    name = book.tree.plan.dimensions[dimension]
-    if book.tree.plan.rules.units == "slots":
-        return "1 slot" if units == MILLI else f"{milli_text(units)} slots"
-    return f"{milli_text(units)} {name}"
+    name = book.names[dimension]
+    amount = milli_text(round(book.in_units(name, units) * MILLI))
+    if book.in_slots:
+        return "1 slot" if amount == "1" else f"{amount} slots"
+    return f"{amount} {name}"

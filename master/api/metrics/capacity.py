@@ -7,11 +7,12 @@ from collections.abc import Iterator
 
 from prometheus_client.metrics_core import Metric
 
-from master.allocator.revocation.needs import Demand, Unmet, bundle_of
+from master.allocator.needs import allocated, unmet
 from master.api.metrics.catalog import family
 from master.core.roles.needs import need_of
 from master.core.state.cluster import Cluster
 from master.core.state.records import Framework
+from mesos_py.allocation import Need
 from mesos_py.resources.vector import MILLI
 
 
@@ -46,28 +47,28 @@ def demand_families(c: Cluster) -> list[Metric]:
     """Collect the work that frameworks have reported and that has no allocation."""
     tasks, amounts = Counter[str](), Counter[tuple[str, str]]()
     for framework in c.frameworks.values():
-        for role, unmet in _waiting(c, framework):
-            tasks[role] += sum(unmet.values())
-            for bundle, count in unmet.items():
-                for name, milli in bundle.resources.scalars.items():
-                    amounts[role, name] += count * milli
+        for need, count in _waiting(c, framework):
+            tasks[need.role] += count
+            for name, milli in need.resources.scalars.items() if count else ():
+                amounts[need.role, name] += count * milli
     return [
         family("role_waiting", [(key, amounts[key] / MILLI) for key in sorted(amounts)]),
         family("role_waiting_tasks", [((role,), tasks[role]) for role in sorted(tasks)]),
     ]
 
 
-def _waiting(c: Cluster, framework: Framework) -> Iterator[tuple[str, Unmet]]:
-    needs, pending = defaultdict[str, Demand](Demand), defaultdict[str, Demand](Demand)
+def _waiting(c: Cluster, framework: Framework) -> Iterator[tuple[Need, int]]:
+    """Yield the needs or waiting work of a framework, each with its number of waiting tasks."""
+    needs, pending = defaultdict[str, list[Need]](list), defaultdict[str, list[Need]](list)
     for request in framework.requests:
         need = need_of(request, request.role or next(iter(framework.roles), ""))
         if need.role in framework.roles and need.resources.scalars:
-            demand = (pending if request.waiting else needs)[need.role]
-            demand.parts.append((bundle_of(need), need.count))
+            (pending if request.waiting else needs)[need.role].append(need)
     for role in needs.keys() | pending.keys():
         # An offer does not end a wait, because the task may not fit into it.
-        allocated = Counter(c.ledger.held(framework.framework_id, role))
-        allocated.subtract(c.ledger.offered_to(framework.framework_id, role))
+        counts = unmet(needs[role], allocated(c.ledger, framework.framework_id, role))
         # A framework may describe the same work in both ways.
-        reports = needs[role].lacking(allocated), pending[role].lacking({})
-        yield role, max(reports, key=lambda unmet: sum(unmet.values()))
+        if sum(counts) >= sum(need.count for need in pending[role]):
+            yield from zip(needs[role], counts, strict=True)
+        else:
+            yield from ((need, need.count) for need in pending[role])

@@ -5,13 +5,14 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Sequence
 from functools import partial
+from itertools import compress
 from operator import sub
 from typing import Final, TypeAlias
 
 from master.allocator.plan import schedule
 from master.allocator.plan.book import Book
 from master.allocator.plan.model import Plan
-from master.allocator.plan.state import PlanState
+from master.allocator.plan.report import Report
 from master.allocator.plan.tree import UNLIMITED, Node
 from master.api.operator.durable_changes import DurableChanges
 from master.api.operator.visibility import Visibility
@@ -21,7 +22,7 @@ from master.core.state.cluster import Cluster
 from master.core.state.disclosure import HIDDEN, Disclosure
 from master.plans import checks, cluster_checks, diff, parser
 from master.plans.problems import NOT_FOLLOWED, Problem, raise_first
-from master.plans.reports import booked, review_of
+from master.plans.reports import review_of
 from mesos_py.base.clock import Now
 from mesos_py.errors import InvalidValue, NotFound
 from mesos_py.security.authorization.actions import Action
@@ -145,10 +146,10 @@ def _add_dry_run(review: pl.Review, c: Cluster, plan: Plan, view: Visibility, no
     for name, book in new.books.items():
         old_book = old.books.get(name) if old is not None else None
         for leaf in book.tree.leaves:
-            used, after = booked(plan, book.held(leaf)), booked(plan, book.target(leaf))
+            used, after = book.shown(book.held(leaf)), book.shown(book.target(leaf))
             before = used
             if old_book is not None and (old_leaf := old_book.tree.by_path.get(leaf.path)):
-                before = booked(old_book.tree.plan, old_book.target(old_leaf))
+                before = old_book.shown(old_book.target(old_leaf))
             if before != after or used != after:
                 review.targets.add(
                     group=name, consumer=leaf.path, used=used, before=before, after=after
@@ -181,7 +182,7 @@ def status(c: Cluster, view: Visibility, now: Now) -> pl.Status:
         until=period.until_s if period.until_s < float("inf") else None,
         warnings=plans.warnings(c, now),
     )
-    state = allocator.snapshot(c.ledger, now.monotonic_s)
+    report = allocator.report(c.ledger, now.monotonic_s)
     found.warnings.extend(
         t for role, t in plans.policy_warnings(c, plan) if _is_visible(view, role)
     )
@@ -189,25 +190,26 @@ def status(c: Cluster, view: Visibility, now: Now) -> pl.Status:
     for framework in view.frameworks(c.frameworks.values()):
         for role in framework.roles:
             members.setdefault(plan.leaf_of(role), []).append((framework.framework_id, role))
-    for name, book in state.books.items():
-        if book.accounts or name == plan.default_group or book.group is not plan.groups[-1]:
+    for name, book in report.state.books.items():
+        if book.sizes or name == plan.default_group or book.group is not plan.groups[-1]:
             group = found.groups.add(
-                name=name, agents=len(book.accounts), capacity=booked(plan, book.size)
+                name=name,
+                agents=len(book.sizes),
+                capacity=book.shown(room.column.capacity for room in book.rooms),
             )
-            _add_consumers(group, c, state, book, members, view, now)
+            _add_consumers(group, c, report, book, members, view)
     return found
 
 
 def _add_consumers(
     group: pl.Status.Group,
     c: Cluster,
-    state: PlanState,
+    report: Report,
     book: Book,
     members: _Members,
     view: Visibility,
-    now: Now,
 ) -> None:
-    plan, labels, allocator = state.plan, book.labels(), plans.require_allocator(c)
+    labels = book.labels()
     columns = [room.column for room in book.rooms]
     sums: dict[str, list[Sequence[int]]] = {
         "used": [room.held for room in book.rooms],
@@ -221,23 +223,25 @@ def _add_consumers(
 
     def message(node: Node) -> pl.Status.Consumer:
         span = slice(node.index, node.end)
-        limits = booked(plan, [column.limit[node.index] for column in columns])
+        limits = [column.limit[node.index] for column in columns]
+        shown = book.shown(0 if each == UNLIMITED else each for each in limits)
+        is_limited = (each < UNLIMITED for each in limits)
         made = pl.Status.Consumer(
             path=node.path,
             leaf=not node.children,
             rank=node.settings.rank,
             share_ratio=node.settings.share_ratio,
-            owned=booked(plan, [column.owned[node.index] for column in columns]),
-            limit={c.name: limits[c.name] for c in columns if c.limit[node.index] < UNLIMITED},
-            wants_all=any(map(book.is_unbounded, book.tree.nodes[span])),
+            owned=book.shown([column.owned[node.index] for column in columns]),
+            limit=dict(compress(shown.items(), is_limited)),
+            wants_all=any(each.index in book.unbounded for each in book.tree.nodes[span]),
             framework_ids=dict.fromkeys(each for each, _ in members.get(node.path, ())),
             roles=sorted({role for _, role in members.get(node.path, ()) if view.role(role)}),
         )
         for key, table in sums.items():
             if key != "want" or not made.wants_all:
-                getattr(made, key).update(booked(plan, [sum(each[span]) for each in table]))
-        if not node.children and book.accounts:
-            reason = allocator.why_waiting(state, book, node, now.monotonic_s)
+                getattr(made, key).update(book.shown([sum(each[span]) for each in table]))
+        if not node.children and book.sizes:
+            reason = report.why_waiting(book, node)
             made.reason = Disclosure(c, view.caller, [node.path]).text(reason)
         return made
 
@@ -249,8 +253,8 @@ def _add_consumers(
     if all(_is_visible(view, node.path) for node in top):
         owned = [sum(column.owned[node.index] for node in top) for column in columns]
         group.total.CopyFrom(message(book.tree.root))
-        group.total.owned.update(booked(plan, owned))
-        group.balance.update(booked(plan, map(sub, book.size, owned)))
+        group.total.owned.update(book.shown(owned))
+        group.balance.update(book.shown(map(sub, (column.capacity for column in columns), owned)))
 
 
 def _is_visible(view: Visibility, role: str) -> bool:

@@ -159,7 +159,7 @@ async def reclaims(query: Query) -> Json:
         "CPU hours lost": round(c.revocations.lost_seconds.get("cpus", 0.0) / 3600, 1),
     }
     if c.plans.allocator is not None:
-        counts["left unused"] = c.plans.allocator.revoker.wasted
+        counts["left unused"] = c.plans.allocator.scheduler.lapses
     return await listing.page(query, row) | {"counts": counts}
 
 

@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Callable
 from typing import Any, Final
 
-from master.allocator.revocation.quantities import dominant
+from master.allocator.quantities import dominant
 from master.console import revisions, wording
 from master.console.cache import Pacer
 from master.console.pages.explanations import first_findings

@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Callable
 from typing import Any, TypeAlias
 
-from master.allocator.revocation.quantities import dominant
+from master.allocator.quantities import dominant
 from master.api.operator import plans as plan_calls
 from master.console import revisions, wording
 from master.console.cache import Pacer

@@ -6,10 +6,10 @@ from collections import Counter
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
+from master.allocator.needs import allows
 from master.allocator.placement import exclusion, usable_by
+from master.allocator.quantities import count_fitting
 from master.allocator.reservations import Reservations
-from master.allocator.revocation.needs import bundle_of
-from master.allocator.revocation.quantities import count_fitting
 from master.allocator.roles import Contender
 from master.core.roles.needs import need_of
 from master.core.state.cluster import Cluster
@@ -55,11 +55,11 @@ def unmet(c: Cluster, framework: Framework, need: Need) -> list[str]:
     ]
     if not agents:
         return [f"{what} {wanted}, and no agent is connected"]
-    contender, bundle = Contender(framework.framework_id, need.role), bundle_of(need)
+    contender = Contender(framework.framework_id, need.role)
     contender.update(c.framework_row(framework), ())
     reservations = Reservations(c.policies)
     codes = {agent.agent_id: exclusion(contender, agent, reservations) for agent in agents}
-    matching = [a for a in agents if bundle.allows(a) and contender.allows(a.agent_id, a.host)]
+    matching = [a for a in agents if allows(need, a) and contender.allows(a.agent_id, a.host)]
     if not matching:
         rules = (f"the ID {need.agent_id}" * bool(need.agent_id), need.where, contender.constraint)
         rule = " and ".join(str(each) for each in rules if each)

@@ -193,14 +193,15 @@ def update_pause(c: Cluster, now: Now) -> None:
     why = ""
     if waiting and back < RECOVERY_FRACTION * total:
         why = f"only {back} of {total} agents have re-registered since the change of leader"
-    c.plans.allocator.revoker.paused = why
+    c.plans.allocator.pause(why)
 
 
 def warnings(c: Cluster, now: Now) -> list[str]:
     """Describe what keeps the plan in force from working as written."""
     state, found = c.plans, []
-    if state.allocator is not None and state.allocator.revoker.paused:
-        found.append(f"reclaim is paused: {state.allocator.revoker.paused}")
+    accounts = state.allocator.state if state.allocator is not None else None
+    if accounts is not None and accounts.paused:
+        found.append(f"reclaim is paused: {accounts.paused}")
     if (behind_s := state.period.since_s - now.wall_s) > CLOCK_TOLERANCE_S:
         found.append(
             f"the clock is {behind_s:.0f} s behind the last switch, so the interval stays until it "
@@ -284,9 +285,9 @@ def findings(c: Cluster, framework: Framework, now: Now) -> list[str]:
     allocator = c.plans.allocator
     if allocator is None:
         return []
-    state = allocator.snapshot(c.ledger, now.monotonic_s)
+    report = allocator.report(c.ledger, now.monotonic_s)
     return [
         text
         for role in framework.roles
-        for text in allocator.demand_of(state, role, framework.framework_id, now.monotonic_s)
+        for text in report.of_role(role, allocator.roster.contender(framework.framework_id, role))
     ]

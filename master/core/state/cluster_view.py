@@ -43,7 +43,15 @@ class TenantLedger(Ledger):
         framework = self._frameworks.get(framework_id)
         offers = map(self._offers.__getitem__, framework.offers if framework is not None else ())
         return [
-            Tenant(framework_id, o.role, "", o.resources.unreserved, o.made_s, agent_id=o.agent_id)
+            Tenant(
+                framework_id,
+                o.role,
+                "",
+                o.resources.unreserved,
+                o.made_s,
+                short=o.max_task_s is not None and not o.backfill,
+                agent_id=o.agent_id,
+            )
             for o in offers
         ]
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from bench.plans.virtual import Load, PlannedCluster
 from master.allocator.plan.tree import Tree
-from master.allocator.revocation.quantities import count_fitting
+from master.allocator.quantities import count_fitting
 from master.api.operator.plans import status
 from master.api.operator.visibility import EVERYTHING
 from master.plans import checks, parser, simulation

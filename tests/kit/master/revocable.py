@@ -51,11 +51,12 @@ class RevocableHarness(AllocatorHarness):
         self._transfers: dict[tuple[str, str, str], dict[str, int]] = {}
 
     def cycle(self) -> list[Grant]:
-        holds = self.allocator.revoker.progress.holds if isinstance(self.allocator, Engine) else ()
+        waits = self.allocator.scheduler.waits if isinstance(self.allocator, Engine) else ()
         self._transfers = {
-            (hold.framework_id, hold.role, hold.agent_id): dict(hold.left())
-            for hold in holds
-            if hold.in_deficit
+            (*wait.contender.pair, agent_id): {n: wait.paid * m for n, m in wait.size.items()}
+            for wait in waits
+            for agent_id in wait.agents
+            if wait.paid and wait.deficit
         }
         return super().cycle()
 

@@ -185,8 +185,7 @@ class OfferRules:
     def _is_held(self, agent_id: str) -> bool:
         """Return whether the agent's free resources are accumulating for a large task or gang."""
         allocator = self._c.allocator
-        holds = allocator.revoker.progress.holds.all() if isinstance(allocator, Engine) else ()
-        return any(hold.unit is not None and hold.agent_id == agent_id for hold in holds)
+        return isinstance(allocator, Engine) and bool(allocator.scheduler.calendar.on(agent_id))
 
     def _follow_expired(self, now: Now) -> None:
         """Treat an expired offer as declined if its framework has answered other offers since."""

@@ -3,24 +3,25 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
 from itertools import compress
-from typing import Final, TypeAlias
+from typing import Final, TypeAlias, TypeVar
 
 from master.allocator.placement import exclusion, usable_by
+from master.allocator.quantities import Quantities, add, count_fitting, covers
 from master.allocator.reservations import Reservations
-from master.allocator.revocation.needs import Bundle
-from master.allocator.revocation.quantities import Quantities, add, count_fitting, covers
 from master.allocator.roles import Contender, Roster
-from mesos_py.allocation import AgentRow
+from mesos_py.allocation import AgentRow, Need
 from mesos_py.policy import ancestors
 
+K = TypeVar("K")
+V = TypeVar("V")
 # A set of agents, with one bit per position in the index.
 Mask: TypeAlias = int
 
-# A framework with more kinds of bundles counts as able to use all agents that it is offered.
-MAX_KINDS: Final = 16
-_MAX_CACHED: Final = 2000
+# A framework with more needs counts as able to use all agents that it is offered.
+_MAX_NEEDS: Final = 16
+_MAX_CACHED: Final = 1000
 _NO_RESERVATIONS: Final = Reservations({})
 # Stands for the owner of agents that are not dedicated to a role.
 _SHARED: Final = ""
@@ -38,10 +39,12 @@ class Reach:
         self.everywhere: Mask = (1 << len(self._agents)) - 1
         self._masks: dict[Hashable, Mask] = {}
         self._capacities: dict[Mask, Quantities] = {}
-        self._dedicated: dict[str, dict[str, int]] | None = None
+        self._positions = {agent.agent_id: number for number, agent in enumerate(self._agents)}
+        self._bits: dict[Mask, str] = {}
+        self._rooms: dict[Hashable, int] = {}
         self._by_owner: dict[str, Mask] | None = None
         totals = {id(agent.total): agent.total for agent in self._agents}.values()
-        self._has_reserved = any(total.has_reserved for total in totals)
+        self.has_reserved = any(total.has_reserved for total in totals)
         self._smallest = {
             name: min(total.scalars.get(name, 0) for total in totals)
             for name in next((total.scalars for total in totals), ())
@@ -50,65 +53,73 @@ class Reach:
     def of_contender(self, contender: Contender) -> Mask:
         """Return the agents that the framework may use in its role."""
         key = "framework", contender.gpu_capable, contender.constraint
-        mask = self._mask(key, lambda agent: not exclusion(contender, agent, _NO_RESERVATIONS))
+        mask = self.select(key, lambda agent: not exclusion(contender, agent, _NO_RESERVATIONS))
         return mask & self._of_role(contender.role) if self.reservations else mask
 
-    def of_bundle(self, contender: Contender, bundle: Bundle) -> Mask:
+    def of_need(self, contender: Contender, need: Need) -> Mask:
         """Return the agents that pass `placement.can_host`."""
-        mask, size = self.of_contender(contender), bundle.resources
-        if bundle.agent_id or bundle.where:
-            mask &= self._mask((bundle.agent_id, bundle.where), bundle.allows)
+        mask, size = self.of_contender(contender), need.resources
+        if need.agent_id:
+            position = self._positions.get(need.agent_id)
+            mask &= 0 if position is None else 1 << position
+        if need.where:
+            mask &= self.select(need.where, lambda a: need.where.allows(a.agent_id, a.host))
         if size.ranges or size.sets or not covers(self._smallest, size.scalars):
-            owner = (contender.role, contender.refines) if self._has_reserved else None
-            mask &= self._mask(
+            owner = (contender.role, contender.refines) if self.has_reserved else None
+            mask &= self.select(
                 (size, owner), lambda a: usable_by(contender, a.total).contains(size)
             )
         return mask
 
-    def of_needs(self, contender: Contender, bundles: Collection[Bundle]) -> Mask:
-        """Return the agents on which at least one of the bundles can run."""
+    def of_needs(self, contender: Contender) -> Mask:
+        """Return the agents on which at least one of a framework's needs can run."""
         allowed, mask = self.of_contender(contender), 0
-        for number, bundle in enumerate(bundles):
-            if mask == allowed or number == MAX_KINDS:
+        for number, need in enumerate(contender.needs):
+            if mask == allowed or number == _MAX_NEEDS:
                 return allowed
-            mask |= self.of_bundle(contender, bundle)
+            mask |= self.of_need(contender, need)
         return mask
 
-    def can_fit(self, contender: Contender, bundle: Bundle, count: int) -> bool:
-        """Return whether `count` units would fit at once if the agents were empty."""
-        mask = self.of_bundle(contender, bundle)
+    def can_fit(self, contender: Contender, need: Need, count: int, within: Mask = -1) -> bool:
+        """Return whether `count` tasks would fit at once if the agents were empty."""
+        mask = self.of_need(contender, need) & within
         if mask.bit_count() >= count:
             return True
-        for agent in self.agents(mask):
-            fitting = count_fitting(usable_by(contender, agent.total), bundle.resources)
-            count -= min(fitting, bundle.per_agent or fitting)
-            if count <= 0:
-                return True
-        return False
+        key = (
+            mask,
+            need.resources,
+            need.per_agent,
+            self.has_reserved and (contender.role, contender.refines),
+        )
+        if key not in self._rooms:
+            totals = (usable_by(contender, agent.total) for agent in self.agents(mask))
+            counts = (count_fitting(total, need.resources) for total in totals)
+            _remember(self._rooms, key, sum(min(n, need.per_agent or n) for n in counts))
+        return self._rooms[key] >= count
+
+    def has(self, mask: Mask, agent_id: str) -> bool:
+        """Return whether an agent is in a set."""
+        position = self._positions.get(agent_id)
+        if position is None or mask is self.everywhere:
+            return position is not None
+        return self._bits_of(mask)[position : position + 1] == "1"
 
     def agents(self, mask: Mask) -> Iterator[AgentRow]:
         """Iterate over a set of agents."""
-        return compress(self._agents, map("1".__eq__, reversed(f"{mask:b}")))
+        return compress(self._agents, map("1".__eq__, self._bits_of(mask)))
+
+    def _bits_of(self, mask: Mask) -> str:
+        return self._bits.get(mask) or _remember(self._bits, mask, f"{mask:b}"[::-1])
 
     def capacity(self, mask: Mask) -> Quantities:
         """Return the unreserved scalars of a set of agents."""
-        if mask not in self._capacities:
-            if len(self._capacities) >= _MAX_CACHED:
-                self._capacities.clear()
-            found: dict[str, int] = {}
+        found = self._capacities.get(mask)
+        if found is None:
+            amounts: dict[str, int] = {}
             for agent in self.agents(mask):
-                add(found, agent.total.unreserved.scalars)
-            self._capacities[mask] = found
-        return self._capacities[mask]
-
-    def dedicated(self) -> Mapping[str, Quantities]:
-        """Return the unreserved scalars of the dedicated agents, by owning role."""
-        if self._dedicated is None:
-            self._dedicated = {}
-            for agent in self._agents if self.reservations else ():
-                if len(owners := self.reservations.owners(agent)) == 1:
-                    add(self._dedicated.setdefault(min(owners), {}), agent.total.unreserved.scalars)
-        return self._dedicated
+                add(amounts, agent.total.unreserved.scalars)
+            found = _remember(self._capacities, mask, amounts)
+        return found
 
     def _of_role(self, role: str) -> Mask:
         """Return the shared agents and those dedicated to the role or to an ancestor."""
@@ -123,14 +134,20 @@ class Reach:
             mask |= self._by_owner.get(owner, 0)
         return mask
 
-    def _mask(self, key: Hashable, test: Callable[[AgentRow], bool]) -> Mask:
+    def select(self, key: Hashable, test: Callable[[AgentRow], bool]) -> Mask:
+        """Return the agents that pass a test. The result is cached under `key`."""
         mask = self._masks.get(key)
         if mask is None:
-            if len(self._masks) >= _MAX_CACHED:
-                self._masks.clear()
             bits = "".join("1" if test(agent) else "0" for agent in reversed(self._agents))
-            mask = self._masks[key] = int(bits or "0", 2)
+            mask = _remember(self._masks, key, int(bits or "0", 2))
         return mask
+
+
+def _remember(cache: dict[K, V], key: K, value: V) -> V:
+    if len(cache) >= _MAX_CACHED:
+        cache.clear()
+    cache[key] = value
+    return value
 
 
 class ReachIndex:

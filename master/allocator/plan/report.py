@@ -1,0 +1,95 @@
+"""Say why the consumers of a plan do not get more, for `plan status` and `explain`."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator
+from functools import cache
+from itertools import islice
+from typing import Final
+
+from master.allocator.plan import reasons
+from master.allocator.plan.book import IDLE_OWNER, Book
+from master.allocator.plan.demand import State
+from master.allocator.plan.policy import agents_of
+from master.allocator.plan.state import PlanState
+from master.allocator.plan.tree import Node
+from master.allocator.roles import Contender
+from master.allocator.scheduler.passes import Pass
+from master.allocator.scheduler.reasons import describe, subject
+from master.allocator.scheduler.waits import Wait
+
+# The most needs that are described for one consumer.
+_MAX_NEEDS: Final = 3
+
+
+class Report:
+    """A snapshot of a plan's accounts. The pass behind its reasons runs only if one is asked for."""
+
+    def __init__(
+        self, state: PlanState, run_pass: Callable[[], Pass], waits: Iterable[Wait], now_s: float
+    ) -> None:
+        self.state = state
+        self._pass = cache(run_pass)
+        self._now_s = now_s
+        self._waits: dict[Contender, list[Wait]] = {}
+        for wait in waits:
+            self._waits.setdefault(wait.contender, []).append(wait)
+
+    def why_waiting(self, book: Book, leaf: Node) -> str:
+        """Return why a leaf does not get more in a group, or "" if it wants no more."""
+        causes = dict.fromkeys(islice(self._causes(book, leaf), _MAX_NEEDS))
+        return "; ".join([*self._position(book, leaf), *causes])
+
+    def of_role(self, role: str, contender: Contender | None = None) -> list[str]:
+        """Describe a role's consumer in each group that has agents.
+
+        The needs of a given framework are left to `explain_needs`.
+        """
+        found = []
+        for name, book in self.state.books.items():
+            if not book.sizes:
+                continue
+            leaf = book.leaf(role)
+            text = f"consumer {leaf.path} in group {name!r} {reasons.position(book, leaf)}"
+            why = (
+                "; ".join(self._position(book, leaf)) if contender else self.why_waiting(book, leaf)
+            )
+            text += f": {why}" if why else ""
+            if contender and self.state.demand.state(contender, name, self._now_s) is State.IDLE:
+                text += "; the framework did not use its last offer, so it counts as idle"
+            found.append(text)
+        return found
+
+    def _position(self, book: Book, leaf: Node) -> Iterator[str]:
+        """Compare a leaf's holdings, target and demand."""
+        wanted = (each.want[leaf.index] for each in book.targets)
+        if book.key(leaf.index)[0] < IDLE_OWNER:
+            lacking = reasons.amount_text(book, [max(0, each) for each in book.deficit(leaf)])
+            yield f"{lacking} below its target"
+            is_stated = any(one.needs for one in self.state.members_of(leaf))
+            if self.state.plan.rules.reclaim_on == "stated" and not is_stated:
+                yield "nothing is reclaimed for it unless a framework declares needs"
+        elif any(map(int.__gt__, wanted, book.held(leaf))):
+            yield from filter(None, [reasons.why_not_more(book, leaf)])
+        if agents := self.state.confined.get((book.group.name, leaf.index)):
+            yield (
+                f"it has work that can run on only {agents} of the group's {book.hosts} agents, "
+                "and wants no more than its share of those"
+            )
+
+    def _causes(self, book: Book, leaf: Node) -> Iterator[str]:
+        for one in self.state.members_of(leaf):
+            name = reasons.framework_text(one)
+            for wait in self._waits.get(one, ()):
+                done = self._pass()
+                reach, what = done.model.policy.reach, subject(wait)
+                if why := done.model.rules.admission.waiting.get(one.framework_id):
+                    yield f"{name} is not admitted: {why}"
+                elif not (mask := reach.of_need(one, wait.need)):
+                    yield f"{name}, {what}: no agent matches its size and placement and is active"
+                elif not reach.can_fit(one, wait.need, wait.together):
+                    yield f"{name}, {what}: its agents could not hold all of it"
+                elif not mask & agents_of(book, reach):
+                    yield f"{name}, {what}: it can run only in other groups"
+                elif why := describe(done, wait):
+                    yield f"{name}, {what}: {why}"

@@ -1,1 +1,0 @@
-"""Revoke resources to meet frameworks' guaranteed needs."""

@@ -1,0 +1,127 @@
+"""Fill a share tree with what each framework holds and wants.
+
+Demand counts only where it can run. Work that is confined to some of the agents first shares those
+agents with the other work confined to them, and then wants no more than it got there. This
+approximates constrained max-min fairness (Ghodsi et al., EuroSys 2013).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from master.allocator.needs import unmet
+from master.allocator.quantities import Quantities, add, covers, least, scaled, subtract, times_in
+from master.allocator.roles import Contender
+from master.allocator.scheduler.reach import Mask, Reach
+from master.allocator.scheduler.shares import ShareTree
+from master.allocator.scheduler.waits import Wait
+
+# Only this many sets of agents are divided separately, the smallest first.
+_MAX_AREAS: Final = 32
+
+
+@dataclass(slots=True)
+class Want:
+    """Resources that a framework holds or waits for, and the agents on which that work can run."""
+
+    contender: Contender
+    agents: Mask
+    amounts: Quantities
+    is_held: bool = False
+
+
+def waiting_wants(
+    waits: Iterable[Wait],
+    reach: Reach,
+    agents: Mask,
+    allowed: Callable[[Contender], dict[str, int]],
+) -> list[Want]:
+    """Return the waiting work that can run on some of `agents`, up to what those could hold.
+
+    `allowed` returns how much more of the limited resources a framework could ever get.
+    """
+    found: dict[tuple[Contender, Mask], dict[str, int]] = {}
+    for wait in waits:
+        if not wait.is_guess and (mask := reach.of_need(wait.contender, wait.need) & agents):
+            count = min(wait.count, times_in(reach.capacity(mask), wait.size) or 1)
+            if most := allowed(wait.contender):
+                count = min(count, times_in(scaled(wait.size, count) | most, wait.size))
+            add(found.setdefault((wait.contender, mask), {}), wait.size, count)
+    return [
+        Want(contender, mask, _fitted(amounts, reach.capacity(mask)))
+        for (contender, mask), amounts in found.items()
+    ]
+
+
+def _fitted(amounts: Quantities, capacity: Quantities) -> Quantities:
+    """Scale a backlog down to the capacity, so that it wants no memory that it could never use."""
+    times = max(
+        (m / capacity[name] for name, m in amounts.items() if capacity.get(name)), default=0
+    )
+    return amounts if times <= 1 else {name: round(m / times) for name, m in amounts.items()}
+
+
+def fill(
+    tree: ShareTree,
+    holdings: Mapping[Contender, Quantities],
+    waiting: Sequence[Want],
+    reach: Reach,
+    agents: Mask,
+) -> dict[Contender, int]:
+    """Add holdings and waiting work to the tree of `agents`.
+
+    Returns the frameworks whose demand was reduced, with the number of agents that caused it.
+    """
+    areas = sorted({want.agents for want in waiting} - {agents}, key=lambda m: (m.bit_count(), m))
+    wants, confined = list(waiting), dict[Contender, int]()
+    if areas:
+        wants[:0] = (w for one, held in holdings.items() for w in _held(one, held, reach, agents))
+    for area in areas[:_MAX_AREAS]:
+        for contender in _share_area(tree, wants, area, reach.capacity(area)):
+            confined.setdefault(contender, area.bit_count())
+    for contender, held in holdings.items():
+        tree.add(contender.framework_id, contender.role, held, {} if areas else held)
+    for want in wants:
+        tree.add(want.contender.framework_id, want.contender.role, {}, want.amounts)
+    return confined
+
+
+def _held(contender: Contender, held: Quantities, reach: Reach, agents: Mask) -> Iterator[Want]:
+    """Split a framework's holdings by the agents on which they could run instead."""
+    counts = unmet(contender.needs, held, contender.launched)
+    for need, waiting in zip(contender.needs, counts, strict=True):
+        if waiting < need.count and (mask := reach.of_need(contender, need) & agents):
+            amounts = scaled(need.resources.scalars, need.count - waiting)
+            held = subtract(held, amounts)
+            yield Want(contender, mask, amounts, is_held=True)
+    yield Want(contender, reach.of_contender(contender) & agents or agents, held, is_held=True)
+
+
+def _share_area(
+    tree: ShareTree, wants: Iterable[Want], area: Mask, capacity: Quantities
+) -> set[Contender]:
+    """Reduce the wants that are confined to an area to their shares of it. Return who lost."""
+    inside = [want for want in wants if want.agents | area == area]
+    held, wanted = dict[str, int](), dict[str, int]()
+    for want in inside:
+        add(wanted, want.amounts)
+        add(held, want.amounts if want.is_held else {})
+    # Reserved resources and agents that are being drained hold work beyond the capacity.
+    capacity = {name: max(capacity.get(name, 0), held.get(name, 0)) for name in wanted}
+    if covers(capacity, wanted):
+        return set()
+    local = tree.empty_copy(capacity)
+    for want in inside:
+        local.add(want.contender.framework_id, want.contender.role, {}, want.amounts)
+    local.divide(local.root, capacity, keep_idle=False)
+    reduced = set()
+    for want in inside:
+        node = local.path(want.contender.framework_id, want.contender.role)[-1]
+        amounts = least(want.amounts, node.share)
+        node.share = subtract(node.share, amounts)
+        if not covers(amounts, want.amounts):
+            reduced.add(want.contender)
+        want.amounts = amounts
+    return reduced

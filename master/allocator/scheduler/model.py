@@ -1,0 +1,263 @@
+"""A what-if copy of the cluster, in which a pass places waiting units and stops running ones.
+
+Offers are not work, so the model counts them as free. Every change can be undone.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from functools import partial
+
+from master.allocator.headroom import Headroom
+from master.allocator.placement import usable_by
+from master.allocator.quantities import Quantities, add, covers, least, subtract
+from master.allocator.scheduler.calendar import Booking, State
+from master.allocator.scheduler.policy import Policy, Pool
+from master.allocator.scheduler.shares import Node
+from master.allocator.scheduler.units import Unit, Units
+from master.allocator.scheduler.waits import Wait
+from mesos_py.allocation import AgentRow, Tenant
+from mesos_py.resources import Resources
+from mesos_py.resources.usable import for_role, take_any
+from mesos_py.resources.vector import EMPTY, total
+
+
+@dataclass(slots=True, eq=False)
+class Site:
+    """One agent in the model.
+
+    Attributes:
+        unallocated: What was free or on offer when the pass began.
+        spare: The unreserved part of that which the pass has not used.
+        reserved: The reserved part of that which the pass has not used.
+        coming: What the stopped tasks will free, as far as the pass has not used it.
+        future: The future booking on the agent, if there is one.
+    """
+
+    agent: AgentRow
+    pool: Pool
+    offers: Sequence[Tenant]
+    unallocated: Resources
+    spare: dict[str, int]
+    reserved: Resources
+    coming: dict[str, int] = field(default_factory=dict)
+    stopped: list[Tenant] = field(default_factory=list)
+    placed: list[Booking] = field(default_factory=list)
+    future: Booking | None = None
+
+
+class Model:
+    """The agents that a pass has read, with the shares and hard rules kept in step.
+
+    Attributes:
+        bookings: One booking for each placed task, and the future bookings.
+        stopped: The units that the pass counts as ended.
+    """
+
+    def __init__(
+        self,
+        agents: Mapping[str, AgentRow],
+        policy: Policy,
+        rules: Headroom,
+        units: Units,
+        now_s: float,
+    ) -> None:
+        self.policy = policy
+        self.rules = rules
+        self.units = units
+        self.now_s = now_s
+        self.bookings: list[Booking] = []
+        self.stopped: dict[Unit, None] = {}
+        self._agents = agents
+        self._sites: dict[str, Site] = {}
+        self._futures: list[Booking] = []
+        self._undo: list[Callable[[], object]] = []
+        rules.forget_offers()
+        self.deficit = rules.quota.deficit()
+
+    def has(self, agent_id: str) -> bool:
+        return agent_id in self._agents
+
+    def site(self, agent_id: str) -> Site:
+        site = self._sites.get(agent_id)
+        if site is None:
+            view = self.policy.view
+            free, offers = view.free(agent_id), view.on_offer(agent_id)
+            for offer in offers:
+                free = free + offer.resources + offer.reserved
+            reserved = free - free.unreserved if free.has_reserved else EMPTY
+            agent, pool = self._agents[agent_id], self.policy.pool_of(agent_id)
+            site = Site(agent, pool, offers, free, dict(free.unreserved.scalars), reserved)
+            self._sites[agent_id] = site
+        return site
+
+    def path(self, pool: Pool, framework_id: str, role: str) -> list[Node]:
+        """Return a framework's nodes. In a role that it has left, it has tasks but no share."""
+        is_former = self.policy.roster.contender(framework_id, role) is None
+        if is_former and not pool.shares.knows(framework_id, role):
+            pool.shares.add(framework_id, role, self.policy.view.held(framework_id, role), {})
+        return pool.shares.path(framework_id, role)
+
+    # --- Queries ---------------------------------------------------------------------------------
+
+    def ends_s(self, wait: Wait) -> float:
+        """Return the latest time at which a task of the need would end if it started now."""
+        return self.now_s + (wait.need.max_task_s or math.inf)
+
+    def room(self, wait: Wait, site: Site, *, coming: bool = False) -> Quantities:
+        """Return the resources on an agent that a need could take, whatever the rules say."""
+        room, future = site.spare, site.future
+        if coming and site.coming:
+            add(room := dict(room), site.coming)
+        if future is not None and self.ends_s(wait) <= future.start_s:
+            add(room := dict(room), future.kept)
+        if site.reserved:
+            add(room := dict(room), usable_by(wait.contender, site.reserved).scalars)
+        return room
+
+    def seats(self, wait: Wait, site: Site) -> float:
+        """Return how many more tasks `per_agent`, or the need's fixed ports, allow on an agent."""
+        need = wait.need
+        most = 1 if need.resources.ranges or need.resources.sets else need.per_agent
+        if not most:
+            return math.inf
+        taken = sum(booking.wait is wait for booking in site.placed)
+        if need.per_agent and wait.covered:
+            taken += min(wait.covered, self.units.members_on(site.agent.agent_id, wait))
+        return most - taken
+
+    def obstacle(self, wait: Wait, site: Site, *, coming: bool = False) -> str:
+        """Return the skip code of what keeps one more task off an agent, or "" if it fits."""
+        size, future = wait.need.resources, site.future
+        if not covers(self.room(wait, site, coming=coming), size.scalars):
+            return "nothing-free"
+        if self.seats(wait, site) < 1:
+            return "nothing-free"
+        if size.ranges or size.sets:
+            freed = (task.resources for task in (site.stopped if coming else ()))
+            items = usable_by(wait.contender, total((site.unallocated, *freed)))
+            if not items.contains(Resources({}, size.ranges, size.sets)):
+                return "nothing-free"
+        is_promised = (
+            future is not None and future.is_certain and self.ends_s(wait) > future.start_s
+        )
+        if coming and future is not None and is_promised and not covers(future.slack, size.scalars):
+            return "held"
+        return self.refusal(wait, site, self._unreserved_part(wait, site), coming=coming)
+
+    def refusal(self, wait: Wait, site: Site, amounts: Quantities, *, coming: bool = False) -> str:
+        """Return the skip code of the hard rule that denies resources to a need, or ""."""
+        if not amounts or not self.rules.has_rules:
+            return ""
+        # Resources that only change hands take nothing from a guarantee that is short already.
+        deficit = wait.deficit if wait.paid else self.deficit if coming else {}
+        with self.rules.relaxed(self._passed(wait), deficit):
+            return self.rules.refusal(wait.contender, site.agent, amounts)
+
+    def _passed(self, wait: Wait) -> list[Booking]:
+        """Return the future bookings that a task of the need would end before."""
+        return [each for each in self._futures if self.ends_s(wait) <= each.start_s]
+
+    def _unreserved_part(self, wait: Wait, site: Site) -> Quantities:
+        if not site.reserved:
+            return wait.size
+        return subtract(wait.size, usable_by(wait.contender, site.reserved).scalars)
+
+    # --- Changes ---------------------------------------------------------------------------------
+
+    def mark(self) -> int:
+        """Return a point to which `undo` can go back."""
+        return len(self._undo)
+
+    def undo(self, mark: int) -> None:
+        while len(self._undo) > mark:
+            self._undo.pop()()
+
+    def place(self, wait: Wait, site: Site, *, coming: bool = False) -> Booking:
+        """Book one task that fits. It takes reservations, then what is coming, then the spare."""
+        contender, future = wait.contender, site.future
+        amounts = self._unreserved_part(wait, site)
+        if site.reserved:
+            own = for_role(site.reserved, contender.role, refines=contender.refines)
+            taken = take_any(own, Resources(subtract(wait.size, amounts))) or EMPTY
+            self._undo.append(partial(setattr, site, "reserved", site.reserved))
+            site.reserved -= taken
+        later = least(amounts, site.coming) if coming else {}
+        kept = subtract(amounts, later)
+        borrowed = subtract(kept, site.spare)
+        # A future booking may also be in the way by counting against a limit.
+        is_backfill = bool(
+            borrowed
+            or (
+                self._futures
+                and self.rules.has_rules
+                and self._passed(wait)
+                and self.rules.refusal(contender, site.agent, amounts)
+            )
+        )
+        self._add(site.coming, later, -1)
+        self._add(site.spare, subtract(kept, borrowed), -1)
+        if future is not None and borrowed:
+            self._add(future.kept, borrowed, -1)
+            self._add(future.charged, borrowed, -1)
+            self._charge(future.owner.pair, site, borrowed, -1)
+        if future is not None and self.ends_s(wait) > future.start_s:
+            self._add(future.slack, amounts, -1)
+        self._charge(contender.pair, site, amounts, 1)
+        for node in site.pool.shares.path(*contender.pair):
+            self._add(node.held, wait.size, 1)
+        state = State.FREEING if later or (coming and site.stopped) else State.READY
+        booking = Booking(wait, site.agent.agent_id, state, 1, kept, is_backfill=is_backfill)
+        for bookings in (self.bookings, site.placed):
+            bookings.append(booking)
+            self._undo.append(bookings.pop)
+        return booking
+
+    def stop(self, unit: Unit) -> None:
+        """Count a task, or all members of a gang, as ended."""
+        self.stopped[unit] = None
+        self._undo.append(partial(self.stopped.pop, unit))
+        for task in unit.tasks:
+            site = self.site(task.agent_id)
+            site.stopped.append(task)
+            self._undo.append(site.stopped.pop)
+            self._add(site.coming, task.reusable.scalars, 1)
+            if site.future is not None and task.until_s > site.future.start_s:
+                self._add(site.future.slack, task.reusable.scalars, 1)
+            self.release(task, site)
+            for node in self.path(site.pool, task.framework_id, task.role):
+                self._add(node.held, task.resources.scalars, -1)
+
+    def release(self, task: Tenant, site: Site) -> None:
+        """Count a task as ended for the hard rules only."""
+        self._charge((task.framework_id, task.role), site, task.resources.scalars, -1, task.short)
+
+    def book(self, bookings: Iterable[Booking]) -> None:
+        """Add the parts of a future booking. This cannot be undone."""
+        for booking in bookings:
+            site = self.site(booking.agent_id)
+            if booking.kept or booking.slack:
+                site.future = booking
+            add(site.spare, booking.kept, -1)
+            self.rules.assume(booking.owner.pair, site.agent, booking.charged)
+            self.bookings.append(booking)
+            self._futures.append(booking)
+
+    def charge(self, wait: Wait, site: Site, amounts: Quantities) -> None:
+        """Count resources as held by a need's framework, for the hard rules only."""
+        self._charge(wait.contender.pair, site, amounts, 1)
+
+    def _charge(
+        self, pair: tuple[str, str], site: Site, amounts: Quantities, sign: int, short: bool = False
+    ) -> None:
+        if self.rules.has_rules:
+            assume = partial(self.rules.assume, pair, site.agent, amounts, short=short)
+            assume(sign)
+            self._undo.append(partial(assume, -sign))
+
+    def _add(self, amounts: dict[str, int], more: Quantities, sign: int) -> None:
+        if more:
+            add(amounts, more, sign)
+            self._undo.append(partial(add, amounts, more, -sign))

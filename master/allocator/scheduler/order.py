@@ -1,0 +1,95 @@
+"""The order in which a pass serves waiting work.
+
+At each level of the share tree, the sibling that is furthest below its share goes first, and the
+longest wait breaks ties. A user's own work goes by priority, then services before batch work, and
+then by age.
+"""
+
+from __future__ import annotations
+
+import heapq
+import math
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+from itertools import count
+from typing import TypeAlias
+
+from master.allocator.roles import Contender
+from master.allocator.scheduler.policy import Policy
+from master.allocator.scheduler.shares import Node
+from master.allocator.scheduler.waits import Wait
+
+# A wait, or a framework that takes offers without saying what it needs.
+Item: TypeAlias = Wait | Contender
+
+
+@dataclass(slots=True, eq=False)
+class _Entry:
+    """A node of the share tree with a heap of its children or, at the bottom, one item."""
+
+    node: Node
+    number: int
+    since_s: float
+    item: Item | None = None
+    user: Node | None = None
+    heap: list[tuple[tuple[float, ...], int, _Entry]] = field(default_factory=list)
+
+
+class Order:
+    """A priority queue of items that follows the holdings as units are placed."""
+
+    def __init__(self, policy: Policy, items: Iterable[Item]) -> None:
+        self._policy = policy
+        self._shares = shares = policy.pools[0].shares
+        self._root = _Entry(shares.root, 0, 0.0)
+        self._path: list[_Entry] = []
+        self.size = 0
+        entries, numbers = {shares.root: self._root}, count(1)
+        children: dict[_Entry, list[_Entry]] = {}
+        for item in items:
+            contender = item.contender if isinstance(item, Wait) else item
+            since_s = item.since_s if isinstance(item, Wait) else math.inf
+            *above, framework = shares.path(contender.framework_id, contender.role)
+            parent = self._root
+            for node in above:
+                entry = entries.get(node)
+                if entry is None:
+                    entry = entries[node] = _Entry(node, next(numbers), since_s)
+                    children.setdefault(parent, []).append(entry)
+                entry.since_s, parent = min(entry.since_s, since_s), entry
+            leaf = _Entry(framework, next(numbers), since_s, item, above[-1])
+            children.setdefault(parent, []).append(leaf)
+            self.size += 1
+        for parent, below in children.items():
+            parent.heap = sorted((self._key(each), each.number, each) for each in below)
+
+    def first(self) -> Item | None:
+        """Return the item whose turn it is. Call `advance` after serving it."""
+        self._path = [entry := self._root]
+        while entry.heap:
+            self._path.append(entry := entry.heap[0][2])
+        return entry.item
+
+    def advance(self, *, is_done: bool) -> None:
+        """Remove the first item or leave it in the queue, and sort its ancestors again."""
+        self.size -= is_done
+        for parent, entry in zip(self._path[-2::-1], self._path[:0:-1], strict=True):
+            if is_done and not entry.heap:
+                heapq.heappop(parent.heap)
+            elif len(parent.heap) > 1:
+                heapq.heapreplace(parent.heap, (self._key(entry), entry.number, entry))
+
+    def _key(self, entry: _Entry) -> tuple[float, ...]:
+        if entry.user is None:
+            return *self._policy.position(entry.node), entry.since_s
+        item, usage = entry.item, 0.0
+        need = item.need if isinstance(item, Wait) else None
+        if (need is None or need.preemptible) and len(entry.user.children) > 1:
+            # Above its equal part, such work would be preempted for the user's other frameworks.
+            usage = self._shares.usage(entry.node)
+            if usage * len(entry.user.children) < self._shares.usage(entry.user):
+                usage = 0.0
+        first = -entry.node.priority if self._policy.ranking.by_priority else 0
+        if need is None:
+            return first, 0, True, usage, -math.inf
+        return first, -need.priority, not need.service, usage, entry.since_s

@@ -1,0 +1,266 @@
+"""What a pass needs to know about the operator's rules. A resource plan overrides these methods."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from enum import Enum, auto
+from typing import NamedTuple, Protocol
+
+from master.allocator.needs import allocated
+from master.allocator.quantities import Quantities, add, whole
+from master.allocator.roles import Contender, Roster
+from master.allocator.scheduler.demand import Want, fill, waiting_wants
+from master.allocator.scheduler.reach import Mask, Reach
+from master.allocator.scheduler.shares import Node, ShareTree
+from master.allocator.scheduler.waits import Wait
+from mesos_py.allocation import AllocatorOptions, ClusterView
+from mesos_py.policy import ancestors, is_under
+
+
+class FrameworkRole(Protocol):
+    """A framework and role pair, such as a `Contender` or the owner of a `Tenant`."""
+
+    @property
+    def framework_id(self) -> str: ...
+
+    @property
+    def role(self) -> str: ...
+
+
+class Cause(Enum):
+    """Why a waiting need may preempt a task."""
+
+    GUARANTEE = auto()
+    SHARE = auto()
+    # The allocator ranks the need's role or framework higher.
+    PRIORITY = auto()
+    # The task is the same user's, and has a lower rank or is preemptible.
+    OWN_WORK = auto()
+
+
+_WHY = {
+    Cause.GUARANTEE: "whose role has less than its guarantee",
+    Cause.SHARE: "which has less than its share",
+    Cause.PRIORITY: "which has a higher priority",
+    Cause.OWN_WORK: "which runs more important work of the same user",
+}
+
+
+class Pool(NamedTuple):
+    """A set of agents that is divided as a whole: the cluster, or one group of a plan."""
+
+    name: str
+    agents: Mask
+    shares: ShareTree
+
+
+class Terms(NamedTuple):
+    """How the tasks of a role are preempted.
+
+    Attributes:
+        order: Tasks with a lower value are preempted first, whatever they cost.
+        min_run_s: Younger tasks are preempted only for a guarantee.
+        is_prompt: Whether tasks above their share are preempted at once, and at any age.
+    """
+
+    grace_s: float | None = None
+    order: tuple[int, ...] = ()
+    min_run_s: float = 0.0
+    is_prompt: bool = False
+
+
+@dataclass(slots=True)
+class Spent:
+    """What a pass preempts: new tasks, and fractions of the cluster."""
+
+    new_tasks: int = 0
+    new_fraction: float = 0.0
+    # It includes the tasks that were given notice earlier.
+    fraction_for_shares: float = 0.0
+
+
+class Ranking(NamedTuple):
+    """How an allocator differs from `drf`.
+
+    Attributes:
+        outranks: Whether one framework has a higher priority than another.
+        by_priority: Whether the priorities of roles and frameworks come before their usage.
+        by_chance: Whether a lottery, and not the pass, assigns what is beyond a share.
+    """
+
+    outranks: Callable[[FrameworkRole, FrameworkRole], bool]
+    by_priority: bool = False
+    by_chance: bool = False
+
+
+class Policy:
+    """Role policies: weights, guarantees and limits over one pool. Valid for one pass.
+
+    Attributes:
+        waits: The waits that could ever start. No others count as demand.
+        is_paused: Whether nothing may be preempted for now.
+        is_hurried: Whether the terms of some role are prompt.
+        reclaims_first: Whether an owner preempts where it owns before it looks in other pools.
+    """
+
+    is_paused = is_hurried = reclaims_first = False
+
+    def __init__(
+        self,
+        options: AllocatorOptions,
+        roster: Roster,
+        view: ClusterView,
+        reach: Reach,
+        ranking: Ranking,
+        waits: Iterable[Wait],
+    ) -> None:
+        self.options = options
+        self.roster = roster
+        self.view = view
+        self.reach = reach
+        self.ranking = ranking
+        self.hold_s = options.revocation_hold_s
+        self._guaranteed = [role for role in roster.roles.values() if role.policy.guarantee]
+        self._ceilings: dict[str, Quantities] = {}
+        self.waits = [wait for wait in waits if self.could_start(wait)]
+        self.pools = self._make_pools()
+
+    def _make_pools(self) -> list[Pool]:
+        agents, holdings = self.reach.everywhere, holdings_of(self.roster, self.view)
+        waiting = self._waiting_wants(agents, holdings)
+        return [Pool("", agents, _divide(self.options, self.roster, self.reach, holdings, waiting))]
+
+    def _waiting_wants(self, agents: Mask, holdings: Mapping[Contender, Quantities]) -> list[Want]:
+        def allowed(contender: Contender) -> dict[str, int]:
+            held = holdings.get(contender, {})
+            return {n: m - held.get(n, 0) for n, m in self._ceilings[contender.role].items()}
+
+        return waiting_wants(self.waits, self.reach, agents, allowed)
+
+    def could_start(self, wait: Wait) -> bool:
+        """Return whether a need's next unit could start if the cluster were empty."""
+        if not self.reach.can_fit(wait.contender, wait.need, wait.together):
+            return False
+        role = wait.contender.role
+        if role not in self._ceilings:
+            self._ceilings[role] = self._ceiling(role)
+        most = self._ceilings[role]
+        return all(wait.together * m <= most.get(n, math.inf) for n, m in wait.size.items())
+
+    def _ceiling(self, role: str) -> Quantities:
+        """Return the most that a role's limits and other roles' guarantees ever allow it."""
+        most: dict[str, int] = {}
+        # Guarantees of others do not apply to a role's own agents and reservations.
+        if self._guaranteed and not (self.reach.reservations or self.reach.has_reserved):
+            most = dict(self.view.cluster_total())
+            others = {each.name: each for each in self._guaranteed if not is_under(role, each.name)}
+            for name, each in others.items():
+                if others.keys().isdisjoint(ancestors(name)[1:]):
+                    add(most, each.policy.guarantee, -1)
+        for above in reversed(ancestors(role)):
+            policy = self.roster.tree[above].policy
+            most.update((n, max(m, most[n])) for n, m in policy.guarantee.items() if n in most)
+            most.update((n, min(m, most.get(n, m))) for n, m in policy.limit.items())
+        return most
+
+    def why_never(self, wait: Wait) -> str:
+        """Explain why a unit that fits the agents and its role's limits fails `could_start`."""
+        return "the guarantees of other roles leave too little for it (quota)"
+
+    def why_held_back(self, wait: Wait) -> str:
+        """Name the operator's setting that keeps a need within its share from preempting."""
+        return ""
+
+    def pool_of(self, agent_id: str) -> Pool:
+        return self.pools[0]
+
+    def pools_for(self, contender: Contender) -> Sequence[Pool]:
+        """Return the pools in the order in which a framework's work should fill them."""
+        return self.pools
+
+    def position(self, node: Node) -> tuple[float, ...]:
+        """Return a key by which the sibling that is furthest below its share sorts first."""
+        return -node.priority if self.ranking.by_priority else 0, self.pools[0].shares.usage(node)
+
+    def due_s(self, pool: Pool, wait: Wait, since_s: float, *, is_guaranteed: bool) -> float:
+        """Return when tasks may be preempted for a need that has had a claim since `since_s`."""
+        return since_s + self.options.revocation_patience_s
+
+    def may_take_share(self, pool: Pool, wait: Wait, victim: Node) -> bool:
+        """Return whether a need within its share may preempt the tasks below a rival node."""
+        return True
+
+    def terms(self, pool: Pool, role: str) -> Terms:
+        return _DEFAULT_TERMS
+
+    def is_enough(self, spent: Spent, *, is_guaranteed: bool) -> bool:
+        """Return whether the round has preempted as much as the operator allows."""
+        return spent.new_fraction >= self.options.revocation_cap - 1e-9
+
+    def reason(self, pool: Pool, claimant: Contender, victim_role: str, cause: Cause) -> str:
+        """Build the message for a victim's framework."""
+        return f"for framework {claimant.name!r} ({claimant.framework_id}), {_WHY[cause]}"
+
+
+_DEFAULT_TERMS = Terms()
+
+
+def holdings_of(roster: Roster, view: ClusterView) -> dict[Contender, Quantities]:
+    """Return what each framework's tasks and executors hold, leaving out those with nothing."""
+    found = {}
+    for one in roster.all_contenders():
+        with suppress(Exception):  # A cycle reports the record that cannot be read.
+            if any((held := allocated(view, one.framework_id, one.role)).values()):
+                found[one] = held
+    return found
+
+
+def _divide(
+    options: AllocatorOptions,
+    roster: Roster,
+    reach: Reach,
+    holdings: Mapping[Contender, Quantities],
+    waiting: Sequence[Want],
+) -> ShareTree:
+    capacity = dict(reach.capacity(reach.everywhere))
+    tree = ShareTree(roster, capacity, options.unfair)
+    for role in (each for each in roster.roles.values() if each.policy.guarantee):
+        tree.role_path(role.name)
+        capacity.update((name, capacity.get(name, 0)) for name in role.policy.guarantee)
+    fill(tree, holdings, waiting, reach, reach.everywhere)
+    tree.divide(tree.root, capacity if options.fair_guarantee else dict.fromkeys(capacity, 0))
+    return tree
+
+
+def least_shares(
+    options: AllocatorOptions, roster: Roster, view: ClusterView, reach: Reach
+) -> ShareTree:
+    """Return the shares that would apply if every active framework wanted all that it can use.
+
+    They do not change with demand, so they are what schedulers are told is guaranteed. A scarce
+    resource is divided only among the frameworks that hold it, need it or have it guaranteed.
+    """
+    wants = []
+    for one in roster.all_contenders():
+        with suppress(Exception):  # A cycle reports the record that cannot be read.
+            used = {name for name, milli in view.held(*one.pair).items() if milli}
+            mask = reach.of_needs(one) if one.needs else reach.of_contender(one)
+            if mask and (one.contending or one.needs or used):
+                used.update(name for need in one.needs for name in need.resources.scalars)
+                used.update(n for r in ancestors(one.role) for n in roster.tree[r].policy.guarantee)
+                capacity = reach.capacity(mask).items()
+                amounts = {n: m for n, m in capacity if n in used or n not in options.unfair}
+                wants.append(Want(one, mask, amounts))
+    return _divide(options, roster, reach, {}, wants)
+
+
+def guarantees_by_framework(shares: ShareTree) -> dict[str, dict[str, int]]:
+    """Sum the shares of each framework over its roles, leaving out those that have none."""
+    found: dict[str, dict[str, int]] = {}
+    for key, node in shares.nodes.items():
+        if key.kind == "framework":
+            add(found.setdefault(key.name, {}), node.share)
+    return {name: amounts for name, each in found.items() if (amounts := whole(each))}

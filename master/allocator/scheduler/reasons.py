@@ -1,0 +1,140 @@
+"""Describe a pass's verdict on a need: why it waits, until when, and what its user can do."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from master.allocator.headroom_reasons import refusal_reason
+from master.allocator.scheduler.calendar import Booking, State
+from master.allocator.scheduler.passes import Pass, Verdict
+from master.allocator.scheduler.waits import Wait
+from mesos_py.base.human_units import format_duration
+from mesos_py.policy import ancestors
+from mesos_py.resources import Resources
+from mesos_py.resources.vector import milli_text
+
+
+def subject(wait: Wait) -> str:
+    """Name the waiting unit of a need."""
+    need = wait.need
+    named = f" (need {need.name!r})" if need.name else ""
+    if need.gang and wait.count > 1:
+        return f"the gang of {wait.count} x {need.resources}{named}"
+    return f"its next task of {need.resources}{named}"
+
+
+def describe(done: Pass, wait: Wait) -> str:
+    """Return the reasons for a need, or "" if no agent could ever run it or it is about to start."""
+    now_s, verdict = done.model.now_s, done.verdicts.get(wait)
+    if wait.lapsed_until_s > now_s:
+        left = format_duration(wait.lapsed_until_s - now_s)
+        return (
+            f"the framework did not use the resources booked for it; the next attempt is in {left}"
+        )
+    if verdict is None:
+        return _never(done, wait)
+    bookings = [each for each in done.model.bookings if each.wait is wait]
+    if tasks := sum(len(each.unit.tasks) for each in verdict.victims if each.cause is not None):
+        return f"{tasks} {'task is' if tasks == 1 else 'tasks are'} being preempted for it"
+    if any(each.state is State.FREEING for each in bookings):
+        return "it starts as soon as the tasks that are being stopped have exited"
+    if not verdict.obstacle:
+        agents = len({each.agent_id for each in bookings})
+        where = "1 agent" if agents == 1 else f"{agents} agents"
+        return f"it fits on {where}, and the framework has not used that room yet" if agents else ""
+    return "; ".join(filter(None, _blocked(done, wait, verdict)))
+
+
+def _never(done: Pass, wait: Wait) -> str:
+    """Name the rule that denies a unit although the agents are large enough."""
+    policy = done.model.policy
+    if not policy.reach.can_fit(wait.contender, wait.need, wait.together):
+        return ""
+    for role in ancestors(wait.contender.role):
+        for name, limit in policy.roster.tree[role].policy.limit.items():
+            if wait.together * wait.size.get(name, 0) > limit:
+                return f"role {role!r} is limited to {milli_text(limit)} {name} (limit)"
+    return policy.why_never(wait)
+
+
+def _blocked(done: Pass, wait: Wait, verdict: Verdict) -> Iterator[str]:
+    model, site = done.model, verdict.obstacle_at
+    if verdict.obstacle == "filtered":
+        yield "the framework declined the agents that have room for it"
+        return
+    is_booked_away = site is not None and site.future is not None and site.future.wait is not wait
+    if site is not None and verdict.obstacle != "nothing-free":
+        why = refusal_reason(
+            model.rules, verdict.obstacle, wait.contender, site.agent, wait.need.resources
+        )
+        yield f"{why} ({verdict.obstacle})"
+        if verdict.ahead is not None and verdict.ahead.charged:
+            yield _behind(done, wait, verdict.ahead)
+    elif site is not None and site.future is not None and is_booked_away:
+        yield _behind(done, wait, site.future)
+        yield _backfill_advice(done, wait, site.future)
+        return
+    else:
+        yield _why_not_preempted(done, wait, verdict)
+    if verdict.future is not None:
+        yield _start(done, verdict.future)
+    elif verdict.ahead is not None and verdict.obstacle == "nothing-free":
+        yield _behind(done, wait, verdict.ahead)
+
+
+def _why_not_preempted(done: Pass, wait: Wait, verdict: Verdict) -> str:
+    policy = done.model.policy
+    if not done.preempts:
+        return "it waits for tasks to end, because the master runs with --revocation off"
+    users = [pool.shares.path(*wait.contender.pair)[-2] for pool in policy.pools]
+    share = {n: m for n in wait.size if (m := sum(user.share.get(n, 0) for user in users))}
+    amounts = Resources(share) or "none"
+    if not verdict.is_entitled:
+        text = f"it would exceed its user's share ({amounts}), so it waits for tasks to end"
+        if any(user.held.get(name) for user in users for name in wait.size):
+            text += " (with a higher --priority, it would preempt the user's own tasks)"
+        return text
+    if held_back := policy.why_held_back(wait):
+        return held_back
+    within = f"it is within its user's share ({amounts})"
+    if "early" in verdict.refusals:
+        return f"{within}, and tasks are about to be preempted for it"
+    if "protected" in verdict.refusals:
+        ripe_s = min(wait.entitled_s, done.model.now_s) + policy.options.fair_share_wait_s
+        text = f"{within}, but the tasks in its way are not cheap to preempt"
+        if ripe_s > done.model.now_s and not (
+            verdict.future and verdict.future.is_certain and verdict.future.start_s < ripe_s
+        ):
+            text += f" until it has waited another {format_duration(ripe_s - done.model.now_s)}"
+        return f"{text} (an operator's guarantee for its role would start it at once)"
+    if "service" in verdict.refusals:
+        return (
+            f"{within}, but batch work does not take a service below its minimum of ready instances"
+        )
+    return f"{within}, but the tasks in its way are within their own shares or cannot be preempted"
+
+
+def _start(done: Pass, booking: Booking) -> str:
+    if not booking.is_certain:
+        return "it is next in line, and starts when tasks without a time limit have ended"
+    left = format_duration(max(1.0, booking.start_s - done.model.now_s))
+    return f"it is next in line, and starts in at most {left}, by the time limits of running tasks"
+
+
+def _behind(done: Pass, wait: Wait, booking: Booking) -> str:
+    owner = booking.owner
+    who = f"framework {owner.name!r} ({owner.framework_id})"
+    if owner is wait.contender:
+        who = f"the framework's own need {booking.wait.need.name!r}"
+    text = f"freed resources are booked for {who}"
+    if booking.is_certain:
+        left = format_duration(max(1.0, booking.start_s - done.model.now_s))
+        text += f", which starts in at most {left}"
+    return f"{text} (held)"
+
+
+def _backfill_advice(done: Pass, wait: Wait, booking: Booking) -> str:
+    left_s = booking.start_s - done.model.now_s
+    if left_s < 2 or done.model.ends_s(wait) <= booking.start_s:
+        return ""
+    return f"with a --time-limit under {format_duration(left_s)}, it could start now"

@@ -1,0 +1,122 @@
+"""Turn the result of a pass into a calendar, notices and outlooks."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator
+from dataclasses import replace
+
+from master.allocator.quantities import add, covers, least, subtract
+from master.allocator.scheduler.calendar import Booking, Calendar, State
+from master.allocator.scheduler.notices import Notice
+from master.allocator.scheduler.passes import Pass
+from master.allocator.scheduler.waits import Wait
+from mesos_py.allocation import Outlook
+
+
+def calendar_of(done: Pass) -> Calendar:
+    """Merge the bookings of single tasks by need and agent, and find those that can be offered."""
+    bookings = [each for each in done.model.bookings if each not in done.unbound]
+    # A gang starts whole. So does a guess on one agent, since the real task size may be larger.
+    late = {_together(each) for each in bookings if each.state is State.FREEING}
+    merged: dict[tuple[Wait, str, State, bool], Booking] = {}
+    for each in bookings:
+        is_late = each.state is State.READY and (each.wait.need.gang or each.wait.is_guess)
+        state = State.FREEING if is_late and _together(each) in late else each.state
+        key = each.wait, each.agent_id, state, each.is_backfill
+        if (known := merged.get(key)) is None:
+            merged[key] = replace(each, state=state, kept=dict(each.kept))
+        else:
+            known.count += each.count
+            known.is_firm |= each.is_firm
+            add(known.kept, each.kept)
+    calendar = Calendar(merged.values())
+    for agent_id in dict.fromkeys(each.agent_id for each in merged.values()):
+        _account_for_offers(done, calendar, agent_id)
+    incomplete = {each.wait for each in calendar if each.wait.need.gang and not each.is_offerable}
+    backfilling = {each.wait for each in calendar if each.wait.need.gang and each.is_backfill}
+    for each in calendar:
+        each.is_offerable &= each.wait not in incomplete
+        each.is_backfill |= each.wait in backfilling
+    return calendar
+
+
+def _together(booking: Booking) -> tuple[Wait, str]:
+    return booking.wait, "" if booking.wait.need.gang else booking.agent_id
+
+
+def _account_for_offers(done: Pass, calendar: Calendar, agent_id: str) -> None:
+    """Count a framework's own offers towards its bookings, and share out what is really free."""
+    offered: dict[tuple[str, str], dict[str, int]] = {}
+    for offer in done.model.site(agent_id).offers:
+        add(offered.setdefault((offer.framework_id, offer.role), {}), offer.resources.scalars)
+    free = done.model.policy.view.free(agent_id).unreserved.scalars
+    for booking in calendar.on(agent_id):
+        if own := offered.get(booking.owner.pair):
+            offered[booking.owner.pair] = subtract(own, booking.kept)
+            booking.kept = subtract(booking.kept, own)
+        booking.is_offerable = booking.state is State.READY and covers(free, booking.kept)
+        if booking.kept or booking.state is not State.FUTURE:
+            booking.charged = least(booking.kept, free)
+        free = subtract(free, booking.kept)
+
+
+def notices_of(done: Pass) -> Iterator[Notice]:
+    """Yield a notice for each task that the pass has chosen to preempt."""
+    policy = done.model.policy
+    for wait, verdict in done.verdicts.items():
+        for unit, cause, _ in verdict.victims:
+            if cause is None:
+                continue
+            pool, role = policy.pool_of(unit.first.agent_id), unit.first.role
+            reason = policy.reason(pool, wait.contender, role, cause)
+            grace_s = policy.terms(pool, role).grace_s
+            for task in unit.tasks:
+                yield Notice(task, wait.contender.framework_id, reason, grace_s)
+
+
+def offers_in_the_way(done: Pass, calendar: Calendar) -> Iterator[Notice]:
+    """Yield the offers to other frameworks that keep a booking from being offered.
+
+    A framework gets `--revocation-patience` to answer an offer before it is rescinded.
+    """
+    policy, seen = done.model.policy, set[tuple[str, str, str]]()
+    latest_s = done.model.now_s - policy.options.revocation_patience_s
+    for booking in calendar:
+        lacking = subtract(booking.kept, booking.charged)
+        if booking.state is not State.READY or not lacking or booking.wait.since_s > latest_s:
+            continue
+        site = done.model.site(booking.agent_id)
+        user = site.pool.shares.path(*booking.owner.pair)[-2]
+        held = {name: user.held.get(name, 0) for name in booking.wait.size}
+        if not (booking.is_firm or covers(user.share, held)):
+            continue
+        ready = {b.owner.pair for b in calendar.on(booking.agent_id) if b.state is State.READY}
+        owner = booking.owner
+        reason = f"for framework {owner.name!r} ({owner.framework_id}), which has booked them"
+        for offer in site.offers:
+            key = offer.framework_id, offer.role, booking.agent_id
+            is_useful = any(name in offer.resources.scalars for name in lacking) and not offer.short
+            if is_useful and offer.since_s <= latest_s and key[:2] not in ready and key not in seen:
+                seen.add(key)
+                lacking = subtract(lacking, offer.resources.scalars)
+                task = replace(offer, agent_id=booking.agent_id)
+                yield Notice(task, owner.framework_id, reason, None)
+
+
+def outlooks_of(done: Pass, calendar: Calendar) -> dict[str, Outlook]:
+    """Summarize the pass for the frameworks that place their own tasks."""
+    ready: dict[str, dict[str, Counter[str]]] = {}
+    for each in calendar:
+        if each.state is State.READY and each.owner.watching:
+            needs = ready.setdefault(each.owner.framework_id, {})
+            needs.setdefault(each.wait.need.name, Counter())[each.agent_id] += each.count
+    freeing = {each.wait for each in calendar if each.state is State.FREEING}
+    blocked: dict[str, set[str]] = {}
+    for wait, verdict in done.verdicts.items():
+        if wait.contender.watching and (verdict.obstacle or wait in freeing):
+            blocked.setdefault(wait.contender.framework_id, set()).add(wait.need.name)
+    return {
+        each: Outlook(ready.get(each, {}), frozenset(blocked.get(each, ())))
+        for each in {**ready, **blocked}
+    }

@@ -1,0 +1,233 @@
+"""Decide which running units a waiting need may preempt.
+
+No victim can take its resources straight back, so kills stop while demand stays the same:
+
+- For a guarantee, the victim is above its own guarantee, and the claimant stays within its own.
+- For a share, the victim is above its share, and the claimant stays within its own.
+- For priority and for a user's own work, the claimant ranks strictly higher.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Collection, Iterable, Sequence
+from typing import NamedTuple
+
+from master.allocator.needs import ORDINARY
+from master.allocator.quantities import add
+from master.allocator.scheduler.model import Model
+from master.allocator.scheduler.policy import Cause, Policy, Pool
+from master.allocator.scheduler.units import CHEAP_S, Unit, rank_of
+from master.allocator.scheduler.waits import Wait
+
+
+def units_within_share(policy: Policy, wait: Wait) -> int:
+    """Return how many more tasks of a need its user's shares of all pools cover."""
+    pair, size = wait.contender.pair, wait.size
+    return sum(
+        pool.shares.path(*pair)[-2].units_within_share(size) for pool in _pools(policy, wait)
+    )
+
+
+def units_within_guarantee(policy: Policy, wait: Wait, pools: Iterable[Pool] = ()) -> int:
+    """Return how many more tasks of a need a guarantee or ownership covers."""
+    count = 0
+    for pool in pools or _pools(policy, wait):
+        nodes = (node for node in pool.shares.path(*wait.contender.pair) if node.guarantee)
+        count += max((node.units_within_guarantee(wait.size) for node in nodes), default=0)
+    return count
+
+
+def _pools(policy: Policy, wait: Wait) -> Sequence[Pool]:
+    if len(policy.pools) == 1:
+        return policy.pools
+    mask = policy.reach.of_need(wait.contender, wait.need)
+    return [pool for pool in policy.pools if pool.agents & mask]
+
+
+class Right(NamedTuple):
+    """Why a unit may be preempted. A last resort takes the victim below its share."""
+
+    cause: Cause
+    is_last_resort: bool = False
+
+
+class Claim:
+    """The rights of one need in one pass.
+
+    Attributes:
+        wake_s: When time alone will next allow a victim that was refused.
+        obstacles: Why victims above their share were refused, for `explain`.
+    """
+
+    def __init__(self, model: Model, wait: Wait, entitled_s: float, *, is_round: bool) -> None:
+        """Create a claim. Outside of a round, it may only confirm the notices that it has."""
+        self._model = model
+        self._policy = model.policy
+        self._wait = wait
+        self._entitled_s = entitled_s
+        self._is_round = is_round
+        self.wake_s = math.inf
+        self.obstacles: set[str] = set()
+
+    def right(self, unit: Unit, pool: Pool, lacking: Collection[str]) -> Right | None:
+        """Return the right to preempt a unit for the `lacking` resources, if there is one."""
+        wait, task = self._wait, unit.first
+        mine = pool.shares.path(*wait.contender.pair)
+        theirs = self._model.path(pool, task.framework_id, task.role)
+        # Only the nodes below the point where the two paths part are in competition.
+        split = next(
+            (n for n, pair in enumerate(zip(mine, theirs, strict=False)) if pair[0] is not pair[1]),
+            len(mine),
+        )
+        is_same_user = mine[-2] is theirs[-2]
+        mine, theirs = (
+            (mine[split:], theirs[split:]) if is_same_user else (mine[split:-1], theirs[split:-1])
+        )
+        if any(
+            node.is_within_guarantee(task.resources.scalars) for node in theirs if node.guarantee
+        ):
+            return None
+        is_above = bool(theirs) and self._is_above(unit, len(theirs), is_same_user, lacking)
+        if any(node.units_within_guarantee(wait.size) for node in mine if node.guarantee):
+            is_due = self._is_due(unit, pool, self._entitled_s, is_guaranteed=True)
+            return Right(Cause.GUARANTEE, not is_above) if is_due else None
+        if task.precedence > 0:
+            # It would preempt the claimant in turn.
+            return None
+        if (
+            is_above
+            and self._policy.options.preempt
+            and self._policy.ranking.outranks(wait.contender, task)
+        ):
+            return Right(Cause.PRIORITY) if self._is_due(unit, pool, wait.since_s) else None
+        is_fair = (
+            is_above
+            and all(node.units_within_share(wait.size) for node in mine)
+            and (
+                self._policy.terms(pool, task.role).is_prompt
+                or self._policy.may_take_share(pool, wait, theirs[0])
+            )
+        )
+        if is_same_user:
+            return self._own_work(unit, pool, is_fair, is_same_framework=not theirs)
+        if is_fair and self._is_ripe(unit, pool) and self._is_next_of_owner(unit):
+            is_allowed = self._spares_service(unit) and self._is_due(unit, pool, self._entitled_s)
+            return Right(Cause.SHARE) if is_allowed else None
+        return None
+
+    def _own_work(
+        self, unit: Unit, pool: Pool, is_fair: bool, *, is_same_framework: bool
+    ) -> Right | None:
+        """Apply the rules for a unit of the claimant's own user."""
+        wait, need = self._wait, self._wait.need
+        is_cheap = unit.is_preemptible and unit.rank == wait.rank
+        if unit.rank < wait.rank or (is_cheap and is_same_framework and not need.preemptible):
+            # A task that serves the need itself would only be replaced by its twin.
+            is_twin = is_same_framework and unit.first.unit.need in ("", need.name)
+            right = None if is_twin else Right(Cause.OWN_WORK)
+        else:
+            right = Right(Cause.SHARE) if is_cheap and is_fair else None
+        is_allowed = right and self._spares_service(unit) and self._is_due(unit, pool, wait.since_s)
+        return right if is_allowed else None
+
+    def _is_above(
+        self, unit: Unit, levels: int, is_same_user: bool, lacking: Collection[str]
+    ) -> bool:
+        """Return whether the unit's owner keeps its share of a lacking resource without the unit.
+
+        Shares are not whole tasks, so the owner may fall below its share by less than one task.
+        """
+        task, by_pool = unit.first, dict[str, tuple[Pool, dict[str, int]]]()
+        for each in unit.tasks:
+            pool = self._policy.pool_of(each.agent_id)
+            add(by_pool.setdefault(pool.name, (pool, {}))[1], each.resources.scalars)
+
+        def keeps_share(name: str) -> bool:
+            rounding = min(task.resources.scalars[name], self._wait.size.get(name, 0))
+            for pool, amounts in by_pool.values():
+                path = self._model.path(pool, task.framework_id, task.role)
+                for node in path[-1:] if is_same_user else path[-1 - levels : -1]:
+                    left = node.held.get(name, 0) - amounts.get(name, 0)
+                    if left + rounding <= node.share.get(name, 0):
+                        return False
+            return True
+
+        return any(keeps_share(name) for name in lacking if name in task.resources.scalars)
+
+    def _is_ripe(self, unit: Unit, pool: Pool) -> bool:
+        """Return whether a unit is cheap, or the claimant has waited long enough for any unit."""
+        now_s, terms = self._model.now_s, self._policy.terms(pool, unit.first.role)
+        if terms.is_prompt or self._has_notice(unit):
+            return True
+        ripe_s = unit.since_s + terms.min_run_s if terms.min_run_s else -math.inf
+        if not (unit.is_preemptible or now_s - unit.since_s < CHEAP_S):
+            ripe_s = max(ripe_s, self._entitled_s + self._policy.options.fair_share_wait_s)
+        if now_s < ripe_s:
+            self.wake_s = min(self.wake_s, ripe_s)
+            self.obstacles.add("protected")
+        return now_s >= ripe_s
+
+    def _is_next_of_owner(self, unit: Unit) -> bool:
+        """Return whether the unit's owner has no work of a lower rank to lose first.
+
+        The owner would otherwise preempt that work, at any age, to replace the unit.
+        """
+        task, model = unit.first, self._model
+        if unit.rank <= ORDINARY or (unit.is_preemptible and not task.unit.service):
+            return True
+        stopped = {(t.framework_id, t.task_id) for each in model.stopped for t in each.tasks}
+        user = model.path(self._policy.pool_of(task.agent_id), task.framework_id, task.role)[-2]
+        is_next = not any(
+            other.role == task.role
+            and rank_of(other) < unit.rank
+            and (other.framework_id, other.task_id) not in stopped
+            for framework in user.children
+            for other in model.units.of_framework(framework.key.name)
+        )
+        self.obstacles.update(() if is_next else ["protected"])
+        return is_next
+
+    def _spares_service(self, unit: Unit) -> bool:
+        """Return whether batch work leaves the unit's service enough ready instances."""
+        task, model = unit.first, self._model
+        if not task.unit.service or self._wait.need.service:
+            return True
+        gone = {
+            t.task_id
+            for u in (*model.stopped, unit)
+            for t in u.tasks
+            if t.framework_id == task.framework_id
+        }
+        instances = [
+            each
+            for each in model.units.of_framework(task.framework_id)
+            if each.unit.service == task.unit.service
+        ]
+        ready = sum(each.ready and each.task_id not in gone for each in instances)
+        # Scaling restarts nothing, so the newest instance has the current minimum.
+        if ready >= max(1, max(instances or [task], key=lambda each: each.since_s).unit.min_ready):
+            return True
+        self.obstacles.add("service")
+        if not all(each.ready for each in instances):
+            # No event tells the allocator that an instance has become ready.
+            self.wake_s = min(self.wake_s, model.now_s + CHEAP_S / 6)
+        return False
+
+    def _is_due(
+        self, unit: Unit, pool: Pool, since_s: float, *, is_guaranteed: bool = False
+    ) -> bool:
+        """Return whether the claim is old enough, and this pass may give new notices."""
+        if self._has_notice(unit):
+            return True
+        due_s = self._policy.due_s(pool, self._wait, since_s, is_guaranteed=is_guaranteed)
+        if self._policy.terms(pool, unit.first.role).is_prompt:
+            due_s = -math.inf
+        if self._is_round and due_s <= self._model.now_s:
+            return True
+        self.wake_s = min(self.wake_s, due_s)
+        self.obstacles.add("early")
+        return False
+
+    def _has_notice(self, unit: Unit) -> bool:
+        return unit.noticed_for == self._wait.contender.framework_id

@@ -1,0 +1,280 @@
+"""Run passes when they are due, and keep the calendar, the waits and the notices between them.
+
+There is no overhead while no framework declares needs.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from itertools import islice
+from typing import Final, TypeAlias
+
+from master.allocator.headroom import Headroom
+from master.allocator.quantities import least
+from master.allocator.roles import Contender, Roster
+from master.allocator.scheduler import results
+from master.allocator.scheduler.calendar import Booking, Calendar, State
+from master.allocator.scheduler.model import Model
+from master.allocator.scheduler.notices import Notice, Notices, revocations_for
+from master.allocator.scheduler.passes import Pass, Preemption
+from master.allocator.scheduler.policy import Policy
+from master.allocator.scheduler.reach import ReachIndex
+from master.allocator.scheduler.units import TaskKey, Units
+from master.allocator.scheduler.vacancies import Vacancies
+from master.allocator.scheduler.waits import Guess, Wait, Waits
+from master.allocator.sorter import OnFailure
+from mesos_py.allocation import AgentRow, AllocatorOptions, ClusterView, Grant, Outlook
+from mesos_py.errors import InvalidValue
+from mesos_py.victims import OFF, POLICIES, VictimPolicy
+
+# Builds the policy for a pass over some waits. `Headroom.begin` has been called.
+MakePolicy: TypeAlias = Callable[[ClusterView, Headroom, Sequence[Wait], float], Policy]
+
+_MIN_INTERVAL_S: Final = 0.05
+# A scheduler that uses transactions may take this long to find its booking.
+_MIN_HOLD_S: Final = 1.0
+# A pass that reads the tasks of more agents counts as a round even if it preempts nothing.
+_MANY_AGENTS: Final = 100
+# With more waiting tasks, checking for plenty of room would cost as much as a pass.
+_MAX_ROOMY_TASKS: Final = 500
+
+
+def victim_policy_of(options: AllocatorOptions) -> VictimPolicy | None:
+    """Return the victim policy, or None if revocation is off. Raises InvalidValue if unknown."""
+    if options.victims == OFF:
+        return None
+    policy = options.victim_policy or POLICIES.get(options.victims)
+    if policy is None:
+        known = ", ".join(sorted({*POLICIES, OFF}))
+        raise InvalidValue("victims", options.victims, f"is unknown; built-in policies: {known}")
+    return policy
+
+
+class Scheduler:
+    """The owner of the calendar.
+
+    Attributes:
+        guesses: The demand that a plan infers for frameworks without needs.
+        preempting: By agent, the frameworks whose transactions wait for tasks that they preempt.
+        is_stale: Whether the cluster has changed since the last pass.
+        wake_s: When the next pass is due even if nothing changes.
+        due: The bookings to offer despite earlier declines. The reader clears it.
+        lapses: How often a framework has left preempted resources unused.
+    """
+
+    def __init__(
+        self,
+        options: AllocatorOptions,
+        roster: Roster,
+        agents: Mapping[str, AgentRow],
+        make_policy: MakePolicy,
+        on_failure: OnFailure,
+    ) -> None:
+        self.victim_policy = victim_policy_of(options)
+        self.interval_s = max(_MIN_INTERVAL_S, options.revocation_interval_s)
+        self.reach_index = ReachIndex(agents, roster)
+        self.vacancies = Vacancies(agents)
+        self.waits = Waits(roster)
+        self.calendar = Calendar()
+        self.notices = Notices()
+        self.outlooks: Mapping[str, Outlook] = {}
+        self.guesses: Mapping[Contender, Guess] = {}
+        self.preempting: dict[str, Collection[tuple[str, str]]] = {}
+        self.is_stale = False
+        self.wake_s = math.inf
+        self.due: list[Booking] = []
+        self.lapses = 0
+        self._options = options
+        self._roster = roster
+        self._agents = agents
+        self._make_policy = make_policy
+        self._on_failure = on_failure
+        self._killed_s: Mapping[TaskKey, float] = {}
+        self._is_changed = False
+        self._round_s = self._offered_s = -math.inf
+
+    def update(
+        self, view: ClusterView, rules: Headroom, now_s: float, *, may_preempt: bool
+    ) -> list[str]:
+        """Run a pass if one is due. Return the agents that need an allocation cycle.
+
+        `rules` must be at the start of a cycle, and is left so.
+        """
+        is_due = now_s >= self.wake_s
+        if not (self._roster.with_needs or self.calendar or self.notices or self.waits or is_due):
+            return []
+        self.refresh(view, now_s)
+        waits = self.current(rules, now_s)
+        is_urgent = self.calendar or self.notices or any(not wait.is_guess for wait in waits)
+        if not (self._is_changed or is_due or (self.is_stale and is_urgent)):
+            return []
+        before, self.is_stale, self._is_changed = self.calendar, not may_preempt, False
+        self.wake_s = min(
+            (w.lapsed_until_s for w in self.waits if w.lapsed_until_s > now_s), default=math.inf
+        )
+        if self.notices or not self._needs_no_pass(view, waits, now_s):
+            policy = self._make_policy(view, rules, waits, now_s)
+            is_round = may_preempt and self.is_round_due(now_s)
+            done = self.run_pass(policy, rules, now_s, is_round=is_round)
+            rules.begin(view, ())
+            self._apply(done, now_s, may_preempt=may_preempt)
+        else:
+            self.calendar, self.outlooks = Calendar(), {}
+        offerable = (b.agent_id for b in self.calendar if b.is_offerable and b.owner.contending)
+        return [*before.differences(self.calendar), *offerable]
+
+    def refresh(self, view: ClusterView, now_s: float) -> None:
+        """Compare the needs with the holdings."""
+        self._is_changed |= self.waits.refresh(view, now_s, self.guesses, self._on_failure)
+
+    def claimed(self, contender: Contender, need_name: str, grant: Grant) -> None:
+        """Record that a transaction has launched a task for a need."""
+        self.is_stale = True
+        if contender.needs and need_name:
+            contender.launched[need_name] = contender.launched.get(need_name, 0) + 1
+        self.vacancies.changed((grant.agent_id,))
+        taken = grant.resources.unreserved.scalars
+        self.calendar.use(grant.agent_id, taken, lambda each: each.is_for(contender, need_name))
+        for booking in self.calendar.on(grant.agent_id):
+            if booking.is_for(contender, need_name):
+                booking.charged = least(booking.charged, booking.kept)
+
+    def forget_agent(self, agent_id: str) -> None:
+        self.reach_index.stale = True
+        for revocation in self.notices:
+            if revocation.agent_id == agent_id:
+                self.notices.ended(revocation)
+
+    def current(self, rules: Headroom, now_s: float) -> list[Wait]:
+        """Return the waits that count: those of admitted frameworks that have not lapsed."""
+        unadmitted = rules.admission.waiting
+        return [
+            wait
+            for wait in self.waits
+            if wait.lapsed_until_s <= now_s and wait.contender.framework_id not in unadmitted
+        ]
+
+    def _needs_no_pass(self, view: ClusterView, waits: Sequence[Wait], now_s: float) -> bool:
+        """Return whether nothing competes, so that frameworks may choose their agents freely."""
+        if not waits:
+            return True
+        if any(w.need.gang or w.paid or w.keeps_booking or w.is_guess for w in waits):
+            return False
+        if any(wait.has_grown and wait.contender.refusals for wait in waits):
+            return False
+        if self._roster.is_alone() and len(waits) == len(waits[0].contender.needs) == 1:
+            return True
+        until_s = min(wait.since_s for wait in waits) + self._options.revocation_patience_s
+        tasks = sum(wait.count for wait in waits)
+        if until_s <= now_s or tasks > _MAX_ROOMY_TASKS:
+            return False
+        reach = self.reach_index.at(now_s)
+        for size, mask in {(w.need.resources, reach.of_need(w.contender, w.need)) for w in waits}:
+            agents = self.vacancies.with_room(view, reach, size, mask)
+            if next(islice(agents, tasks, None), None) is None:
+                return False
+        self.wake_s = min(self.wake_s, until_s)
+        return True
+
+    def is_round_due(self, now_s: float) -> bool:
+        return now_s >= self._round_s
+
+    def units(self, view: ClusterView, now_s: float, leaving: Iterable[Notice] = ()) -> Units:
+        """Return the running tasks, counting those in `leaving` as under notice."""
+        noticed = self.notices.beneficiaries | {
+            (n.task.framework_id, n.task.task_id): "" for n in leaving
+        }
+        return Units(view, now_s, noticed, self._killed_s, self._agents.__contains__)
+
+    def run_pass(
+        self,
+        policy: Policy,
+        rules: Headroom,
+        now_s: float,
+        *,
+        is_round: bool = True,
+        is_thorough: bool = False,
+        leaving: Sequence[Notice] = (),
+    ) -> Pass:
+        """Run a pass without applying it. It leaves tentative charges in `rules`."""
+        units = self.units(policy.view, now_s, leaving)
+        model = Model(self._agents, policy, rules, units, now_s)
+        # What is on its way out no longer counts against its owner's share.
+        agent_ids = [*(each.agent_id for each in self.notices), *(n.task.agent_id for n in leaving)]
+        for agent_id in dict.fromkeys(agent_ids):
+            for unit in units.on(agent_id) if agent_id not in self.preempting else ():
+                if unit.is_leaving and unit not in model.stopped:
+                    model.stop(unit)
+        exempt = {pair for pairs in self.preempting.values() for pair in pairs}
+        preemption = Preemption(
+            self.victim_policy, is_round, exempt, self._options.revocation_grace_s
+        )
+        done = Pass(model, self.vacancies, preemption, self._on_failure, is_thorough=is_thorough)
+        done.run()
+        return done
+
+    def _apply(self, done: Pass, now_s: float, *, may_preempt: bool) -> None:
+        self.calendar = results.calendar_of(done)
+        self.outlooks = results.outlooks_of(done, self.calendar)
+        units = done.model.units
+        self._killed_s = units.killed_s
+        if may_preempt:
+            notices = list(results.notices_of(done))
+            view = done.model.policy.view
+            self.notices.keep_only(view, {(n.task.framework_id, n.task.task_id) for n in notices})
+            self.notices.give(notices)
+            if self.notices.new or units.agents_read > _MANY_AGENTS:
+                self._round_s = max(
+                    self._round_s, now_s + self.interval_s if done.is_round else 0.0
+                )
+            if self.victim_policy is not None:
+                self.notices.new += revocations_for(results.offers_in_the_way(done, self.calendar))
+        self._remember(done, now_s)
+        wake_s = max(done.wake_s, self._round_s)
+        has_started = any(each.state is not State.FUTURE for each in self.calendar)
+        if has_started or self.notices or done.budget.is_exceeded or wake_s <= now_s:
+            # No event reports that a framework has used a whole offer.
+            wake_s = min(wake_s if wake_s > now_s else math.inf, now_s + self.interval_s)
+        self.wake_s = min(self.wake_s, wake_s, units.next_overdue_s() or math.inf)
+
+    def _remember(self, done: Pass, now_s: float) -> None:
+        """Update each wait from its verdict and its bookings."""
+        by_wait: dict[Wait, list[Booking]] = {}
+        for booking in self.calendar:
+            by_wait.setdefault(booking.wait, []).append(booking)
+        is_offer_due = now_s >= self._offered_s + self.interval_s
+        self._offered_s = now_s if is_offer_due else self._offered_s
+        for wait, verdict in done.verdicts.items():
+            bookings = by_wait.get(wait, [])
+            placed = [each for each in bookings if each.state is not State.FUTURE]
+            freeing = sum(each.count for each in placed if each.state is State.FREEING)
+            if freeing and not wait.paid:
+                wait.deficit = done.model.deficit
+            wait.paid = max(freeing, min(wait.paid, sum(each.count for each in placed)))
+            is_owed = verdict.is_entitled or (freeing and wait.entitled_s < math.inf)
+            wait.entitled_s = min(wait.entitled_s, now_s) if is_owed else math.inf
+            wait.keeps_booking = verdict.keeps_booking or (wait.keeps_booking and bool(placed))
+            wait.agents = dict.fromkeys(each.agent_id for each in bookings)
+            offerable = [each for each in placed if each.is_offerable]
+            if is_offer_due or wait.ready_s == math.inf or wait.has_grown:
+                self.due += (b for b in offerable if b.kept and (b.is_firm or wait.has_grown))
+            wait.has_grown = False
+            self._check_use(wait, [] if freeing else offerable, done.model.policy, now_s)
+
+    def _check_use(
+        self, wait: Wait, ready: Iterable[Booking], policy: Policy, now_s: float
+    ) -> None:
+        """Let a need lapse if its framework has left ready bookings unused for too long."""
+        ready = list(ready)
+        wait.ready_s = min(wait.ready_s, now_s) if ready else math.inf
+        hold_s = policy.hold_s if wait.paid else self._options.revocation_hold_s
+        # A framework that still has the offers may be collecting more.
+        if now_s >= wait.ready_s + max(_MIN_HOLD_S, hold_s) and any(each.kept for each in ready):
+            self.lapse(wait, now_s)
+
+    def lapse(self, wait: Wait, now_s: float) -> None:
+        """Ignore a need for a while, and release its bookings in the next cycle."""
+        self.lapses += bool(wait.paid)
+        wait.lapse(now_s)
+        self.wake_s = now_s

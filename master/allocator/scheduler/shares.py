@@ -1,0 +1,200 @@
+"""Divide resources by role, then by user, then by framework.
+
+A *share* is what a role, user or framework is entitled to. Each resource is divided on its own by
+weighted max-min fairness: nobody gets more than it wants, and what one leaves goes to its siblings.
+A guarantee is a floor under a role's share. It is set aside even while the role is idle.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable, Mapping
+from dataclasses import dataclass, field
+from typing import Literal, NamedTuple
+
+from master.allocator.plan.division import divide
+from master.allocator.plan.tree import RATIO_SCALE
+from master.allocator.quantities import Quantities, add, dominant, times_in
+from master.allocator.roles import Roster
+from mesos_py.policy import DEFAULT_POLICY, ancestors, is_under
+
+
+class Key(NamedTuple):
+    """The identity of a node.
+
+    "members" stands for the frameworks of a role that has subroles. They compete with the subroles
+    as one sibling of weight 1. `consumer` is the leaf of the plan, if there is a plan.
+    """
+
+    kind: Literal["root", "consumer", "role", "members", "user", "framework"]
+    consumer: str = ""
+    role: str = ""
+    name: str = ""
+
+
+@dataclass(slots=True, eq=False)
+class Node:
+    """A consumer, role, user or framework, with the totals of everything below it.
+
+    `held` excludes offers, and `want` includes `held`.
+    """
+
+    key: Key
+    weight: float = 1.0
+    priority: int = 0
+    guarantee: Quantities = field(default_factory=dict)
+    limit: Quantities = field(default_factory=dict)
+    children: list[Node] = field(default_factory=list)
+    held: dict[str, int] = field(default_factory=dict)
+    want: dict[str, int] = field(default_factory=dict)
+    share: dict[str, int] = field(default_factory=dict)
+
+    def units_within_share(self, size: Quantities) -> int:
+        """Return how many more tasks of a size the share covers."""
+        return times_in({n: self.share.get(n, 0) - self.held.get(n, 0) for n in size}, size)
+
+    def units_within_guarantee(self, size: Quantities) -> int:
+        """Return how many more tasks the guarantee covers, judged by the resources it names."""
+        named = {name: milli for name, milli in size.items() if name in self.guarantee}
+        left = {name: self.guarantee[name] - self.held.get(name, 0) for name in named}
+        return times_in(left, named) if named else 0
+
+    def is_within_guarantee(self, names: Iterable[str]) -> bool:
+        """Return whether the guarantee names some of these resources, and covers those it names."""
+        named = [name for name in names if name in self.guarantee]
+        return bool(named) and all(self.held.get(n, 0) <= self.guarantee[n] for n in named)
+
+    def demand(self, name: str) -> int:
+        """Return how much of a resource the node wants, as far as the limits below it allow."""
+        wanted = self.want.get(name, 0)
+        if self.children and self.key.kind not in ("members", "user"):
+            wanted = sum(child.demand(name) for child in self.children)
+        return min(wanted, self.limit.get(name, wanted))
+
+    def floor(self, name: str) -> int:
+        """Return what is guaranteed to the node itself or, if that is more, to its subroles."""
+        below = sum(child.floor(name) for child in self.children if child.key.kind == "role")
+        return max(self.guarantee.get(name, 0), below)
+
+
+class ShareTree:
+    """The shares of one set of agents.
+
+    Args:
+        unfair: The scarce resources, which do not count towards `usage`.
+        consumer_of: Under a plan, returns the node of the consumer that a role is charged to.
+    """
+
+    def __init__(
+        self,
+        roster: Roster,
+        capacity: Quantities,
+        unfair: Collection[str],
+        consumer_of: Callable[[str], Node] | None = None,
+    ) -> None:
+        self.capacity = capacity
+        self.root = Node(Key("root"))
+        self.nodes: dict[Key, Node] = {}
+        self._roster = roster
+        self._unfair = unfair
+        self._counted = {name: milli for name, milli in capacity.items() if name not in unfair}
+        self._consumer_of = consumer_of
+        self._paths: dict[tuple[str, str], list[Node]] = {}
+
+    def empty_copy(self, capacity: Quantities) -> ShareTree:
+        """Return a tree with the same rules and no members, for a part of the agents."""
+        return ShareTree(self._roster, capacity, self._unfair, self._consumer_of)
+
+    def knows(self, framework_id: str, role: str) -> bool:
+        return (framework_id, role) in self._paths
+
+    def path(self, framework_id: str, role: str) -> list[Node]:
+        """Return the nodes from the top down to a framework, adding them if they are new.
+
+        The last node is the framework, and the one before it the user.
+        """
+        found = self._paths.get((framework_id, role))
+        if found is None:
+            row, found = self._roster.row(framework_id), self.role_path(role)
+            consumer = found[0].key.consumer
+            known = self._roster.tree.get(role)
+            if known is not None and known.children:
+                found.append(self._child(found[-1], Node(Key("members", consumer, role))))
+            user = (row.user if row is not None else "") or framework_id
+            priority = row.priority if row is not None else 0
+            for key in (
+                Key("user", consumer, role, user),
+                Key("framework", consumer, role, framework_id),
+            ):
+                found.append(self._child(found[-1], Node(key, priority=priority)))
+            found[-2].priority = max(found[-2].priority, priority)
+            self._paths[framework_id, role] = found
+        return found
+
+    def role_path(self, role: str) -> list[Node]:
+        """Return the nodes from the top down to a role, adding them if they are new."""
+        found = [self._child(self.root, self._consumer_of(role))] if self._consumer_of else []
+        consumer = found[0].key.consumer if found else ""
+        for name in reversed(ancestors(role)):
+            known = self._roster.tree.get(name)
+            policy = known.policy if known is not None else DEFAULT_POLICY
+            if consumer and policy.is_default and is_under(consumer, name):
+                continue  # The plan has divided this level already.
+            node = self.nodes.get(key := Key("role", consumer, name)) or Node(
+                key, policy.weight, policy.priority, policy.guarantee, policy.limit
+            )
+            found.append(self._child(found[-1] if found else self.root, node))
+        return found
+
+    def _child(self, parent: Node, node: Node) -> Node:
+        known = self.nodes.get(node.key)
+        if known is None:
+            known = self.nodes[node.key] = node
+            parent.children.append(node)
+        return known
+
+    def add(self, framework_id: str, role: str, held: Quantities, want: Quantities) -> None:
+        """Count holdings and demand for a framework and everything above it."""
+        for node in self.path(framework_id, role):
+            add(node.held, held)
+            add(node.want, want)
+
+    def usage(self, node: Node) -> float:
+        """Return the largest fraction of a resource that a node holds, divided by its weight."""
+        return dominant(node.held, self._counted) / node.weight
+
+    def divide(self, node: Node, amounts: Quantities, *, keep_idle: bool = True) -> None:
+        """Give a node its share and divide that among everything below it.
+
+        Without `keep_idle`, a guarantee counts only as far as its role wants it.
+        """
+        node.share = dict(amounts)
+        if len(node.children) == 1 and node.key.kind in ("members", "user"):
+            self.divide(node.children[0], amounts)
+            return
+        parts: list[dict[str, int]] = [{} for _ in node.children]
+        weights = [max(1, round(min(each.weight, 1e12) * RATIO_SCALE)) for each in node.children]
+        for name, amount in amounts.items() if parts else ():
+            wants = {number: each.demand(name) for number, each in enumerate(node.children)}
+            floors = {
+                number: floor if keep_idle else min(floor, wants[number])
+                for number, each in enumerate(node.children)
+                if (floor := each.floor(name))
+            }
+            for number, milli in _divide_above_floors(amount, wants, weights, floors).items():
+                parts[number][name] = milli
+        for child, part in zip(node.children, parts, strict=True):
+            self.divide(child, part, keep_idle=keep_idle)
+
+
+def _divide_above_floors(
+    amount: int, wants: Mapping[int, int], weights: list[int], floors: Mapping[int, int]
+) -> dict[int, int]:
+    """Divide by weight, then raise those below their floor and divide the rest again."""
+    raised: dict[int, int] = {}
+    while True:
+        others = {number: want for number, want in wants.items() if number not in raised}
+        parts = divide(max(0, amount - sum(raised.values())), others, weights)
+        below = {n: floor for n, floor in floors.items() if n in parts and parts[n] < floor}
+        if not below:
+            return parts | raised
+        raised |= below

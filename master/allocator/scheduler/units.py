@@ -1,0 +1,193 @@
+"""Group running tasks into units, which are preempted whole: a task, or all members of a gang."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import Final, NamedTuple
+
+from master.allocator.needs import Rank
+from master.allocator.scheduler.waits import Wait
+from mesos_py.allocation import ClusterView, Tenant
+
+# Work that is younger than this, or declares a lower cost, is cheap to preempt.
+CHEAP_S: Final = 60.0
+# A task that outlives its kill by this long is no longer expected to exit.
+_EXIT_S: Final = 60.0
+
+# The ID of a framework and of one of its tasks.
+TaskKey = tuple[str, str]
+
+
+@dataclass(slots=True, eq=False)
+class Unit:
+    """Tasks that all end if one of them is killed.
+
+    Attributes:
+        is_leaving: Whether the tasks are about to end anyway.
+        noticed_for: The framework for which the tasks have been given notice, if any.
+    """
+
+    tasks: list[Tenant]
+    is_leaving: bool = False
+    noticed_for: str = ""
+
+    @property
+    def first(self) -> Tenant:
+        return self.tasks[0]
+
+    @property
+    def rank(self) -> Rank:
+        return rank_of(self.tasks[0])
+
+    @property
+    def since_s(self) -> float:
+        """When the oldest member was launched."""
+        return min(task.since_s for task in self.tasks)
+
+    @property
+    def is_preemptible(self) -> bool:
+        """Whether the framework has declared that killing the unit loses little."""
+        return all(task.cost is not None and task.cost < CHEAP_S for task in self.tasks)
+
+
+class Survey(NamedTuple):
+    """A first look at some agents, which spares most needs a search for victims.
+
+    Attributes:
+        yielding: The frameworks and roles with tasks that are preemptible or below priority 0.
+    """
+
+    agent_ids: Sequence[str]
+    with_cheap_work: list[str]
+    yielding: set[tuple[str, str]]
+
+
+def rank_of(task: Tenant) -> Rank:
+    return task.unit.priority, bool(task.unit.service)
+
+
+class Units:
+    """The running tasks as one pass sees them, read from the ledger on demand.
+
+    Args:
+        noticed: The beneficiary of each task under notice; "" if the notice is unconditional.
+        killed_s: When earlier passes first saw each killed task.
+
+    Attributes:
+        killed_s: The same for the next pass.
+    """
+
+    def __init__(
+        self,
+        view: ClusterView,
+        now_s: float,
+        noticed: Mapping[TaskKey, str],
+        killed_s: Mapping[TaskKey, float],
+        has_agent: Callable[[str], bool],
+    ) -> None:
+        self._view = view
+        self._now_s = now_s
+        self._noticed = noticed
+        self._killed_before_s = killed_s
+        self._has_agent = has_agent
+        self.killed_s: dict[TaskKey, float] = {}
+        self._by_agent: dict[str, list[Unit]] = {}
+        self._by_framework: dict[str, Sequence[Tenant]] = {}
+        self._gangs: dict[tuple[str, str, str], Unit] = {}
+        self._tasks: dict[str, list[Tenant]] = {}
+        self._killed: dict[str, list[Unit]] = {}
+
+    def tasks_on(self, agent_id: str) -> list[Tenant]:
+        """Return the tasks on an agent that have not been killed."""
+        found = self._tasks.get(agent_id)
+        if found is None:
+            found = self._tasks[agent_id] = [
+                task if task.agent_id else replace(task, agent_id=agent_id)
+                for task in self._view.tenants(agent_id)
+            ]
+        return found
+
+    def on(self, agent_id: str) -> list[Unit]:
+        """Return the units that have a task on an agent, except those on the short-task share."""
+        found = self._by_agent.get(agent_id)
+        if found is None:
+            tasks = (t for t in self.tasks_on(agent_id) if t.resources.scalars and not t.short)
+            found = list(dict.fromkeys(map(self._unit_of, tasks)))
+            found = self._by_agent[agent_id] = found + self.killed_on(agent_id)
+        return found
+
+    def killed_on(self, agent_id: str) -> list[Unit]:
+        """Return the tasks on an agent that have been killed and are expected to exit."""
+        found = self._killed.get(agent_id)
+        if found is None:
+            found = self._killed[agent_id] = []
+            # Views written for earlier releases lack this method.
+            for task in self._view.leaving(agent_id) if hasattr(self._view, "leaving") else ():
+                key = task.framework_id, task.task_id
+                self.killed_s[key] = self._killed_before_s.get(key, self._now_s)
+                if self._now_s < self.killed_s[key] + _EXIT_S and not task.short:
+                    found.append(Unit([task], is_leaving=True))
+        return found
+
+    @property
+    def agents_read(self) -> int:
+        return len(self._tasks)
+
+    def survey(self, agent_ids: Sequence[str], ends_s: float) -> Survey:
+        """Find the agents with work that a fair share or a user's other work may stop at once."""
+        found, young_s = Survey(agent_ids, [], set()), self._now_s - CHEAP_S
+        for agent_id in agent_ids:
+            is_cheap = bool(self.killed_on(agent_id))
+            for task in self.tasks_on(agent_id):
+                is_preemptible = task.cost is not None and task.cost < CHEAP_S
+                if is_preemptible or task.unit.priority < 0:
+                    found.yielding.add((task.framework_id, task.role))
+                is_cheap = (
+                    is_cheap or is_preemptible or task.since_s > young_s or task.until_s <= ends_s
+                )
+            if is_cheap:
+                found.with_cheap_work.append(agent_id)
+        return found
+
+    def next_overdue_s(self) -> float | None:
+        """Return when the next killed task stops counting as about to exit."""
+        times = (since_s + _EXIT_S for since_s in self.killed_s.values())
+        return min((each for each in times if each > self._now_s), default=None)
+
+    def of_framework(self, framework_id: str) -> Sequence[Tenant]:
+        """Return a framework's tasks on all agents."""
+        if framework_id not in self._by_framework:
+            tasks = self._view.tenants_of(framework_id)
+            self._by_framework[framework_id] = [t for t in tasks if self._has_agent(t.agent_id)]
+        return self._by_framework[framework_id]
+
+    def members_on(self, agent_id: str, wait: Wait) -> int:
+        """Count the tasks on an agent that serve a need, judged by label or else by size."""
+        return sum(
+            (task.framework_id, task.role) == wait.contender.pair
+            and task.unit.need in ("", wait.need.name)
+            and task.resources.scalars == wait.size
+            for task in self.tasks_on(agent_id)
+        )
+
+    def _unit_of(self, task: Tenant) -> Unit:
+        if not task.unit.gang:
+            return self._new_unit([task])
+        key = task.framework_id, task.role, task.unit.gang
+        if key not in self._gangs:
+            gangs: dict[tuple[str, str, str], list[Tenant]] = {}
+            for each in self.of_framework(task.framework_id):
+                if each.unit.gang:
+                    gangs.setdefault((each.framework_id, each.role, each.unit.gang), []).append(
+                        each
+                    )
+            self._gangs.update((name, self._new_unit(tasks)) for name, tasks in gangs.items())
+        return self._gangs[key]
+
+    def _new_unit(self, tasks: list[Tenant]) -> Unit:
+        for task in tasks if self._noticed else ():
+            beneficiary = self._noticed.get((task.framework_id, task.task_id))
+            if beneficiary is not None:
+                return Unit(tasks, is_leaving=not beneficiary, noticed_for=beneficiary)
+        return Unit(tasks)

@@ -1,0 +1,81 @@
+"""Find the agents that a pass should look at, without visiting all agents of a large cluster."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from itertools import chain, islice
+from typing import Final
+
+from master.allocator.quantities import Quantities, add, covers
+from master.allocator.scheduler.reach import Mask, Reach
+from mesos_py.allocation import AgentRow, ClusterView
+from mesos_py.resources import Resources
+
+# The most kinds of work, each a size and a set of agents, that have an index.
+_MAX_KINDS: Final = 256
+
+
+class Vacancies:
+    """For each kind of work, the agents that may have room for it.
+
+    An agent leaves an index when it is found to be full, and returns when it changes.
+    """
+
+    def __init__(self, agents: Mapping[str, AgentRow]) -> None:
+        self._agents = agents
+        self._changes: list[str] = []
+        # By kind of work: the agents, and how many of the changes they reflect.
+        self._indexes: dict[tuple[Resources, Mask], tuple[dict[str, None], int]] = {}
+        self._rotation = 0
+
+    def changed(self, agent_ids: Iterable[str]) -> None:
+        """Record that tasks may have started or ended on some agents."""
+        self._changes.extend(agent_ids)
+        if len(self._changes) > 1000 + 4 * len(self._agents):
+            self._indexes.clear()
+            del self._changes[:-500]
+
+    def with_room(
+        self, view: ClusterView, reach: Reach, size: Resources, mask: Mask
+    ) -> Iterator[str]:
+        """Yield agents on which `size` is free or on offer. A few may be outside of `mask`."""
+        index, seen = self._indexes.pop((size, mask), (None, 0))
+        if index is None:
+            index = dict.fromkeys(agent.agent_id for agent in reach.agents(mask))
+        else:
+            index.update((each, None) for each in self._changes[seen:] if reach.has(mask, each))
+        if len(self._indexes) >= _MAX_KINDS:
+            del self._indexes[next(iter(self._indexes))]
+        self._indexes[size, mask] = index, len(self._changes)
+        # The index is read in growing slices, because it changes between the yields.
+        start, length = 0, 16
+        while batch := list(islice(index, start, start + length)):
+            for agent_id in batch:
+                if covers(_unallocated(view, agent_id), size.scalars):
+                    start += 1
+                    yield agent_id
+                else:
+                    index.pop(agent_id, None)
+            length *= 4
+
+    def sample(self, reach: Reach, mask: Mask, first: Collection[str], size: int) -> list[str]:
+        """Return all agents of a small set or, of a large set, about `size` of them.
+
+        The sample has the agents in `first`, those that changed last and so have the youngest
+        tasks, and a part that rotates from call to call.
+        """
+        count = mask.bit_count()
+        agent_ids: Iterable[str] = (agent.agent_id for agent in reach.agents(mask))
+        if count > size:
+            start = self._rotation = (self._rotation + size) % count
+            ring = chain(islice(reach.agents(mask), start, None), reach.agents(mask))
+            agent_ids = chain(self._changes[-size // 2 :], (a.agent_id for a in islice(ring, size)))
+        found = dict.fromkeys(chain(first, agent_ids))
+        return [each for each in found if each in self._agents and reach.has(mask, each)]
+
+
+def _unallocated(view: ClusterView, agent_id: str) -> Quantities:
+    found = view.free(agent_id).plain.scalars
+    for offer in view.on_offer(agent_id):
+        add(found := dict(found), (offer.resources + offer.reserved).plain.scalars)
+    return found

@@ -1,0 +1,297 @@
+"""Choose the cheapest running units whose end makes room for a waiting need."""
+
+from __future__ import annotations
+
+import heapq
+import math
+from collections.abc import Collection, Iterable, Sequence
+from dataclasses import dataclass, field, replace
+from typing import Final, NamedTuple, TypeAlias
+
+from master.allocator.placement import can_host
+from master.allocator.quantities import dominant, subtract, times_in
+from master.allocator.scheduler.model import Model, Site
+from master.allocator.scheduler.policy import Cause, Spent
+from master.allocator.scheduler.rights import Claim, units_within_guarantee
+from master.allocator.scheduler.units import Unit
+from master.allocator.scheduler.waits import Wait
+from master.allocator.sorter import OnFailure
+from mesos_py.resources.overlap import overlap
+from mesos_py.victims import Victim, VictimPolicy
+
+# The agents that one pass may search, beyond a few for each task that it makes room for.
+_MAX_SEARCHES: Final = 2000
+
+
+class Price(NamedTuple):
+    """What preempting a unit, or a set of units, costs. The fields are compared in order.
+
+    Attributes:
+        tier: Whether it needs a new notice, is a last resort or a service, and the plan's order.
+        cost: The result of the victim policy.
+        work: Its resources times its age, which breaks ties.
+    """
+
+    tier: tuple[int, ...]
+    cost: float
+    work: float
+
+
+_FREE: Final = Price((), 0.0, 0.0)
+
+
+class Choice(NamedTuple):
+    """A unit to stop. `cause` is None if the unit ends in time by itself."""
+
+    unit: Unit
+    cause: Cause | None
+    price: Price
+
+
+# The price, the agent's position, the tasks placed when the entry was made, and the victims.
+_Queue: TypeAlias = list[tuple[Price, int, int, list[Choice]]]
+
+
+@dataclass(slots=True)
+class Budget:
+    """What is left of one pass's searches, and what it has preempted so far."""
+
+    searches: int = _MAX_SEARCHES
+    spent: Spent = field(default_factory=Spent)
+    # Whether the searches or the operator's pace have kept a need from being served.
+    is_exceeded: bool = False
+
+
+class Search:
+    """The search for victims for one need."""
+
+    def __init__(
+        self,
+        model: Model,
+        wait: Wait,
+        claim: Claim,
+        budget: Budget,
+        victim_policy: VictimPolicy,
+        on_failure: OnFailure,
+        grace_s: float,
+    ) -> None:
+        self._model = model
+        self._wait = wait
+        self._claim = claim
+        self._budget = budget
+        self._victim_policy = victim_policy
+        self._on_failure = on_failure
+        self._grace_s = grace_s
+
+    def run(self, agent_ids: Sequence[str], count: int) -> tuple[int, list[Choice]]:
+        """Make room for up to `count` tasks, or for all of a gang's. Return those and the victims."""
+        model, wait = self._model, self._wait
+        reservations = model.rules.reservations
+        sites = [model.site(each) for each in agent_ids]
+        sites = [s for s in sites if can_host(wait.contender, wait.need, s.agent, reservations)]
+        mark = model.mark()
+        placed, chosen = self._attempt(sites, count, [])
+        large = [each for each in chosen if self._frees_several(each.unit)]
+        if 0 < len(large) < len(chosen):
+            # A large victim that was needed last may make the small ones before it unnecessary.
+            model.undo(mark)
+            again, fewer = self._attempt(sites, count, large)
+            if again >= placed and _total(fewer) <= _total(chosen):
+                placed, chosen = again, fewer
+            else:
+                model.undo(mark)
+                placed, chosen = self._attempt(sites, count, [])
+        if wait.need.gang and placed < count:
+            model.undo(mark)
+            return 0, []
+        self._spend(self._budget.spent, chosen)
+        return placed, chosen
+
+    def _attempt(
+        self, sites: Sequence[Site], count: int, first: Sequence[Choice]
+    ) -> tuple[int, list[Choice]]:
+        """Place one task after another on the agent where that is cheapest, after stopping `first`."""
+        model, wait, placed, chosen = self._model, self._wait, 0, list(first)
+        spent = replace(self._budget.spent)
+        for each in first:
+            model.stop(each.unit)
+        queue: _Queue = []
+        for number, site in enumerate(sites):
+            self._enqueue(queue, site, number, placed)
+        while queue and placed < count:
+            _, number, seen, victims = heapq.heappop(queue)
+            if seen == placed:
+                if self._is_paced(spent, victims, is_first=not placed):
+                    break
+                for each in victims:
+                    model.stop(each.unit)
+                model.place(wait, sites[number], coming=True)
+                self._spend(spent, victims)
+                chosen += victims
+                placed += 1
+                self._budget.searches += 4
+                if any(len(each.unit.tasks) > 1 for each in victims):
+                    # The gang has freed other agents too, so their prices have fallen.
+                    queue = [(_FREE, each, -1, []) for each in range(len(sites))]
+                    continue
+            # Other prices can only rise, so an old entry is checked again when it comes first.
+            self._enqueue(queue, sites[number], number, placed)
+        return placed, chosen
+
+    def _enqueue(self, queue: _Queue, site: Site, number: int, placed: int) -> None:
+        if (victims := self._cheapest_on(site)) is not None:
+            heapq.heappush(queue, (_total(victims), number, placed, victims))
+
+    def _is_paced(self, spent: Spent, victims: Sequence[Choice], *, is_first: bool) -> bool:
+        """Return whether new notices must wait for a later round. A gang is never split."""
+        policy, wait = self._model.policy, self._wait
+        if not any(map(_is_new, victims)) or (wait.need.gang and not is_first):
+            return False
+        is_guaranteed = units_within_guarantee(policy, wait) > 0
+        is_paced = policy.is_enough(spent, is_guaranteed=is_guaranteed)
+        self._budget.is_exceeded |= is_paced
+        return is_paced
+
+    def _spend(self, spent: Spent, victims: Iterable[Choice]) -> None:
+        for each in victims:
+            capacity = self._model.policy.pool_of(each.unit.first.agent_id).shares.capacity
+            fraction = sum(dominant(task.resources.scalars, capacity) for task in each.unit.tasks)
+            if _is_new(each):
+                spent.new_tasks += len(each.unit.tasks)
+                spent.new_fraction += fraction
+            if each.cause is Cause.SHARE:
+                spent.fraction_for_shares += fraction
+
+    # --- One agent -------------------------------------------------------------------------------
+
+    def _cheapest_on(self, site: Site) -> list[Choice] | None:
+        """Return the cheapest set of victims that makes room for one task, or None."""
+        model, wait = self._model, self._wait
+        if not model.obstacle(wait, site, coming=True):
+            return []
+        if self._budget.searches <= 0 and site.agent.agent_id not in wait.agents:
+            self._budget.is_exceeded = True
+            return None
+        if model.seats(wait, site) < 1:
+            return None
+        # If the task would fit, a limit or a port is in the way, and any of its resources may help.
+        lacking = subtract(wait.size, model.room(wait, site, coming=True)) or wait.size
+        units = (each for each in model.units.on(site.agent.agent_id) if each not in model.stopped)
+        options = [found for each in units if (found := self._choice(each, site, lacking))]
+        if not options:
+            return None
+        self._budget.searches -= 1
+        options.sort(key=lambda each: each.price)
+        best = self._enough(site, options, lacking)
+        if best is not None and len(best) == 1 and best[0].unit is options[0].unit:
+            return best
+        # Cheap small units may add up to more than a large one. And a large unit that goes first
+        # may use up what its owner can lose.
+        by_size = sorted(options, key=lambda each: self._supply(each.unit, site, lacking))
+        by_value = sorted(
+            options,
+            key=lambda e: (
+                e.price.tier,
+                e.price.cost / (self._supply(e.unit, site, lacking) or 1e-9),
+            ),
+        )
+        largest = sorted(
+            by_size, key=lambda e: (e.price.tier, -self._supply(e.unit, site, lacking))
+        )
+        sets = [
+            best,
+            *(self._enough(site, order, lacking) for order in (by_value, largest, by_size)),
+        ]
+        return min((each for each in sets if each is not None), key=_total, default=None)
+
+    def _enough(
+        self, site: Site, options: Sequence[Choice], lacking: Collection[str]
+    ) -> list[Choice] | None:
+        """Take victims in order until the task fits, then spare those that were not needed."""
+        model, mark, picked = self._model, self._model.mark(), list[Choice]()
+        fits = False
+        for option in options:
+            # Each victim brings its owner closer to its share, so the right is checked again.
+            choice = self._choice(option.unit, site, lacking) if picked else option
+            if choice is not None:
+                model.stop(choice.unit)
+                picked.append(choice)
+                if fits := not model.obstacle(self._wait, site, coming=True):
+                    break
+        model.undo(mark)
+        if not fits:
+            return None
+        for spared in sorted(picked[:-1], key=lambda each: each.price, reverse=True):
+            rest = [each for each in picked if each is not spared]
+            for each in rest:
+                model.stop(each.unit)
+            if not model.obstacle(self._wait, site, coming=True):
+                picked = rest
+            model.undo(mark)
+        return picked
+
+    def _choice(self, unit: Unit, site: Site, lacking: Collection[str]) -> Choice | None:
+        """Return a unit with its cause and price, or None if it may not be stopped or is no use."""
+        model, task = self._model, unit.first
+        if not self._helps(unit, lacking):
+            return None
+        terms = model.policy.terms(site.pool, task.role)
+        deadline_s = model.now_s + (self._grace_s if terms.grace_s is None else terms.grace_s)
+        ends_in_time = not unit.noticed_for and all(t.until_s <= deadline_s for t in unit.tasks)
+        if unit.is_leaving or ends_in_time:
+            return Choice(unit, None, _FREE)
+        right = self._claim.right(unit, site.pool, lacking)
+        if right is None or (costs := self._costs(unit, site)) is None:
+            return None
+        tier = (not unit.noticed_for, right.is_last_resort, bool(task.unit.service), *terms.order)
+        return Choice(unit, right.cause, Price(tier, *costs))
+
+    def _helps(self, unit: Unit, lacking: Collection[str]) -> bool:
+        size = self._wait.need.resources
+        if size.ranges or size.sets:
+            return any(overlap(size, task.reusable) for task in unit.tasks)
+        return any(name in task.reusable.scalars for task in unit.tasks for name in lacking)
+
+    def _costs(self, unit: Unit, site: Site) -> tuple[float, float] | None:
+        """Apply the victim policy to all members. A unit is spared if the policy fails."""
+        model, first = self._model, unit.first
+        total = model.policy.view.cluster_total()
+        user = model.path(site.pool, first.framework_id, first.role)[-2]
+        over, cost, work = dominant(subtract(user.held, user.share), total), 0.0, 0.0
+        for task in unit.tasks:
+            ran_s, size = (
+                max(0.0, model.now_s - task.since_s),
+                dominant(task.resources.scalars, total),
+            )
+            try:
+                cost += self._victim_policy(Victim(task, ran_s, size, over))
+            except Exception as error:
+                self._on_failure(task.framework_id, error)
+                return None
+            work += size * ran_s if size else 0.0
+        return None if math.isnan(cost) else (cost, work)
+
+    def _supply(self, unit: Unit, site: Site, lacking: Collection[str]) -> float:
+        """Score a unit by how much of each lacking resource it frees on an agent."""
+        tasks = [task for task in unit.tasks if task.agent_id == site.agent.agent_id]
+        size = self._wait.size
+        return sum(
+            min(1.0, sum(t.reusable.scalars.get(n, 0) for t in tasks) / size[n]) for n in lacking
+        )
+
+    def _frees_several(self, unit: Unit) -> bool:
+        size = self._wait.size
+        return len(unit.tasks) > 1 or any(
+            times_in(unit.first.resources.scalars, {name: milli + 1})
+            for name, milli in size.items()
+        )
+
+
+def _is_new(choice: Choice) -> bool:
+    return choice.cause is not None and not choice.unit.noticed_for
+
+
+def _total(victims: Sequence[Choice]) -> Price:
+    prices = [each.price for each in victims]
+    tier = max((each.tier for each in prices), default=())
+    return Price(tier, sum(each.cost for each in prices), sum(each.work for each in prices))
