@@ -101,13 +101,23 @@ def test_preempted_gang_releases_everything_and_returns_whole():
     world, first = started(cpus=4, command="stop_s=3")
     world.set_role("urgent", guarantees={"cpus": 4})
     world.apply(batch("urgent", "run_s=20", role="urgent", cpus=4))
-    world.until(lambda: any(each.signals for each in first))
-    next(each for each in first if not each.signals).exit(1)
+    world.until(lambda: all(each.signals for each in first))
+    first[0].exit(1)
 
     world.until(lambda: world.alive("urgent") and not world.alive("work"))
     world.set_role("urgent")
     members(world, 1)
     assert world.status("work")["failures"] == 0
+
+
+def test_gang_whose_members_are_all_preempted_restarts_without_using_a_retry():
+    world, first = started(cpus=4, retries=0, replace_after="never")
+
+    world.apply(batch("urgent", "run_s=20", instances=3, cpus=4, priority=1))
+
+    members(world, 1)
+    assert all(each.signals for each in first)
+    assert (world.status("work")["failures"], world.runs()[0]["restarts"]) == (0, 1)
 
 
 @pytest.mark.parametrize("rules", [{}, {"max_per": {"rack": 1}}, {"avoid": {"rack": "r0"}}])
@@ -123,17 +133,20 @@ def test_master_revokes_for_a_guaranteed_gang(rules):
     members(world)
 
 
-def test_array_of_the_same_owner_does_not_starve_a_gang():
-    world = World(3, 2, checked=False)
-    world.apply(batch("array", "forever", instances=1000))
-    world.run_for(1)
-    world.apply(gang(cpus=2))
-    for _ in range(12):
+@pytest.mark.parametrize("is_older", [False, True])
+def test_array_of_the_same_owner_goes_before_a_gang_only_if_it_is_older(is_older):
+    world, array = World(3, 2, checked=False), batch("array", "forever", instances=1000)
+    for job in (batch("filler", "forever", instances=6), array, gang(cpus=2)):
+        if job is not array or is_older:
+            world.apply(job)
+            world.run_for(1)
+    world.apply(array)
+    for process in world.alive("filler"):
         world.run_for(4)
-        if array := world.alive("array"):
-            array[0].exit(0)
+        process.exit(0)
+    world.run_for(1)
 
-    assert len(world.alive("work")) == 3
+    assert (len(world.alive("work")), len(world.alive("array"))) == ((0, 6) if is_older else (3, 0))
 
 
 def test_gang_over_its_quota_starts_no_member_and_counts_no_attempt():

@@ -167,7 +167,7 @@ def test_plan_reclaims_lent_slots_for_the_job_of_their_owner():
     assert (len(world.alive("guest")), world.status("guest")["failures"]) == (2, 0)
 
 
-@pytest.mark.parametrize("large", [service("large", cpus=4), batch("large", cpus=4)])
+@pytest.mark.parametrize("large", [service("large", cpus=4), batch("large", cpus=4, priority=1)])
 def test_large_instance_starts_behind_the_same_owners_array(large):
     world = World(2, checked=False)
     world.apply(batch(command="run_s=8", instances=1000))
@@ -179,6 +179,20 @@ def test_large_instance_starts_behind_the_same_owners_array(large):
     world.apply(large)
 
     world.until(lambda: world.launches("large"), within_s=90)
+
+
+def test_large_batch_job_is_not_overtaken_by_the_same_owners_younger_array():
+    world = World(2, checked=False)
+    world.apply(batch("filler", "forever", instances=8))
+    for job in (batch("large", cpus=4), batch(command="run_s=8", instances=1000)):
+        world.run_for(1)
+        world.apply(job)
+
+    for process in world.alive("filler"):
+        world.run_for(0.8)
+        process.exit(0)
+
+    world.until(lambda: world.launches("large"), within_s=2)
 
 
 def test_instance_that_can_never_fit_does_not_block_other_jobs():

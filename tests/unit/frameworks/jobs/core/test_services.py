@@ -5,7 +5,7 @@ import itertools
 import pytest
 
 from tests.kit.job_world.cluster import AGENT_TIMEOUT_S
-from tests.kit.job_world.world import HTTP, World, service, system
+from tests.kit.job_world.world import HTTP, World, batch, service, system
 
 pytestmark = pytest.mark.long
 
@@ -242,15 +242,26 @@ def test_system_job_starts_on_a_matching_agent_that_joins():
     assert world.placement() == ["h0", "h2"]
 
 
-def test_system_job_reports_a_full_agent_and_preempts_nothing():
+def test_system_job_reports_a_full_agent_and_leaves_another_users_old_tasks_alone():
     world = World(2)
     world.deploy(service(instances=8, role="a"))
+    world.run_for(60)
 
     world.apply(system(role="b"))
     world.run_for(60)
 
     assert set(world.alive()) == set(world.launches("web"))
     assert "cpus" in world.wait_reason("logs")
+
+
+def test_system_job_preempts_its_owners_batch_work_on_every_agent():
+    world = World(2)
+    world.apply(batch(command="forever", instances=8))
+    world.run_for(120)
+
+    assert world.deploy(system()) == "complete"
+
+    assert (world.placement("logs"), len(world.alive("work"))) == (["h0", "h1"], 6)
 
 
 def test_system_job_updates_one_agent_at_a_time():

@@ -2,6 +2,7 @@
 
 from master.core.state.cluster import Options
 from master.core.transactions import watch
+from mesos_py.allocation import Outlook
 from mesos_py.model.task_states import TASK_FINISHED
 from mesos_py.policy import RolePolicy
 from mesos_py.resources import Resources
@@ -104,3 +105,53 @@ def test_stopping_the_last_cell_watch_disables_change_tracking():
     world.agent()
     assert f.view() is None
     assert world.cluster.ledger.changed is None
+
+
+def set_outlooks(world, outlooks):
+    """Have the allocator report these outlooks from its next cycle on."""
+    world.cluster.allocator.outlooks = lambda: outlooks
+    world.cluster.request_allocation(world.clock.now())
+    world.advance(INTERVAL_S)
+
+
+def test_outlook_is_sent_to_its_framework_only_and_only_when_it_changes():
+    world = World()
+    agent, f, other = world.agent(), SharedFramework(world), SharedFramework(world)
+    outlook = Outlook({"web": {agent.id: 2}}, frozenset({"train"}))
+    assert f.view().outlook == other.view().outlook == Outlook()
+
+    set_outlooks(world, {f.id: outlook})
+    assert (f.view().outlook, other.view().outlook) == (outlook, Outlook())
+
+    set_outlooks(world, {f.id: Outlook({"web": {agent.id: 2}}, frozenset({"train"}))})
+    world.agent()
+    world.advance(INTERVAL_S)
+    assert [update.HasField("outlook") for update in f.receive()] == [False]
+    assert f.view().outlook == outlook
+
+    set_outlooks(world, {})
+    assert f.view().outlook == Outlook()
+
+
+def test_new_snapshot_repeats_the_outlook():
+    world = World()
+    f, outlook = SharedFramework(world), Outlook(blocked=frozenset({"train"}))
+    set_outlooks(world, {f.id: outlook})
+    f.view()
+
+    f.call(type=Call.WATCH_CELL, watch_cell=Watch())
+
+    assert f.view().outlook == outlook
+
+
+def test_launch_withdraws_the_bookings_on_its_agent_until_the_next_cycle():
+    world = World()
+    a, b, f = world.agent("a"), world.agent("b"), SharedFramework(world)
+    outlook = Outlook({"web": {a.id: 2, b.id: 1}}, frozenset({"web"}))
+    set_outlooks(world, {f.id: outlook})
+    f.view()
+
+    f.commit(f.claim("t", a))
+
+    assert f.replica.view().outlook == Outlook({"web": {b.id: 1}}, frozenset({"web"}))
+    assert f.view().outlook == outlook

@@ -66,21 +66,25 @@ def test_system_job_takes_its_place_back_from_a_task_that_slipped_in():
     world.apply(array("b"))
     world.run_for(10)
 
-    world.alive("logs")[0].exit(1)
+    # The third backoff is too long to keep the place.
+    for _ in range(3):
+        world.until(lambda: world.status("logs")["ready"] == 2)
+        min(world.alive("logs"), key=lambda each: each.host.name).exit(1)
+        world.run_for(0.5)
     world.run_for(30)
 
     assert (world.placement("logs"), len(killed(world, "work-b"))) == (["h0", "h1"], 1)
 
 
 @pytest.mark.parametrize("fails_over", [False, True])
-def test_lost_instances_evict_as_many_batch_tasks_as_they_need(fails_over):
+def test_lost_instances_preempt_as_many_batch_tasks_as_they_need(fails_over):
     world = World(2, checked=False)
     world.deploy(service(role="a", instances=4))
     world.apply(array())
     world.run_for(10)
 
     world.drain(world.alive("web")[0].host)
-    world.until(lambda: len(killed(world, "work-a")) == 3, within_s=30, every_s=0.01)
+    world.until(lambda: len(killed(world, "work-a")) >= 3, within_s=30, every_s=0.01)
     if fails_over:
         world.fail_over()
     world.until(lambda: world.status()["ready"] == 4, within_s=60)
@@ -88,18 +92,56 @@ def test_lost_instances_evict_as_many_batch_tasks_as_they_need(fails_over):
     assert (len(killed(world, "work-a")), world.status("work-a")["failures"]) == (4, 0)
 
 
-def test_new_service_and_additional_instances_evict_nothing():
+def test_new_service_and_additional_instances_preempt_their_owners_array():
     world = World(1, checked=False)
     world.deploy(service(role="a"))
     world.apply(array())
+    world.run_for(600)
+
+    assert world.deploy(service("new", role="a")) == "complete"
+    assert world.deploy(service(role="a", instances=2)) == "complete"
+
+    assert (len(killed(world, "work-a")), world.status("work-a")["failures"]) == (2, 0)
+
+
+def test_update_without_room_or_batch_work_to_preempt_suggests_replacing_in_place():
+    world = World(1, checked=False)
+    world.deploy(service(role="a"))
+    world.apply(array(priority=1, instances=3))
     world.run_for(5)
 
-    world.apply(service("new", role="a"))
-    world.apply(service(command="v2", role="a", instances=2))
+    world.apply(service(command="v2", role="a"))
     world.run_for(60)
 
     assert killed(world, "work-a") == []
     assert "update.unavailable = 1" in world.wait_reason()
+
+
+@pytest.mark.parametrize(
+    ("instances", "unavailable", "left"), [(1, 0, 1), (1, 1, 1), (4, 0, 4), (4, 1, 3), (4, 3, 2)]
+)
+def test_batch_work_takes_a_service_down_only_to_its_ready_minimum(instances, unavailable, left):
+    world = World(1, checked=False)
+    update = {"unavailable": unavailable}
+    world.deploy(service(role="a", instances=instances, cpus=4 / instances, update=update))
+
+    world.apply(array("b"))
+    # Longer than --fair-share-wait, after which the age of a task no longer protects it.
+    world.run_for(13 * 3600)
+
+    assert (len(world.alive("web")), len(killed(world, "web"))) == (left, instances - left)
+
+
+def test_owner_loses_batch_work_on_another_agent_before_a_younger_service():
+    world = World(2, checked=False)
+    world.apply(array(instances=4, spread=[]))
+    world.run_for(20)
+    world.deploy(service(role="a", instances=4, update={"unavailable": 4}))
+
+    world.apply(array("b", instances=2))
+    world.until(lambda: len(world.alive("work-b")) == 2, within_s=60)
+
+    assert (len(killed(world, "web")), len(killed(world, "work-a"))) == (0, 2)
 
 
 def test_queue_at_a_role_limit_rarely_writes_and_starts_once_it_is_raised():
