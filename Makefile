@@ -22,7 +22,7 @@ FUZZ_SECONDS ?= 300
 .PHONY: help setup demo console proto proto-check docs docs-check format lint types test test-system test-frozen test-all test-current test-vm test-training test-compiled test-fast compiled coverage chaos fuzz bench clean distclean
 
 help: ## list the targets
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-17s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 setup: ## create .venv with the development tools
 	@tools/setup.sh
@@ -100,9 +100,12 @@ chaos: setup-for-tests ## inject random faults into a cluster of network namespa
 fuzz: setup ## fuzz the HTTP/2 server with atheris; FUZZ_SECONDS=300
 	@tools/fuzz.sh $(FUZZ_SECONDS)
 
-.PHONY: mutants
+.PHONY: mutants scheduler-mutants
 mutants: setup ## disable each authorization check in turn; ONLY=master/uploads selects some
 	@$(BIN)/python -m tools.mutants $(ONLY)
+
+scheduler-mutants: setup ## break the allocator's rules in turn, for the sharing oracle to notice
+	@$(BIN)/python -m tools.mutants.scheduler $(ONLY)
 
 bench: setup ## run the benchmarks and save plots and JSON; NAME=launch selects one
 	@$(BIN)/python -m bench $(NAME)

@@ -15,8 +15,8 @@ SWITCH: Final = "_mutants"
 _NOT_COPIED: Final = shutil.ignore_patterns(".*", "node_modules", "build", "dist", "htmlcov")
 
 
-def make_copy(root: Path, copy: Path, modules: list[Module], checks: list[Check]) -> None:
-    """Copy the tree, and instrument `checks` under their indices. This consumes `modules`."""
+def copy_tree(root: Path, copy: Path) -> None:
+    """Copy the source tree without its caches and build products."""
     # Only the top level is filtered by all patterns, because packages may have such names.
     shutil.copytree(
         root,
@@ -24,6 +24,11 @@ def make_copy(root: Path, copy: Path, modules: list[Module], checks: list[Check]
         symlinks=True,
         ignore=lambda at, names: _NOT_COPIED(at, names) if Path(at) == root else ["node_modules"],
     )
+
+
+def make_copy(root: Path, copy: Path, modules: list[Module], checks: list[Check]) -> None:
+    """Copy the tree, and instrument `checks` under their indices. This consumes `modules`."""
+    copy_tree(root, copy)
     shutil.copy(switch.__file__, copy / f"{SWITCH}.py")
     trace = copy / switch.TRACE.name
     trace.touch()
@@ -33,12 +38,13 @@ def make_copy(root: Path, copy: Path, modules: list[Module], checks: list[Check]
     paths = {each.path for each in checks}
     for module in modules:
         if module.path in paths:
-            _replace(copy / module.path, _instrumented(module.tree, wrapper))
+            replace_file(copy / module.path, _instrumented(module.tree, wrapper))
     text = (root / AUTHORIZER).read_text()
-    _replace(copy / AUTHORIZER, f"{text}\nimport {SWITCH}\n{SWITCH}.install(Authorizer)\n")
+    replace_file(copy / AUTHORIZER, f"{text}\nimport {SWITCH}\n{SWITCH}.install(Authorizer)\n")
 
 
-def _replace(file: Path, text: str) -> None:
+def replace_file(file: Path, text: str) -> None:
+    """Replace a file of the copy."""
     # Writing through a symbolic link could change the working tree.
     file.unlink()
     file.write_text(text)

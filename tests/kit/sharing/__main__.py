@@ -1,60 +1,73 @@
-"""A command that runs one scenario of the sharing oracle, or summarizes a range of seeds."""
+"""Run the sharing oracle on one seed, or on a range of seeds."""
 
 import argparse
+import multiprocessing
 import sys
-from collections import Counter
+import time
+from collections import Counter, defaultdict
 
-from tests.kit.sharing import report
-from tests.kit.sharing.generator import ALLOCATORS, allocator_of, generate
+from tests.kit.sharing.generator import QUICK_SEEDS, generate
 from tests.kit.sharing.runner import run
 from tests.kit.sharing.shrink import shrink
-from tests.kit.sharing.suite import run_all
 
 
-def _one(seed, shrink_kind):
+def _verdict(seed):
+    started_s = time.process_time()
     result = run(generate(seed))
-    if shrink_kind is not None and result.failures:
-        kind = next((each for each in result.failures if shrink_kind in each), None)
-        if kind is None:
-            sys.exit(f"seed {seed} fails only with: {', '.join(result.failures)}")
-        result = run(shrink(result.scenario, kind))
-    return report.details(result, verbose=shrink_kind is None), bool(result.failures)
+    rule = result.violation.rule if result.violation else ""
+    return seed, rule, result.reached, time.process_time() - started_s
 
 
-def _many(seeds):
-    failed, applied = run_all(seeds)
-    checks = Counter(number for each in failed for number in {k.split()[0] for k in each.failures})
-    lines = [
-        f"Applied: {dict(sorted(applied.items()))}",
-        report.summary(failed),
-        f"{len(failed)} of {len(seeds)} scenarios failed; by check: {dict(sorted(checks.items()))}",
-    ]
-    return "\n".join(filter(None, lines)), bool(failed)
+def _run_range(seeds, processes, stop):
+    failed, reached, count, cpu_s = defaultdict(list), Counter(), 0, 0.0
+    with multiprocessing.Pool(processes) as pool:
+        for seed, rule, counts, seconds in pool.imap(_verdict, seeds):
+            reached += counts
+            count, cpu_s = count + 1, cpu_s + seconds
+            if rule:
+                failed[rule].append(seed)
+                if stop:
+                    break
+    lines = [f"reached {number:7} {name}" for name, number in sorted(reached.items())]
+    lines += [f"FAILED {rule}: {' '.join(map(str, each))}" for rule, each in sorted(failed.items())]
+    failures = sum(map(len, failed.values()))
+    lines.append(f"{failures} of {count} seeds failed, in {cpu_s:.1f} s of CPU time")
+    return "\n".join(lines), failures > 0
+
+
+def _run_one(seed, shrinks):
+    result = run(generate(seed))
+    if shrinks and result.violation:
+        return shrink(result).report(), True
+    return result.report(lines=len(result.timeline)), result.violation is not None
 
 
 def main():
     parser = argparse.ArgumentParser(prog="python -m tests.kit.sharing", description=__doc__)
     which = parser.add_mutually_exclusive_group(required=True)
-    which.add_argument("seed", nargs="?", type=int)
+    which.add_argument("seed", nargs="?", type=int, help="print this seed's scenario and timeline")
     which.add_argument("--range", nargs=2, type=int, metavar=("A", "B"), help="seeds A to B - 1")
-    parser.add_argument(
-        "--allocator", choices=sorted(set(ALLOCATORS)), help="skip the range's other seeds"
+    which.add_argument(
+        "--quick",
+        dest="range",
+        action="store_const",
+        const=(QUICK_SEEDS.start, QUICK_SEEDS.stop),
+        help="the seeds of `make test`",
     )
-    parser.add_argument(
-        "--shrink",
-        nargs="?",
-        const="",
-        metavar="KIND",
-        help="simplify the scenario while it has this kind of failure (default: its first)",
-    )
+    parser.add_argument("--shrink", action="store_true", help="simplify a failing seed's scenario")
+    parser.add_argument("--processes", type=int, help="run a range in N processes (default: 1)")
+    parser.add_argument("--stop", action="store_true", help="end a range at its first failure")
     args = parser.parse_args()
-    if args.range:
-        seeds = [
-            each for each in range(*args.range) if args.allocator in (None, allocator_of(each))
-        ]
-        text, failed = _many(seeds)
+    if args.processes is not None and args.processes < 1:
+        parser.error(f"--processes must be at least 1, not {args.processes}")
+    if args.range is None:
+        if args.processes or args.stop:
+            parser.error("--processes and --stop need --range")
+        text, failed = _run_one(args.seed, args.shrink)
     else:
-        text, failed = _one(args.seed, args.shrink)
+        if args.shrink or args.range[0] >= args.range[1]:
+            parser.error("--range needs A < B, and cannot be combined with --shrink")
+        text, failed = _run_range(range(*args.range), args.processes or 1, args.stop)
     sys.stdout.write(text + "\n")
     return int(failed)
 

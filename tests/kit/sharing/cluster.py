@@ -1,103 +1,258 @@
-"""A scenario's cluster, with a simulated operator."""
+"""The real master core on its default flags, with model agents and a simulated operator."""
+
+import math
 
 from master.core import explain
-from master.core.agents import draining
 from master.core.roles import policies
 from master.core.state.cluster import Options
 from master.simulator.cluster import NEVER_S, allocator_factory
 from mesos_py.allocation import AllocatorOptions
+from mesos_py.resources import Resources
 from mesos_py.v1 import types_pb2 as pb
+from mesos_py.v1.agent_pb2 import Call, Event
 from tests.kit.master.virtual import VirtualMaster
 from tests.kit.sharing import sizes
-from tests.kit.sharing.agents import ModelAgent
-from tests.kit.sharing.plan_file import plan_file
+from tests.kit.sharing.scenario import Role
+from tests.kit.sharing.sizes import NOTHING, UNLIMITED
+from tests.kit.sharing.state import Task, Violation, path_of
 
-# The default flags, without heartbeats and pings, which would only add events.
+# The time from a kill to the task's exit.
+EXIT_S = 0.5
+# The time from a failover until every scheduler and agent is back.
+RECOVERY_S = 3.0
+# Heartbeats and pings would only add events.
 _OPTIONS = Options(durable=True, heartbeat_s=NEVER_S, agent_ping_s=NEVER_S)
+# A master that wakes this often while nothing changes is polling.
+_MAX_IDLE_TICKS = 2000
+_PORTS = Resources.parse("ports:[31000-31099]").to_proto()
 
 
 class Cluster(VirtualMaster):
-    """The leading master's core and its peers.
+    """The leading master's core and its peers."""
 
-    Attributes:
-        launching: The tasks that schedulers have sent and no agent has received yet, by ID.
-    """
-
-    def __init__(self, books, loop, **allocator_options):
-        self.books = books
-        self.agents, self.schedulers, self.launching = {}, {}, {}
-        factory = allocator_factory(books.scenario.allocator.removeprefix("no-"))
-        options = AllocatorOptions(seed=books.scenario.seed, **allocator_options)
-        super().__init__(loop, _OPTIONS, lambda: factory(options))
-
-    def add_agent(self, agent):
-        self.books.add_agent(agent)
-        self.books.changed(f"{agent.host} joins")
-        self.agents[agent.host] = ModelAgent(self, agent)
-        self.agents[agent.host].register()
-
-    def set_policies(self, wanted):
-        """Put role policies in force. With a plan, most settings become part of it."""
-        books, changes = self.books, []
-        books.policies = {each.role: each for each in wanted}
-        books.changed("policies are set")
-        for each in wanted:
-            policy = pb.RolePolicy(priority=each.priority, agents=each.dedicated)
-            if books.plan is None:
-                policy.weight = each.weight
-                for name, value in sizes.named(each.guarantee).items():
-                    policy.guarantees[name].value = value
-                for name, value in sizes.named(each.limit).items():
-                    policy.limits[name].value = value
-            changes.append(policies.Change(each.role, policy))
-        self.core.update_roles(changes, self.now(), lambda: None, force=True)
-        self._deliver()
-        if books.plan is not None:
-            self.apply_plan(plan_file(books.plan, wanted))
-
-    def drain(self, host):
-        self.books.inactive.add(host)
-        self.books.changed(f"{host} is drained")
-        agent_id = self.agents[host].id
-        draining.drain(self.core.cluster, agent_id, pb.DrainConfig(), lambda _: None, self.now())
-        self._deliver()
-
-    def reactivate(self, host):
-        self.books.inactive.remove(host)
-        self.books.changed(f"{host} is reactivated")
-        self.agents[host].draining = False
-        draining.reactivate(self.core.cluster, self.agents[host].id, lambda _: None, self.now())
-        self._deliver()
+    def __init__(self, state, **allocator_options):
+        self.state = state
+        self.schedulers = {}
+        self.agents = {host: ModelAgent(self, host) for host in state.agents}
+        self._revocations = []
+        self._idle_ticks = state.version, 0
+        factory = allocator_factory("plan" if state.scenario.plan else "drf")
+        super().__init__(
+            state.loop, _OPTIONS, lambda: factory(AllocatorOptions(**allocator_options))
+        )
+        for agent in self.agents.values():
+            agent.register()
+        if state.scenario.plan:
+            self.apply_plan(_plan_file(state))
+        else:
+            changes = [policies.Change(each.name, _policy(each)) for each in _all_roles(state)]
+            self.core.update_roles(changes, self.now(), lambda: None, force=True)
+            self._deliver()
 
     def fail_over(self):
         """Replace the master. Schedulers reconnect first, so that they miss no status update."""
-        self.books.recovering, self.books.failed_over_s = True, self.loop.now_s
-        self.books.changed("the master fails over")
+        self.state.fault(None)
         for peer in self._peers.values():
             peer.link = None
         self._peers.clear()
         self._elect(self.core.cluster.epoch + 1)
-        for scheduler in self.schedulers.values():
+        for scheduler in dict.fromkeys(self.schedulers.values()):
             self.after(0.5, scheduler.subscribe)
         for number, agent in enumerate(self.agents.values()):
             self.after(1 + 0.25 * number, agent.register)
-        self.after(1 + 0.25 * len(self.agents), self._recovered)
 
-    def _recovered(self):
-        self.books.recovering = False
-        self.books.changed("all agents have re-registered")
+    def lose(self, host):
+        self.agents.pop(host).leave()
+        self.state.fault(host)
 
-    def explain(self, name):
-        """Return the findings of `mesos-py explain` for a framework."""
-        state = self.core.cluster
-        framework = state.frameworks[self.books.framework_ids[name]]
-        return explain.findings(state, framework, self.now())
+    def framework_of(self, work):
+        """Return the master's record of the framework that runs a job."""
+        frameworks = self.core.cluster.frameworks.values()
+        return next((each for each in frameworks if self.schedulers[work].owns(each, work)), None)
 
-    # --- Outbox of the core --------------------------------------------------------------------
+    def explain(self, work):
+        """Return the findings of `mesos-py explain` for a job's framework."""
+        framework = self.framework_of(work)
+        return explain.findings(self.core.cluster, framework, self.now()) if framework else []
+
+    def _tick(self, argument):
+        super()._tick(argument)
+        version, count = self._idle_ticks
+        self._idle_ticks = self.state.version, count + 1 if version == self.state.version else 0
+        if count > _MAX_IDLE_TICKS:
+            raise Violation("polling", f"the master woke {count} times while nothing changed")
+        # Inverse offers name the beneficiary only in prose, so the oracle reads the core's list.
+        active = self.core.cluster.revocations.by_name.values()
+        revocations = [(each.plan, each.deadline_s) for each in active if each.plan.task_ids]
+        if revocations != self._revocations:
+            self._revocations = revocations
+            self.state.notify("on_revocations", revocations)
 
     def close(self, link, reason):
-        assert self._peers[link].link is None, f"the master closed a stream: {reason}"
+        peer = self._peers[link]
+        if peer.link == link:
+            # Only the job scheduler expects this, after it has torn down an idle framework.
+            assert hasattr(peer, "closed"), f"the master closed a stream: {reason}"
+            self._deliveries.append((peer.closed, reason))
 
     def dropped(self, reason, **ids):
-        self.books.log(f"the master dropped an input: {reason} {ids}")
+        self.state.log(f"the master dropped an input: {reason} {ids}")
         assert "fail" not in reason, f"{reason}: {ids}"
+
+
+class ModelAgent:
+    """An agent whose tasks run for the time that the scenario gives them."""
+
+    def __init__(self, cluster, host):
+        self.cluster, self.state, self.host = cluster, cluster.state, host
+        self.link = None
+        resources = [*sizes.to_proto(self.state.agents[host]), *_PORTS]
+        self.info = pb.AgentInfo(hostname=f"h{host}", port=5051, resources=resources)
+        # The TaskInfo and FrameworkInfo of each task that runs.
+        self._running = {}
+
+    def register(self):
+        self.link = self.cluster.connect(self)
+        register = Call.Register(
+            agent_info=self.info,
+            protocol_version=1,
+            tasks=[self._report(task) for task in self._running],
+            frameworks={info.id.value: info for _, info in self._running.values()}.values(),
+        )
+        self.cluster.agent_call(self.link, Call(type=Call.REGISTER, register=register))
+
+    def leave(self):
+        while self._running:
+            self.state.end(self._running.popitem()[0], finished=False)
+        link, self.link = self.link, None
+        self.cluster.agent_call(link, Call(type=Call.UNREGISTER, unregister=Call.Unregister()))
+
+    def _report(self, task):
+        info, framework = self._running[task]
+        report = pb.Task(
+            name=info.name,
+            task_id=info.task_id,
+            framework_id=framework.id,
+            agent_id=info.agent_id,
+            state=pb.TASK_RUNNING,
+            resources=info.resources,
+            labels=info.labels,
+            allocation_role=task.work.job.role,
+            launched_time=self.cluster.start_wall_s + task.started_s,
+        )
+        if info.HasField("max_completion_time"):
+            report.max_completion_time.CopyFrom(info.max_completion_time)
+        if info.HasField("revocation_cost"):
+            report.revocation_cost = info.revocation_cost
+        return report
+
+    def receive(self, event):
+        if event.type == Event.REGISTERED:
+            self.info.id.CopyFrom(event.registered.agent_id)
+        elif event.type == Event.RUN_TASKS:
+            for info in event.run_tasks.tasks:
+                self._run(info, event.run_tasks.framework_info)
+        elif event.type == Event.KILL_TASK:
+            task = self.state.tasks.get(event.kill_task.task_id.value)
+            if task is not None and not task.dying:
+                self.state.notify("on_kill", task)
+                task.dying, reason = True, event.kill_task.reason or None
+                self.cluster.after(EXIT_S, lambda: self._end(task, pb.TASK_KILLED, reason))
+        else:
+            assert event.type != Event.REFUSED, event
+
+    def _run(self, info, framework):
+        variables = {each.name: each.value for each in info.command.environment.variables}
+        name = variables.get("MESOS_PY_JOB", info.name)
+        work = next(each for each in self.state.works if each.name == name)
+        task = Task(info.task_id.value, work, self.host, self.state.now_s)
+        self._running[task] = info, framework
+        self.state.launch(task)
+        if work.job.min_ready or work.job.scheduler == "jobs":
+            self._update(info, framework, pb.TASK_RUNNING)
+        run_s = work.job.run_s[0 if work.job.gang else work.launches % len(work.job.run_s)]
+        if run_s < math.inf:
+            self.cluster.after(run_s, lambda: self._finish(task))
+
+    def _finish(self, task):
+        # A gang that has lost a member cannot succeed.
+        work = task.work
+        is_whole = len(work.tasks) == work.wanted and not any(each.dying for each in work.tasks)
+        if not task.dying and (is_whole or not work.job.gang):
+            self._end(task, pb.TASK_FINISHED)
+
+    def _end(self, task, state, reason=None):
+        """End a task and report it, as soon as the agent is connected."""
+        if task not in self._running:
+            return
+        if self.link is None:
+            self.cluster.after(0.5, lambda: self._end(task, state, reason))
+            return
+        self.state.end(task, finished=state == pb.TASK_FINISHED)
+        self._update(*self._running.pop(task), state, reason)
+
+    def _update(self, info, framework, state, reason=None):
+        status = pb.TaskStatus(
+            task_id=info.task_id,
+            agent_id=info.agent_id,
+            state=state,
+            reason=reason,
+            uuid=self.cluster.uuid(),
+        )
+        update = Call.Update(framework_id=framework.id, status=status, latest_state=state)
+        self.cluster.agent_call(self.link, Call(type=Call.UPDATE, update=update))
+
+
+def _all_roles(state):
+    """Return every role that is in use. A parent is guaranteed the sum of its children."""
+    paths = [*state.roles, *(path_of(work.job.role) for work in state.works)]
+    roles = []
+    for node in sorted({path[: depth + 1] for path in paths for depth in range(len(path))}):
+        role = state.role(node)
+        below = (each for key, each in state.guarantees.items() if key[: len(node)] == node)
+        roles.append(Role(**vars(role) | {"guarantee": sizes.total(below)}))
+    return roles
+
+
+def _policy(role):
+    policy = pb.RolePolicy(weight=role.weight)
+    for name, value in sizes.named(role.guarantee).items():
+        policy.guarantees[name].value = value
+    for name, value in sizes.named(role.limit).items():
+        policy.limits[name].value = value
+    return policy
+
+
+def _plan_file(state):
+    plan = state.scenario.plan
+
+    def amount(value):
+        return value[0] if plan.slots else f'"{sizes.text(value)}"'
+
+    lines = [
+        "schema = 1",
+        "[plan]",
+        'name = "scenario"',
+        'timezone = "UTC"',
+        "overcommit = true",
+        'reclaim_on = "stated"',
+        f'units = "{"slots" if plan.slots else "resources"}"',
+        f'reclaim_delay = "{plan.delay_s}s"',
+        "[[group]]",
+        'name = "main"',
+        "default = true",
+        *(['slot = "cpus:1;mem:2048"'] if plan.slots else []),
+    ]
+    for role in _all_roles(state):
+        lines += [
+            "[[consumer]]",
+            f'path = "{role.name}"',
+            f"share_ratio = {role.weight}",
+            f'reclaim_grace = "{plan.grace_s}s"',
+        ]
+        if role.guarantee != NOTHING:
+            lines.append(f"owned = {amount(role.guarantee)}")
+        if role.limit != UNLIMITED:
+            lines.append(f"limit = {amount(role.limit)}")
+        lines += [f"{key} = true" for key in ("lend", "borrow") if getattr(role, key)]
+    return "\n".join(lines) + "\n"

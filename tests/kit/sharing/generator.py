@@ -1,60 +1,54 @@
-"""A generator of small scenarios from a seed."""
+"""A generator of scenarios from a seed.
+
+Scenarios have few tasks and long durations, because the cost of a run depends only on the number
+of its events. Each theme makes the situations of some rules likely.
+"""
 
 import math
 import random
 from dataclasses import replace
 
 from tests.kit.sharing import sizes
-from tests.kit.sharing.scenario import Agent, Event, Framework, Job, Plan, Policy, Scenario
+from tests.kit.sharing.scenario import HOUR_S, Fault, Job, Plan, Role, Scenario
 
-# "plan" applies a plan, and "no-plan" runs the plan allocator without one.
-ALLOCATORS = ("drf", "plan", "priority", "drf", "plan", "lottery", "drf", "plan", "no-plan")
-# From this seed on, the real job scheduler replaces most of the models that it can.
-FIRST_JOBS_SEED = 1_000_000
-MISSING_HOST = "typo"
-_RACKS = ("r1", "r2")
-_SLOT = "cpus:1;mem:2048"
+# The seeds of `make test`, which must also catch every mutation of the allocator.
+QUICK_SEEDS = range(180)
+_USERS = ("ann", "bob", "cy", "dee", "eve")
 _ROLE_SETS = (
+    ("a",),
     ("a", "b"),
     ("a", "b"),
     ("a", "b", "c"),
-    ("a", "b", "c", "d"),
     ("a", "b/x", "b/y"),
     ("a", "b", "b/x"),
 )
-
-
-def allocator_of(seed):
-    return ALLOCATORS[seed % len(ALLOCATORS)]
+_SMALL, _MEDIUM, _LARGE = (1, 2, 0), (2, 4, 0), (4, 8, 0)
+_GPU_AGENT, _GPU_TASK = (4, 8, 2), (1, 2, 1)
 
 
 def generate(seed):
     """Return the scenario of a seed."""
-    return _Generator(seed).scenario()
-
-
-def _as_jobs(framework):
-    """Hand a framework to the job scheduler, which has no gangs and runs GPU jobs separately."""
-    uses_gpus = {job.size[2] > 0 for job in framework.jobs}
-    if len(uses_gpus) > 1 or any(
-        job.gang or (job.rack and framework.rack) for job in framework.jobs
-    ):
-        return framework
-    return replace(framework, kind="jobs", gpu_capable=uses_gpus.pop())
+    generator = _Generator(random.Random(seed))
+    themes = (
+        *(generator.mixed, generator.contest, generator.queue, generator.steady, generator.mixed),
+        *(generator.contest, generator.services, generator.mixed, generator.backlog),
+    )
+    return themes[seed % len(themes)]()
 
 
 class _Generator:
-    def __init__(self, seed):
-        self.seed = seed
-        self.random = random.Random(seed)
-        self.allocator = allocator_of(seed)
-        # Every task of a stream costs an allocation cycle, so those scenarios are smaller.
-        self.theme = self.pick(*["mixed"] * 7, "streams", "overtaking", "holds")
-        self.has_streams = self.theme in ("streams", "overtaking")
-        self.agents = self._agents()
-        self.hosts = [agent.host for agent in self.agents]
-        self.capacity = sizes.total(agent.size for agent in self.agents)
-        self.plan = self._plan() if self.allocator == "plan" else None
+    def __init__(self, source):
+        self.random = source
+        self.agents = [
+            self.pick(_LARGE, _LARGE, _LARGE, _MEDIUM) for _ in range(self.pick(2, 2, 3))
+        ]
+        self.role_names = self.pick(*_ROLE_SETS)
+        self.plan = None
+        if self.chance(0.25):
+            self.plan = Plan(self.pick(0, 5), self.pick(5, 30), slots=self.chance(0.5))
+            # Only the leaves of a plan hold resources.
+            self.role_names = self.pick(*_ROLE_SETS[1:-1])
+        self.schedulers = ["offers", "transactions", *["jobs"] * self.pick(0, 0, 0, 4)]
 
     def pick(self, *choices):
         return self.random.choice(choices)
@@ -62,207 +56,192 @@ class _Generator:
     def chance(self, probability):
         return self.random.random() < probability
 
-    def scenario(self):
-        frameworks = self._frameworks()
-        if self.seed >= FIRST_JOBS_SEED:
-            frameworks = tuple(_as_jobs(each) if self.chance(0.7) else each for each in frameworks)
-        roles = sorted({each.role for each in frameworks})
-        if self.chance(0.15):
-            index = self.random.randrange(len(self.agents))
-            self.agents[index] = replace(
-                self.agents[index], reserved=(2, 4, 0), reserved_for=self.pick(*roles)
-            )
+    def between(self, least, most):
+        return self.random.randint(least, max(least, most))
+
+    def hours(self, least, most):
+        return self.between(int(least * HOUR_S), int(most * HOUR_S))
+
+    @property
+    def cpus(self):
+        return sum(each[0] for each in self.agents if not each[2])
+
+    def job(self, user, count, **fields):
+        defaults = {"role": self.pick(*self.role_names), "scheduler": self.pick(*self.schedulers)}
+        return Job(user, count, **defaults | fields)
+
+    def roles(self, guarantees=0.3, limits=0.15):
+        """Return policies for the roles. Only roles without subroles get guarantees."""
+        roles, unowned = [], self.cpus - 2
+        parents = {name.partition("/")[0] for name in self.role_names if "/" in name}
+        for name in sorted({*self.role_names, *parents}):
+            role = Role(name, self.pick(1, 1, 2, 3))
+            if name not in parents and unowned > 0 and self.chance(guarantees):
+                owned = self.between(1, min(4, unowned))
+                role, unowned = replace(role, guarantee=sizes.times(_SMALL, owned)), unowned - owned
+            if name not in parents and self.chance(limits):
+                cpus = self.between(max(2, role.guarantee[0]), self.cpus)
+                role = replace(role, limit=(cpus, math.inf, math.inf))
+            if self.plan and name not in parents:
+                lend = any(role.guarantee) and self.chance(0.7)
+                role = replace(role, lend=lend, borrow=self.chance(0.7))
+            roles.append(role)
+        return tuple(role for role in roles if role != Role(role.name))
+
+    def faults(self, jobs, probability):
+        """Return faults that happen soon after a job arrives, when the master is busiest."""
+        hosts = [None] * self.chance(probability)
+        hosts += [self.random.randrange(len(self.agents))] * self.chance(probability / 2)
+        delays_s = (3.3, 8.3, 40.3, self.hours(0.1, 3))
+        return tuple(Fault(self.pick(*jobs).start_s + self.pick(*delays_s), x) for x in hosts)
+
+    def scenario(self, jobs, roles, faults=0.1, **fields):
+        jobs = tuple(jobs)
         return Scenario(
-            seed=self.seed,
-            allocator=self.allocator,
-            length_s=self._length_s(),
-            agents=tuple(self.agents),
-            frameworks=frameworks,
-            policies=self._policies(roles),
-            events=self._events(),
-            plan=self.plan,
-            exit_s=self.pick(0.0, 0.0, 0.5, 3.0),
+            tuple(self.agents), jobs, roles, self.faults(jobs, faults), self.plan, **fields
         )
 
-    def _length_s(self):
-        if self.has_streams:
-            return 110 if self.theme == "overtaking" else 70
-        if self.theme == "holds":
-            # The short runs end during a hold, so that check 4 can remove it.
-            return self.pick(50, 180)
-        return 160 if self.plan and self.plan.grace_s > 10 else 120
+    def timed(self, job, limits):
+        """Make a job finite, and give it a time limit with the probability `limits`."""
+        longest_s = self.hours(*self.pick((0.05, 0.5), (0.5, 4), (0.5, 4), (8, 30)))
+        run_s = (longest_s,) if job.gang or self.chance(0.5) else (longest_s, longest_s * 2 // 3)
+        limit_s = self.pick(longest_s + 1, longest_s * 2) if self.chance(limits) else math.inf
+        return replace(job, run_s=run_s, limit_s=limit_s)
 
-    def _agents(self):
-        count = self.random.randint(2, 3) if self.has_streams else self.pick(2, 2, 3, 3, 4, 5, 6)
-        with_gpus = self.chance(0.25)
-        agents = []
-        for number in range(count):
-            cpus = self.pick(2, 4) if self.has_streams else self.pick(2, 4, 4, 4, 6, 8)
-            gpus = self.pick(2, 4) if with_gpus and (number == 0 or self.chance(0.3)) else 0
-            agents.append(Agent(f"h{number}", (cpus, 2 * cpus, gpus), self.pick(*_RACKS)))
-        return agents
+    def arrival_s(self, jobs):
+        """Return a time at which an earlier job is young, old, or about to reach its limit."""
+        if not jobs:
+            return 0
+        other = self.pick(*jobs)
+        delays_s = [0, self.between(2, 35), self.between(2, 70), *[self.hours(0.1, 3)] * 2]
+        delays_s += [other.limit_s - 3] * (other.limit_s < math.inf)
+        return other.start_s + self.pick(*delays_s)
 
-    def _plan(self):
-        return Plan(
-            slot=self.pick(_SLOT, "cpus:1", ""),
-            delay_s=self.pick(1, 5),
-            grace_s=self.pick(2, 5, 5, 30),
-            second_group=(self.hosts[-1],) if self.chance(0.25) else (),
-            paced=self.chance(0.4),
-            reclaim_on=self.pick("hungry", "stated"),
-        )
+    def mixed(self):
+        """Return a scenario in which any feature may meet any other."""
+        shapes = [_SMALL, _SMALL, _MEDIUM, _MEDIUM, _LARGE]
+        if not (self.plan and self.plan.slots) and self.chance(0.4):
+            self.agents[0] = self.pick((8, 16, 0), (4, 16, 0), (6, 8, 0))
+            shapes += [(1, 4, 0), (2, 1, 0), (3, 6, 0)]
+        if not self.plan and self.chance(0.25):
+            self.agents.append(_GPU_AGENT)
+            shapes += [_GPU_TASK] * 3
+        users, jobs = _USERS[: self.between(2, 4)], []
+        for _ in range(self.between(3, 6)):
+            size = self.pick(*shapes)
+            slots = 2 if size[2] else min(6, self.cpus // size[0])
+            job = self.job(self.pick(*users), self.between(1, slots + 1), size=size)
+            job = replace(job, start_s=self.arrival_s(jobs), priority=self.pick(0, 0, 0, 0, 1, -1))
+            if self.chance(0.15):
+                hosts = self.random.sample(range(len(self.agents)), self.between(1, 2))
+                job = replace(job, hosts=tuple(sorted(hosts)))
+            jobs.append(self._of_any_class(job))
+        return self.scenario(jobs, self.roles(), faults=0.2)
 
-    def _frameworks(self):
-        roles = list(self.pick(*_ROLE_SETS))
-        self.random.shuffle(roles)
-        count = self.random.randint(2, 3 if self.has_streams else 5)
-        return tuple(
-            self._framework(number, roles[number] if number < len(roles) else self.pick(*roles))
-            if self.chance(0.85)
-            else self._framework(number, self.pick(*roles))
-            for number in range(count)
-        )
+    def _of_any_class(self, job):
+        kind = self.pick("batch", "batch", "batch", "gang", "gang", "service", "engine", "old")
+        if kind == "service":
+            count = min(job.count, 3)
+            return replace(job, count=count, min_ready=self.between(1, count))
+        if kind == "engine":
+            job = replace(job, preemptible=True)
+            return self.timed(job, limits=0) if self.chance(0.5) else job
+        if kind == "old":
+            return self.timed(replace(job, scheduler="no-needs", priority=0), limits=0)
+        return self.timed(replace(job, gang=kind == "gang", preemptible=self.chance(0.1)), 0.5)
 
-    def _framework(self, number, role):
-        kind = self.pick("offers", "offers", "offers", "commits", "commits", "old")
-        start_s = float(self.random.randint(1, 30)) if number else 0.0
-        if number == 1 and self.theme in ("overtaking", "holds"):
-            kind = self.pick("offers", "commits")
-            jobs = [self._large_job(float(self.random.randint(3, 10)))]
-        elif self.theme == "overtaking" or (self.theme == "streams" and self.chance(0.5)):
-            jobs = [self._stream(start_s)]
-        elif self.theme == "holds":
-            jobs = [self._timed_job(start_s)]
-        elif number == 0 and self.chance(0.7):
-            jobs = [self._filler()]
-        elif kind != "old" and self.chance(0.3):
-            jobs = [self._pinned(self._gang(start_s))]
-        else:
-            jobs = [self._pinned(self._job(start_s))]
-            if self.chance(0.2):
-                jobs.append(self._pinned(self._job(start_s + self.pick(0, 10))))
-        return Framework(
-            name=f"f{number}",
-            role=role,
-            kind=kind,
-            jobs=tuple(jobs),
-            gpu_capable=any(job.size[2] for job in jobs)
-            or (self.capacity[2] > 0 and self.chance(0.7)),
-            rack=self.pick(*_RACKS) if self.chance(0.07) else "",
-            split_needs=kind != "old" and self.chance(0.3),
-            suppresses=kind == "commits" or self.chance(0.8),
-            refuse_scraps_s=5.0 if kind == "commits" or self.chance(0.2) else 120.0,
-            keep_s=self.pick(0.0, 1.5) if kind == "offers" and jobs[0].gang else 0.0,
-            leave_s=float(self.random.randint(40, 70)) if self.chance(0.06) else math.inf,
-        )
+    def contest(self):
+        """Return a cluster that fills with work of different ages before the claimants arrive."""
+        jobs, left, at_s = [], self.cpus, 0
+        step_s = self.pick((3, 20), (3, 20), (600, 4 * HOUR_S))
+        users = _USERS[: self.between(1, 3)]
+        while left > 0:
+            size = self.pick(_SMALL, _SMALL, _MEDIUM) if left > 1 else _SMALL
+            count = self.between(1, min(4, left // size[0]))
+            user = self.pick(*users)
+            role = self.role_names[users.index(user) % len(self.role_names)]
+            job = self.job(user, count, size=size, role=role, start_s=at_s)
+            job = replace(job, gang=count > 1 and self.chance(0.4), preemptible=self.chance(0.15))
+            jobs.append(self.timed(job, limits=0.6) if self.chance(0.25) else job)
+            left -= count * size[0]
+            at_s += self.between(*step_s) + (HOUR_S if self.chance(0.1) else 0)
+        if (limited := [job for job in jobs if job.limit_s < math.inf]) and self.chance(0.5):
+            at_s = max(at_s, limited[0].start_s + limited[0].limit_s - 3)
+        for user in self.random.sample(_USERS, self.between(1, 2)):
+            job = self.job(user, self.between(1, 3), size=self.pick(_SMALL, _SMALL, _MEDIUM))
+            job = replace(job, start_s=at_s, gang=self.chance(0.2), priority=self.pick(0, 0, 1))
+            jobs.append(job)
+            at_s += self.between(10, 100)
+        roles = self.roles(guarantees=0.3 if self.plan else 0.1, limits=0)
+        return self.scenario(jobs, roles)
 
-    def _size(self, *cpu_choices):
-        cpus = self.pick(*cpu_choices)
-        # A task that is heavier in memory than the slot would count as more slots than CPUs.
-        heavy = self.chance(0.12) and cpus <= 2 and (self.plan is None or self.plan.slot != _SLOT)
-        gpus = 1 if self.capacity[2] and self.chance(0.45) else 0
-        return cpus, 4 * cpus if heavy else cpus * self.pick(1, 2), gpus
+    def services(self):
+        """Return a cluster that one user fills with services and batch work."""
+        jobs, left, at_s = [], self.cpus, 0
+        while left > 0:
+            count = self.between(1, min(5, left))
+            job = self.job("ann", count, role=self.role_names[0], start_s=at_s)
+            if self.chance(0.7):
+                job = replace(job, min_ready=self.between(1, count))
+            jobs.append(job)
+            left, at_s = left - count, at_s + self.pick(2, 5, 10, HOUR_S)
+        for user in self.random.sample(_USERS[:3], self.between(1, 2)):
+            job = self.job(user, self.between(1, 4), start_s=at_s, size=self.pick(_SMALL, _MEDIUM))
+            hosts = (self.random.randrange(len(self.agents)),) * self.chance(0.3)
+            job = replace(job, hosts=hosts)
+            jobs.append(replace(job, min_ready=1) if self.chance(0.25) else self.timed(job, 0.3))
+            at_s += self.between(5, 100)
+        return self.scenario(jobs, self.roles(guarantees=0.15, limits=0))
 
-    def _filler(self):
-        size = self._size(1, 1, 1, 2, 4)
-        return Job(size, max(1, self.capacity[0] // size[0] + self.pick(0, 0, 2, -1)))
+    def queue(self):
+        """Return a batch queue of wide and narrow jobs, nearly all with time limits."""
+        users, jobs, at_s = _USERS[: self.between(1, 4)], [], 0
+        for number in range(self.between(4, 7)):
+            is_wide = number > 0 and self.chance(0.4)
+            slots = self.cpus // 2
+            count = self.between(slots // 2 + 1, slots) if is_wide else self.between(1, slots - 1)
+            job = self.job(self.pick(*users), count, size=_MEDIUM, gang=is_wide, start_s=at_s)
+            jobs.append(self.timed(replace(job, priority=self.pick(*[0] * 5, 1)), limits=0.9))
+            at_s += self.between(70, 900)
+        return self.scenario(jobs, self.roles(guarantees=0, limits=0))
 
-    def _job(self, start_s):
-        size = self._size(1, 1, 1, 2, 2, 3, 4)
-        if self.chance(0.03):
-            size = (16, 16, 0)
-        enough = max(1, self.capacity[0] // size[0])
-        job = Job(size, self.pick(1, 2, self.random.randint(1, enough), enough), start_s)
-        return self._with_run_time(job) if self.chance(0.25) else job
+    def stream(self, user, count, **fields):
+        """Return a job that replaces each task that finishes."""
+        run_s = tuple(self.hours(2, 3) for _ in range(3))
+        return self.job(user, count, run_s=run_s, repeats=True, **fields)
 
-    def _with_run_time(self, job):
-        run_s = tuple(self.random.sample(range(20, 90), 1 if job.gang else 3))
-        limit_s = max(run_s) + 1 if self.chance(0.6) else math.inf
-        return replace(job, run_s=run_s, limit_s=limit_s, repeats=self.chance(0.5), rigid=job.gang)
+    def backlog(self):
+        """Return a wide job that arrives behind the endless backlogs of other users."""
+        self.agents = self.agents[:2]
+        slots, jobs = self.cpus // 2, []
+        for user in _USERS[: self.between(1, 2)]:
+            job = self.stream(user, slots + 2, size=_MEDIUM, start_s=self.arrival_s(jobs))
+            limit_s = self.pick(3 * HOUR_S + 1, math.inf)
+            jobs.append(replace(job, limit_s=limit_s, preemptible=self.chance(0.15)))
+        size = self.pick(_SMALL, _MEDIUM, _LARGE)
+        count = self.between(self.cpus // size[0] // 2, self.cpus // size[0]) or 1
+        wide = self.job("eve", count, size=size, gang=True, start_s=self.arrival_s(jobs))
+        jobs.append(replace(wide, run_s=(self.hours(1, 4),)))
+        return self.scenario(jobs, self.roles(guarantees=0, limits=0), length_s=HOUR_S)
 
-    def _gang(self, start_s):
-        size = self._size(1, 1, 2)
-        count = self.random.randint(2, max(2, self.capacity[0] * 2 // (3 * size[0])))
-        per_agent = self.pick(0, 0, 1, 2)
-        if per_agent:
-            count = min(count, per_agent * len(self.agents) + self.chance(0.1))
-        job = Job(size, count, start_s, gang=True, per_agent=per_agent, rigid=self.chance(0.6))
-        return self._with_run_time(job) if self.chance(0.25) else job
-
-    def _stream(self, start_s):
-        limit_s = 5 if self.chance(0.3) else math.inf
-        return Job((1, 1, 0), self.capacity[0], start_s, (4.5, 3, 4, 4.5, 3.5), limit_s, True)
-
-    def _timed_job(self, start_s):
-        if start_s and self.chance(0.6):
-            return Job((1, 1, 0), 2, start_s + 40, (12,), 15, repeats=True)
-        run_s = (self.pick(20, 35), self.pick(150, math.inf), self.pick(45, 120))
-        limit_s = max(run_s) + 1 if self.chance(0.8) else math.inf
-        return Job((1, 1, 0), self.capacity[0], start_s, run_s, limit_s, self.chance(0.5))
-
-    def _large_job(self, start_s):
-        if self.chance(0.4):
-            cpus = max(agent.size[0] for agent in self.agents)
-            job = Job((cpus, cpus, 0), 1, start_s)
-        else:
-            count = max(2, self.capacity[0] - self.pick(0, 1, 2))
-            job = Job((1, 1, 0), count, start_s, gang=True, rigid=True)
-        return replace(job, run_s=(self.pick(4, 20, math.inf),))
-
-    def _pinned(self, job):
-        if self.chance(0.65):
-            return job
-        host = self.pick(*self.hosts)
-        pin = self.pick(
-            {"hosts": (host,)},
-            {"hosts": tuple(sorted(self.random.sample(self.hosts, 2)))},
-            {"hosts": (MISSING_HOST,)},
-            {"rack": self.pick(*_RACKS)},
-            {"agent": host},
-            {"avoid": (host,)},
-        )
-        return replace(job, **pin)
-
-    def _policies(self, roles):
-        second = self.plan.second_group if self.plan else ()
-        ownable = sizes.total(agent.size for agent in self.agents if agent.host not in second)
-        budget = ownable[0] * 3 // 4
-        names = sorted({*roles, *(role.partition("/")[0] for role in roles)})
-        if self.chance(0.15):
-            names.append("idle")
-        undedicated = self.hosts[1:]
-        policies = []
-        for role in names:
-            is_branch = any(each.startswith(role + "/") for each in names)
-            policy = Policy(role, weight=self.pick(1, 1, 1, 2, 3))
-            if self.allocator == "priority":
-                policy = replace(policy, priority=self.pick(0, 0, 1, 2))
-            wants_guarantee = role == "idle" or self.chance(0.4 if self.plan else 0.2)
-            if budget and not is_branch and wants_guarantee:
-                cpus = self.random.randint(1, budget)
-                budget -= cpus
-                gpus = 0
-                if ownable[2] and not (self.plan and self.plan.slot) and self.chance(0.4):
-                    gpus, ownable = 1, sizes.minus(ownable, (0, 0, 1))
-                policy = replace(policy, guarantee=(cpus, 2 * cpus, gpus))
-            if not is_branch and self.chance(0.12):
-                cpus = policy.guarantee[0] + self.random.randint(1, self.capacity[0] // 2)
-                policy = replace(policy, limit=(cpus, 2 * cpus, math.inf))
-            if len(undedicated) > 1 and self.chance(0.06):
-                policy = replace(policy, dedicated=(undedicated.pop(),))
-            if self.plan and not is_branch:
-                lend = policy.guarantee[0] > 0 and self.chance(0.6)
-                policy = replace(policy, lend=lend, borrow=self.chance(0.6))
-            policies.append(policy)
-        return tuple(policies)
-
-    def _events(self):
-        events = []
-        if self.chance(0.15):
-            at_s, host = self.random.randint(10, 60), self.pick(*self.hosts)
-            events.append(Event(at_s, "drain", host))
-            if self.chance(0.5):
-                events.append(Event(at_s + self.random.randint(10, 30), "reactivate", host))
-        if self.chance(0.15):
-            events.append(Event(self.random.randint(5, 60) + 0.3, "failover"))
-        return tuple(events)
+    def steady(self):
+        """Return constant demand for tasks of one size, from engines or from streams of tasks."""
+        has_streams = self.chance(0.5)
+        self.agents = [_LARGE] * (2 if has_streams else self.between(2, 4))
+        has_needs = not has_streams or self.plan or self.chance(0.4)
+        jobs = []
+        for _ in range(self.between(2, 3 if has_streams else 4)):
+            user, count = self.pick(*_USERS[:3]), self.pick(2, *[self.cpus + 1] * 4)
+            if not has_streams:
+                job = self.job(user, count, preemptible=True)
+            elif has_needs:
+                job = self.stream(user, count)
+            else:
+                job = self.stream(user, self.cpus + 1, scheduler="no-needs")
+            jobs.append(replace(job, start_s=len(jobs) * self.between(0, 100)))
+        roles = self.roles()
+        twins = ["split", ""] if has_needs else [""]
+        if any(each.name == jobs[0].role and any(each.guarantee) for each in roles):
+            twins = ["without-guarantee"]
+        length_s = (11 if has_streams else 30) * HOUR_S
+        return self.scenario(jobs, roles, 0, length_s=length_s, steady=True, twin=self.pick(*twins))

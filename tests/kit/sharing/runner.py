@@ -1,94 +1,141 @@
-"""The runner that applies all checks to a scenario."""
+"""The runner, which applies all checks to a scenario."""
 
+import itertools
+import math
 import traceback
+from collections import Counter
+from dataclasses import dataclass, field, replace
 from functools import partial
 
 from master.simulator.events import EventLoop
-from tests.kit.sharing.books import Books
-from tests.kit.sharing.checks.base import SAMPLE_S, Failure, Result
-from tests.kit.sharing.checks.causes import CausesAreTrue
-from tests.kit.sharing.checks.idle import NothingIdles
-from tests.kit.sharing.checks.kills import KillsAreUsed, KillsEnd, VictimsExceedShare
-from tests.kit.sharing.checks.limits import LimitsHold
-from tests.kit.sharing.checks.starts import LargeWorkStarts, StartsWithinShare
-from tests.kit.sharing.cluster import Cluster
-from tests.kit.sharing.schedulers import KINDS
-from tests.kit.sharing.shares import CurrentShares
+from tests.kit.sharing import schedulers
+from tests.kit.sharing.checks import kills, usage, waits
+from tests.kit.sharing.cluster import RECOVERY_S, Cluster
+from tests.kit.sharing.scenario import Scenario, describe
+from tests.kit.sharing.shares import Shares
+from tests.kit.sharing.sizes import NOTHING
+from tests.kit.sharing.state import FAIR_SHARE_WAIT_S, State, Violation, path_of
 
 _CHECKS = (
-    StartsWithinShare,
-    LargeWorkStarts,
-    KillsAreUsed,
-    VictimsExceedShare,
-    KillsEnd,
-    NothingIdles,
-    LimitsHold,
+    kills.KillsAreJustified,
+    kills.KillsStop,
+    waits.OwedWorkStarts,
+    waits.NothingIdles,
+    waits.BookingsAreKept,
+    waits.OwnWorkIsOrdered,
+    waits.WaitsAreExplained,
+    usage.LimitsHold,
+    usage.FiniteJobsFinish,
+    usage.UsageFollowsShares,
 )
-# Samples fall shortly after the whole seconds at which most events happen.
-_FIRST_SAMPLE_S = 0.005
-# Events this close to the end are left out, because they would disturb check 4.
-_CALM_S = 10
+_STEP_S = 3600
+
+
+@dataclass
+class Result:
+    """The outcome of a run, which stops at the first violation.
+
+    Attributes:
+        reached: How often each check had something to judge.
+        usage: The average CPUs of each node of the share tree, in a steady scenario.
+    """
+
+    scenario: Scenario
+    timeline: list
+    reached: Counter
+    violation: Violation | None = None
+    usage: Counter = field(default_factory=Counter)
+
+    def report(self, lines=30):
+        """Return the scenario, the last lines of its timeline and the violation."""
+        timeline = []
+        for (at_s, text), same in itertools.groupby(
+            self.timeline, lambda x: (round(x[0], 1), x[1])
+        ):
+            count = len(list(same))
+            timeline.append(f"{at_s:9.1f} {text}" + (f" ({count} times)" if count > 1 else ""))
+        verdict = f"FAILED {self.violation}" if self.violation else "passed"
+        return "\n".join([describe(self.scenario), *timeline[-lines:], verdict])
 
 
 def run(scenario, **allocator_options):
-    """Return the result of a scenario. An exception becomes a failure of the kind "error"."""
-    loop = EventLoop()
-    books = Books(scenario, loop)
-    result = Result(scenario, books.timeline)
+    """Return the result of a scenario. An exception becomes a violation of the rule "error"."""
+    state = State(scenario, EventLoop())
+    result = Result(scenario, state.timeline, state.reached)
     try:
-        _run(Cluster(books, loop, **allocator_options), result)
+        result.usage = _play(state, allocator_options)
+        if scenario.twin:
+            _compare_with_twin(result, allocator_options)
+    except Violation as violation:
+        result.violation = violation
     except Exception:
-        result.failures["error"] = Failure("error", loop.now_s, traceback.format_exc(limit=-4))
+        result.violation = Violation("error", traceback.format_exc(limit=-4))
+    state.log("the run ends")
     return result
 
 
-def _run(cluster, result):
-    books, shares = cluster.books, CurrentShares(cluster.books)
-    books.observers = [each(cluster, shares, result) for each in _CHECKS]
-    set_up(cluster, result.scenario)
-    cluster.run_for(_FIRST_SAMPLE_S)
-    while books.now_s < result.scenario.length_s:
-        for check in books.observers:
-            check.sample()
-        for work in books.works:
-            work.peak = work.running
-        cluster.run_for(SAMPLE_S)
-    books.observers = []
-    CausesAreTrue(cluster, shares, result).probe()
-
-
-def set_up(cluster, scenario):
-    """Add the agents and policies, and schedule the jobs and events."""
+def _play(state, allocator_options):
+    scenario, shares = state.scenario, Shares(state)
+    cluster = Cluster(state, **allocator_options)
+    checks = [each(cluster, shares) for each in _CHECKS]
+    state.observers += checks
+    failovers_s = [each.at_s for each in scenario.faults if each.host is None]
 
     def at(at_s, action):
-        def act():
-            if cluster.books.recovering:
-                cluster.after(1, act)
-            else:
-                action()
+        while any(0 <= at_s - each <= RECOVERY_S for each in failovers_s):
+            at_s += 1
+        cluster.after(at_s, action)
 
-        if at_s < scenario.length_s - _CALM_S:
-            cluster.after(at_s, act)
-
-    def start(scheduler, work):
-        if scheduler.framework.name not in cluster.books.framework_ids:
-            cluster.schedulers[scheduler.framework.name] = scheduler
-            scheduler.subscribe()
-        if scheduler.link is not None:
-            scheduler.set_wanted(work, work.job.count)
-
-    for agent in scenario.agents:
-        cluster.add_agent(agent)
-    cluster.set_policies(scenario.policies)
-    for framework in scenario.frameworks:
-        scheduler = KINDS[framework.kind](cluster, framework)
-        cluster.books.works += scheduler.works
-        for work in scheduler.works:
-            at(work.job.start_s, partial(start, scheduler, work))
-        if scheduler.works[0].job.start_s + 5 < framework.leave_s:
-            at(framework.leave_s, scheduler.leave)
-    for event in scenario.events:
-        if event.kind == "failover":
-            at(event.at_s, cluster.fail_over)
+    for work in state.works:
+        at(work.job.start_s, partial(schedulers.submit, cluster, work))
+    for fault in scenario.faults:
+        if fault.host is None:
+            cluster.after(fault.at_s, cluster.fail_over)
         else:
-            at(event.at_s, partial(getattr(cluster, event.kind), event.host))
+            at(fault.at_s, partial(cluster.lose, fault.host))
+    cluster.run_for(max(scenario.length_s, *(job.start_s + 1 for job in scenario.jobs)))
+    _run_finite_jobs(cluster)
+    state.notify("on_finish")
+    return checks[-1].average
+
+
+def _run_finite_jobs(cluster):
+    """Run until the finite jobs have finished, or none of their tasks has for a long time."""
+    state = cluster.state
+    finite = [work for work in state.works if work.job.is_finite]
+    times_s = [each for work in state.works for each in work.job.run_s if each < math.inf]
+    patience_s = FAIR_SHARE_WAIT_S + 6 * max(times_s, default=0)
+    left, progress_s = None, state.now_s
+    while any(work.wanted for work in finite) and state.now_s < progress_s + patience_s:
+        if left != (left := sum(work.wanted for work in finite)):
+            progress_s = state.now_s
+        cluster.run_for(_STEP_S)
+
+
+def _compare_with_twin(result, allocator_options):
+    """Run a variant of a steady scenario, and require that it gives its subject no more.
+
+    A tie between equal shares may be broken either way, so the usage may differ by one task.
+    """
+    scenario = result.scenario
+    first, *rest = scenario.jobs
+    if scenario.twin == "split":
+        rule, node = "splitting-gains-nothing", (*path_of(first.role), "", first.user)
+        counts = filter(None, (len(range(part, first.count, 3)) for part in range(3)))
+        changes = {"jobs": (*(replace(first, count=count) for count in counts), *rest)}
+    else:
+        rule, node = "guarantee-is-a-floor", path_of(first.role)
+        roles = (
+            replace(x, guarantee=NOTHING) if x.name == first.role else x for x in scenario.roles
+        )
+        changes = {"roles": tuple(roles)}
+    twin = run(replace(scenario, twin="", **changes), **allocator_options)
+    if twin.violation:
+        result.timeline[:] = [(0, f"in the twin ({scenario.twin}):"), *twin.timeline]
+        raise twin.violation
+    result.reached[rule] += 1
+    if twin.usage[node] > result.usage[node] + first.size[0] + 0.01:
+        message = (
+            f"{node} used {result.usage[node]:.2f} CPUs, and {twin.usage[node]:.2f} in the twin"
+        )
+        raise Violation(rule, message)

@@ -1,5 +1,6 @@
 """Arithmetic on quantities of (CPUs, GiB of memory, GPUs)."""
 
+import functools
 import math
 
 from mesos_py.resources import Resources
@@ -8,8 +9,8 @@ NAMES = ("cpus", "mem", "gpus")
 KINDS = range(len(NAMES))
 NOTHING = (0, 0, 0)
 UNLIMITED = (math.inf, math.inf, math.inf)
-# Tolerance for shares, which are fractions.
-EPSILON = 1e-6
+# Tolerance for shares, which are fractions. The master rounds them to thousandths.
+EPSILON = 0.005
 _UNITS = (1, 1024, 1)
 
 
@@ -45,14 +46,10 @@ def total(amounts):
     return cpus, mem, gpus
 
 
-def covers(a, b):
-    return a[0] + EPSILON >= b[0] and a[1] + EPSILON >= b[1] and a[2] + EPSILON >= b[2]
-
-
 def fitting(room, size):
-    """Return how many tasks of this size fit in `room`."""
-    count = min(room[kind] / size[kind] for kind in KINDS if size[kind])
-    return max(0, int(min(count, 1e6) + EPSILON))
+    """Return how many tasks of this size fit in `room`. Every task has CPUs and memory."""
+    count = min((room[0] + EPSILON) / size[0], (room[1] + EPSILON) / size[1], 1000)
+    return max(0, int(min(count, (room[2] + EPSILON) / size[2]) if size[2] else count))
 
 
 def named(amount):
@@ -60,16 +57,16 @@ def named(amount):
     return {NAMES[k]: amount[k] * _UNITS[k] for k in KINDS if 0 < amount[k] < math.inf}
 
 
-def text(amount, role=""):
-    """Format an amount as on the command line, reserved for `role` if one is given."""
-    suffix = f"({role})" if role else ""
-    return ";".join(f"{name}{suffix}:{value:g}" for name, value in named(amount).items())
+def text(amount):
+    """Format an amount as on the command line."""
+    return ";".join(f"{name}:{value:g}" for name, value in named(amount).items())
 
 
-def split(resources: Resources):
-    """Return the unreserved and the reserved part of the master's resources."""
-    unreserved, everything = (
-        tuple(each.scalars.get(NAMES[k], 0) // (1000 * _UNITS[k]) for k in KINDS)
-        for each in (resources, resources.plain)
-    )
-    return unreserved, minus(everything, unreserved)
+@functools.cache
+def to_proto(amount):
+    return Resources.parse(text(amount)).to_proto()
+
+
+def of(resources):
+    """Convert the master's `Resources` to an amount."""
+    return tuple(resources.scalars.get(NAMES[k], 0) // (1000 * _UNITS[k]) for k in KINDS)

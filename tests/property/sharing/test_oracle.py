@@ -1,90 +1,107 @@
-"""The oracle's arithmetic, and detection of a faulty master by each of its checks."""
+"""The oracle's own parts: its shares, its detection of a faulty master, and its shrinker."""
 
 import math
 from dataclasses import replace
 
 import pytest
 
-from tests.kit.sharing import report
+from master.simulator.events import EventLoop
+from tests.kit.sharing import scenario as scenarios
 from tests.kit.sharing.cluster import Cluster
 from tests.kit.sharing.generator import generate
 from tests.kit.sharing.runner import run
-from tests.kit.sharing.scenario import Agent, Framework, Job, Policy, Scenario
-from tests.kit.sharing.schedulers.base import ModelScheduler
-from tests.kit.sharing.shares import max_min
+from tests.kit.sharing.scenario import HOUR_S, Job, Plan, Role, Scenario, describe
+from tests.kit.sharing.shares import Shares, divide
 from tests.kit.sharing.shrink import shrink
+from tests.kit.sharing.state import State
 
-AGENTS = (Agent("h0", (4, 8, 0), "r1"), Agent("h1", (4, 8, 0), "r2"))
-FILLER = Framework("filler", "a", "offers", (Job((1, 1, 0), 8),))
+AGENTS = ((4, 8, 0), (4, 8, 0))
 
 
-def newcomer_scenario(**job):
-    """Return a full cluster in which another role asks for its half."""
-    newcomer = Framework("newcomer", "b", "offers", (Job((1, 1, 0), 4, start_s=5, **job),))
-    return Scenario(0, "drf", 60, AGENTS, (FILLER, newcomer))
+def newcomer_at(start_s):
+    """Return a cluster that one user fills, and in which another user then asks for half."""
+    return Scenario(AGENTS, (Job("ann", 8), Job("bob", 4, start_s=start_s)))
+
+
+def cpu_shares(*jobs, **fields):
+    """Return the lowest and the highest share of CPUs that each job's owner may have."""
+    state = State(Scenario(AGENTS, jobs, **fields), EventLoop())
+    for work in state.works:
+        state.arrive(work)
+    shares = Shares(state)
+    return [(shares.low(x.owner)[0], shares.high(x.owner)[0]) for x in state.works]
 
 
 @pytest.mark.parametrize(
-    ("weight", "rivals", "share"),
+    ("claims", "parts"),
     [
-        (1, [], 12),
-        (1, [(1, math.inf), (1, math.inf)], 4),
-        (1, [(1, 2), (1, math.inf)], 5),
-        (3, [(1, 12)], 9),
-        (1, [(2, 4), (1, 5)], 4),
+        ([(1, 0, 99), (1, 0, 99), (1, 0, 99)], [4, 4, 4]),
+        ([(1, 0, 2), (1, 0, 99), (1, 0, 99)], [2, 5, 5]),
+        ([(3, 0, 99), (1, 0, 99)], [9, 3]),
+        ([(1, 8, 99), (1, 1, 99), (1, 0, 99)], [8, 2, 2]),
+        ([(1, 0, 3), (1, 0, 4)], [3, 4]),
+        ([(1, 12, 99), (1, 12, 99)], [6, 6]),
     ],
 )
-def test_max_min_fairness_gives_unused_shares_to_competitors_with_unmet_demand(
-    weight, rivals, share
-):
-    assert max_min(12, weight, rivals) == share
+def test_division_is_weighted_max_min_fair_above_the_floors(claims, parts):
+    assert divide(12, claims) == pytest.approx(parts)
 
 
-def test_fairness_checker_accepts_preemption_that_gives_a_new_framework_its_share():
-    result = run(newcomer_scenario())
+def test_shares_are_exact_for_tasks_that_can_run_anywhere():
+    jobs = Job("ann", 9), Job("bob", 9), Job("bob", 9), Job("cy", 9, role="b")
 
-    assert not result.failures, report.details(result)
-    assert result.applied["2 kill"] == 4
-
-
-def test_fairness_checker_reports_starvation_when_revocation_is_off():
-    assert "1 starved-fair-share" in run(newcomer_scenario(), victims="off").failures
+    assert cpu_shares(*jobs, roles=(Role("a", weight=3),)) == [(3, 3), (3, 3), (3, 3), (2, 2)]
 
 
-def test_fairness_checker_reports_preemption_on_behalf_of_unplaceable_tasks(monkeypatch):
-    request = ModelScheduler._request
+def test_share_with_a_guarantee_ranges_from_a_floor_to_an_addition_but_is_exact_under_a_plan():
+    jobs, roles = (Job("ann", 9), Job("bob", 9, role="b")), (Role("a", guarantee=(2, 4, 0)),)
 
-    def without_hosts(*args):
-        message = request(*args)
-        message.ClearField("hosts")
-        return message
-
-    monkeypatch.setattr(ModelScheduler, "_request", without_hosts)
-
-    assert "2 kill-for-nobody" in run(newcomer_scenario(hosts=("typo",))).failures
+    assert cpu_shares(*jobs, roles=roles) == [(4, 5), (3, 4)]
+    assert cpu_shares(*jobs, roles=roles, plan=Plan()) == [(5, 5), (3, 3)]
 
 
-def test_fairness_checker_reports_resources_left_idle_despite_demand():
-    scenario = Scenario(0, "drf", 60, AGENTS, (replace(FILLER, kind="old"),))
-
-    assert "3 idle" in run(scenario, short_share=0.5).failures
+def test_users_pinned_to_one_agent_are_owed_only_their_parts_of_it():
+    assert cpu_shares(Job("ann", 9, hosts=(0,)), Job("bob", 9, hosts=(0,)))[0][0] == 2
 
 
-def test_fairness_checker_reports_explain_output_that_wrongly_cites_a_role_limit(monkeypatch):
-    monkeypatch.setattr(Cluster, "explain", lambda *_: ["role 'a' is at its limit (limit)"])
-    greedy = replace(FILLER, jobs=(Job((1, 1, 0), 9),))
+@pytest.mark.parametrize(("start_s", "cause"), [(10, "cheap"), (HOUR_S, "waited")])
+def test_oracle_accepts_kills_that_give_a_new_user_a_share(start_s, cause):
+    result = run(newcomer_at(start_s))
 
-    assert "4 false-limit" in run(Scenario(0, "drf", 60, AGENTS, (greedy,))).failures
+    assert not result.violation, result.report()
+    assert result.reached[f"cause: fair share, {cause}"] == 4
 
 
-def test_scenario_shrinking_drops_frameworks_and_policies_unrelated_to_the_failure(monkeypatch):
+@pytest.mark.parametrize(
+    ("start_s", "options", "rule"),
+    [
+        (10, {"victims": "off"}, "share-starts"),
+        (HOUR_S, {"fair_share_wait_s": 1e9}, "share-starts"),
+        (HOUR_S, {"fair_share_wait_s": HOUR_S}, "kill-has-cause"),
+        (HOUR_S, {"short_share": 0.5}, "nothing-idles"),
+    ],
+)
+def test_oracle_reports_a_master_whose_flags_break_a_rule(start_s, options, rule):
+    assert run(newcomer_at(start_s), **options).violation.rule == rule
+
+
+def test_shrinker_keeps_only_what_a_wait_without_explanation_needs(monkeypatch):
     monkeypatch.setattr(Cluster, "explain", lambda *_: [])
-    scenario = replace(newcomer_scenario(), policies=(Policy("a", weight=2),))
+    result = run(replace(newcomer_at(HOUR_S), roles=(Role("a", weight=2),)))
 
-    small = shrink(scenario, "4 no-cause")
+    small = shrink(result)
 
-    assert (len(small.frameworks), small.policies) == (1, ())
+    assert small.violation.rule == "wait-is-explained"
+    assert (len(small.scenario.agents), small.scenario.roles) == (1, ())
+    assert sum(job.count for job in small.scenario.jobs) == 5
 
 
-def test_same_seed_produces_the_same_fairness_scenario_timeline():
+def test_same_seed_gives_the_same_timeline():
     assert run(generate(1)).timeline == run(generate(1)).timeline
+
+
+def test_printed_scenario_is_python_source_for_the_same_scenario():
+    for seed in range(50):
+        source = describe(generate(seed))
+
+        assert eval(source, vars(scenarios) | {"inf": math.inf}) == generate(seed)

@@ -1,59 +1,43 @@
-"""The hooks and results that all checks share."""
+"""The hooks through which a check follows a run."""
 
-from collections import Counter
-from dataclasses import dataclass, field
-
-from tests.kit.sharing.scenario import Scenario
-
-SAMPLE_S = 2.0
-
-
-@dataclass(frozen=True)
-class Failure:
-    """A broken promise, with what `explain` said about the framework at that time."""
-
-    kind: str
-    at_s: float
-    message: str
-    findings: tuple = ()
-
-
-@dataclass
-class Result:
-    """The outcome of a scenario.
-
-    Attributes:
-        applied: How often each check had something to judge.
-        failures: The first failure of each kind.
-    """
-
-    scenario: Scenario
-    timeline: list
-    applied: Counter = field(default_factory=Counter)
-    failures: dict = field(default_factory=dict)
+from tests.kit.sharing.state import Violation
 
 
 class Check:
-    """An observer of the books."""
+    """An observer of the state. It raises `Violation` when the master breaks a rule."""
 
-    def __init__(self, cluster, shares, result):
-        self.cluster, self.books, self.shares = cluster, cluster.books, shares
-        self.applied, self._failures = result.applied, result.failures
+    def __init__(self, cluster, shares):
+        self.cluster, self.state, self.shares = cluster, cluster.state, shares
 
-    def fail(self, kind, name, message):
-        """Record a failure that concerns the framework of this name."""
-        if kind not in self._failures:
-            findings = self.cluster.explain(name) if name in self.cluster.schedulers else ()
-            self._failures[kind] = Failure(kind, self.books.now_s, message, tuple(findings))
+    def reach(self, name):
+        """Count that a check had something to judge."""
+        self.state.reached[name] += 1
 
-    def sample(self):
-        """Inspect the books. Called every `SAMPLE_S`."""
+    def require(self, rule, holds, message):
+        self.reach(rule)
+        if not holds:
+            raise Violation(rule, message)
+
+    def on_change(self):
+        """Handle any change of the tasks, the demand or the agents."""
+
+    def on_arrival(self, work):
+        """Handle a new job."""
+
+    def on_fault(self):
+        """Handle a failover or the loss of an agent."""
 
     def on_launch(self, task):
-        """Handle the start of a task."""
+        """Handle a task that has started."""
 
-    def on_notice(self, task):
-        """Handle an inverse offer that names a task."""
+    def on_revocations(self, revocations):
+        """Handle a change of the master's list of (revocation, deadline)."""
 
-    def on_kill(self, task, reason):
-        """Handle the order to kill a revoked task."""
+    def on_kill(self, task):
+        """Handle a kill that has reached the task's agent."""
+
+    def on_end(self, task, finished):
+        """Handle a task that has released its resources."""
+
+    def on_finish(self):
+        """Handle the end of the run."""

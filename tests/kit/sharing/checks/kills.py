@@ -1,176 +1,291 @@
-"""Check 2: no task is killed in vain, within its share, or again and again."""
+"""Checks of preemption: who may lose a task, for whom, and at what cost.
 
-from dataclasses import dataclass, field
+A round is the set of notices that the master issues at once for one framework. The oracle judges a
+round when it begins, and reports the verdict only if a task is then killed.
+"""
 
-from tests.kit.sharing import answers, sizes
+import math
+from collections import Counter, defaultdict
+from dataclasses import dataclass
+
+from tests.kit.sharing import sizes
+from tests.kit.sharing.checks import victims
 from tests.kit.sharing.checks.base import Check
-from tests.kit.sharing.shares import path_of
+from tests.kit.sharing.checks.victims import lost_work, tasks_of
+from tests.kit.sharing.sizes import EPSILON, KINDS, NOTHING
+from tests.kit.sharing.state import FAIR_SHARE_WAIT_S, Violation
 
-# The time for the beneficiary to launch after its victims have exited. It allows for a gang's
-# other victims, and for one decline filter or retry.
-USE_S = 16
-# A kill may still happen this long after its reason has gone: one round of revocation.
-CANCEL_S = 1.1
-MAX_REPEATED_KILLS = 3
-
-
-@dataclass
-class _Eviction:
-    """The tasks that were killed together on a host for the same beneficiaries."""
-
-    host: str
-    at_s: float
-    # The beneficiaries' jobs that waited and could run on the host, and their running tasks.
-    works: dict
-    inactive: frozenset
-    noticed_s: float
-    victims: list = field(default_factory=list)
-    launched: list = field(default_factory=list)
-    met_otherwise: bool = False
+# Tasks that were placed in the same allocation cycle have started after this time.
+_SETTLE_S = 0.005
+# The time from a kill until the claimant must have started a task.
+_USE_S = 20
+# A kill may lose this many times the work of the cheapest choice, plus this age for each task.
+_COST_FACTOR, _COST_SLACK_S = 1.5, 5
+_GUARANTEE, _OWN_RANK, _OWN_CHEAP = "guarantee", "own rank", "own cheap work"
+_CHEAP, _WAITED = "fair share, cheap", "fair share, waited"
 
 
-class KillsAreUsed(Check):
-    """A check that follows the resources of each revoked task to their beneficiary."""
+@dataclass(eq=False)
+class Round:
+    began_s: float
+    deadline_s: float
+    reason: str
+    claimants: tuple = ()
+    violation: Violation | None = None
+    has_killed: bool = False
 
-    def __init__(self, *args):
-        super().__init__(*args)
-        self._open = {}
-        self._running_at_notice, self._inactive_at_notice = {}, {}
-        # Victims chosen while a plan's pools were overdrawn, which they must also repay.
-        self._overdrawn = set()
 
-    def on_notice(self, task):
-        for shares in self.shares if self.books.plan else ():
-            if shares.spare(task.work, shares.held())[0] < 0:
-                self._overdrawn.add(task)
-        self._inactive_at_notice[task] = frozenset(self.books.inactive)
-        self._running_at_notice[task] = {work: work.running for work in self.books.works}
+class KillsAreJustified(Check):
+    """Rules 3 to 8."""
 
-    def on_kill(self, task, reason):
-        books, victim = self.books, task.work.framework.name
-        names = [name for name in answers.beneficiaries(books, reason) if name != victim]
-        works = [
+    def __init__(self, cluster, shares):
+        super().__init__(cluster, shares)
+        # The round of each task that has a notice, and of each task that ever had one.
+        self._noticed, self._last_round = {}, {}
+        self._causes = {}
+        self._broken_gangs = set()
+
+    def on_revocations(self, revocations):
+        state, noticed, new = self.state, {}, defaultdict(list)
+        for plan, deadline_s in revocations:
+            for task in filter(None, map(state.tasks.get, plan.task_ids)):
+                known = self._last_round.get(task)
+                if task.dying or (known and known.deadline_s == deadline_s):
+                    noticed[task] = known
+                else:
+                    new[plan.beneficiary].append((task, deadline_s, plan.reason))
+        for beneficiary, notices in new.items():
+            tasks = [task for task, _, _ in notices]
+            round_ = Round(state.now_s, *notices[0][1:])
+            state.log(f"notice to {tasks}: {round_.reason}")
+            for task in tasks:
+                noticed[task] = self._last_round[task] = round_
+            self.cluster.after(_SETTLE_S, lambda a=(round_, beneficiary, tasks): self._judge(*a))
+        self._noticed = noticed
+
+    def on_end(self, task, finished):
+        if task.work.job.gang and task.work.tasks and not finished:
+            self._broken_gangs.add(task.work)
+        else:
+            self._broken_gangs.discard(task.work)
+
+    def on_kill(self, task):
+        state, work = self.state, task.work
+        state.log(f"{task} is killed at the age of {state.now_s - task.started_s:.0f} s")
+        if work in self._broken_gangs or (work.job.gang and any(x.dying for x in work.tasks)):
+            return
+        round_ = self._last_round.get(task)
+        self.require("kill-has-notice", round_ is not None, f"{task} had no notice")
+        if not round_.has_killed:
+            round_.has_killed = True
+            # A scheduler may kill its task as soon as it has the notice.
+            self.cluster.after(2 * _SETTLE_S, lambda: self._report(round_))
+
+    def _report(self, round_):
+        if round_.violation:
+            raise round_.violation
+        wait_s = max(0, round_.deadline_s - self.state.now_s) + _USE_S
+        self.cluster.after(wait_s, lambda: self._check_use(round_))
+
+    def _check_use(self, round_):
+        if round_.claimants and self.state.disturbed_s <= round_.began_s:
+            started = any(each.last_launch_s > round_.began_s for each in round_.claimants)
+            self.require("kill-is-used", started, f"{round_.claimants} started no task")
+
+    def _judge(self, round_, beneficiary, tasks):
+        state = self.state
+        units = state.units(task for task in tasks if task.task_id in state.tasks)
+        if not units or state.disturbed_s > round_.began_s:
+            return
+        others = [task for task, each in self._noticed.items() if each is not round_]
+        others += [x for x in state.tasks.values() if x.dying or x.work in self._broken_gangs]
+        leaving = tasks_of(state.units(x for x in others if x.task_id in state.tasks))
+        leaving -= tasks_of(units)
+        # A gang that is waiting for its last members to exit can already be a claimant.
+        round_.claimants = tuple(
             work
-            for work in books.works
-            if (work.framework.name in names if names else work.framework.name != victim)
-        ]
-        # A plan guesses the demand of old schedulers, so the promise does not cover them.
-        guessed = books.plan and books.plan.reclaim_on == "hungry"
-        if guessed and any(work.wanted and not work.declared for work in works):
-            return
-        self.applied["2 kill"] += 1
-        able = [work for work in works if task.host in books.hosts(work)]
-        able = [work for work in able if work.declared and books.is_placeable(work)]
-        waiting = {work: work.running for work in able if work.waiting}
-        self.applied["2 kill-for-gang"] += any(work.job.gang for work in waiting)
-        if self._too_late_to_cancel(task, able):
-            return
-        if waiting:
-            key = task.host, books.now_s, *names
-            inactive = self._inactive_at_notice.get(task, frozenset(books.inactive))
-            eviction = _Eviction(task.host, books.now_s, waiting, inactive, task.noticed_s)
-            self._open.setdefault(key, eviction).victims.append(task)
-        elif books.now_s - books.changed_s > CANCEL_S:
-            message = f"{task.task_id} was killed on {task.host}, where no beneficiary can start"
-            self.fail("2 kill-for-nobody", (names or [victim])[0], f"{message}: {reason}")
+            for work in state.works
+            if work.wanted > len(set(work.tasks) - leaving)
+            and getattr(self.cluster.framework_of(work), "framework_id", "") == beneficiary
+        )
+        try:
+            self.require("kill-has-claimant", round_.claimants, f"nothing waits for {units}")
+            self._judge_round(round_, units, leaving)
+        except Violation as violation:
+            round_.violation = violation
 
-    def _too_late_to_cancel(self, task, works):
-        """Return whether a beneficiary got resources elsewhere just before the kill."""
-        before = self._running_at_notice.pop(task, {})
-        return any(
-            self.books.now_s - work.launched_s <= CANCEL_S and work.running > before.get(work, 0)
-            for work in works
+    def _judge_round(self, round_, units, leaving):
+        state, gone = self.state, leaving | tasks_of(units)
+        fitting = [each for each in round_.claimants if state.room(each, gone, headroom=False)]
+        self.require("kill-makes-room", fitting, f"{round_.claimants} cannot run without {units}")
+        claimant_of = {}
+        for unit in units:
+            causes = ((self._cause(each, unit, gone), each) for each in fitting)
+            cause, claimant_of[unit] = next((each for each in causes if each[0]), ("", None))
+            message = (
+                f"no rule lets {fitting} preempt {unit}. {self._describe(*fitting, unit[0].work)}"
+            )
+            self.require("kill-has-cause", cause, message)
+            self.reach(f"cause: {cause}")
+            self._causes.update(dict.fromkeys(unit, cause))
+        for unit in units:
+            if self._causes[unit[0]] in (_CHEAP, _WAITED):
+                self._check_victim_keeps_share(fitting, unit, gone)
+                self._check_service(fitting, unit, gone)
+        # With several claims at once, the oracle cannot tell which resources are meant for which.
+        if len(round_.claimants) == 1 and not leaving:
+            self._check_choice(fitting[0], units, round_.deadline_s)
+
+    def _describe(self, *works):
+        return "; ".join(
+            f"{owner} holds {self.state.usage(owner)} of a share from "
+            f"{_short(self.shares.low(owner))} to {_short(self.shares.high(owner))}"
+            for owner in dict.fromkeys(work.owner for work in works)
         )
 
-    def on_launch(self, task):
-        work = task.work
-        for each in self._open.values():
-            # A framework that arrived after the notice may have a better right.
-            is_new = work.job.start_s > each.noticed_s
-            each.met_otherwise |= is_new and each.host == task.host
-        evictions = [each for each in self._open.values() if work in each.works]
-        on_freed_host = any(each.host == task.host for each in evictions)
-        for each in evictions:
-            if each.host == task.host:
-                each.launched.append(task.size)
-            elif not work.waiting or (not on_freed_host and work.running > each.works[work]):
-                each.met_otherwise = True
-
-    def sample(self):
-        books = self.books
-        plan_s = books.plan.grace_s if books.plan and books.plan.paced else 0
-        for key, each in list(self._open.items()):
-            gone = books.failed_over_s >= each.noticed_s or any(
-                not work.wanted
-                or each.host not in books.hosts(work)
-                or not books.is_placeable(work)
-                for work in each.works
-            )
-            # After a drain, the beneficiary's share may be smaller than it was.
-            if gone or books.inactive - each.inactive:
-                del self._open[key]
-            elif books.now_s > each.at_s + books.scenario.exit_s + USE_S + plan_s:
-                self._judge(self._open.pop(key))
-
-    def _judge(self, eviction):
-        if eviction.met_otherwise:
-            return
-        work, victims = next(iter(eviction.works)), eviction.victims
-        killed = ", ".join(task.task_id for task in victims)
-        message = f"{killed} died on {eviction.host} at {eviction.at_s:.1f} s for {work.name}"
-        if not eviction.launched:
-            self.fail("2 kill-unused", work.framework.name, f"{message}, which did not start there")
-            return
-        if len({each.job.size for each in eviction.works}) > 1:
-            return  # The scheduler chooses which of its jobs gets the room.
-        # A gang that collapses frees more than was planned, and the beneficiary may prefer that.
-        if self._overdrawn.intersection(victims) or any(task.work.job.rigid for task in victims):
-            return
-        used, freed = sizes.total(eviction.launched), sizes.total(task.size for task in victims)
-        if any(sizes.covers(sizes.minus(freed, task.size), used) for task in victims):
-            message += f", which used only {sizes.text(used)}"
-            self.fail("2 kill-too-many", work.framework.name, message)
-
-
-class VictimsExceedShare(Check):
-    """A check that each victim exceeds its share, unless a guarantee may override that."""
-
-    def on_notice(self, task):
-        work = task.work
-        shares = next((each for each in self.shares if task.host in each.hosts), None)
-        if shares is None or shares.guarantees or not work.wanted:
-            return
-        if any(
-            each.work is work and each.host in self.books.inactive for each in self.books.tasks()
+    def _cause(self, claimant, unit, gone):
+        """Return the rule that lets the claimant preempt a unit, or ""."""
+        state, victim = self.state, unit[0].work
+        role, guarantee = victims.guarantee_of(state, claimant)
+        # A guarantee that names no GPUs does not restrict them.
+        guarantee = *guarantee[:2], guarantee[2] or math.inf
+        if not victim.is_under(role) and victims.units_within(
+            state, claimant, role, guarantee, gone
         ):
-            return  # Tasks on draining agents count towards what it holds.
-        self.applied["2 victim"] += 1
-        leaf = path_of(work)[-1]
-        held, floor = shares.held()[leaf], shares.floors(work, by_demand=False)[leaf]
-        if sizes.covers(floor, held):
-            message = f"{work.name} holds {sizes.text(held)} of a share of {sizes.text(floor)}"
-            self.fail("2 victim-within-share", work.framework.name, message)
+            node, protected = victims.guarantee_of(state, victim)
+            if any(sizes.excess(state.usage(node), protected)):
+                return _GUARANTEE
+        if claimant.job.user == victim.job.user and claimant is not victim:
+            if claimant.job.priority > victim.job.priority or claimant.rank[1] > victim.rank[1]:
+                return _OWN_RANK
+            if victim.job.preemptible:
+                return _OWN_CHEAP
+        owner = claimant.owner
+        if owner != victim.owner and victims.units_within(
+            state, claimant, owner, self.shares.high(owner), gone
+        ):
+            if victims.is_cheap(unit, state.now_s - 2 * _SETTLE_S):
+                return _CHEAP
+            if state.now_s - claimant.waiting_since_s >= FAIR_SHARE_WAIT_S - 1:
+                return _WAITED
+        return ""
 
+    def _check_victim_keeps_share(self, claimants, unit, gone):
+        """Require that the victim was above its share, and that the total deficit shrinks."""
+        state, victim = self.state, unit[0].work
+        taken = {task for task in gone if self._causes.get(task) in (_CHEAP, _WAITED)}
+        usage, share = state.usage(victim.owner, taken), self.shares.low(victim.owner)
+        lost = (x.work.unit_size for x in taken if x.work.owner == victim.owner)
+        largest = [max(each) for each in zip(*lost, strict=True)]
+        holds = any(
+            share[k] - usage[k] < min(largest[k], claimant.unit_size[k]) - EPSILON / 10
+            for claimant in claimants
+            for k in KINDS
+            if victim.size[k] and claimant.size[k]
+        )
+        message = f"{unit} leaves its owner {usage}. {self._describe(*claimants, victim)}"
+        self.require("victim-keeps-share", holds, message)
 
-class KillsEnd(Check):
-    """A check of how often a job regains tasks and loses them again while nothing changes."""
-
-    def __init__(self, *args):
-        super().__init__(*args)
-        # The epoch, time and number of running tasks at a job's last kill, and the repeats so far.
-        self._last = {}
-
-    def on_kill(self, task, reason):
-        books, work = self.books, task.work
-        epoch, at_s, running, repeats = self._last.get(work, (-1, 0, 0, 0))
-        if epoch != books.epoch:
-            repeats = 0
-            self.applied["2 settling"] += 1
-        elif work.launched_s <= at_s:
+    def _check_service(self, claimants, unit, gone):
+        victim = unit[0].work
+        if not victim.job.min_ready:
             return
-        elif work.running >= running:
-            repeats += 1
-        self._last[work] = books.epoch, books.now_s, work.running, repeats
-        if repeats >= MAX_REPEATED_KILLS:
-            message = f"{work.name} was killed {repeats + 1} times under constant demand"
-            self.fail("2 endless-kills", work.framework.name, message)
+        if not any(each.job.min_ready for each in claimants):
+            left = len(set(victim.tasks) - gone)
+            message = f"{claimants} leaves {victim} {left} instances"
+            self.require("service-keeps-min-ready", left >= victim.job.min_ready, message)
+        batch = [
+            task
+            for task in self.state.tasks.values()
+            if task.work.owner == victim.owner and task.work.rank < victim.rank
+            if not task.work.job.min_ready and task not in gone
+        ]
+        self.require("batch-goes-first", not batch, f"{unit} is preempted before {batch}")
+
+    def _check_choice(self, claimant, units, deadline_s):
+        """Require that every victim is needed, and that no valid choice is much cheaper."""
+        state, causes = self.state, {self._causes[unit[0]] for unit in units}
+        count = min(state.room(claimant, tasks_of(units)), claimant.waiting_units)
+        if causes <= {_CHEAP, _WAITED}:
+            share = self.shares.high(claimant.owner)
+            count = min(count, victims.units_within(state, claimant, claimant.owner, share))
+        if not count:
+            return
+        rivals = [each for each in state.waiting() if each is not claimant]
+        for unit in units:
+            rest = tasks_of(each for each in units if each is not unit)
+            is_needed = state.room(claimant, rest, rivals=rivals) < count
+            self.require("victim-is-needed", is_needed, f"{count} of {claimant} fit beside {unit}")
+        ending = {x for x in state.tasks.values() if x.deadline_s < deadline_s - 1}
+        is_needed = state.room(claimant, ending, rivals=rivals) < count
+        self.require("limits-come-first", is_needed, f"the limits of {ending} make room as soon")
+        if len(causes) == 1:
+            self._check_cost(claimant, count, units, causes.pop(), rivals)
+
+    def _check_cost(self, claimant, count, units, cause, rivals):
+        state, now_s = self.state, self.state.now_s
+        # A declared cost may replace the age, so preemptible victims count as free.
+        lost = sizes.total(lost_work(x, now_s) for x in units if not x[0].work.job.preemptible)
+        if lost == NOTHING or cause == _OWN_CHEAP:
+            return
+        lowest = min(unit[0].work.rank for unit in units)
+        role, _ = victims.guarantee_of(state, claimant)
+
+        def is_candidate(unit):
+            work = unit[0].work
+            if cause == _OWN_RANK:
+                return work.owner == claimant.owner and work.rank <= lowest
+            if work.owner == claimant.owner or (cause == _GUARANTEE and work.is_under(role)):
+                return False
+            is_cheap = cause != _CHEAP or victims.is_cheap(unit, now_s + 10)
+            return is_cheap and victims.is_lowest_batch(work, state)
+
+        def is_much_cheaper(chosen):
+            cost = sizes.total(lost_work(unit, now_s + _COST_SLACK_S) for unit in chosen)
+            if any(cost[k] * _COST_FACTOR > lost[k] for k in KINDS):
+                return False
+            return victims.keeps_shares(state, self.shares, claimant, tasks_of(chosen))
+
+        candidates = list(filter(is_candidate, state.units(state.tasks.values())))
+        if cause in (_CHEAP, _WAITED):
+            candidates = [x for x in candidates if self._is_owed(claimant, count, x[0].work)]
+        cheaper = victims.search(state, claimant, count, candidates, is_much_cheaper, rivals)
+        message = f"{units} lose {lost[0]:.0f} CPU seconds, but {cheaper} would do"
+        self.require("kill-is-cheapest", not cheaper, message)
+
+    def _is_owed(self, claimant, count, victim):
+        return all(
+            victims.units_within(self.state, claimant, node, self.shares.low(node)) >= count
+            for node in victims.branch(claimant.owner, victim.owner)
+        )
+
+
+class KillsStop(Check):
+    """Rule 6: while the demand is constant, kills never lead back to an earlier placement."""
+
+    def __init__(self, cluster, shares):
+        super().__init__(cluster, shares)
+        self._placements = {}
+
+    def on_arrival(self, work):
+        self._placements.clear()
+
+    def on_fault(self):
+        self._placements.clear()
+
+    def on_end(self, task, finished):
+        if finished:
+            self._placements.clear()
+
+    def on_kill(self, task):
+        state = self.state
+        if any(each.dying for each in state.tasks.values()):
+            return
+        placement = frozenset(Counter((x.work, x.host) for x in state.tasks.values()).items())
+        before_s = self._placements.setdefault(placement, state.now_s)
+        message = f"the same tasks ran in the same places before the kill at {before_s:.1f} s"
+        self.require("kills-stop", before_s == state.now_s, message)
+
+
+def _short(amount):
+    return tuple(round(each, 2) for each in amount)

@@ -1,0 +1,84 @@
+"""The victims that every reading of the rules would allow, and a brute-force search among them."""
+
+from tests.kit.sharing import sizes
+from tests.kit.sharing.sizes import EPSILON, KINDS, NOTHING
+from tests.kit.sharing.state import CHEAP_AGE_S
+
+_MAX_STEPS = 400
+
+
+def tasks_of(units):
+    return {task for unit in units for task in unit}
+
+
+def lost_work(unit, now_s):
+    """Return a unit's resources times its age."""
+    return sizes.times(unit[0].work.unit_size, now_s - unit[0].started_s)
+
+
+def is_cheap(unit, now_s):
+    return unit[0].work.job.preemptible or now_s - unit[0].started_s < CHEAP_AGE_S
+
+
+def branch(owner, other):
+    """Return the nodes on the path to `owner` that `other` is not under."""
+    nodes = (owner[:depth] for depth in range(1, len(owner) + 1))
+    return [node for node in nodes if other[: len(node)] != node]
+
+
+def units_within(state, work, node, amount, without=()):
+    """Return how many more units of the work a node can hold within `amount`."""
+    return sizes.fitting(sizes.minus(amount, state.usage(node, without)), work.unit_size)
+
+
+def guarantee_of(state, work):
+    """Return the node and the amount of the guarantee that applies to the work."""
+    role = work.owner[:-2]
+    return role, state.guarantees.get(role, NOTHING)
+
+
+def is_lowest_batch(work, state):
+    """Return whether the work is batch work, and its owner runs nothing of a lower rank."""
+    ranks = (each.rank for each in state.works if each.owner == work.owner and each.tasks)
+    return not work.job.min_ready and work.rank <= min(ranks)
+
+
+def keeps_shares(state, shares, claimant, tasks):
+    """Return whether the owners and roles of these tasks keep their whole shares without them."""
+    for node in {x for task in tasks for x in branch(task.work.owner, claimant.owner)}:
+        usage, share = state.usage(node, tasks), shares.high(node)
+        if any(usage[k] < share[k] - EPSILON for k in KINDS if claimant.size[k]):
+            return False
+    return True
+
+
+def search(state, claimant, count, units, is_allowed, rivals=()):
+    """Return a set of the units that makes room for `count` units of the claimant, or None.
+
+    `is_allowed` takes a list of units. Once it rejects a list, it must reject every longer one.
+    """
+
+    def is_enough(chosen):
+        return state.room(claimant, tasks_of(chosen), rivals=rivals) >= count
+
+    def extend(chosen, rest):
+        nonlocal steps
+        if is_enough(chosen):
+            return chosen
+        steps += 1
+        if steps > _MAX_STEPS or not is_enough(chosen + rest):
+            return None
+        tried = set()
+        for index, unit in enumerate(rest):
+            key = unit[0].work, unit[0].host, unit[0].started_s
+            if key not in tried and is_allowed(longer := [*chosen, unit]):
+                tried.add(key)
+                if found := extend(longer, rest[index + 1 :]):
+                    return found
+        return None
+
+    steps = 0
+    hosts = state.hosts(claimant)
+    useful = [unit for unit in units if any(task.host in hosts for task in unit)]
+    useful.sort(key=lambda unit: lost_work(unit, state.now_s))
+    return extend([], useful) if useful else None

@@ -1,0 +1,70 @@
+"""Apply the sharing oracle to generated scenarios."""
+
+from collections import Counter
+
+import pytest
+
+from tests.kit.sharing.generator import QUICK_SEEDS, generate
+from tests.kit.sharing.runner import run
+
+CHUNK = 250
+# What the quick seeds must reach: every check, and the situations that some of them depend on.
+REACHED = (
+    "kill-has-notice",
+    "kill-has-claimant",
+    "kill-has-cause",
+    "cause: guarantee",
+    "cause: fair share, cheap",
+    "cause: fair share, waited",
+    "cause: own rank",
+    "cause: own cheap work",
+    "victim-keeps-share",
+    "service-keeps-min-ready",
+    "batch-goes-first",
+    "kill-makes-room",
+    "kill-is-used",
+    "victim-is-needed",
+    "kill-is-cheapest",
+    "limits-come-first",
+    "claim just before a time limit",
+    "kills-stop",
+    "guarantee-starts",
+    "share-starts",
+    "own-engines-share",
+    "own-work-is-ordered",
+    "booking-is-kept",
+    "nothing-idles",
+    "idle under a booking",
+    "backfill",
+    "wait-is-explained",
+    "limit-holds",
+    "finite-job-finishes",
+    "usage-follows-shares",
+    "usage-follows-shares without needs",
+    "guarantee-is-a-floor",
+    "splitting-gains-nothing",
+)
+
+
+def run_seeds(seeds):
+    """Return how often each check was reached, or fail at the first seed that breaks a rule."""
+    reached = Counter()
+    for seed in seeds:
+        result = run(generate(seed))
+        assert not result.violation, (
+            f"python -m tests.kit.sharing {seed} --shrink\n{result.report()}"
+        )
+        reached += result.reached
+    return reached
+
+
+def test_quick_seeds_break_no_rule_and_reach_every_check():
+    reached = run_seeds(QUICK_SEEDS)
+
+    assert [name for name in REACHED if not reached[name]] == []
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("first", range(QUICK_SEEDS.stop, 5000, CHUNK))
+def test_further_seeds_break_no_rule(first):
+    assert run_seeds(range(first, first + CHUNK))["kill-has-cause"]
