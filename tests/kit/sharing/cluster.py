@@ -23,7 +23,7 @@ RECOVERY_S = 3.0
 # Heartbeats and pings would only add events.
 _OPTIONS = Options(durable=True, heartbeat_s=NEVER_S, agent_ping_s=NEVER_S)
 # A master that wakes this often while nothing changes is polling.
-_MAX_IDLE_TICKS = 2000
+_MAX_IDLE_TICKS = 500
 _PORTS = Resources.parse("ports:[31000-31099]").to_proto()
 
 

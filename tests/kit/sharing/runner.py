@@ -126,7 +126,8 @@ def _compare_with_twin(result, allocator_options):
     else:
         rule, node = "guarantee-is-a-floor", path_of(first.role)
         roles = (
-            replace(x, guarantee=NOTHING) if x.name == first.role else x for x in scenario.roles
+            replace(x, guarantee=NOTHING, lend=False) if x.name == first.role else x
+            for x in scenario.roles
         )
         changes = {"roles": tuple(roles)}
     twin = run(replace(scenario, twin="", **changes), **allocator_options)

@@ -58,6 +58,7 @@ def _is_valid(scenario):
         and all(max(job.run_s) < float("inf") for job in jobs if job.repeats)
         and all(each.host is None or each.host in hosts for each in scenario.faults)
         and (scenario.plan or not any(each.lend or each.borrow for each in scenario.roles))
+        and all(any(each.guarantee) for each in scenario.roles if each.lend)
         and (not scenario.steady or _is_steady(scenario))
     )
 

@@ -1,0 +1,156 @@
+"""The mutations of the allocator that the sharing oracle must notice. Each breaks one rule."""
+
+from __future__ import annotations
+
+from typing import Final, NamedTuple
+
+
+class Mutation(NamedTuple):
+    """A replacement of `old` by `new` in a file of `master/allocator`."""
+
+    name: str
+    file: str
+    old: str
+    new: str
+
+    @property
+    def path(self) -> str:
+        return f"master/allocator/{self.file}"
+
+    def apply(self, source: str) -> str:
+        """Return the mutated source. Raises ValueError unless `old` occurs exactly once."""
+        if (count := source.count(self.old)) != 1:
+            raise ValueError(
+                f"mutation {self.name!r}: {self.old!r} occurs {count} times in {self.path}"
+            )
+        return source.replace(self.old, self.new)
+
+
+MUTATIONS: Final = (
+    Mutation(
+        "the oldest task is killed first",
+        "scheduler/victims.py",
+        "max(0.0, model.now_s - task.since_s)",
+        "1e6 / max(1.0, model.now_s - task.since_s)",
+    ),
+    Mutation(
+        "a gang's cost counts one member",
+        "scheduler/victims.py",
+        "        for task in unit.tasks:\n            ran_s",
+        "        for task in unit.tasks[:1]:\n            ran_s",
+    ),
+    Mutation(
+        "tasks are killed although time limits free as much",
+        "scheduler/victims.py",
+        "        if unit.is_leaving or ends_in_time:\n",
+        "        if ends_in_time:\n            return None\n        if unit.is_leaving:\n",
+    ),
+    Mutation(
+        "victims may be exactly at their share",
+        "scheduler/rights.py",
+        "if left + rounding <= node.share.get(name, 0):",
+        "if left + rounding < node.share.get(name, 0):",
+    ),
+    Mutation(
+        "claimants may be beyond their share",
+        "scheduler/shares.py",
+        "{n: self.share.get(n, 0) - self.held.get(n, 0) for n in size}",
+        "{n: self.share.get(n, 0) - self.held.get(n, 0) + size[n] for n in size}",
+    ),
+    Mutation(
+        "every task is cheap",
+        "scheduler/units.py",
+        "CHEAP_S: Final = 60.0",
+        "CHEAP_S: Final = 1e9",
+    ),
+    Mutation(
+        "preemptible tasks are not cheap",
+        "scheduler/rights.py",
+        "if not (unit.is_preemptible or now_s - unit.since_s < CHEAP_S):",
+        "if not now_s - unit.since_s < CHEAP_S:",
+    ),
+    Mutation(
+        "the fair-share wait never ends",
+        "scheduler/rights.py",
+        "self._entitled_s + self._policy.options.fair_share_wait_s",
+        "math.inf",
+    ),
+    Mutation(
+        "min_ready is ignored",
+        "scheduler/rights.py",
+        "if not task.unit.service or self._wait.need.service:",
+        "if True:",
+    ),
+    Mutation(
+        "services are lost before batch work",
+        "scheduler/rights.py",
+        "if unit.rank <= ORDINARY or (unit.is_preemptible and not task.unit.service):",
+        "if True:",
+    ),
+    Mutation(
+        "a user's work preempts its equals",
+        "scheduler/rights.py",
+        "if unit.rank < wait.rank or (",
+        "if unit.rank <= wait.rank or (",
+    ),
+    Mutation(
+        "a guarantee does not preempt",
+        "scheduler/rights.py",
+        "if any(node.units_within_guarantee(wait.size) for node in mine if node.guarantee):",
+        "if False:",
+    ),
+    Mutation(
+        "offers ignore weights",
+        "sorter.py",
+        "self._shares.scaled(role.weight)",
+        "self._shares.scaled(1.0)",
+    ),
+    Mutation(
+        "shares ignore weights",
+        "scheduler/shares.py",
+        "round(min(each.weight, 1e12) * RATIO_SCALE)",
+        "RATIO_SCALE",
+    ),
+    Mutation(
+        "shares have no user level",
+        "scheduler/shares.py",
+        'user = (row.user if row is not None else "") or framework_id',
+        "user = framework_id",
+    ),
+    Mutation(
+        "offers have no user level",
+        "roles.py",
+        "return 1 < len(self.users) < len(self.members)",
+        "return False",
+    ),
+    Mutation(
+        "a guarantee replaces the share",
+        "scheduler/shares.py",
+        "if n in parts and parts[n] < floor}",
+        "if n in parts}",
+    ),
+    Mutation(
+        "a user's work ignores priorities",
+        "scheduler/order.py",
+        "return first, -need.priority, not need.service,",
+        "return first, 0, False,",
+    ),
+    Mutation(
+        "no booking",
+        "scheduler/passes.py",
+        "            self._book(wait, mask)\n",
+        "            pass\n",
+    ),
+    Mutation(
+        "backfill ignores time limits",
+        "scheduler/model.py",
+        "return self.now_s + (wait.need.max_task_s or math.inf)",
+        "return self.now_s",
+    ),
+    Mutation(
+        "no backfill",
+        "scheduler/model.py",
+        "return self.now_s + (wait.need.max_task_s or math.inf)",
+        "return math.inf",
+    ),
+)
