@@ -216,6 +216,8 @@ class Engine(Allocator):
             return
         granted = contender.granted_for(refusal.max_task_s).get(refusal.agent_id)
         contender.declined = granted is None or refusal.resources.contains(granted)
+        if contender.needs:
+            self.scheduler.waits.declined.add(contender)
         if self._filters.add(contender.refusals, refusal):
             self._unblocked[_filter_key(refusal)] = None
 

@@ -1,4 +1,4 @@
-"""Book the earliest start of a unit that does not fit, so that smaller work cannot starve it.
+"""Book the earliest start of a unit that does not fit, so that other work cannot starve it.
 
 This is the reservation step of EASY backfilling (Lifka, JSSPP 1995). No task is killed for it.
 
@@ -10,142 +10,199 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterator, Mapping, Sequence
-from typing import NamedTuple
+from operator import attrgetter
+from typing import Final, NamedTuple
 
-from master.allocator.placement import can_host
-from master.allocator.quantities import Quantities, add, least, scaled, subtract, times_in
+from master.allocator.quantities import Quantities, add, covers, least, scaled, subtract, times_in
 from master.allocator.scheduler.calendar import Booking, State
 from master.allocator.scheduler.model import Model, Site
+from master.allocator.scheduler.reach import Mask
+from master.allocator.scheduler.units import CHEAP_S
+from master.allocator.scheduler.vacancies import Vacancies
+from master.allocator.scheduler.verdicts import Verdict
 from master.allocator.scheduler.waits import Wait
 from mesos_py.allocation import Tenant
-from mesos_py.resources.vector import WHOLE_ONLY
+
+# In a large cluster, a search reads this many agents. One pass makes this many searches.
+_SAMPLE_SIZE: Final = 64
+_MAX_SEARCHES: Final = 8
+# An estimated start is reviewed this many times within the horizon.
+_REVIEWS: Final = 8
 
 
-class Future(NamedTuple):
-    """The parts of a future booking.
+class Booker:
+    """The future bookings of one pass: one for each set of agents that needs compete for.
 
     Attributes:
-        is_large: Whether smaller work could overtake the unit, which then keeps the booking.
-        is_for_rule: Whether the resources are free, and only a limit or guarantee denies them.
+        wake_s: When an estimated start should be reviewed.
     """
 
-    bookings: list[Booking]
-    is_large: bool
-    is_for_rule: bool
+    def __init__(self, model: Model, vacancies: Vacancies) -> None:
+        self.wake_s = math.inf
+        self._model = model
+        self._vacancies = vacancies
+        self._searches = 0
+        # A part of each booking of agents, with all agents that its need could use.
+        self._by_agents: list[tuple[Mask, Booking]] = []
+        # A part of each booking that only waits for a limit or guarantee, by role.
+        self._by_role: dict[str, Booking] = {}
+
+    def book(self, wait: Wait, verdict: Verdict) -> None:
+        """Book a blocked unit's start on the agents that no earlier unit has a claim to."""
+        policy, mask = self._model.policy, self._model.policy.agents_for(wait)
+        verdict.ahead = self._by_role.get(wait.contender.role)
+        if verdict.ahead is not None:
+            return
+        for agents, booking in self._by_agents:
+            if agents & mask:
+                verdict.ahead, mask = verdict.ahead or booking, mask & ~agents
+        is_allowed = policy.options.hold_horizon_s and self._searches < _MAX_SEARCHES
+        if is_allowed and policy.reach.can_fit(wait.contender, wait.need, wait.together, mask):
+            self._searches += 1
+            self._book_on(mask, wait, verdict)
+
+    def _book_on(self, mask: Mask, wait: Wait, verdict: Verdict) -> None:
+        model, policy = self._model, self._model.policy
+        # Work beyond its share must not keep resources idle for tasks that may never end. The
+        # horizon grows with the wait, so tasks of any finite length are waited for eventually.
+        horizon_s = max(policy.options.hold_horizon_s, (model.now_s - wait.since_s) / 2)
+        size = max(_SAMPLE_SIZE, 2 * wait.together)
+        sites = model.sites_for(wait, self._vacancies.sample(policy.reach, mask, wait.agents, size))
+        search = _Search(model, wait, sites, math.inf if verdict.is_entitled else horizon_s)
+        bookings = search.run()
+        if not bookings or (not bookings[0].is_certain and any(b.kept for b in bookings)):
+            self.wake_s = min(self.wake_s, model.now_s + max(horizon_s, CHEAP_S) / _REVIEWS)
+        if not bookings:
+            return
+        verdict.future = bookings[0]
+        if not search.is_for_rule:
+            self._by_agents.append((mask, bookings[0]))
+        elif search.may_be_overtaken():
+            self._by_role[wait.contender.role] = bookings[0]
+        else:
+            return  # Charging a backlog at its limit would only keep other roles from the pool.
+        verdict.keeps_booking = True
+        model.book(bookings)
 
 
 class _Release(NamedTuple):
-    is_guess: bool
-    end_s: float
-    number: int
+    """The end of a task, which is a guess if the task has no time limit."""
+
+    when: tuple[bool, float]
     task: Tenant
     site: Site
 
 
-def find_start(
-    model: Model, wait: Wait, agent_ids: Sequence[str], horizon_s: float
-) -> Future | None:
-    """Find the earliest start, or None. Tasks without a limit count while younger than `horizon_s`."""
-    sites = [
-        site
-        for site in map(model.site, agent_ids)
-        if can_host(wait.contender, wait.need, site.agent, model.rules.reservations)
-    ]
-    rooms = {site: dict(model.room(wait, site, coming=True)) for site in sites}
+class _Search:
+    """A sweep over the ends of running tasks, until a unit fits.
 
-    def fitting(site: Site, room: Quantities) -> int:
-        return int(max(0, min(times_in(room, wait.size), model.seats(wait, site))))
+    Attributes:
+        is_for_rule: Whether the resources are free, and only a limit or guarantee denies them.
+    """
 
-    now = {site: fitting(site, room) for site, room in rooms.items()}
-    later, total = dict(now), sum(now.values())
-    is_for_rule = total >= wait.together
-    freed: dict[Site, dict[str, int]] = {site: {} for site in sites}
-    releases, mark = sorted(_releases(model, sites, horizon_s)), model.mark()
-    start_s, counts, next_try = model.now_s, None, 0
-    for number, (is_guess, end_s, _, task, site) in enumerate(releases):
-        model.release(task, site)
-        add(freed[site], task.reusable.scalars)
-        add(rooms[site], task.reusable.scalars)
-        total += (count := fitting(site, rooms[site])) - later[site]
-        later[site], start_s = count, max(start_s, end_s)
-        is_last = number + 1 == len(releases)
-        # Tasks that end together are counted together, since their surplus is left for others.
-        is_tied = not (is_guess or is_last) and releases[number + 1][:2] == (False, end_s)
-        if total < wait.together or is_tied or (number < next_try and not is_last):
-            continue
-        # With a certain start, free resources are booked last, so that others can use them.
-        keeps_free = is_guess or is_for_rule
-        preferred = now if keeps_free else {s: min(later[s], fitting(s, freed[s])) for s in sites}
-        counts = _assign(wait.together, preferred, later)
-        if _is_allowed(model, wait, counts):
-            break
-        counts, next_try = None, number + 1 + number // 10
-    model.undo(mark)
-    if counts is None:
-        return None
-    bookings = []
-    for site, count in counts.items():
-        booked = scaled(wait.size, count)
-        booking = Booking(wait, site.agent.agent_id, State.FUTURE, count, start_s=start_s)
+    def __init__(self, model: Model, wait: Wait, sites: Sequence[Site], horizon_s: float) -> None:
+        self._model = model
+        self._wait = wait
+        self._releases = sorted(_releases(model, sites, horizon_s), key=attrgetter("when"))
+        # For each agent: its room at the time reached, and the part of it that ending tasks supply.
+        self._rooms = {site: dict(model.room(wait, site, coming=True)) for site in sites}
+        self._freed: dict[Site, dict[str, int]] = {site: {} for site in sites}
+        self._fitting_now = {site: self._fitting(site, room) for site, room in self._rooms.items()}
+        self.is_for_rule = sum(self._fitting_now.values()) >= wait.together
+
+    def may_be_overtaken(self) -> bool:
+        """Return whether a smaller task could take the place of a task that ends."""
+        sizes = (each.task.resources.scalars for each in self._releases)
+        return self._wait.together > 1 or not all(covers(size, self._wait.size) for size in sizes)
+
+    def run(self) -> list[Booking]:
+        """Return the parts of the earliest booking, or nothing if the unit may never fit."""
+        model, releases, mark = self._model, self._releases, self._model.mark()
+        fitting, start_s, next_try = dict(self._fitting_now), model.now_s, 0
+        total, found = sum(fitting.values()), list[Booking]()
+        for number, (when, task, site) in enumerate(releases):
+            model.release(task, site)
+            add(self._freed[site], task.reusable.scalars)
+            add(self._rooms[site], task.reusable.scalars)
+            count = self._fitting(site, self._rooms[site])
+            total, fitting[site] = total + count - fitting[site], count
+            is_guess, start_s = when[0], max(start_s, when[1])
+            is_last = number + 1 == len(releases)
+            # Tasks that end together are counted together, so that others can use their surplus.
+            is_tied = not (is_guess or is_last) and releases[number + 1].when == when
+            if total < self._wait.together or is_tied or (number < next_try and not is_last):
+                continue
+            counts = self._assign(fitting, is_guess=is_guess)
+            if self._is_allowed(counts):
+                found = [self._booking(*each, start_s, is_guess) for each in counts.items()]
+                break
+            # Asking the rules is slow, so the steps grow with the number of tasks.
+            next_try = number + 1 + number // 10
+        model.undo(mark)
+        return found
+
+    def _fitting(self, site: Site, room: Quantities) -> int:
+        count = times_in(room, self._wait.size)
+        return int(max(0, min(count, self._model.seats(self._wait, site)))) if count else 0
+
+    def _assign(self, fitting: Mapping[Site, int], *, is_guess: bool) -> dict[Site, int]:
+        """Spread the unit's tasks over the agents.
+
+        With a certain start, free resources are booked last, so that others can use them. With a
+        guessed start they are booked first, because the guess may be wrong.
+        """
+        preferred = self._fitting_now
+        if not (is_guess or self.is_for_rule):
+            preferred = {site: self._fitting(site, freed) for site, freed in self._freed.items()}
+        counts, left = dict[Site, int](), self._wait.together
+        for limits in (preferred, fitting):
+            for site, limit in limits.items():
+                if (more := min(left, limit - counts.get(site, 0))) > 0:
+                    counts[site] = counts.get(site, 0) + more
+                    left -= more
+        return counts
+
+    def _is_allowed(self, counts: Mapping[Site, int]) -> bool:
+        """Return whether the hard rules allow all of the tasks at once."""
+        model, wait, mark = self._model, self._wait, self._model.mark()
+        try:
+            for site, count in counts.items():
+                if model.refusal(wait, site, scaled(wait.size, count)):
+                    return False
+                model.charge(wait, site, scaled(wait.size, count))
+            return True
+        finally:
+            model.undo(mark)
+
+    def _booking(self, site: Site, count: int, start_s: float, is_guess: bool) -> Booking:
+        booked = scaled(self._wait.size, count)
+        booking = Booking(self._wait, site.agent.agent_id, State.FUTURE, count, start_s=start_s)
         booking.is_certain, booking.is_firm = not is_guess, True
-        if is_for_rule:
+        if self.is_for_rule:
             booking.charged = booked
-        else:
-            booking.kept = least(booked if is_guess else subtract(booked, freed[site]), site.spare)
-            booking.charged = dict(booking.kept)
-            booking.slack = {n: m - booked.get(n, 0) for n, m in rooms[site].items()}
-        bookings.append(booking)
-    # A single task that any one ending task makes room for cannot be overtaken.
-    is_large = wait.together > 1 or any(
-        _is_larger(wait, each.task) for each in releases if each.site in counts or is_for_rule
-    )
-    return Future(bookings, is_large or _keeps_processors(bookings), is_for_rule)
+            return booking
+        booking.kept = least(
+            booked if is_guess else subtract(booked, self._freed[site]), site.spare
+        )
+        booking.charged = dict(booking.kept)
+        booking.slack = {name: m - booked.get(name, 0) for name, m in self._rooms[site].items()}
+        return booking
 
 
 def _releases(model: Model, sites: Sequence[Site], horizon_s: float) -> Iterator[_Release]:
-    now_s, number = model.now_s, 0
+    """Yield the ends that a booking counts on. Tasks without a limit count up to an age."""
+    now_s = model.now_s
     for site in sites:
         agent_id, stopped = site.agent.agent_id, site.stopped
         for task in model.units.tasks_on(agent_id):
             if task.short or task.unit.service or (stopped and task in stopped):
                 continue
-            number, age_s = number + 1, now_s - task.since_s
+            age_s = now_s - task.since_s
             if task.until_s < math.inf:
-                yield _Release(False, task.until_s, number, task, site)
-            elif age_s <= horizon_s and age_s < math.inf:
-                yield _Release(True, now_s + age_s, number, task, site)
+                yield _Release((False, task.until_s), task, site)
+            elif age_s <= horizon_s:
+                # An agent of an old release may not report when a task started.
+                yield _Release((True, now_s + (age_s if age_s < math.inf else 0.0)), task, site)
         for unit in model.units.killed_on(agent_id):
             if unit not in model.stopped:
-                yield _Release(False, now_s, number := number + 1, unit.first, site)
-
-
-def _assign(count: int, preferred: Mapping[Site, int], most: Mapping[Site, int]) -> dict[Site, int]:
-    """Spread tasks over agents: first up to the preferred counts, then up to the largest."""
-    counts: dict[Site, int] = {}
-    for limits in (preferred, most):
-        for site, limit in limits.items():
-            if (more := min(count, limit - counts.get(site, 0))) > 0:
-                counts[site] = counts.get(site, 0) + more
-                count -= more
-    return counts
-
-
-def _is_allowed(model: Model, wait: Wait, counts: Mapping[Site, int]) -> bool:
-    """Return whether the hard rules allow all of the tasks at once."""
-    mark = model.mark()
-    try:
-        for site, count in counts.items():
-            if model.refusal(wait, site, scaled(wait.size, count)):
-                return False
-            model.charge(wait, site, scaled(wait.size, count))
-        return True
-    finally:
-        model.undo(mark)
-
-
-def _is_larger(wait: Wait, task: Tenant) -> bool:
-    return not times_in(task.resources.scalars, wait.size)
-
-
-def _keeps_processors(bookings: Sequence[Booking]) -> bool:
-    return any(name == "cpus" or name in WHOLE_ONLY for each in bookings for name in each.kept)
+                yield _Release((False, now_s), unit.first, site)

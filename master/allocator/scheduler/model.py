@@ -10,14 +10,16 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 
+from master.allocator.filters import blocked_until
 from master.allocator.headroom import Headroom
-from master.allocator.placement import usable_by
+from master.allocator.placement import can_host, usable_by
 from master.allocator.quantities import Quantities, add, covers, least, subtract
 from master.allocator.scheduler.calendar import Booking, State
 from master.allocator.scheduler.policy import Policy, Pool
 from master.allocator.scheduler.shares import Node
 from master.allocator.scheduler.units import Unit, Units
 from master.allocator.scheduler.waits import Wait
+from master.allocator.sorter import OnFailure
 from mesos_py.allocation import AgentRow, Tenant
 from mesos_py.resources import Resources
 from mesos_py.resources.usable import for_role, take_any
@@ -63,7 +65,9 @@ class Model:
         rules: Headroom,
         units: Units,
         now_s: float,
+        on_failure: OnFailure,
     ) -> None:
+        self.on_failure = on_failure
         self.policy = policy
         self.rules = rules
         self.units = units
@@ -77,8 +81,17 @@ class Model:
         rules.forget_offers()
         self.deficit = rules.quota.deficit()
 
-    def has(self, agent_id: str) -> bool:
-        return agent_id in self._agents
+    def sites_for(self, wait: Wait, agent_ids: Iterable[str]) -> list[Site]:
+        """Return those of some agents that could run a task of the need if they were empty."""
+        found, reservations = [], self.rules.reservations
+        for agent_id in agent_ids:
+            agent = self._agents.get(agent_id)
+            if agent is not None and can_host(wait.contender, wait.need, agent, reservations):
+                try:
+                    found.append(self.site(agent_id))
+                except Exception as error:
+                    self.on_failure(agent_id, error)
+        return found
 
     def site(self, agent_id: str) -> Site:
         site = self._sites.get(agent_id)
@@ -116,6 +129,17 @@ class Model:
         if site.reserved:
             add(room := dict(room), usable_by(wait.contender, site.reserved).scalars)
         return room
+
+    def is_declined(self, wait: Wait, site: Site) -> bool:
+        """Return whether the framework has declined room for a task of the need on an agent.
+
+        Gangs and preempted resources are offered regardless: only a part may have been declined.
+        """
+        refusals = wait.contender.refusals.get(site.agent.agent_id)
+        if not refusals or wait.need.gang or wait.paid or wait.has_grown:
+            return False
+        is_blocked = blocked_until(refusals, wait.need.resources, self.now_s) is not None
+        return is_blocked and wait.contender.contending
 
     def seats(self, wait: Wait, site: Site) -> float:
         """Return how many more tasks `per_agent`, or the need's fixed ports, allow on an agent."""

@@ -124,6 +124,7 @@ class Policy:
         self.ranking = ranking
         self.hold_s = options.revocation_hold_s
         self._guaranteed = [role for role in roster.roles.values() if role.policy.guarantee]
+        self._masks: dict[Wait, Mask] = {}
         self._ceilings: dict[str, Quantities] = {}
         self.waits = [wait for wait in waits if self.could_start(wait)]
         self.pools = self._make_pools()
@@ -173,6 +174,13 @@ class Policy:
     def why_held_back(self, wait: Wait) -> str:
         """Name the operator's setting that keeps a need within its share from preempting."""
         return ""
+
+    def agents_for(self, wait: Wait) -> Mask:
+        """Return the agents that could run a task of a need if they were empty."""
+        mask = self._masks.get(wait)
+        if mask is None:
+            mask = self._masks[wait] = self.reach.of_need(wait.contender, wait.need)
+        return mask
 
     def pool_of(self, agent_id: str) -> Pool:
         return self.pools[0]

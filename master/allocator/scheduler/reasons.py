@@ -6,7 +6,8 @@ from collections.abc import Iterator
 
 from master.allocator.headroom_reasons import refusal_reason
 from master.allocator.scheduler.calendar import Booking, State
-from master.allocator.scheduler.passes import Pass, Verdict
+from master.allocator.scheduler.passes import Pass
+from master.allocator.scheduler.verdicts import Verdict
 from master.allocator.scheduler.waits import Wait
 from mesos_py.base.human_units import format_duration
 from mesos_py.policy import ancestors
@@ -84,7 +85,7 @@ def _blocked(done: Pass, wait: Wait, verdict: Verdict) -> Iterator[str]:
 
 def _why_not_preempted(done: Pass, wait: Wait, verdict: Verdict) -> str:
     policy = done.model.policy
-    if not done.preempts:
+    if done.preemptor.settings.victim_policy is None:
         return "it waits for tasks to end, because the master runs with --revocation off"
     users = [pool.shares.path(*wait.contender.pair)[-2] for pool in policy.pools]
     share = {n: m for n in wait.size if (m := sum(user.share.get(n, 0) for user in users))}

@@ -41,8 +41,7 @@ def units_within_guarantee(policy: Policy, wait: Wait, pools: Iterable[Pool] = (
 def _pools(policy: Policy, wait: Wait) -> Sequence[Pool]:
     if len(policy.pools) == 1:
         return policy.pools
-    mask = policy.reach.of_need(wait.contender, wait.need)
-    return [pool for pool in policy.pools if pool.agents & mask]
+    return [pool for pool in policy.pools if pool.agents & policy.agents_for(wait)]
 
 
 class Right(NamedTuple):
@@ -60,12 +59,12 @@ class Claim:
         obstacles: Why victims above their share were refused, for `explain`.
     """
 
-    def __init__(self, model: Model, wait: Wait, entitled_s: float, *, is_round: bool) -> None:
+    def __init__(self, model: Model, wait: Wait, *, is_round: bool) -> None:
         """Create a claim. Outside of a round, it may only confirm the notices that it has."""
         self._model = model
         self._policy = model.policy
         self._wait = wait
-        self._entitled_s = entitled_s
+        self._entitled_s = min(wait.entitled_s, model.now_s)
         self._is_round = is_round
         self.wake_s = math.inf
         self.obstacles: set[str] = set()

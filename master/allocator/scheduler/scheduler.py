@@ -17,8 +17,9 @@ from master.allocator.scheduler import results
 from master.allocator.scheduler.calendar import Booking, Calendar, State
 from master.allocator.scheduler.model import Model
 from master.allocator.scheduler.notices import Notice, Notices, revocations_for
-from master.allocator.scheduler.passes import Pass, Preemption
+from master.allocator.scheduler.passes import Pass
 from master.allocator.scheduler.policy import Policy
+from master.allocator.scheduler.preempting import Preemption
 from master.allocator.scheduler.reach import ReachIndex
 from master.allocator.scheduler.units import TaskKey, Units
 from master.allocator.scheduler.vacancies import Vacancies
@@ -199,7 +200,7 @@ class Scheduler:
     ) -> Pass:
         """Run a pass without applying it. It leaves tentative charges in `rules`."""
         units = self.units(policy.view, now_s, leaving)
-        model = Model(self._agents, policy, rules, units, now_s)
+        model = Model(self._agents, policy, rules, units, now_s, self._on_failure)
         # What is on its way out no longer counts against its owner's share.
         agent_ids = [*(each.agent_id for each in self.notices), *(n.task.agent_id for n in leaving)]
         for agent_id in dict.fromkeys(agent_ids):
@@ -207,10 +208,8 @@ class Scheduler:
                 if unit.is_leaving and unit not in model.stopped:
                     model.stop(unit)
         exempt = {pair for pairs in self.preempting.values() for pair in pairs}
-        preemption = Preemption(
-            self.victim_policy, is_round, exempt, self._options.revocation_grace_s
-        )
-        done = Pass(model, self.vacancies, preemption, self._on_failure, is_thorough=is_thorough)
+        preemption = Preemption(self.victim_policy, is_round, exempt, is_thorough)
+        done = Pass(model, self.vacancies, preemption)
         done.run()
         return done
 
@@ -226,14 +225,14 @@ class Scheduler:
             self.notices.give(notices)
             if self.notices.new or units.agents_read > _MANY_AGENTS:
                 self._round_s = max(
-                    self._round_s, now_s + self.interval_s if done.is_round else 0.0
+                    self._round_s, now_s + self.interval_s if done.preemptor.is_round else 0.0
                 )
             if self.victim_policy is not None:
                 self.notices.new += revocations_for(results.offers_in_the_way(done, self.calendar))
         self._remember(done, now_s)
         wake_s = max(done.wake_s, self._round_s)
         has_started = any(each.state is not State.FUTURE for each in self.calendar)
-        if has_started or self.notices or done.budget.is_exceeded or wake_s <= now_s:
+        if has_started or self.notices or done.preemptor.budget.is_exceeded or wake_s <= now_s:
             # No event reports that a framework has used a whole offer.
             wake_s = min(wake_s if wake_s > now_s else math.inf, now_s + self.interval_s)
         self.wake_s = min(self.wake_s, wake_s, units.next_overdue_s() or math.inf)

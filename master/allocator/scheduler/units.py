@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 from typing import Final, NamedTuple
 
 from master.allocator.needs import Rank
+from master.allocator.roles import Roster
 from master.allocator.scheduler.waits import Wait
 from mesos_py.allocation import ClusterView, Tenant
 
@@ -55,7 +56,7 @@ class Survey(NamedTuple):
     """A first look at some agents, which spares most needs a search for victims.
 
     Attributes:
-        yielding: The frameworks and roles with tasks that are preemptible or below priority 0.
+        yielding: The roles and users with tasks that are preemptible or below priority 0.
     """
 
     agent_ids: Sequence[str]
@@ -134,7 +135,7 @@ class Units:
     def agents_read(self) -> int:
         return len(self._tasks)
 
-    def survey(self, agent_ids: Sequence[str], ends_s: float) -> Survey:
+    def survey(self, agent_ids: Sequence[str], ends_s: float, roster: Roster) -> Survey:
         """Find the agents with work that a fair share or a user's other work may stop at once."""
         found, young_s = Survey(agent_ids, [], set()), self._now_s - CHEAP_S
         for agent_id in agent_ids:
@@ -142,7 +143,8 @@ class Units:
             for task in self.tasks_on(agent_id):
                 is_preemptible = task.cost is not None and task.cost < CHEAP_S
                 if is_preemptible or task.unit.priority < 0:
-                    found.yielding.add((task.framework_id, task.role))
+                    row = roster.row(task.framework_id)
+                    found.yielding.add((task.role, (row and row.user) or task.framework_id))
                 is_cheap = (
                     is_cheap or is_preemptible or task.since_s > young_s or task.until_s <= ends_s
                 )

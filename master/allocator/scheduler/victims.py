@@ -8,14 +8,12 @@ from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Final, NamedTuple, TypeAlias
 
-from master.allocator.placement import can_host
 from master.allocator.quantities import dominant, subtract, times_in
 from master.allocator.scheduler.model import Model, Site
 from master.allocator.scheduler.policy import Cause, Spent
 from master.allocator.scheduler.rights import Claim, units_within_guarantee
 from master.allocator.scheduler.units import Unit
 from master.allocator.scheduler.waits import Wait
-from master.allocator.sorter import OnFailure
 from mesos_py.resources.overlap import overlap
 from mesos_py.victims import Victim, VictimPolicy
 
@@ -66,29 +64,17 @@ class Search:
     """The search for victims for one need."""
 
     def __init__(
-        self,
-        model: Model,
-        wait: Wait,
-        claim: Claim,
-        budget: Budget,
-        victim_policy: VictimPolicy,
-        on_failure: OnFailure,
-        grace_s: float,
+        self, model: Model, wait: Wait, claim: Claim, budget: Budget, victim_policy: VictimPolicy
     ) -> None:
         self._model = model
         self._wait = wait
         self._claim = claim
         self._budget = budget
         self._victim_policy = victim_policy
-        self._on_failure = on_failure
-        self._grace_s = grace_s
 
-    def run(self, agent_ids: Sequence[str], count: int) -> tuple[int, list[Choice]]:
-        """Make room for up to `count` tasks, or for all of a gang's. Return those and the victims."""
+    def run(self, sites: Sequence[Site], count: int) -> tuple[int, list[Choice]]:
+        """Make room for up to `count` tasks, or all of a gang. Return how many, and the victims."""
         model, wait = self._model, self._wait
-        reservations = model.rules.reservations
-        sites = [model.site(each) for each in agent_ids]
-        sites = [s for s in sites if can_host(wait.contender, wait.need, s.agent, reservations)]
         mark = model.mark()
         placed, chosen = self._attempt(sites, count, [])
         large = [each for each in chosen if self._frees_several(each.unit)]
@@ -236,7 +222,10 @@ class Search:
         if not self._helps(unit, lacking):
             return None
         terms = model.policy.terms(site.pool, task.role)
-        deadline_s = model.now_s + (self._grace_s if terms.grace_s is None else terms.grace_s)
+        grace_s = (
+            model.policy.options.revocation_grace_s if terms.grace_s is None else terms.grace_s
+        )
+        deadline_s = model.now_s + grace_s
         ends_in_time = not unit.noticed_for and all(t.until_s <= deadline_s for t in unit.tasks)
         if unit.is_leaving or ends_in_time:
             return Choice(unit, None, _FREE)
@@ -266,7 +255,7 @@ class Search:
             try:
                 cost += self._victim_policy(Victim(task, ran_s, size, over))
             except Exception as error:
-                self._on_failure(task.framework_id, error)
+                model.on_failure(task.framework_id, error)
                 return None
             work += size * ran_s if size else 0.0
         return None if math.isnan(cost) else (cost, work)

@@ -101,6 +101,8 @@ class Waits:
     def __init__(self, roster: Roster) -> None:
         self._roster = roster
         self._waits: dict[_Key, Wait] = {}
+        # The frameworks that have declined an offer since the last refresh.
+        self.declined: set[Contender] = set()
 
     def __iter__(self) -> Iterator[Wait]:
         return iter(self._waits.values())
@@ -134,11 +136,13 @@ class Waits:
                 changed = changed or wait is None or count != wait.count
                 wait = self._waits[key] = wait or Wait(contender, need, count, 0, now_s)
                 wait.update(need, count, need.count - count)
+                wait.has_grown &= contender not in self.declined
         for contender, (need, launched) in guesses.items():
             key = self._key(contender, need)
             wait = before.pop(key, None) or Wait(contender, need, 0, launched, now_s, True, False)
             wait.update(need, need.count, launched)
             self._waits[key] = wait
+        self.declined.clear()
         return changed or any(not wait.is_guess for wait in before.values())
 
     def _key(self, contender: Contender, need: Need) -> _Key:

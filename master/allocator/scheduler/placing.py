@@ -1,0 +1,71 @@
+"""Place waiting tasks on resources that are free or on offer."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from itertools import chain
+
+from master.allocator.quantities import covers
+from master.allocator.scheduler.model import Model, Site
+from master.allocator.scheduler.policy import Pool
+from master.allocator.scheduler.vacancies import Vacancies
+from master.allocator.scheduler.verdicts import Verdict
+from master.allocator.scheduler.waits import Wait
+
+
+class Placer:
+    """First-fit placement for one pass."""
+
+    def __init__(self, model: Model, vacancies: Vacancies) -> None:
+        self._model = model
+        self._vacancies = vacancies
+        # For each need, the agent that it was last placed on and the agents after it.
+        self._cursors: dict[Wait, tuple[Site | None, Iterator[Site]]] = {}
+
+    def fits(self, wait: Wait) -> bool:
+        """Return whether the need's next unit could be placed now."""
+        mark = self._model.mark()
+        placed = self.place(wait, Verdict(0), wait.together)
+        self._model.undo(mark)
+        self._cursors.pop(wait, None)
+        return placed == wait.together
+
+    def place(self, wait: Wait, verdict: Verdict, count: int, pools: Sequence[Pool] = ()) -> int:
+        """Place up to `count` tasks, and return their number. Note in `verdict` what was in the way.
+
+        `pools` restricts the search, which otherwise covers all pools.
+        """
+        model, placed = self._model, 0
+        # A gang's tasks may be taken back, so its search always starts from the first agent.
+        is_resumable = not pools and not wait.need.gang
+        cursor = self._cursors.get(wait) if is_resumable else None
+        site, sites = cursor or (None, self._sites(wait, pools))
+        while placed < count and (site := site or next(sites, None)) is not None:
+            obstacle = model.obstacle(wait, site)
+            if not obstacle and not model.is_declined(wait, site):
+                model.place(wait, site)
+                placed += 1
+                continue
+            is_booked = site.future is not None and covers(site.unallocated.scalars, wait.size)
+            is_telling = obstacle != "nothing-free" or is_booked
+            # A decline outweighs other obstacles: nothing is preempted while it lasts.
+            if not obstacle or (is_telling and verdict.obstacle_at is None):
+                verdict.obstacle_at = site
+            site = None
+        if is_resumable:
+            self._cursors[wait] = site, sites
+        return placed
+
+    def _sites(self, wait: Wait, pools: Sequence[Pool]) -> Iterator[Site]:
+        """Yield the agents that may have room for a need, those of its last bookings first."""
+        policy, seen = self._model.policy, set[str]()
+        for pool in pools or policy.pools_for(wait.contender):
+            agents = policy.agents_for(wait) & pool.agents
+            known = (each for each in wait.agents if policy.reach.has(agents, each))
+            others = self._vacancies.with_room(
+                policy.view, policy.reach, wait.need.resources, agents
+            )
+            for agent_id in chain(known, others) if agents else ():
+                if agent_id not in seen:
+                    seen.add(agent_id)
+                    yield from self._model.sites_for(wait, [agent_id])

@@ -1,0 +1,128 @@
+"""Decide for which needs, and on which agents, a pass searches for victims."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Collection, Sequence
+from typing import Final, NamedTuple
+
+from master.allocator.needs import ORDINARY
+from master.allocator.scheduler.model import Model
+from master.allocator.scheduler.policy import Pool
+from master.allocator.scheduler.reach import Mask
+from master.allocator.scheduler.rights import Claim, units_within_guarantee
+from master.allocator.scheduler.units import CHEAP_S, Survey
+from master.allocator.scheduler.vacancies import Vacancies
+from master.allocator.scheduler.verdicts import Verdict
+from master.allocator.scheduler.victims import Budget, Search
+from master.allocator.scheduler.waits import Wait
+from mesos_py.victims import VictimPolicy
+
+# In a large cluster, a search reads this many agents, and a pass this many different samples.
+_SAMPLE_SIZE: Final = 500
+_MAX_SAMPLES: Final = 8
+
+
+class Preemption(NamedTuple):
+    """The settings for preemption in one pass.
+
+    Attributes:
+        victim_policy: None if revocation is off.
+        is_round: Whether new victims may be chosen, or only earlier ones confirmed.
+        exempt: The frameworks and roles whose transactions are preempting tasks themselves.
+        is_thorough: Whether to examine protected tasks too, to explain why they are spared.
+    """
+
+    victim_policy: VictimPolicy | None
+    is_round: bool
+    exempt: Collection[tuple[str, str]] = ()
+    is_thorough: bool = False
+
+
+class Preemptor:
+    """The preemptions of one pass.
+
+    Attributes:
+        wake_s: When time alone will allow a preemption that was refused.
+    """
+
+    def __init__(self, model: Model, vacancies: Vacancies, settings: Preemption) -> None:
+        self.settings = settings
+        self.is_round = settings.is_round and not model.policy.is_paused
+        self.budget = Budget()
+        self.wake_s = math.inf
+        self._model = model
+        self._vacancies = vacancies
+        self._surveys: dict[tuple[Mask, int], Survey] = {}
+
+    def confirm(self, wait: Wait, verdict: Verdict, count: int) -> int:
+        """Choose again the victims that have a notice for a need. Return how many tasks then fit."""
+        claim = Claim(self._model, wait, is_round=False)
+        return self._search(wait, verdict, claim, list(wait.agents), count)
+
+    def preempt(self, wait: Wait, verdict: Verdict, count: int, pools: Sequence[Pool]) -> int:
+        """Choose victims for up to `count` tasks. Return how many tasks then fit."""
+        model, site = self._model, verdict.obstacle_at
+        has_declined_room = site is not None and not model.obstacle(wait, site)
+        if verdict.has_searched or has_declined_room or self.settings.victim_policy is None:
+            return 0
+        agent_ids = list(wait.agents) if wait.paid else []
+        if self.is_round:
+            allowed = sum(pool.agents for pool in pools) or model.policy.reach.everywhere
+            agent_ids += self._agents(wait, verdict, model.policy.agents_for(wait) & allowed)
+        elif not model.policy.is_paused:
+            self.wake_s = model.now_s
+        claim = Claim(model, wait, is_round=self.is_round)
+        placed = self._search(wait, verdict, claim, agent_ids, count)
+        verdict.has_searched = placed < count and not pools
+        verdict.refusals |= claim.obstacles
+        self.wake_s = min(self.wake_s, claim.wake_s)
+        return placed
+
+    def _search(
+        self, wait: Wait, verdict: Verdict, claim: Claim, agent_ids: list[str], count: int
+    ) -> int:
+        model, victim_policy = self._model, self.settings.victim_policy
+        if not agent_ids or victim_policy is None or wait.contender.pair in self.settings.exempt:
+            return 0
+        sites = model.sites_for(wait, dict.fromkeys(agent_ids))
+        search = Search(model, wait, claim, self.budget, victim_policy)
+        placed, victims = search.run([s for s in sites if not model.is_declined(wait, s)], count)
+        verdict.victims += victims
+        return placed
+
+    def _agents(self, wait: Wait, verdict: Verdict, mask: Mask) -> Sequence[str]:
+        """Return the agents on which a need may have the right to preempt something."""
+        model, policy = self._model, self._model.policy
+        survey = self._survey(mask, max(_SAMPLE_SIZE, 2 * wait.together))
+        if survey is None:
+            return ()
+        if verdict.is_entitled and len(survey.agent_ids) < mask.bit_count():
+            self.budget.is_exceeded = True
+        if (
+            wait.rank > ORDINARY
+            or policy.options.preempt
+            or wait.contender.owner in survey.yielding
+        ):
+            return survey.agent_ids
+        if not verdict.is_entitled:
+            return ()
+        ripe_s = min(wait.entitled_s, model.now_s) + policy.options.fair_share_wait_s
+        takes_any_age = ripe_s <= model.now_s or policy.is_hurried or self.settings.is_thorough
+        if takes_any_age or units_within_guarantee(policy, wait):
+            return survey.agent_ids
+        self.wake_s = min(self.wake_s, ripe_s)
+        freed = (task.agent_id for unit in model.stopped for task in unit.tasks)
+        return [*survey.with_cheap_work, *freed]
+
+    def _survey(self, mask: Mask, size: int) -> Survey | None:
+        """Take a first look at some agents, or return None if the pass has read enough."""
+        model = self._model
+        if (mask, size) not in self._surveys:
+            if len(self._surveys) >= _MAX_SAMPLES and mask.bit_count() > size:
+                self.budget.is_exceeded = True
+                return None
+            agent_ids = self._vacancies.sample(model.policy.reach, mask, (), size)
+            roster, ends_s = model.policy.roster, model.now_s + CHEAP_S
+            self._surveys[mask, size] = model.units.survey(agent_ids, ends_s, roster)
+        return self._surveys[mask, size]
