@@ -57,7 +57,7 @@ class Preemptor:
 
     def confirm(self, wait: Wait, verdict: Verdict, count: int) -> int:
         """Choose again the victims that have a notice for a need. Return how many tasks then fit."""
-        claim = Claim(self._model, wait, is_round=False)
+        claim = Claim(self._model, wait, is_round=False, is_entitled=True)
         return self._search(wait, verdict, claim, list(wait.agents), count)
 
     def preempt(self, wait: Wait, verdict: Verdict, count: int, pools: Sequence[Pool]) -> int:
@@ -72,7 +72,7 @@ class Preemptor:
             agent_ids += self._agents(wait, verdict, model.policy.agents_for(wait) & allowed)
         elif not model.policy.is_paused:
             self.wake_s = model.now_s
-        claim = Claim(model, wait, is_round=self.is_round)
+        claim = Claim(model, wait, is_round=self.is_round, is_entitled=verdict.is_entitled)
         placed = self._search(wait, verdict, claim, agent_ids, count)
         verdict.has_searched = placed < count and not pools
         verdict.refusals |= claim.obstacles

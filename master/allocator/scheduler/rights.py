@@ -59,15 +59,28 @@ class Claim:
         obstacles: Why victims above their share were refused, for `explain`.
     """
 
-    def __init__(self, model: Model, wait: Wait, *, is_round: bool) -> None:
+    def __init__(self, model: Model, wait: Wait, *, is_round: bool, is_entitled: bool) -> None:
         """Create a claim. Outside of a round, it may only confirm the notices that it has."""
         self._model = model
         self._policy = model.policy
         self._wait = wait
         self._entitled_s = min(wait.entitled_s, model.now_s)
         self._is_round = is_round
+        self._is_entitled = is_entitled
         self.wake_s = math.inf
         self.obstacles: set[str] = set()
+
+    def may_take(self, causes: Iterable[Cause | None]) -> bool:
+        """Return whether one more task may have room that victims with these causes make.
+
+        What is left over beyond the need's share goes to whoever is next in the order.
+        """
+        policy, wait = self._policy, self._wait
+        if not self._is_round or any(each in (Cause.PRIORITY, Cause.OWN_WORK) for each in causes):
+            return True
+        if wait.need.gang:
+            return self._is_entitled
+        return bool(units_within_share(policy, wait) or units_within_guarantee(policy, wait))
 
     def right(self, unit: Unit, pool: Pool, lacking: Collection[str]) -> Right | None:
         """Return the right to preempt a unit for the `lacking` resources, if there is one."""
@@ -88,7 +101,8 @@ class Claim:
         ):
             return None
         is_above = bool(theirs) and self._is_above(unit, len(theirs), is_same_user, lacking)
-        if any(node.units_within_guarantee(wait.size) for node in mine if node.guarantee):
+        guarantees = (node for node in mine if node.guarantee and self._is_entitled)
+        if any(node.units_within_guarantee(wait.size) for node in guarantees):
             is_due = self._is_due(unit, pool, self._entitled_s, is_guaranteed=True)
             return Right(Cause.GUARANTEE, not is_above) if is_due else None
         if task.precedence > 0:
@@ -102,6 +116,7 @@ class Claim:
             return Right(Cause.PRIORITY) if self._is_due(unit, pool, wait.since_s) else None
         is_fair = (
             is_above
+            and (self._is_entitled or is_same_user)
             and all(node.units_within_share(wait.size) for node in mine)
             and (
                 self._policy.terms(pool, task.role).is_prompt

@@ -6,9 +6,10 @@ import heapq
 import math
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, field, replace
+from operator import attrgetter
 from typing import Final, NamedTuple, TypeAlias
 
-from master.allocator.quantities import dominant, subtract, times_in
+from master.allocator.quantities import dominant, subtract
 from master.allocator.scheduler.model import Model, Site
 from master.allocator.scheduler.policy import Cause, Spent
 from master.allocator.scheduler.rights import Claim, units_within_guarantee
@@ -19,6 +20,9 @@ from mesos_py.victims import Victim, VictimPolicy
 
 # The agents that one pass may search, beyond a few for each task that it makes room for.
 _MAX_SEARCHES: Final = 2000
+_SEARCHES_PER_TASK: Final = 4
+# How many large victims a search tries out as its first.
+_MAX_LARGE_STARTS: Final = 3
 
 
 class Price(NamedTuple):
@@ -46,6 +50,17 @@ class Choice(NamedTuple):
     price: Price
 
 
+class _Attempt(NamedTuple):
+    """The tasks that found room, their victims, and those of the victims that were taken first."""
+
+    placed: int
+    victims: list[Choice]
+    first: list[Choice]
+
+    def rank(self) -> tuple[int, Price]:
+        return -self.placed, _total(self.victims)
+
+
 # The price, the agent's position, the tasks placed when the entry was made, and the victims.
 _Queue: TypeAlias = list[tuple[Price, int, int, list[Choice]]]
 
@@ -71,58 +86,66 @@ class Search:
         self._claim = claim
         self._budget = budget
         self._victim_policy = victim_policy
+        # The permitted victims that would make room for several tasks.
+        self._large: dict[Unit, Choice] = {}
 
     def run(self, sites: Sequence[Site], count: int) -> tuple[int, list[Choice]]:
         """Make room for up to `count` tasks, or all of a gang. Return how many, and the victims."""
-        model, wait = self._model, self._wait
-        mark = model.mark()
-        placed, chosen = self._attempt(sites, count, [])
-        large = [each for each in chosen if self._frees_several(each.unit)]
-        if 0 < len(large) < len(chosen):
-            # A large victim that was needed last may make the small ones before it unnecessary.
+        model, mark = self._model, self._model.mark()
+        best = self._attempt(sites, count, [])
+        # Choosing one task at a time overlooks that a large victim makes room for several.
+        large = [each for each in best.victims if self._frees_several(each.unit)]
+        starts = [large] if 0 < len(large) < len(best.victims) else []
+        unused = (each for each in self._large.values() if each not in best.victims)
+        for each in heapq.nsmallest(_MAX_LARGE_STARTS, unused, key=attrgetter("price")):
+            if count > 1 and (best.placed < count or each.price < _total(best.victims)):
+                starts.append([each])
+        for first in starts:
             model.undo(mark)
-            again, fewer = self._attempt(sites, count, large)
-            if again >= placed and _total(fewer) <= _total(chosen):
-                placed, chosen = again, fewer
-            else:
-                model.undo(mark)
-                placed, chosen = self._attempt(sites, count, [])
-        if wait.need.gang and placed < count:
+            best = min(best, self._attempt(sites, count, first), key=_Attempt.rank)
+        if starts:
+            model.undo(mark)
+            best = self._attempt(sites, count, best.first)
+        if not best.placed:
             model.undo(mark)
             return 0, []
-        self._spend(self._budget.spent, chosen)
-        return placed, chosen
+        self._spend(self._budget.spent, best.victims)
+        return best.placed, best.victims
 
-    def _attempt(
-        self, sites: Sequence[Site], count: int, first: Sequence[Choice]
-    ) -> tuple[int, list[Choice]]:
-        """Place one task after another on the agent where that is cheapest, after stopping `first`."""
+    def _attempt(self, sites: Sequence[Site], count: int, first: list[Choice]) -> _Attempt:
+        """Stop the victims in `first`, then place one task after another where that is cheapest."""
         model, wait, placed, chosen = self._model, self._wait, 0, list(first)
         spent = replace(self._budget.spent)
+        if self._is_paced(spent, first, is_first=True):
+            return _Attempt(0, [], first)
         for each in first:
             model.stop(each.unit)
-        queue: _Queue = []
-        for number, site in enumerate(sites):
-            self._enqueue(queue, site, number, placed)
+        self._spend(spent, first)
+        queue: _Queue = [(_FREE, number, -1, []) for number in range(len(sites))]
         while queue and placed < count:
             _, number, seen, victims = heapq.heappop(queue)
-            if seen == placed:
-                if self._is_paced(spent, victims, is_first=not placed):
-                    break
-                for each in victims:
-                    model.stop(each.unit)
-                model.place(wait, sites[number], coming=True)
-                self._spend(spent, victims)
-                chosen += victims
-                placed += 1
-                self._budget.searches += 4
-                if any(len(each.unit.tasks) > 1 for each in victims):
-                    # The gang has freed other agents too, so their prices have fallen.
-                    queue = [(_FREE, each, -1, []) for each in range(len(sites))]
-                    continue
-            # Other prices can only rise, so an old entry is checked again when it comes first.
-            self._enqueue(queue, sites[number], number, placed)
-        return placed, chosen
+            # Prices only rise, so an old entry is checked again when it comes first.
+            if seen != placed:
+                self._enqueue(queue, sites[number], number, placed)
+                continue
+            if self._is_paced(spent, victims, is_first=not placed):
+                break
+            if not (wait.need.gang or self._claim.may_take(e.cause for e in (*victims, *chosen))):
+                break
+            for each in victims:
+                model.stop(each.unit)
+            model.place(wait, sites[number], coming=True)
+            self._spend(spent, victims)
+            chosen += victims
+            placed += 1
+            self._budget.searches += _SEARCHES_PER_TASK
+            heapq.heappush(queue, (_FREE, number, -1, []))
+            if any(len(each.unit.tasks) > 1 for each in victims):
+                # The gang has freed other agents too, so their prices have fallen.
+                queue = [(_FREE, each, -1, []) for each in range(len(sites))]
+        if wait.need.gang and (placed < count or not self._claim.may_take(e.cause for e in chosen)):
+            return _Attempt(0, [], first)
+        return _Attempt(placed, chosen if placed else [], first)
 
     def _enqueue(self, queue: _Queue, site: Site, number: int, placed: int) -> None:
         if (victims := self._cheapest_on(site)) is not None:
@@ -167,27 +190,24 @@ class Search:
         if not options:
             return None
         self._budget.searches -= 1
-        options.sort(key=lambda each: each.price)
+        options.sort(key=attrgetter("price"))
+        for each in options:
+            if each.cause is not None and self._frees_several(each.unit):
+                self._large.setdefault(each.unit, each)
         best = self._enough(site, options, lacking)
         if best is not None and len(best) == 1 and best[0].unit is options[0].unit:
             return best
         # Cheap small units may add up to more than a large one. And a large unit that goes first
-        # may use up what its owner can lose.
-        by_size = sorted(options, key=lambda each: self._supply(each.unit, site, lacking))
-        by_value = sorted(
-            options,
-            key=lambda e: (
-                e.price.tier,
-                e.price.cost / (self._supply(e.unit, site, lacking) or 1e-9),
+        # may use up what its owner can lose. So other orders are tried too.
+        supply = {each.unit: self._supply(each.unit, site, lacking) or 1e-9 for each in options}
+        orders = (
+            sorted(
+                options, key=lambda each: (each.price.tier, each.price.cost / supply[each.unit])
             ),
+            sorted(options, key=lambda each: (each.price.tier, -supply[each.unit])),
+            sorted(options, key=lambda each: supply[each.unit]),
         )
-        largest = sorted(
-            by_size, key=lambda e: (e.price.tier, -self._supply(e.unit, site, lacking))
-        )
-        sets = [
-            best,
-            *(self._enough(site, order, lacking) for order in (by_value, largest, by_size)),
-        ]
+        sets = [best, *(self._enough(site, order, lacking) for order in orders if order != options)]
         return min((each for each in sets if each is not None), key=_total, default=None)
 
     def _enough(
@@ -269,11 +289,9 @@ class Search:
         )
 
     def _frees_several(self, unit: Unit) -> bool:
-        size = self._wait.size
-        return len(unit.tasks) > 1 or any(
-            times_in(unit.first.resources.scalars, {name: milli + 1})
-            for name, milli in size.items()
-        )
+        """Return whether a unit may make room for more than one task of the need."""
+        held, size = unit.first.resources.scalars, self._wait.size
+        return len(unit.tasks) > 1 or any(held.get(name, 0) > size[name] for name in size)
 
 
 def _is_new(choice: Choice) -> bool:
