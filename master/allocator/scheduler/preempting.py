@@ -57,7 +57,7 @@ class Preemptor:
 
     def confirm(self, wait: Wait, verdict: Verdict, count: int) -> int:
         """Choose again the victims that have a notice for a need. Return how many tasks then fit."""
-        claim = Claim(self._model, wait, is_round=False, is_entitled=True)
+        claim = Claim(self._model, wait, is_round=False, is_entitled=True, is_confirming=True)
         return self._search(wait, verdict, claim, list(wait.agents), count)
 
     def preempt(self, wait: Wait, verdict: Verdict, count: int, pools: Sequence[Pool]) -> int:

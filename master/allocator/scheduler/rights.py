@@ -59,13 +59,25 @@ class Claim:
         obstacles: Why victims above their share were refused, for `explain`.
     """
 
-    def __init__(self, model: Model, wait: Wait, *, is_round: bool, is_entitled: bool) -> None:
-        """Create a claim. Outside of a round, it may only confirm the notices that it has."""
+    def __init__(
+        self,
+        model: Model,
+        wait: Wait,
+        *,
+        is_round: bool,
+        is_entitled: bool,
+        is_confirming: bool = False,
+    ) -> None:
+        """Create a claim. Outside of a round, it may only keep the notices that it has.
+
+        `is_confirming` is for the units for which an earlier pass has already chosen victims.
+        """
         self._model = model
         self._policy = model.policy
         self._wait = wait
         self._entitled_s = min(wait.entitled_s, model.now_s)
         self._is_round = is_round
+        self._is_confirming = is_confirming
         self._is_entitled = is_entitled
         self.wake_s = math.inf
         self.obstacles: set[str] = set()
@@ -76,7 +88,7 @@ class Claim:
         What is left over beyond the need's share goes to whoever is next in the order.
         """
         policy, wait = self._policy, self._wait
-        if not self._is_round or any(each in (Cause.PRIORITY, Cause.OWN_WORK) for each in causes):
+        if self._is_confirming or any(each in (Cause.PRIORITY, Cause.OWN_WORK) for each in causes):
             return True
         if wait.need.gang:
             return self._is_entitled
