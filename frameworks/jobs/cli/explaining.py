@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import math
 import time
 from typing import TYPE_CHECKING, Final
@@ -36,13 +37,14 @@ class Explainer:
         return job | {"waits": [*job["waits"], *added]}
 
     def _ask(self, job: Json) -> list[str]:
-        reasons: list[str] = []
+        findings: list[str] = []
         for framework_id in job["framework_ids"]:
-            try:
-                findings = self._client.explain(framework_id)
-            except MesosPyError:
-                # The status is useful without them, and the caller may lack the right to ask.
-                continue
-            # A finding about a need quotes the need's name, which is the job's name.
-            reasons += (each for each in findings if repr(job["name"]) in each)
-        return reasons[:_MAX_REASONS]
+            # The status is useful without findings, and the caller may lack the right to ask.
+            with contextlib.suppress(MesosPyError):
+                findings += self._client.explain(framework_id)
+        # A job's need has the name of the job.
+        if own := [each for each in findings if f"need {job['name']!r}" in each]:
+            return own[:_MAX_REASONS]
+        # The master explains only the first few needs of a framework.
+        first = next((each for each in findings if "(need '" in each), None)
+        return [f"earlier jobs of the same owner wait too; the first: {first}"] if first else []

@@ -38,6 +38,7 @@ MAX_TORN_DOWN: Final = 10
 # age of the subscription, because orphans appear while agents return to a new leader.
 _MIN_FULL_SWEEP_S: Final = 60.0
 _MAX_FULL_SWEEP_S: Final = 86400.0
+_FULL_SWEEP_AGES: Final = 3
 _RECONCILE_POLL_S: Final = 0.25
 _MAX_WAKE_PAUSE_S: Final = 2.0
 _AFTER_ERROR_S: Final = 10.0
@@ -295,7 +296,8 @@ class JobScheduler:
         s = self.state
         is_unused = self._is_unused(framework)
         # Orphans must have had time to appear, because a teardown would kill them.
-        if is_unused and link.opened_s + _MIN_FULL_SWEEP_S <= link.reconciled_s < s.now_s:
+        earliest_s = max(link.opened_s + _MIN_FULL_SWEEP_S, s.now_s - _MIN_FULL_SWEEP_S)
+        if is_unused and earliest_s <= link.reconciled_s:
             # The record stays until the master closes the stream, in case the call is lost.
             s.retire_framework(framework)
             link.session.close(teardown=True)
@@ -305,7 +307,8 @@ class JobScheduler:
         doubtful = [(a.task_id, a.agent_id) for a in live if a.lost_s or not a.ran]
         pause_s = _MIN_FULL_SWEEP_S
         if not (is_unused or framework.stale or framework.orphans):
-            pause_s = min(max(pause_s, link.reconciled_s - link.opened_s), _MAX_FULL_SWEEP_S)
+            age_s = link.reconciled_s - link.opened_s
+            pause_s = min(max(pause_s, _FULL_SWEEP_AGES * age_s), _MAX_FULL_SWEEP_S)
         if link.reconciled_s + pause_s <= s.now_s:
             link.reconciled_s = s.now_s
             link.session.reconcile([])

@@ -198,6 +198,9 @@ def _commit_gang(
     if run.instances > (most := room.view.max_claims):
         _fail(s, job, want, f"a gang may have at most {most} instances (--max-commit-claims)")
         return
+    # A count is much cheaper than a plan that fails at its last members.
+    if room.capacity(version.spec.task.size) < run.instances:
+        return
     plans = (gangs.plan(s, job, version, room, booked=scope) for scope in scopes)
     if (plan := next((each for each in plans if each.members), None)) is None:
         return

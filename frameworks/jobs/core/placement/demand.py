@@ -13,7 +13,7 @@ its name and size, and lets only tasks with that name in their need label take t
 from __future__ import annotations
 
 import math
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator
 from dataclasses import replace
 from itertools import chain, groupby, islice
@@ -24,7 +24,7 @@ from frameworks.jobs.core.placement import gangs
 from frameworks.jobs.core.placement.placer import Placer
 from frameworks.jobs.core.spec.job import BATCH, SYSTEM
 from frameworks.jobs.core.state.framework import Framework, Link
-from frameworks.jobs.core.state.records import Job, Slot, Version, Want
+from frameworks.jobs.core.state.records import Attempt, Job, Slot, Version, Want
 from frameworks.jobs.core.state.room import Room
 from frameworks.jobs.core.state.state import State
 from mesos_py.cell.demand import Running, total_needs
@@ -157,11 +157,18 @@ def _vacant(s: State, framework: Framework) -> dict[Job, list[Need]]:
 def _running(framework: Framework, link: Link) -> Counter[Running]:
     claimed = {task_id for commit in link.commits for task_id in commit.task_ids}
     running: Counter[Running] = Counter()
-    for task_id, job in framework.tasks.items():
-        if not (attempt := job.attempts[task_id]).lost_s and task_id not in claimed:
-            task = job.version_of(attempt).spec.task
-            tied = task.rules or task.volume
-            running[Running(task.size, agent_id=attempt.agent_id if tied else "")] += 1
+    for job in dict.fromkeys(framework.tasks.values()):
+        # Group the attempts first, because sizes are slow to look up and to hash.
+        groups: defaultdict[int, list[Attempt]] = defaultdict(list)
+        for task_id, attempt in job.attempts.items():
+            if task_id in framework.tasks and task_id not in claimed and not attempt.lost_s:
+                groups[attempt.revision].append(attempt)
+        for group in groups.values():
+            task = job.version_of(group[0]).spec.task
+            if task.rules or task.volume:
+                running.update(Running(task.size, agent_id=each.agent_id) for each in group)
+            else:
+                running[Running(task.size)] += len(group)
     return running
 
 

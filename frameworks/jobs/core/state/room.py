@@ -94,6 +94,12 @@ class Room:
             agents.pop()
         return bool(agents)
 
+    def capacity(self, size: Resources) -> int:
+        """Return how many tasks of a size fit on the usable agents, whatever their rules."""
+        frees = (usable(self.free(agent)).scalars for agent in self.fitting(size))
+        wanted = size.scalars.items()
+        return sum(min(free.get(name, 0) // milli for name, milli in wanted) for free in frees)
+
     @cached_property
     def volumes(self) -> Mapping[str, list[CellAgent]]:
         """The agents that have each of the role's volumes."""

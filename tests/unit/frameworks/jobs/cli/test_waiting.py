@@ -67,7 +67,7 @@ def test_wait_returns_the_result_of_its_own_run(apply, cli, state, code):
 @pytest.mark.parametrize("options", [(), ("--wait-timeout", "0s")])
 def test_blocked_job_shows_the_masters_findings_about_it_only(apply, cli, monkeypatch, options):
     apply()
-    findings = ["'ab' waits for a limit", "'a' should start in 2 h", "rank 1 of 2 roles"]
+    findings = ["(need 'ab'): a limit", "(need 'a'): starts in 2 h", "rank 1 of 2 roles"]
     monkeypatch.setattr(waits, "is_blocked", lambda *_: True)
     monkeypatch.setattr(JobClient, "explain", lambda *_: findings)
 
@@ -75,6 +75,18 @@ def test_blocked_job_shows_the_masters_findings_about_it_only(apply, cli, monkey
 
     shown = ended.err if options else ended.out
     assert [each in shown for each in findings] == [False, True, False]
+
+
+def test_job_far_back_in_its_queue_shows_why_the_first_job_waits(apply, cli, monkeypatch):
+    apply()
+    monkeypatch.setattr(waits, "is_blocked", lambda *_: True)
+    monkeypatch.setattr(
+        JobClient, "explain", lambda *_: ["other", "(need 'b'): x", "(need 'c'): y"]
+    )
+
+    reason = cli("job", "status", "a", "--json").json["waits"][-1]["reason"]
+
+    assert reason.endswith("the first: (need 'b'): x")
 
 
 def test_wait_continues_and_rarely_asks_again_if_the_master_does_not_explain(job, monkeypatch):

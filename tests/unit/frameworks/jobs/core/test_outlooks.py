@@ -6,6 +6,7 @@ import pytest
 
 from frameworks.jobs.core.placement import claims
 from frameworks.jobs.core.scheduler import JobScheduler
+from master.core import explain
 from mesos_py.allocation import Outlook
 from mesos_py.v1.scheduler_pb2 import Call
 from tests.kit.job_world.world import World, batch, system
@@ -69,6 +70,19 @@ def test_denied_job_is_retried_if_the_allocator_reports_no_outlook():
     world.set_role("a")
 
     world.until(lambda: len(world.alive()) == 2, within_s=3)
+
+
+def test_master_names_the_need_of_a_blocked_job_as_job_status_expects():
+    world = World(1, 1, checked=False)
+    for name in ("first", "second"):
+        world.apply(batch(name, "forever"))
+        world.run_for(1)
+
+    c = world.core.cluster
+    [framework] = c.frameworks.values()
+
+    assert world.status("second")["blocked"]
+    assert any("(need 'second')" in each for each in explain.findings(c, framework, world.now()))
 
 
 def test_idle_wait_costs_almost_no_rounds_or_calls():
