@@ -63,7 +63,7 @@ class Shares:
         if ("high", node) not in self._cache:
             demand = self._demand(node, others=self.low)
             share = _bound(sizes.most, (self._share(node, demand, r) for r in self._readings))
-            share = sizes.plus(share, self._loans(node))
+            share = sizes.plus(share, self._loans())
             self._cache["high", node] = self._rounded(share, math.ceil)
         return self._cache["high", node]
 
@@ -166,12 +166,10 @@ class Shares:
                 share, first = share + first, 0
         return share + first
 
-    def _loans(self, node):
-        """Return all that is lent, if a consumer at, above or below the node borrows."""
+    def _loans(self):
+        """Return all that may be lent. A borrower that takes it leaves more to everyone else."""
         roles = self._state.roles
-        if not any(
-            each.borrow and key[: len(node)] == node[: len(key)] for key, each in roles.items()
-        ):
+        if not any(each.borrow for each in roles.values()):
             return NOTHING
         return sizes.total(
             sizes.excess(role.guarantee, self.low(key)) for key, role in roles.items() if role.lend

@@ -212,7 +212,8 @@ class BookingsAreKept(QuietCheck):
     """Rule 9: the first blocked unit starts when the time limits in its way have expired.
 
     The oracle does not say which of the waiting units is first. It requires one of them to start
-    at the time that the limits allowed when it looked.
+    at the time that the limits allowed when it looked. A unit may yield to work that rule 5 would
+    allow to preempt it as soon as it had started.
     """
 
     def __init__(self, cluster, shares):
@@ -237,6 +238,23 @@ class BookingsAreKept(QuietCheck):
     def on_arrival(self, work):
         if any(each.owner == work.owner and each.rank < work.rank for each in self._starts):
             self._starts = {}
+
+    def on_end(self, task, finished):
+        # Tasks that end in the same instant are gone before the master decides.
+        self.cluster.after(0.005, self._excuse)
+
+    def _excuse(self):
+        waiting = self.state.waiting()
+        if any(self._could_preempt(work, each) for each in self._starts for work in waiting):
+            self._starts = {}
+
+    def _could_preempt(self, work, booked):
+        state, shares = self.state, self.shares
+        if work.owner == booked.owner:
+            return False
+        usage = sizes.plus(state.usage(booked.owner), sizes.least(work.unit_size, booked.unit_size))
+        is_above = max(sizes.minus(usage, shares.low(booked.owner))) > sizes.EPSILON
+        return is_above and victims.units_within(state, work, work.owner, shares.high(work.owner))
 
     def on_fault(self):
         self._starts = {}
