@@ -14,13 +14,13 @@ import numpy as np
 
 from frameworks.flow.core import costs
 from frameworks.flow.core.arrays import Bools, Floats, Ints, grown, ints, sum_by
+from frameworks.flow.core.backfill import Machine, plan_hold
 from frameworks.flow.core.machines import Machines
 from frameworks.flow.core.network import MAX_COST
 from frameworks.flow.core.policies.base import Policy
 from frameworks.flow.core.preferences import reachable
 from frameworks.flow.core.rounds import Decisions
 from frameworks.flow.core.tasks import WAITING, TaskTable
-from mesos_py.backfill import Machine, plan_hold
 
 # How long resources idle on a machine while nothing more is freed there. If the same machine is
 # held again, the limit is the time that the task has waited, so that it outlasts long tasks.

@@ -3,11 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from itertools import chain, islice
 
 from master.simulator.cluster import VirtualCluster
 from master.simulator.replay.scenario import count_fitting
-from mesos_py.backfill import Machine
 from mesos_py.resources import Resources
 
 
@@ -19,7 +17,6 @@ class FreePool:
         self._free: dict[str, Resources] = {}
         self._groups: dict[Resources, dict[str, None]] = {}
         self._room: dict[Resources, int] = {}
-        self._machines: dict[str, Machine] = {}
 
     def room(self, each: Resources) -> int:
         """Return the number of tasks of a size that fit into the cluster."""
@@ -39,23 +36,6 @@ class FreePool:
             for agent_id in self._groups[free]:
                 yield agent_id, free, fitting[free]
 
-    def machines(self, each: Resources, count: int) -> list[Machine]:
-        """Return up to `count` agents with their running tasks, those nearest to a size first."""
-        self._refresh()
-
-        def nearness(free: Resources) -> float:
-            return min(free.scalars.get(name, 0) / milli for name, milli in each.scalars.items())
-
-        groups = (self._groups[free] for free in sorted(self._groups, key=nearness, reverse=True))
-        return list(map(self._machine, islice(chain.from_iterable(groups), count)))
-
-    def _machine(self, agent_id: str) -> Machine:
-        if agent_id not in self._machines:
-            tenants = self._cluster.core.cluster.ledger.tenants(agent_id)
-            releases = [(each.until_s, each.resources.scalars) for each in tenants]
-            self._machines[agent_id] = Machine(agent_id, self._free[agent_id].scalars, releases)
-        return self._machines[agent_id]
-
     def _refresh(self) -> None:
         changed, ledger = self._cluster.changed, self._cluster.core.cluster.ledger
         for agent_id in changed:
@@ -66,5 +46,4 @@ class FreePool:
             free = self._free[agent_id] = ledger.unallocated(agent_id)
             self._groups.setdefault(free, {})[agent_id] = None
             self._room.clear()
-            self._machines.pop(agent_id, None)
         changed.clear()

@@ -10,20 +10,17 @@ from master.simulator.events import EventLoop
 from master.simulator.replay.job_cluster import JobCluster, Launch, job_service
 from master.simulator.replay.scenario import Scenario
 from master.simulator.replay.summary import Kill, Outcome, Start
-from master.simulator.replay.trace import TraceJob
+from master.simulator.replay.trace import MAX_LIMIT_S, TraceJob
 from mesos_py.base.clock import ManualClock
 from mesos_py.resources.vector import MILLI
 from mesos_py.v1.types_pb2 import TaskInfo
 
-_DAY_S: Final = 86_400.0
-# Job files accept no longer timeout.
-_MAX_LIMIT_S: Final = 3650 * _DAY_S
 # A task whose duration equals its time limit must finish despite rounding.
 _TOLERANCE_S: Final = 0.001
 # Every pause of the master and the job scheduler is shorter.
 _IDLE_S: Final = 900.0
 # The intervals of a plan repeat within this time.
-_WEEK_S: Final = 7 * _DAY_S
+_WEEK_S: Final = 7 * 86_400.0
 # The replay is abandoned if tasks are only killed for this many times the longest duration.
 _MAX_RESTARTS: Final = 20
 _STANDARD: Final = ("cpus", "mem", "disk", "gpus")
@@ -133,7 +130,7 @@ class _Player:
         }
         if job.gang:
             document["gang"] = True
-        if job.limit_s <= _MAX_LIMIT_S and not job.service:
+        if job.limit_s <= MAX_LIMIT_S and not job.service:
             document["timeout"] = max(job.limit_s, _TOLERANCE_S)
         return document
 

@@ -1,10 +1,11 @@
 """Run a trace's jobs with the queue model: one simple framework per role.
 
-When several roles can start a job, the allocator's offers decide whose turn it is. A role without
-rivals uses transactions, which obey the same policy and avoid an offer for every idle agent. Gangs
-always do, because the allocator may divide their resources among several roles.
+If the jobs differ in size, each role declares them as needs, and the master's bookings decide which
+may start. Equal jobs cannot overtake each other, so the cheaper offers decide whose turn it is. A
+role without rivals uses transactions, which obey the same policy and avoid an offer for every idle
+agent. Gangs always do, because the allocator may divide their resources among several roles.
 
-Nothing is revoked. Large jobs get holds instead, from their queue and from the master.
+Nothing is preempted.
 """
 
 from __future__ import annotations
@@ -50,17 +51,15 @@ class _Player:
         self._scheduled = False
         # Whether any role may have queued jobs or declared needs.
         self._active = False
-        # Equal tasks cannot overtake each other.
         mixed = len({(job.each, job.count if job.gang else 1) for job in jobs}) > 1
-        self._declares = self._transactions and mixed and len(names) > 1
+        self._declares = self._transactions and mixed
         for role in self._roles.values():
             role.framework.on_offers = partial(self._on_offers, role)
             role.framework.on_finished = partial(self._on_finished, role)
-            role.holds = self._transactions and mixed
             if self._declares:
                 role.framework.use_transactions()
         if self._declares:
-            # The master's holds also change with time.
+            # The master's bookings also change with time.
             cluster.on_tick = self._schedule
         self._submissions = [math.inf, *sorted((job.submit_s for job in jobs), reverse=True)]
         # A need restarts the master's rate limits, which a job that follows closely would notice.
@@ -106,7 +105,7 @@ class _Player:
             for role in active:
                 role.declare()
             self._cluster.settle()
-            self._take_turns()
+            return any(role.start_next() for role in active)
         ready = [role for role in active if role.can_start()]
         if len(ready) > 1 or (ready and not self._transactions):
             self._suppress_except(ready)
@@ -122,7 +121,7 @@ class _Player:
 
     def _is_quiet(self) -> bool:
         """Return whether a need that is met at once would leave no trace in the master."""
-        return not self._revived and self._submissions[-1] > self.loop.now_s + self._quiet_s
+        return self._submissions[-1] > self.loop.now_s + self._quiet_s
 
     def _take_turns(self) -> None:
         turns, self._turns = self._turns, {}

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import math
 from collections import Counter, deque
 from collections.abc import Callable, Iterator
@@ -11,38 +12,43 @@ from typing import Final
 
 from master.simulator.cluster import VirtualCluster, VirtualFramework
 from master.simulator.replay.free_pool import FreePool
-from master.simulator.replay.queue_hold import NO_HOLD, QueueHold, hold_for
 from master.simulator.replay.scenario import count_fitting, multiple
 from master.simulator.replay.summary import Start
-from master.simulator.replay.trace import TraceJob
+from master.simulator.replay.trace import MAX_LIMIT_S, TraceJob
 from mesos_py.errors import InternalError
+from mesos_py.model.task_units import UnitLabels
 from mesos_py.resources import Resources
-from mesos_py.scheduler.needs import MAX_NEEDS, Need
+from mesos_py.scheduler.needs import MAX_NEEDS, MIN_TIME_LIMIT_S, Need
 from mesos_py.v1.cell_pb2 import Commit
 from mesos_py.v1.types_pb2 import TaskInfo
 
 # How far past blocked jobs a role looks for others that fit.
 LOOKAHEAD: Final = 100
-# The agents that a hold is chosen from, besides two for each task of a gang.
-_HOLD_AGENTS: Final = 200
 
 
 @dataclass(slots=True, eq=False)
 class _Queued:
     job: TraceJob
     left: int
+    need: str
 
     @property
     def minimum(self) -> int:
         """The fewest tasks that can start."""
         return self.job.count if self.job.gang else 1
 
+    def as_need(self) -> Need:
+        """Describe the tasks that still wait."""
+        job = self.job
+        limit_s = max(job.limit_s, MIN_TIME_LIMIT_S) if job.limit_s <= MAX_LIMIT_S else None
+        return Need(self.need, job.each, self.left, gang=job.gang, max_task_s=limit_s)
+
 
 class RoleQueue:
     """A role's jobs, which start in order of submission unless they do not fit.
 
-    With `holds`, later jobs must not delay the first one that does not fit, and `declare` tells the
-    master about that job.
+    After `declare`, the master books resources for the jobs, so that later ones cannot delay the
+    first one that does not fit.
 
     A job's tasks on one agent start and end together, so the master sees them as one task.
     """
@@ -56,7 +62,7 @@ class RoleQueue:
         self._pool = pool
         self._on_start = on_start
         self._queue: deque[_Queued] = deque()
-        self.holds = False
+        self._numbers = itertools.count()
         # The size and number of the tasks behind each task ID, and their totals.
         self._running: dict[str, tuple[Resources, int]] = {}
         self._sizes: Counter[Resources] = Counter()
@@ -69,7 +75,7 @@ class RoleQueue:
 
     def submit(self, job: TraceJob) -> None:
         """Queue a job."""
-        self._queue.append(_Queued(job, job.count))
+        self._queue.append(_Queued(job, job.count, str(next(self._numbers))))
 
     def finished(self, task_id: str) -> None:
         """Record the end of a task."""
@@ -79,12 +85,12 @@ class RoleQueue:
             del self._sizes[each]
 
     def declare(self) -> None:
-        """Declare the next job as a need, so that the master can hold resources for it."""
+        """Declare the next jobs as needs."""
         needs = []
         if self._queue:
-            head, sizes = self._queue[0], islice(self._sizes.items(), MAX_NEEDS - 1)
+            sizes = islice(self._sizes.items(), MAX_NEEDS - LOOKAHEAD)
             needs = [Need("running", each, count) for each, count in sizes]
-            needs.append(Need(head.job.where, head.job.each, head.minimum, gang=head.job.gang))
+            needs += (each.as_need() for each in islice(self._queue, LOOKAHEAD))
         if needs != self._needs:
             self._needs = needs
             self.framework.declare(needs)
@@ -96,7 +102,7 @@ class RoleQueue:
     def start_undeclared(self) -> bool:
         """Start the role's only job if all of it can start and no need has been declared.
 
-        Without rivals such a job needs no hold, and declaring it costs more than running it.
+        Without rivals such a job needs no booking, and declaring it costs more than running it.
         """
         if len(self._queue) == 1 and not self._needs:
             for queued, counts in self._placements():
@@ -119,6 +125,8 @@ class RoleQueue:
         for agent_id, count in counts.items():
             task = self._new_task(job, count)
             task.agent_id.value = agent_id
+            if self._needs:
+                UnitLabels(need=queued.need).add_to(task)
             commit.claims.add(task=task)
         if rejections := self.framework.commit(commit).rejections:
             raise InternalError(f"a simulated claim was rejected: {rejections[0].message}")
@@ -128,14 +136,10 @@ class RoleQueue:
         """Fill the outstanding offers with the jobs that are not gangs."""
         for offer in list(self.framework.offers.values()):
             free, tasks = Resources.from_proto("offer", offer.resources), []
-            blocked, hold = self._first_blocked(), NO_HOLD
             for queued in list(islice(self._queue, LOOKAHEAD)):
                 job = queued.job
-                if queued is blocked:
-                    hold = self._hold_for(queued)
-                spare = hold.spare(offer.agent_id.value, free, self._loop.now_s + job.limit_s)
-                if not job.gang and spare.contains(job.each):
-                    count = min(queued.left, count_fitting(spare, job.each))
+                if not job.gang and free.contains(job.each):
+                    count = min(queued.left, count_fitting(free, job.each))
                     tasks.append(self._new_task(job, count))
                     free -= multiple(job.each, count)
                     self._started(queued, count)
@@ -147,40 +151,30 @@ class RoleQueue:
         self._sizes[job.each] += count
         return task
 
-    def _first_blocked(self) -> _Queued | None:
-        """Return the job that resources are kept for."""
-        waiting = islice(self._queue, LOOKAHEAD if self.holds else 0)
-        return next((q for q in waiting if self._pool.room(q.job.each) < q.minimum), None)
-
-    def _hold_for(self, queued: _Queued) -> QueueHold:
-        each, count = queued.job.each, queued.minimum
-        return hold_for(self._pool.machines(each, _HOLD_AGENTS + 2 * count), each.scalars, count)
-
     def _placements(self, gangs_only: bool = False) -> Iterator[tuple[_Queued, dict[str, int]]]:
         """Yield the jobs that can start, with their numbers of tasks by agent."""
-        forbidden = set()
-        blocked, hold = None, NO_HOLD
+        refused = set()
         for queued in islice(self._queue, LOOKAHEAD):
             job, minimum = queued.job, queued.minimum
-            if self._pool.room(job.each) < minimum:
-                blocked = blocked or queued
-            elif (job.gang or not gangs_only) and (job.each, minimum, job.limit_s) not in forbidden:
-                if self.holds and blocked is not None and hold is NO_HOLD:
-                    hold = self._hold_for(blocked)
-                counts = self._place(queued, hold)
+            if self._pool.room(job.each) < minimum or (gangs_only and not job.gang):
+                continue
+            # The master serves equal jobs in order, so a later one would be refused too.
+            if (kind := (job.each, minimum, job.limit_s)) not in refused:
+                counts = self._place(queued)
                 if sum(counts.values()) >= minimum:
                     yield queued, counts
-                forbidden.add((job.each, minimum, job.limit_s))
+                refused.add(kind)
 
-    def _place(self, queued: _Queued, hold: QueueHold) -> dict[str, int]:
+    def _place(self, queued: _Queued) -> dict[str, int]:
         gate, job, left = self.framework.gate(), queued.job, queued.left
+        # The gates of plug-ins for earlier releases lack these methods.
         if gate is not None and job.limit_s < math.inf and hasattr(gate, "limit_duration"):
             gate.limit_duration(job.limit_s)
+        if gate is not None and self._needs and hasattr(gate, "serve_need"):
+            gate.serve_need(queued.need)
         counts = {}
         for agent_id, free, fitting in self._pool.agents(job.each):
-            spare = hold.spare(agent_id, free, self._loop.now_s + job.limit_s)
-            count = min(left, fitting if spare is free else count_fitting(spare, job.each))
-            skip = None
+            count, skip = min(left, fitting), None
             if gate is not None:
                 while count and (found := gate.check(agent_id, multiple(job.each, count), free)):
                     count, skip = count - 1, found
@@ -188,8 +182,8 @@ class RoleQueue:
             if count:
                 counts[agent_id] = count
             left -= count
-            # Limits and guarantees apply to the whole cluster, so no other agent would help.
-            if not left or (skip is not None and skip.code != "held"):
+            # Without bookings, only limits and guarantees refuse, and no other agent would help.
+            if not left or (skip is not None and not self._needs):
                 break
         return counts
 

@@ -12,6 +12,8 @@ from mesos_py.resources import Resources
 
 # Larger values are usually milliseconds, and would lose precision in virtual time.
 MAX_SECONDS: Final = 1e11
+# Job files accept no longer timeout.
+MAX_LIMIT_S: Final = 3650 * 86_400.0
 MAX_COUNT: Final = 1_000_000
 
 

@@ -104,7 +104,7 @@ def test_summary_relates_lost_work_to_the_batch_work_that_finished():
     assert found["users"]["bo"]["turnaround_mean_s"] is None
 
 
-YOUNG_GANG = HEADER + "0,a,ann,gang,8,200,\n20,b,bo,task,1,30,\n"
+YOUNG_GANG = HEADER + "0,old,ann,gang,4,200,\n5,a,ann,gang,4,200,\n20,b,bo,gang,4,30,\n"
 
 
 def test_preempted_gang_counts_as_one_kill_and_restarts_from_the_beginning(replay):
@@ -112,14 +112,23 @@ def test_preempted_gang_counts_as_one_kill_and_restarts_from_the_beginning(repla
     ann, bo = scenario["users"].values()
     killed_s = 20 + bo["delay_mean_s"]
     assert (ann["kills"], bo["kills"]) == (1, 0)
-    assert ann["lost_hours"]["cpus"] * 3600 / 8 == about(killed_s)
-    assert ann["turnaround_mean_s"] == about(killed_s + 30 + 200)
+    assert ann["lost_hours"]["cpus"] * 3600 / 4 == about(killed_s - 5)
+    assert ann["delay_max_s"] == about(killed_s - 5 + 30)
 
 
 def test_master_flags_are_compared_with_the_defaults(replay):
     default, off = replay(YOUNG_GANG, *ONE_AGENT, "--master-flag", "revocation=off")["scenarios"]
     assert (default["kills"], off["kills"], off["name"]) == (1, 0, "drf, 1 agent, flags")
     assert off["users"]["bo"]["delay_mean_s"] == about(180)
+
+
+@pytest.mark.parametrize("small_user", ["wide", "other"])
+@pytest.mark.parametrize("limit", ["", "100"])
+def test_stream_of_small_jobs_does_not_starve_a_wide_job(replay, small_user, limit):
+    rows = "".join(f"{30 * n},j{n},{small_user},task,1,100,{limit}\n" for n in range(60))
+    [scenario] = replay(HEADER + rows + "200,w,wide,gang,8,600,\n", *ONE_AGENT)["scenarios"]
+    # The last small job would otherwise keep it waiting until 1870.
+    assert scenario["wide"]["delay_max_s"] < 400
 
 
 def test_task_that_lasts_exactly_for_its_time_limit_finishes(replay):
@@ -216,7 +225,8 @@ def test_allocator_without_transactions_is_replayed_with_the_queue_model(replay,
 
 
 def test_table_shows_turnaround_and_lost_work_by_user(write, capsys):
-    assert main(["simulate", "replay", str(write(YOUNG_GANG)), *ONE_AGENT]) == 0
+    trace = write(YOUNG_GANG + "500,c,bo,gang,5,1,\n")
+    assert main(["simulate", "replay", str(trace), *ONE_AGENT]) == 0
     header, *rows = capsys.readouterr().out.split("\n\n")[1].splitlines()
     assert header.split()[-6:] == ["MAX", "DELAY", "KILLS", "LOST", "CPU-HOURS", "LOST"]
     assert [row.split("  ")[0] for row in rows] == ["ann", "bo", "(wide jobs)", "(all)"]

@@ -2,7 +2,7 @@
 
 import math
 
-from mesos_py.backfill import Machine, plan_hold
+from frameworks.flow.core.backfill import Machine, plan_hold
 
 ONE, TWO = {"cpus": 1000}, {"cpus": 2000}
 

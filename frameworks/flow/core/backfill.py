@@ -1,7 +1,7 @@
 """Choose where to hold resources for large work, and compute when it can start.
 
-This is the reservation step of EASY backfilling (Lifka, JSSPP 1995). The master applies it between
-frameworks, and a queue can apply it between its own jobs. Amounts are scalars in thousandths.
+This is the reservation step of EASY backfilling (Lifka, JSSPP 1995). Amounts are scalars in
+thousandths.
 """
 
 from __future__ import annotations
