@@ -45,6 +45,14 @@ def test_each_compute_engine_gets_its_share_of_a_cluster_filled_by_another_role(
             run(cluster, tmp_path)
 
 
+def test_engine_gets_its_share_from_another_engine_of_the_same_user(tmp_path):
+    with Cluster(tmp_path, revocation_grace="1s") as cluster:
+        cluster.start_agent("a", "cpus:2;mem:8192;disk:0")
+        with dask_cluster(cluster, "late", 2) as dask:
+            dask.wait_for_workers(2, LIMIT_S)
+            run_rdd(cluster, tmp_path)
+
+
 @pytest.mark.extended
 def test_compute_engines_run_on_resources_that_are_reserved_for_their_role(tmp_path):
     with Cluster(tmp_path) as cluster:

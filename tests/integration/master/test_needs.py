@@ -38,6 +38,11 @@ def patient_cluster(tmp_path) -> Iterator[Cluster]:
         yield cluster
 
 
+def rival(cluster: Cluster, name: str) -> Framework:
+    """Return a framework in a role of its own. One user's frameworks do not compete in a role."""
+    return Framework(cluster.address, name, roles=[name])
+
+
 def fill(framework: Framework, count: int = 4) -> list[str]:
     """Fill the agent with tasks that never exit."""
     offer = framework.offer(has="cpus:4")
@@ -63,7 +68,7 @@ def asked(framework: Framework):
 
 
 def test_declared_resource_need_preempts_tasks_of_a_framework_above_its_fair_share(cluster):
-    with Framework(cluster.address, "greedy") as greedy, Framework(cluster.address, "f") as needy:
+    with rival(cluster, "greedy") as greedy, rival(cluster, "needy") as needy:
         fill(greedy)
         need(needy, 2)
         answer = needy.wait_for("needs")
@@ -85,7 +90,7 @@ def test_declared_resource_need_preempts_tasks_of_a_framework_above_its_fair_sha
 
 def test_framework_can_choose_which_task_to_give_up_for_a_revocation(patient_cluster):
     cluster = patient_cluster
-    with Framework(cluster.address, "greedy") as greedy, Framework(cluster.address, "f") as needy:
+    with rival(cluster, "greedy") as greedy, rival(cluster, "needy") as needy:
         tasks = fill(greedy)
         need(needy)
         question = asked(greedy)
@@ -102,7 +107,7 @@ def test_preemption_reason_survives_an_agent_restart(tmp_path):
     """Restart the agent during the grace period of a task that ignores SIGTERM."""
     with Cluster(tmp_path, revocation_grace="100ms", revocation_patience="0s") as cluster:
         agent = cluster.start_agent("a", SIZE, tasks_on_exit="keep")
-        with Framework(cluster.address, "g") as greedy, Framework(cluster.address, "f") as needy:
+        with rival(cluster, "greedy") as greedy, rival(cluster, "needy") as needy:
             stubborn = "trap '' TERM; while :; do sleep 0.1; done"
             offer = greedy.offer(has="cpus:4")
             tasks = [greedy.task(stubborn, offer, cpus=2, mem=64) for _ in range(2)]
@@ -125,7 +130,7 @@ def test_preemption_reason_survives_an_agent_restart(tmp_path):
 
 
 def test_preempted_custom_executor_task_reports_the_preemption_reason(cluster):
-    with Framework(cluster.address, "greedy") as greedy, Framework(cluster.address, "f") as needy:
+    with rival(cluster, "greedy") as greedy, rival(cluster, "needy") as needy:
         offer = greedy.offer(has="cpus:4")
         command = [sys.executable, echo_executor.__file__]
         executor = custom_executor("echo", command, cpus=0.5, env=transports.of_executors())
