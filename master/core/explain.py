@@ -1,6 +1,6 @@
 """Explain in plain sentences why a framework, role or task is not getting resources.
 
-The findings combine the allocator's skip reasons, declared needs, shares and role policies. Nothing
+The findings combine the allocator's skip reasons, declared needs, usage and role policies. Nothing
 here changes state.
 """
 
@@ -63,7 +63,7 @@ def findings(c: Cluster, framework: Framework, now: Now) -> list[str]:
     found.extend(report.summary(c, framework, now))
     watching = framework.framework_id in c.transactions.watchers
     if watching and framework.suppressed.issuperset(framework.roles):
-        return [*found, *_unreachable(c), *share_findings(c, framework)]
+        return [*found, *_unreachable(c), *usage_findings(c, framework)]
     if framework.connected:
         found.extend(_offer_findings(c, framework))
         skips = c.allocator.explain(framework.framework_id, c.ledger, now.monotonic_s)
@@ -71,7 +71,7 @@ def findings(c: Cluster, framework: Framework, now: Now) -> list[str]:
         found.extend(_unreachable(c))
         if not (skips or framework.offers or c.recovery.held or framework.withdrawn_roles):
             found.append("an offer is due in the next allocation cycle")
-    found.extend(share_findings(c, framework))
+    found.extend(usage_findings(c, framework))
     found.append(_last_offer(framework, now))
     return found
 
@@ -171,7 +171,7 @@ def task_connection_findings(c: Cluster, framework: Framework, task: Task) -> li
 
 
 def framework_standings(c: Cluster, framework: Framework) -> list[Standing]:
-    """Return the share and rank of each of the framework's role paths, from the top down."""
+    """Return the usage and rank of each of the framework's role paths, from the top down."""
     found = {(each.role, each.framework_id): each for each in c.allocator.standings(c.ledger)}
     keys: list[tuple[str, str]] = []
     for role in framework.roles:
@@ -181,7 +181,7 @@ def framework_standings(c: Cluster, framework: Framework) -> list[Standing]:
 
 
 def role_standings(c: Cluster, role: str) -> list[Standing]:
-    """Return the share and rank of the role's ancestors, the role and its direct members."""
+    """Return the usage and rank of the role's ancestors, the role and its direct members."""
     found = c.allocator.standings(c.ledger)
     below = [
         each
@@ -198,15 +198,15 @@ def _path(found: Sequence[Standing], role: str) -> list[Standing]:
     return [roles[name] for name in reversed(ancestors(role)) if name in roles]
 
 
-def share_findings(c: Cluster, framework: Framework) -> list[str]:
+def usage_findings(c: Cluster, framework: Framework) -> list[str]:
     return [
-        _describe_share(each, own=bool(each.framework_id))
+        _describe_usage(each, own=bool(each.framework_id))
         for each in framework_standings(c, framework)
     ]
 
 
 def role_findings(c: Cluster, role: str, now: Now, caller: Caller = UNRESTRICTED) -> list[str]:
-    """Explain a role's share and policy, and those of its frameworks that `caller` may view.
+    """Explain a role's usage and policy, and those of its frameworks that `caller` may view.
 
     Raises NotFound if the role has no frameworks and no policy.
     """
@@ -223,7 +223,7 @@ def role_findings(c: Cluster, role: str, now: Now, caller: Caller = UNRESTRICTED
     if not members and not below and role not in c.policies and role not in planned:
         raise NotFound("role", role, "has no frameworks and no policy")
     found = [
-        _describe_share(each, own=False) for each in _path(c.allocator.standings(c.ledger), role)
+        _describe_usage(each, own=False) for each in _path(c.allocator.standings(c.ledger), role)
     ]
     if allocator is not None:
         found[:0] = allocator.report(c.ledger, now.monotonic_s).of_role(role)
@@ -296,11 +296,11 @@ def _describe_member(c: Cluster, framework: Framework, role: str, now: Now) -> s
     return f"{name}: {skips[0].message} ({skips[0].code}){rest}"
 
 
-def _describe_share(each: Standing, own: bool) -> str:
-    what = f"in role {each.role!r} it" if own else f"role {each.role!r}"
-    parts = [f"{what} holds a share of {each.share:.3f}"]
+def _describe_usage(each: Standing, own: bool) -> str:
+    what = f"in role {each.role!r} the framework" if own else f"role {each.role!r}"
+    parts = [f"{what} has a usage of {each.share:.1%}"]
     if each.weight != 1:
-        parts.append(f"{each.weighted_share:.3f} at weight {each.weight:g}")
+        parts.append(f"{each.weighted_share:.1%} at weight {each.weight:g}")
     peer_kind = "frameworks" if own else "roles"
     if each.position:
         parts.append(f"rank {each.position} of {each.contenders} {peer_kind}")
@@ -309,7 +309,7 @@ def _describe_share(each: Standing, own: bool) -> str:
     if each.priority:
         parts.append(f"priority {each.priority}")
     if each.guarantee:
-        parts.append(f"guaranteed {_format_scalars(each.guarantee)}")
+        parts.append(f"a share of at least {_format_scalars(each.guarantee)}")
     if each.lacking:
         parts.append(f"lacks {_format_scalars(each.lacking)} of what it needs")
     return ", ".join(parts)

@@ -75,7 +75,7 @@ def pages(cluster, framework):
         "tasks": [MARKUP, "1–1 of 1"],
         task_route(framework): ["Status history", "owner", MARKUP, "mkfifo in", "Highest sample"],
         task_route(framework, tab="stdout"): ["Follow", MARKUP],
-        "roles": ["Dominant share", "web"],
+        "roles": ["Usage", "web"],
         "role?name=web": [MARKUP],
         "plan": ["--allocator plan"],
         "offers": ["Open offers", "Accepted"],

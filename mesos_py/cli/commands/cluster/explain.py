@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 @click.argument(
     "subject", metavar="[FRAMEWORK|TASK]", required=False, shell_complete=completers.either
 )
-@click.option("--role", help="Explain this role's share, rank and pending requests instead.")
+@click.option("--role", help="Explain this role's usage, rank and pending requests instead.")
 @json_option
 @with_master
 def command(
@@ -34,6 +34,9 @@ def command(
 
     Without an argument, explain all frameworks. Identify a task that has not been launched yet by
     the name of its resource request, such as the --name of `mesos-py run`.
+
+    USAGE is the largest fraction of any cluster resource in HELD. MIN-SHARE is the share that would
+    apply if every active framework wanted the whole cluster.
     """
     from mesos_py.cli import rows
 
@@ -97,7 +100,7 @@ def _print_role(row: Row, as_json: bool) -> None:
         click.echo(f"  * {finding}")
     if row["standings"]:
         click.echo("")
-        _print_table("allocation order", row["standings"], _SHARE_COLUMNS)
+        _print_table("allocation order", row["standings"], _ORDER_COLUMNS)
 
 
 def _print_framework(row: Row, now: float) -> None:
@@ -106,7 +109,7 @@ def _print_framework(row: Row, now: float) -> None:
         click.echo(f"  * {finding}")
     if row["standings"]:
         click.echo("")
-        _print_table("allocation order", row["standings"], _SHARE_COLUMNS)
+        _print_table("allocation order", row["standings"], _ORDER_COLUMNS)
     if row["requests"]:
         click.echo("")
         _print_table("requests", row["requests"], _REQUEST_COLUMNS)
@@ -132,14 +135,14 @@ def _format_rank(row: Row) -> str:
     return f"{row['position']}/{row['contenders']}" if row["position"] else "-"
 
 
-_SHARE_COLUMNS = [
+_ORDER_COLUMNS = [
     Column("ROLE", lambda row: row["role"]),
     Column("FRAMEWORK", lambda row: row["framework_id"] or ""),
     Column("RANK", _format_rank, right=True),
-    Column("SHARE", lambda row: f"{row['share']:.3f}", right=True),
+    Column("USAGE", lambda row: f"{row['share']:.1%}", right=True),
     Column("WEIGHT", lambda row: f"{row['weight']:g}", right=True),
     Column("HELD", lambda row: output.amounts(row["held"])),
-    Column("GUARANTEED", lambda row: output.amounts(row["guarantee"])),
+    Column("MIN-SHARE", lambda row: output.amounts(row["guarantee"])),
     Column("UNMET", lambda row: output.amounts(row["lacking"])),
 ]
 

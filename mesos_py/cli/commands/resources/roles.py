@@ -43,8 +43,8 @@ def command(ctx: click.Context, *, as_json: bool, master: str | None, timeout_s:
     """List roles or change their weights, guarantees and limits.
 
     Without a subcommand, list the roles that have a framework or a policy, and their ancestors.
-    HELD is what is allocated or offered to a role and its descendants. SHARE is the largest
-    fraction of any cluster resource in HELD, divided by the weight.
+    HELD is what is allocated or offered to a role and its descendants. USAGE is the largest
+    fraction of any cluster resource in HELD, divided by the weight. Its JSON key is `share`.
 
     \b
     mesos-py roles
@@ -75,14 +75,14 @@ def columns() -> list[Column]:
         Column("GUARANTEE", lambda row: output.amounts(row["guarantee"])),
         Column("LIMIT", lambda row: output.amounts(row["limit"])),
         Column("AGENTS", lambda row: str(len(row["agents"])), right=True),
-        Column("SHARE", lambda row: _percent(row["share"]), right=True),
+        Column("USAGE", lambda row: _percent(row["share"]), right=True),
         Column("HELD", lambda row: output.amounts(row["resources"])),
         Column("FRAMEWORKS", lambda row: str(len(row["frameworks"])), right=True),
     ]
 
 
-def _percent(share: float | None) -> str:
-    return "" if share is None else f"{share * 100:.1f}%"
+def _percent(fraction: float | None) -> str:
+    return "" if fraction is None else f"{fraction * 100:.1f}%"
 
 
 # ---- set, unset --------------------------------------------------------------
@@ -102,7 +102,7 @@ def _percent(share: float | None) -> str:
 @click.option(
     "--guarantee",
     metavar="AMOUNTS",
-    help="Resources guaranteed to the role and its descendants together.",
+    help="Minimum share of the role and its descendants together, kept free while unused.",
 )
 @click.option(
     "--limit",
@@ -266,7 +266,7 @@ def show(client: OperatorClient, *, role: str, as_json: bool) -> None:
         "limit": output.amounts(row["limit"]),
         "need limit": output.amounts(row["need_limit"]),
         "agents": ", ".join(agents),
-        "share": _percent(row["share"]),
+        "usage": _percent(row["share"]),
         "held": output.amounts(row["resources"]),
         "frameworks": ", ".join(row["frameworks"]),
     }

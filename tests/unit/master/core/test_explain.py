@@ -121,8 +121,8 @@ def test_explain_reports_that_a_disconnected_framework_gets_no_offers(world):
     framework.disconnect()
     assert findings(framework) == [
         "the framework is not connected, so it is offered nothing",
-        "role '*' holds a share of 0.000, unranked because it accepts no offers",
-        "in role '*' it holds a share of 0.000, unranked because it accepts no offers",
+        "role '*' has a usage of 0.0%, unranked because it accepts no offers",
+        "in role '*' the framework has a usage of 0.0%, unranked because it accepts no offers",
         "it has never been sent an offer by this master",
     ]
 

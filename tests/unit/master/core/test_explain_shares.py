@@ -51,10 +51,10 @@ def test_explain_lists_shares_from_ancestor_role_down_to_framework(world, alloca
         ("a/b", ""),
         ("a/b", framework.id),
     ]
-    assert explain.share_findings(world.cluster, record) == [
-        "role 'a' holds a share of 0.250, rank 1 of 1 roles, priority 7",
-        "role 'a/b' holds a share of 0.250, 0.125 at weight 2, rank 1 of 1 roles",
-        "in role 'a/b' it holds a share of 0.250, rank 2 of 3 frameworks, "
+    assert explain.usage_findings(world.cluster, record) == [
+        "role 'a' has a usage of 25.0%, rank 1 of 1 roles, priority 7",
+        "role 'a/b' has a usage of 25.0%, 12.5% at weight 2, rank 1 of 1 roles",
+        "in role 'a/b' the framework has a usage of 25.0%, rank 2 of 3 frameworks, "
         "lacks cpus:1.5 of what it needs",
     ]
 
@@ -83,7 +83,7 @@ def test_role_that_accepts_no_offers_is_reported_as_unranked(world, allocator):
     world.framework("f", role="a")
     allocator.fixed_standings = (standing("a", position=0, contenders=2),)
     assert role_findings(world, "a")[0] == (
-        "role 'a' holds a share of 0.250, unranked because it accepts no offers"
+        "role 'a' has a usage of 25.0%, unranked because it accepts no offers"
     )
 
 

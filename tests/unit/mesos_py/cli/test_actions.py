@@ -256,7 +256,7 @@ def test_explain_of_a_task_sends_its_framework_and_task_ids(explained, cli):
 
 
 def test_explain_role_prints_findings_and_a_rank_table(explained, cli):
-    role = pb.Response.Explain.Role(name="web", findings=["role 'web' holds a share of 0.5"])
+    role = pb.Response.Explain.Role(name="web", findings=["role 'web' has a usage of 50%"])
     role.standings.add(role="web", share=0.5, weight=2, position=1, contenders=3)
     own = role.standings.add(role="web", share=0.25, weight=1)
     own.framework_id.value = F0
@@ -264,20 +264,20 @@ def test_explain_role_prints_findings_and_a_rank_table(explained, cli):
     own.lacking.extend(Resources.parse("mem:100").to_proto())
     explained.explained_roles.append(role)
     lines = cli("explain", "--role", "web").out.splitlines()
-    assert lines[:2] == ["role web", "  * role 'web' holds a share of 0.5"]
+    assert lines[:2] == ["role web", "  * role 'web' has a usage of 50%"]
     table = [line.split() for line in lines[4:]]
     assert table[0] == [
         "ROLE",
         "FRAMEWORK",
         "RANK",
-        "SHARE",
+        "USAGE",
         "WEIGHT",
         "HELD",
-        "GUARANTEED",
+        "MIN-SHARE",
         "UNMET",
     ]
-    assert table[1] == ["web", "-", "1/3", "0.500", "2", "-", "-", "-"]
-    assert table[2] == ["web", F0, "-", "0.250", "1", "cpus:2", "-", "mem:100"]
+    assert table[1] == ["web", "-", "1/3", "50.0%", "2", "-", "-", "-"]
+    assert table[2] == ["web", F0, "-", "25.0%", "1", "cpus:2", "-", "mem:100"]
     (row,) = cli("explain", "--role", "web", "--json").json
     assert [each["position"] for each in row["standings"]] == [1, None]
     assert row["standings"][1]["lacking"] == {"mem": 100.0}

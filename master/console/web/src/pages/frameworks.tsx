@@ -46,9 +46,9 @@ const roles = (framework: Framework) =>
     </>
   ));
 
-export const SHARE_TERMS = {
+export const USAGE_TERMS = {
   Holds: "The resources of its tasks, executors and open offers.",
-  "Dominant share": "The largest part that it holds of any one resource.",
+  Usage: "The largest fraction that it holds of any one resource of the cluster.",
 };
 
 export const FRAMEWORK_COLUMNS: Column<Framework>[] = [
@@ -58,7 +58,7 @@ export const FRAMEWORK_COLUMNS: Column<Framework>[] = [
   { title: "User", cell: (row) => row.user },
   { title: "Tasks", sort: "-tasks", class: "number", cell: (row) => number(row.tasks) },
   { title: "Holds", class: "nowrap", cell: (row) => amounts(row.held) },
-  { title: "Dominant share", sort: "-share", cell: (row) => <Share part={row.share} /> },
+  { title: "Usage", sort: "-share", cell: (row) => <Share part={row.share} /> },
   {
     title: "Registered",
     sort: "-registered",
@@ -108,7 +108,7 @@ export const Frameworks = () => (
     </Header>
     <Card>
       <FrameworkTable />
-      <Legend terms={SHARE_TERMS} />
+      <Legend terms={USAGE_TERMS} />
     </Card>
   </>
 );
@@ -166,7 +166,7 @@ export function FrameworkPage() {
                 ["Registered", <Time at={framework.registered} />],
                 ["Holds", amounts(framework.held)],
                 ["Guaranteed", amounts(framework.guaranteed)],
-                ["Dominant share", <Share part={framework.share} />],
+                ["Usage", <Share part={framework.share} />],
                 [
                   "Offers",
                   `${number(framework.offers)} open, ${number(framework.offers_sent)} sent`,

@@ -16,7 +16,7 @@ import { PagedTable, useListParams, type Column } from "../components/table";
 import { amounts, number } from "../format";
 import { href, route } from "../router";
 import type { Amounts, Page } from "../types";
-import { FrameworkTable, SHARE_TERMS } from "./frameworks";
+import { FrameworkTable, USAGE_TERMS } from "./frameworks";
 
 export interface Role {
   name: string;
@@ -123,7 +123,7 @@ export const ROLE_COLUMNS: Column<Role>[] = [
     class: "number",
     cell: (row) => number(row.frameworks),
   },
-  { title: "Dominant share", sort: "-share", cell: (row) => <Share part={row.share} /> },
+  { title: "Usage", sort: "-share", cell: (row) => <Share part={row.share} /> },
   { title: "Holds", class: "nowrap", cell: (row) => amounts(row.held) },
   { title: "Guarantee", class: "nowrap", cell: (row) => amounts(row.guarantee) },
   { title: "Limit", class: "nowrap", cell: (row) => amounts(row.limit) },
@@ -157,9 +157,9 @@ export function Roles() {
         </Loaded>
         <Legend
           terms={{
-            Weight: "Its fair share, relative to its siblings.",
-            ...SHARE_TERMS,
-            Guarantee: "What it can get even if other tasks must be revoked.",
+            Weight: "The size of its share, relative to its siblings.",
+            ...USAGE_TERMS,
+            Guarantee: "Its minimum share, for which other tasks are preempted at once.",
             Limit: "The most that it may hold.",
           }}
         />

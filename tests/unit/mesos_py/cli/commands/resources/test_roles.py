@@ -72,7 +72,7 @@ def test_roles_are_listed_with_their_policies(master, cli):
             "agents": [],
         },
     ]
-    heads = ["ROLE", "WEIGHT", "PRIORITY", "GUARANTEE", "LIMIT", "AGENTS", "SHARE", "HELD"]
+    heads = ["ROLE", "WEIGHT", "PRIORITY", "GUARANTEE", "LIMIT", "AGENTS", "USAGE", "HELD"]
     assert cli("roles").table == [
         [*heads, "FRAMEWORKS"],
         ["dev", "2", "-1", "cpus:1.5", "cpus:4;mem:0", "2", "25.0%", "-", "1"],
@@ -113,7 +113,7 @@ def test_roles_show_prints_all_fields_of_a_role(master, cli):
         "  limit:       cpus:4;mem:0",
         "  need limit:  cpus:1",
         "  agents:      host0, host9 (unknown)",
-        "  share:       25.0%",
+        "  usage:       25.0%",
         "  held:        -",
         f"  frameworks:  {F0}",
     ]
