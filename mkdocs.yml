@@ -39,8 +39,8 @@ nav:
       - concepts/overview.md
       - concepts/alternatives.md
       - concepts/promise.md
-      - concepts/allocation.md
       - concepts/revocation.md
+      - concepts/allocation.md
       - concepts/plans.md
       - concepts/shared-state.md
       - concepts/high-availability.md
@@ -114,6 +114,7 @@ nav:
   - Reference:
       - reference/cli.md
       - reference/configuration.md
+      - reference/scheduling-rules.md
       - reference/job-file.md
       - reference/plan-file.md
       - reference/jobs-api.md
@@ -132,6 +133,7 @@ nav:
       - reference/api/dask.md
   - Internals:
       - internals/architecture.md
+      - internals/allocator.md
       - internals/election.md
       - internals/frameworks.md
       - internals/flow.md

@@ -128,7 +128,7 @@ The counts are complete.
 
 ### Frameworks, offers and tasks
 
-See [mandatory needs](../concepts/revocation.md#mandatory-needs),
+See [mandatory needs](scheduling-rules.md#mandatory-needs),
 [offer timeouts](../concepts/allocation.md#offer-timeouts) and
 [rate limits](../operations/access-control.md#rate-limits).
 

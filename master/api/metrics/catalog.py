@@ -139,8 +139,8 @@ SHARES: Final = {
     f"{owner}_{name}{{{labels}{more}}}": text.format(owner)
     for owner, labels in (("role", "role"), ("framework", "framework,role"))
     for name, more, text in (
-        ("share", "", "Dominant share of the {}, including offers"),
-        ("weighted_share", "", "Dominant share of the {} divided by its weight"),
+        ("share", "", "Usage of the {}: the largest fraction of a resource, including offers"),
+        ("weighted_share", "", "Usage of the {} divided by its weight"),
         ("held", ",resource", "Resources allocated or offered to the {}"),
         ("guarantee", ",resource", "Resources guaranteed to the {}"),
         ("lacking", ",resource", "Declared needs of the {} beyond its allocations and offers"),
