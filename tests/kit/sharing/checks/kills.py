@@ -1,12 +1,14 @@
 """Checks of preemption: who may lose a task, for whom, and at what cost.
 
 A round is the set of notices that the master issues at once for one framework. The oracle judges a
-round when it begins, and reports the verdict only if a task is then killed.
+round when it begins, and again if some notices are withdrawn. It reports the verdict only if a task
+is then killed.
 """
 
 import math
-from collections import Counter, defaultdict
+from collections import Counter
 from dataclasses import dataclass
+from functools import partial
 
 from tests.kit.sharing import sizes
 from tests.kit.sharing.checks import victims
@@ -27,9 +29,9 @@ _CHEAP, _WAITED = "fair share, cheap", "fair share, waited"
 
 @dataclass(eq=False)
 class Round:
+    beneficiary: str
     began_s: float
     deadline_s: float
-    reason: str
     claimants: tuple = ()
     violation: Violation | None = None
     has_killed: bool = False
@@ -46,22 +48,23 @@ class KillsAreJustified(Check):
         self._broken_gangs = set()
 
     def on_revocations(self, revocations):
-        state, noticed, new = self.state, {}, defaultdict(list)
+        state, before, new = self.state, self._noticed, {}
+        self._noticed = {}
         for plan, deadline_s in revocations:
             for task in filter(None, map(state.tasks.get, plan.task_ids)):
-                known = self._last_round.get(task)
-                if task.dying or (known and known.deadline_s == deadline_s):
-                    noticed[task] = known
-                else:
-                    new[plan.beneficiary].append((task, deadline_s, plan.reason))
-        for beneficiary, notices in new.items():
-            tasks = [task for task, _, _ in notices]
-            round_ = Round(state.now_s, *notices[0][1:])
-            state.log(f"notice to {tasks}: {round_.reason}")
-            for task in tasks:
-                noticed[task] = self._last_round[task] = round_
-            self.cluster.after(_SETTLE_S, lambda a=(round_, beneficiary, tasks): self._judge(*a))
-        self._noticed = noticed
+                round_ = self._last_round.get(task)
+                if not task.dying and not (round_ and round_.deadline_s == deadline_s):
+                    state.log(f"{task} gets notice: {plan.reason}")
+                    round_ = Round(plan.beneficiary, state.now_s, deadline_s)
+                    round_ = self._last_round[task] = new.setdefault(plan.beneficiary, round_)
+                self._noticed[task] = round_
+        withdrawn = [x for x in before if x not in self._noticed and x.task_id in state.tasks]
+        if withdrawn:
+            state.log(f"the notices of {withdrawn} are withdrawn")
+        reduced = [before[x] for x in withdrawn if before[x] and not before[x].has_killed]
+        for round_ in dict.fromkeys([*new.values(), *reduced]):
+            tasks = [task for task, each in self._noticed.items() if each is round_]
+            self.cluster.after(_SETTLE_S, partial(self._judge, round_, tasks))
 
     def on_end(self, task, finished):
         if task.work.job.gang and task.work.tasks and not finished:
@@ -92,8 +95,8 @@ class KillsAreJustified(Check):
             started = any(each.last_launch_s > round_.began_s for each in round_.claimants)
             self.require("kill-is-used", started, f"{round_.claimants} started no task")
 
-    def _judge(self, round_, beneficiary, tasks):
-        state = self.state
+    def _judge(self, round_, tasks):
+        state, round_.violation = self.state, None
         units = state.units(task for task in tasks if task.task_id in state.tasks)
         if not units or state.disturbed_s > round_.began_s:
             return
@@ -106,7 +109,7 @@ class KillsAreJustified(Check):
             work
             for work in state.works
             if work.wanted > len(set(work.tasks) - leaving)
-            and getattr(self.cluster.framework_of(work), "framework_id", "") == beneficiary
+            and getattr(self.cluster.framework_of(work), "framework_id", "") == round_.beneficiary
         )
         try:
             self.require("kill-has-claimant", round_.claimants, f"nothing waits for {units}")
@@ -118,10 +121,9 @@ class KillsAreJustified(Check):
         state, gone = self.state, leaving | tasks_of(units)
         fitting = [each for each in round_.claimants if state.room(each, gone, headroom=False)]
         self.require("kill-makes-room", fitting, f"{round_.claimants} cannot run without {units}")
-        claimant_of = {}
         for unit in units:
-            causes = ((self._cause(each, unit, gone), each) for each in fitting)
-            cause, claimant_of[unit] = next((each for each in causes if each[0]), ("", None))
+            causes = (self._cause(each, unit, gone, round_.began_s) for each in fitting)
+            cause = next(filter(None, causes), "")
             message = (
                 f"no rule lets {fitting} preempt {unit}. {self._describe(*fitting, unit[0].work)}"
             )
@@ -143,7 +145,7 @@ class KillsAreJustified(Check):
             for owner in dict.fromkeys(work.owner for work in works)
         )
 
-    def _cause(self, claimant, unit, gone):
+    def _cause(self, claimant, unit, gone, noticed_s):
         """Return the rule that lets the claimant preempt a unit, or ""."""
         state, victim = self.state, unit[0].work
         role, guarantee = victims.guarantee_of(state, claimant)
@@ -164,7 +166,7 @@ class KillsAreJustified(Check):
         if owner != victim.owner and victims.units_within(
             state, claimant, owner, self.shares.high(owner), gone
         ):
-            if victims.is_cheap(unit, state.now_s - 2 * _SETTLE_S):
+            if victims.is_cheap(unit, noticed_s):
                 return _CHEAP
             if state.now_s - claimant.waiting_since_s >= FAIR_SHARE_WAIT_S - 1:
                 return _WAITED
