@@ -22,8 +22,8 @@ EXIT_S = 0.5
 RECOVERY_S = 3.0
 # Heartbeats and pings would only add events.
 _OPTIONS = Options(durable=True, heartbeat_s=NEVER_S, agent_ping_s=NEVER_S)
-# A master that wakes this often while nothing changes is polling.
-_MAX_IDLE_TICKS = 500
+# With more timers and calls than this while nothing changes, the master or a scheduler is polling.
+_MAX_IDLE_INPUTS = 500
 _PORTS = Resources.parse("ports:[31000-31099]").to_proto()
 
 
@@ -35,7 +35,7 @@ class Cluster(VirtualMaster):
         self.schedulers = {}
         self.agents = {host: ModelAgent(self, host) for host in state.agents}
         self._revocations = []
-        self._idle_ticks = state.version, 0
+        self._idle_inputs = state.version, 0
         factory = allocator_factory("plan" if state.scenario.plan else "drf")
         super().__init__(
             state.loop, _OPTIONS, lambda: factory(AllocatorOptions(**allocator_options))
@@ -75,12 +75,19 @@ class Cluster(VirtualMaster):
         framework = self.framework_of(work)
         return explain.findings(self.core.cluster, framework, self.now()) if framework else []
 
+    def framework_call(self, link, call):
+        self._count_input()
+        super().framework_call(link, call)
+
+    def _count_input(self):
+        version, count = self._idle_inputs
+        self._idle_inputs = self.state.version, count + 1 if version == self.state.version else 0
+        if count > _MAX_IDLE_INPUTS:
+            raise Violation("polling", f"{count} timers and calls, although nothing has changed")
+
     def _tick(self, argument):
+        self._count_input()
         super()._tick(argument)
-        version, count = self._idle_ticks
-        self._idle_ticks = self.state.version, count + 1 if version == self.state.version else 0
-        if count > _MAX_IDLE_TICKS:
-            raise Violation("polling", f"the master woke {count} times while nothing changed")
         # Inverse offers name the beneficiary only in prose, so the oracle reads the core's list.
         active = self.core.cluster.revocations.by_name.values()
         revocations = [(each.plan, each.deadline_s) for each in active if each.plan.task_ids]
