@@ -54,7 +54,7 @@ def start(running: Processes, name: str, mode: Mode, scale: float) -> str:
     """Start a master and an agent and return the master's address."""
     _, address = running.daemon(
         f"master-{name}",
-        f"--revocation={'youngest' if mode.revocation else 'off'}",
+        *([] if mode.revocation else ["--revocation=off"]),
         "--revocation-grace=0s",
         f"--revocation-patience={PATIENCE_S / scale:g}s",
         f"--revocation-interval={PATIENCE_S / scale:g}s",
@@ -116,7 +116,9 @@ class _Framework:
         tasks = []
         for wanted_s in self.select_tasks(slots):
             name = f"{self.name}-{next(self._numbers)}"
-            tasks.append(command_task(self.name, name, offer, self._argv, resources=SLOT))
+            tasks.append(
+                command_task(self.name, name, offer, self._argv, resources=SLOT, revocation_cost=0)
+            )
             self.running[name] = wanted_s, self.run.now_s()
         self.client.launch_tasks(offer, tasks, filters=5.0 / self.run.scale)
 

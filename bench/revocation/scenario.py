@@ -3,6 +3,9 @@
 The greedy framework fills every offer with 180 s tasks from the start. The reactive framework runs
 30 s tasks and arrives after 150 s (scenario A) or 30 s (B). The publication describes its load
 inconsistently, so three interpretations are measured. All times here are unscaled.
+
+In the publication, any task may be revoked. The tasks here therefore declare a `revocation_cost` of
+0. Without it, a fair share would spare those that are over a minute old.
 """
 
 from __future__ import annotations

@@ -39,7 +39,7 @@ ARRIVAL, OTHER = range(2)
 
 def options(*, revocation: bool) -> AllocatorOptions:
     """Return the default allocator options with revocation enabled or disabled."""
-    return AllocatorOptions(victims="youngest" if revocation else "off")
+    return AllocatorOptions() if revocation else AllocatorOptions(victims="off")
 
 
 class Simulation:
@@ -171,7 +171,7 @@ class _Agent(Agent):
 class _Framework(Framework):
     """A greedy framework that adds its tasks to the trace and never releases any voluntarily."""
 
-    task_template = pb.TaskInfo(name="bench", resources=SLOT.to_proto())
+    task_template = pb.TaskInfo(name="bench", resources=SLOT.to_proto(), revocation_cost=0)
 
     def __init__(self, simulation: Simulation, name: str, task_s: float) -> None:
         super().__init__(simulation.world, name, name)

@@ -5,8 +5,8 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections import deque
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field
-from typing import Final
+from dataclasses import dataclass, field, replace
+from typing import ClassVar, Final
 
 from bench.processes import BenchFailed
 from bench.sharing.workload import IDLE_S, TASK_MEM_MB, Job
@@ -49,6 +49,9 @@ class Model(ABC):
         on_end: Called with each job that has completed.
     """
 
+    # Whether the framework declares its tasks cheap to preempt, as the real one does.
+    is_preemptible: ClassVar[bool] = True
+
     def __init__(self, cluster: VirtualCluster, name: str) -> None:
         self.held: dict[str, pb.TaskInfo] = {}
         self.on_end: Callable[[Job], None] = lambda _: None
@@ -79,7 +82,7 @@ class Model(ABC):
 
     def _slot_needs(self, held: int, waiting: int = 0, *, gang: bool = False) -> list[Need]:
         needs = Need("running", self._slot, held), Need(WAITING, self._slot, waiting, gang=gang)
-        return [need for need in needs if need.count > 0]
+        return [replace(n, preemptible=self.is_preemptible) for n in needs if n.count > 0]
 
     def _declare(self, _: None = None) -> None:
         at_s = self._demand.update(self._needs, self._loop.now_s)
@@ -97,6 +100,8 @@ class Model(ABC):
 
     def _new_task(self, duration_s: float) -> pb.TaskInfo:
         task = self._framework.new_task(self._slot, duration_s)
+        if self.is_preemptible:
+            task.revocation_cost = 0
         self.held[task.task_id.value] = task
         return task
 
@@ -279,6 +284,8 @@ class ExecutorModel(Model):
 
 class GangModel(Model):
     """Torque: one node per rank, all started at once and released after an idle timeout."""
+
+    is_preemptible = False
 
     def __init__(self, cluster: VirtualCluster, name: str) -> None:
         super().__init__(cluster, name)
