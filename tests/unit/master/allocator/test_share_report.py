@@ -55,8 +55,8 @@ def test_share_report_includes_shares_usage_and_policy(kind):
         contenders=1,
         priority=7,
         held={"cpus": 1000, "mem": 500_000},
-        # Its policy does not mention mem, so it gets a fair share: all of it.
-        guarantee={"cpus": 500, "mem": 1_000_000},
+        # The guarantee is only a floor: the only role's share is everything up to its limit.
+        guarantee={"cpus": 4000, "mem": 9000},
         limit={"mem": 9000},
     )
     assert standing(h, "a/b", "f") == Standing(
@@ -69,7 +69,7 @@ def test_share_report_includes_shares_usage_and_policy(kind):
         contenders=1,
         priority=4,
         held={"cpus": 1000, "mem": 500_000},
-        guarantee={"cpus": 500, "mem": 1_000_000},
+        guarantee={"cpus": 4000, "mem": 9000},
     )
     assert h.allocator.shares(h.cluster) == {"a/b": 0.5, "a": 0.25}
 

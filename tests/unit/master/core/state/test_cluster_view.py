@@ -4,7 +4,10 @@ import math
 
 import pytest
 
-from mesos_py.model.task_states import TASK_ERROR, TASK_RUNNING
+from mesos_py.model.job_requests import JOB_LABEL
+from mesos_py.model.task_states import TASK_ERROR, TASK_KILLING, TASK_RUNNING
+from mesos_py.model.task_units import MIN_READY_LABEL, NEED_LABEL, PRIORITY_LABEL, UnitLabels
+from mesos_py.v1 import types_pb2 as pb
 from tests.kit.master.core import World
 
 
@@ -85,3 +88,96 @@ def test_new_master_derives_task_age_from_the_reported_launch_time(world, launch
     reported = {name: now.wall_s + by_s for name, by_s in launched.items()}
     since_s = returned(world, **reported).since_s
     assert world.clock.now().monotonic_s - since_s == pytest.approx(ran_s)
+
+
+# ---- Units -----------------------------------------------------------------------------------------
+
+UNIT = UnitLabels(need="web", gang="g1", service="web", min_ready=2, priority=-7)
+BAD_LABELS = [
+    (PRIORITY_LABEL, "high"),
+    (PRIORITY_LABEL, "1001"),
+    (PRIORITY_LABEL, "1.5"),
+    (MIN_READY_LABEL, "-1"),
+    (MIN_READY_LABEL, ""),
+]
+
+
+def labels(pairs):
+    return pb.Labels(labels=[pb.Label(key=key, value=value) for key, value in pairs.items()])
+
+
+def launched(world, unit=UNIT, **fields):
+    """Launch the task "t" with unit labels, and return it with its agent and framework."""
+    agent, framework = world.agent(), world.framework()
+    task = world.task("t")
+    task.MergeFrom(pb.TaskInfo(**fields))
+    unit.add_to(task)
+    framework.launch(framework.offers()[0], task)
+    return task, agent, framework
+
+
+@pytest.mark.parametrize("unit", [UNIT, UnitLabels()])
+def test_unit_labels_are_visible_to_the_allocator(world, unit):
+    _, agent, framework = launched(world, unit)
+    assert tenants(world, agent)["t"].unit == unit
+    (tenant,) = world.cluster.ledger.tenants_of(framework.id)
+    assert (tenant.unit, tenant.agent_id) == (unit, agent.id)
+
+
+@pytest.mark.parametrize(("key", "value"), BAD_LABELS)
+def test_task_with_a_malformed_unit_label_is_refused(world, key, value):
+    _, agent, framework = launched(world, UnitLabels(), labels=labels({key: value}))
+    (update,) = framework.updates()
+    assert update.state == TASK_ERROR
+    assert update.message.startswith(f"labels.{key}: {value!r}: must be an integer from")
+    assert tenants(world, agent) == {}
+
+
+@pytest.mark.parametrize(("key", "value"), BAD_LABELS)
+def test_malformed_unit_label_of_a_running_task_counts_as_zero(world, key, value):
+    assert returned(world, labels=labels({key: value})).unit == UnitLabels()
+
+
+def test_new_master_knows_a_tasks_unit_and_deadline_before_its_scheduler_returns(world):
+    task, agent, framework = launched(world, max_completion_time={"nanoseconds": 100 * 10**9})
+    fields = {"labels": task.labels, "max_completion_time": task.max_completion_time}
+    reported = agent.task("t", framework, TASK_RUNNING, launched_time=world.clock.wall_s, **fields)
+    before = tenants(world, agent)["t"]
+    world.advance(10)
+
+    agent.world = successor = world.successor()
+    agent.register(tasks=[reported], frameworks=[framework.info])
+
+    after = tenants(successor, agent)["t"]
+    assert (after.unit, after.ready) == (UNIT, True)
+    assert after.until_s == pytest.approx(before.until_s)
+    successor.check()
+
+
+@pytest.mark.parametrize(
+    ("pairs", "service"),
+    [({JOB_LABEL: "db"}, "db"), ({JOB_LABEL: "db", NEED_LABEL: "db"}, ""), ({}, "")],
+    ids=["job of 0.3.0", "batch job", "no job"],
+)
+def test_task_of_a_job_without_unit_labels_counts_as_a_service(world, pairs, service):
+    assert returned(world, labels=labels(pairs)).unit.service == service
+
+
+def test_service_instance_is_ready_only_while_it_runs_and_passes_its_health_check(world):
+    check = pb.HealthCheck(type=pb.HealthCheck.COMMAND, command={"value": "true"})
+    _, agent, framework = launched(world, health_check=check)
+    seen = [tenants(world, agent)["t"].ready]
+    for fields in ({}, {"healthy": True}, {"healthy": False}, {"healthy": True}):
+        agent.report("t", TASK_RUNNING, framework, **fields)
+        seen.append(tenants(world, agent)["t"].ready)
+    assert seen == [False, False, True, False, True]
+
+
+def test_task_that_is_being_killed_is_leaving_and_no_longer_a_candidate(world):
+    _, agent, framework = launched(world)
+    agent.report("t", TASK_RUNNING, framework)
+    framework.kill("t")
+    agent.report("t", TASK_KILLING, framework)
+    ledger = world.cluster.ledger
+    assert (tenants(world, agent), ledger.tenants_of(framework.id)) == ({}, [])
+    assert [each.task_id for each in ledger.leaving(agent.id)] == ["t"]

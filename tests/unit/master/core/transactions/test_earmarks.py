@@ -267,4 +267,4 @@ def test_preempted_resources_are_not_held_for_the_victims_needs(world, cpus, exi
         world.advance(exit_s / cpus)
         a.report(task_id, TASK_KILLED, victim)
     assert (f.latest.outcome, reasons(f.latest)) == (CommitResult.COMMITTED, {})
-    assert not world.cluster.allocator.revoker.preempting
+    assert not world.cluster.allocator.scheduler.preempting

@@ -88,9 +88,9 @@ def test_resources_held_for_a_framework_do_not_block_its_pending_claims(planned)
     world, agents, filler = full_cluster(plan_allocator() if planned else None)
     urgent = SharedFramework(world, "urgent", role="prod")
     declare(urgent, 4)
-    holds = world.cluster.allocator.revoker.progress.holds
     world.advance(7)
-    agent_id = next(iter(holds)).agent_id
+    calendar = world.cluster.allocator.scheduler.calendar
+    agent_id = next(each.agent_id for each in calendar if each.owner.framework_id == urgent.id)
     claims = [urgent.claim(f"u{n}", agent_id, TASK) for n in range(2)]
     assert urgent.commit(*claims, precedence=10, preempt=True).pending == 2
 

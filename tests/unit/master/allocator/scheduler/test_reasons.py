@@ -1,0 +1,162 @@
+"""What `explain` says about a waiting need."""
+
+import math
+
+import pytest
+
+from mesos_py.policy import RolePolicy
+from tests.kit.master.revocable import (
+    cluster,
+    full,
+    hog,
+    need,
+    wants,
+)
+
+
+def waiting(ran_s=3600.0, cost=None, limit_s=math.inf, service="", **options):
+    """Return a harness in which `hog` fills 4 CPUs, and `f` needs one of them."""
+    h = cluster("cpus:4", **options)
+    hog(h, "a0", "cpus:1", 4, ran_s=ran_s, cost=cost, limit_s=limit_s, service=service, min_ready=4)
+    h.framework("f", needs=(need("cpus:1", name="job"),))
+    return h
+
+
+def why(h, framework_id="f"):
+    h.round()
+    (text,) = h.why(framework_id)
+    return text
+
+
+def test_reason_names_the_need_and_counts_the_tasks_that_are_preempted_for_it():
+    h = waiting(cost=0.0)
+    assert why(h) == "its next task of cpus:1 (need 'job'): 1 task is being preempted for it"
+    wants(h, 2, "cpus:1", gang=True)
+    h.advance(1.0)
+    assert why(h) == "the gang of 2 x cpus:1: 2 tasks are being preempted for it"
+
+
+def test_reason_for_protected_work_gives_the_remaining_wait_and_suggests_a_guarantee():
+    h = waiting()
+    h.round()
+    h.advance(3600.0)
+    text = why(h)
+    assert "it is within its user's share (cpus:1)" in text
+    assert "not cheap to preempt until it has waited another 11 h 0 min" in text
+    assert "guarantee for its role would start it at once" in text
+    assert "starts when tasks without a time limit have ended" in text
+
+
+def test_reason_gives_the_start_that_time_limits_determine():
+    text = why(waiting(limit_s=3600.0 + 600.0))
+    assert "starts in at most 10 min 0 s" in text
+    assert "until it has waited" not in text
+
+
+def test_reason_for_a_need_beyond_its_share_gives_the_share():
+    h = waiting(cost=0.0)
+    wants(h, 1, "cpus:3")
+    text = why(h)
+    assert "it would exceed its user's share (cpus:2)" in text
+    assert "--priority" not in text
+
+
+def test_reason_suggests_a_priority_if_the_users_own_work_is_in_the_way():
+    h = waiting()
+    h.framework("second", "hog", user="hog", needs=(need("cpus:1", role="hog"),))
+    h.remove_framework("f")
+    assert "with a higher --priority, it would preempt the user's own tasks" in why(h, "second")
+
+
+def test_reason_names_a_services_minimum():
+    assert "below its minimum of ready instances" in why(waiting(cost=0.0, service="web"))
+
+
+def test_reason_says_that_revocation_is_off():
+    assert "--revocation off" in why(waiting(cost=0.0, victims="off"))
+
+
+def test_reason_announces_a_preemption_during_the_patience():
+    assert "about to be preempted" in why(waiting(cost=0.0, revocation_patience_s=5.0))
+
+
+@pytest.mark.parametrize("size", [1, 3], ids=["reached", "too large"])
+def test_reason_names_the_limit_of_the_role(size):
+    h = cluster("cpus:8", policies={"r": RolePolicy(limit={"cpus": 2000})})
+    h.framework("f", "r", needs=(need("cpus:1", 2, "r"), need(f"cpus:{size}", 1, "r")))
+    h.fill("f", "a0", "cpus:1", 2, role="r")
+    text = why(h)
+    assert "role 'r' is limited to 2 cpus" in text
+    assert "(limit)" in text
+
+
+def test_reason_names_the_guarantees_that_leave_too_little():
+    h = cluster("cpus:4", policies={"q": RolePolicy(guarantee={"cpus": 3000})})
+    h.framework("f", needs=(need("cpus:2"),))
+    assert why(h).endswith("the guarantees of other roles leave too little for it (quota)")
+
+
+def test_reason_names_the_booking_ahead_and_the_time_limit_that_would_backfill():
+    h = cluster("cpus:4")
+    hog(h, "a0", "cpus:2", 1, ran_s=100.0, cost=None, limit_s=700.0)
+    h.framework("wide", "w", needs=(need("cpus:4", 1, "w"),))
+    h.round()
+    h.framework("f", "w", user="wide", needs=(need("cpus:1", 1, "w"),))
+    text = why(h)
+    assert "booked for framework 'WIDE' (wide), which starts in at most 10 min 0 s (held)" in text
+    assert text.endswith("with a --time-limit under 10 min 0 s, it could start now")
+
+
+def test_reason_says_that_the_framework_declined_the_room():
+    h = cluster("cpus:4")
+    h.framework("f", needs=(need("cpus:1"),))
+    for grant in h.cycle():
+        h.decline(grant, 3600.0)
+    assert why(h).endswith("the framework declined the agents that have room for it")
+
+
+def test_reason_for_a_lapsed_need_gives_the_next_attempt():
+    h = waiting(cost=0.0, revocation_hold_s=30.0)
+    h.carry_out(h.round())
+    for _ in range(31):
+        for grant in h.cycle():
+            h.decline(grant, 3600.0)
+        h.advance(1.0)
+    assert "did not use the resources booked for it; the next attempt is in 4 min 59 s" in why(h)
+
+
+def test_need_that_runs_has_no_reason():
+    h = cluster("cpus:4")
+    h.framework("f", needs=(need("cpus:1"),))
+    h.task("f", "a0", "cpus:1")
+    h.round()
+    assert h.why("f") == []
+
+
+def test_explaining_gives_no_notice_and_books_nothing():
+    h = waiting(cost=0.0, revocation_patience_s=1.0)
+    h.round()
+    before = h.bookings()
+    h.advance(1.0)
+    assert h.why("f")
+    assert (h.revocations(), h.bookings()) == ([], before)
+
+
+def test_explain_names_the_framework_that_resources_are_held_for():
+    h = full()
+    wants(h, 2)
+    h.carry_out(h.round())
+    h.framework("other", "o")
+    (skip,) = h.allocator.explain("other", h.cluster, h.now_s)
+    assert skip.code == "held"
+    assert "'F' (f)" in skip.message
+    assert h.allocator.explain("f", h.cluster, h.now_s) == []
+
+
+def test_explain_tells_a_framework_that_resources_are_held_for_it_during_revocation():
+    h = full(tasks=7)
+    wants(h, 1, "cpus:4;mem:256")
+    h.round()
+    skips = h.allocator.explain("f", h.cluster, h.now_s)
+    assert {skip.code for skip in skips} == {"held"}
+    assert "itself" in skips[0].message
