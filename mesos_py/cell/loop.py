@@ -19,6 +19,7 @@ from mesos_py.cell.view import CellView
 from mesos_py.errors import InvalidValue
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import EMPTY
+from mesos_py.scheduler.needs import Need
 from mesos_py.v1.cell_pb2 import CommitResult, Rejection
 from mesos_py.v1.types_pb2 import TaskInfo
 
@@ -147,7 +148,8 @@ class JobLoop:
 
     def _follow_outlook(self, entry: _Entry, view: CellView) -> Transaction | None:
         job, outlook, refusals = entry.job, view.outlook, entry.backoff.refusals
-        attempt, need = partial(self._place, job), None
+        attempt = partial(self._place, job)
+        need: Need | None = None
         # Precedence does not depend on what the master has booked.
         if self.demand is not None and not job.preempt and (outlook.ready or outlook.blocked):
             need = self.demand.only_need(job)

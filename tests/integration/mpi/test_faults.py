@@ -51,7 +51,7 @@ ROUNDS = int(os.environ.get("MPI_GANGS", "2"))
 
 @pytest.mark.extended
 def test_two_mpi_jobs_that_each_need_the_whole_cluster_run_in_turn(cluster, program):
-    """Repeat the race, in which each waiting job is guaranteed only half of what it needs."""
+    """Repeat the race, in which each job could hold half of the offers."""
     for _ in range(ROUNDS):
         for ended in end(*(run(cluster, MPICH, "-n", "8", program) for _ in range(2))):
             assert ended.code == 0, ended.err

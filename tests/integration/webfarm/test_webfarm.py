@@ -131,7 +131,6 @@ def test_webfarm_servers_move_gracefully_on_revocation_maintenance_and_drain(
     others.remove(agent_id_of(operator, "a0"))
     for agent_id in others:
         operator.deactivate_agent(agent_id)
-    assert ground.cluster.cli("roles", "set", "web", "--guarantee", "cpus:0.1").code == 0
     farm.up("--max", "2", "--role", "web", *QUICK)
     farm.until_serving(1)
     for agent_id in others:
@@ -139,6 +138,8 @@ def test_webfarm_servers_move_gracefully_on_revocation_maintenance_and_drain(
     users.per_s = 45
     farm.until_serving(2)
 
+    # The farm is within its share, so only a guarantee can take one of its servers.
+    assert ground.cluster.cli("roles", "set", "needy", "--guarantee", "cpus:4").code == 0
     with Framework(ground.cluster.address, "needy", roles=["needy"]) as needy:
         whole = Resources.of(cpus=4, mem=64)
         needy.driver.set_filters(min_free=whole)
@@ -148,7 +149,7 @@ def test_webfarm_servers_move_gracefully_on_revocation_maintenance_and_drain(
             needy.driver.decline_offers(offers)
         needy.offer(has="cpus:4")
         farm.until_elsewhere("a0", 2)
-    assert ground.cluster.cli("roles", "unset", "web").code == 0
+    assert ground.cluster.cli("roles", "unset", "needy").code == 0
 
     host = farm.servers()[0]["host"]
     soon = window(host, start_s=time.time() + 600)
