@@ -37,6 +37,7 @@ REACHED = (
     "idle under a booking",
     "backfill",
     "wait-is-explained",
+    "start-is-explained",
     "limit-holds",
     "finite-job-finishes",
     "usage-follows-shares",

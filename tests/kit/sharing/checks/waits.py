@@ -11,6 +11,7 @@ from tests.kit.sharing.state import FAIR_SHARE_WAIT_S
 
 START_S = 20
 _BOOKED = re.compile(r"\bbook")
+_START = re.compile(r"starts in at most")
 _CAUSE = re.compile(
     r"^its next task of |^the gang of |none of the .* match|largest agent has|no agent has"
     r"|no single agent|fit only|closed to it|no agent is connected"
@@ -297,7 +298,7 @@ class OwnWorkIsOrdered(Check):
 
 
 class WaitsAreExplained(QuietCheck):
-    """Rule 10: `explain` names a cause for each wait."""
+    """Rule 10: `explain` names a cause for each wait, and the start if time limits determine it."""
 
     def __init__(self, cluster, shares):
         super().__init__(cluster, shares)
@@ -312,3 +313,13 @@ class WaitsAreExplained(QuietCheck):
                 findings = self.cluster.explain(work)
                 is_explained = any(map(_CAUSE.search, findings))
                 self.require("wait-is-explained", is_explained, f"{work} waits: {findings}")
+                if self._has_certain_start(work):
+                    has_start = any(map(_START.search, findings))
+                    self.require("start-is-explained", has_start, f"{work} waits: {findings}")
+
+    def _has_certain_start(self, work):
+        state = self.state
+        if state.waiting() != [work] or state.guarantees or state.limits:
+            return False
+        start_s = earliest_start_s(state, work, lambda task: task.deadline_s)
+        return state.now_s + self.start_s < start_s < math.inf
