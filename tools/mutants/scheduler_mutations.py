@@ -96,8 +96,8 @@ MUTATIONS: Final = (
     Mutation(
         "a guarantee does not preempt",
         "scheduler/rights.py",
-        "if any(node.units_within_guarantee(wait.size) for node in mine if node.guarantee):",
-        "if False:",
+        "is_due = self._is_due(unit, pool, self._entitled_s, is_guaranteed=True)",
+        "is_due = False",
     ),
     Mutation(
         "offers ignore weights",
@@ -138,8 +138,8 @@ MUTATIONS: Final = (
     Mutation(
         "no booking",
         "scheduler/passes.py",
-        "            self._book(wait, mask)\n",
-        "            pass\n",
+        "self._booker.book(wait, verdict)",
+        "pass",
     ),
     Mutation(
         "backfill ignores time limits",
