@@ -45,7 +45,7 @@ def skip_code(
     refusals = contender.refusals.get(agent.agent_id)
     if refusals and blocked_until(refusals, offered, now_s, part.max_task_s) is not None:
         return "filtered"
-    if contender.min_free and part.booking is None and not contender.is_enough(offered):
+    if contender.min_free and not contender.is_enough(offered):
         # If enough is free, report the rule that reduced the offer, not the agent's size.
         enough = part.code and any(map(free.plain.contains, contender.min_free))
         return part.code if enough else "too-small"

@@ -156,6 +156,8 @@ class Explainer:
         if not free:
             return "nothing-free", f"all resources are offered or allocated{holders}"
         code, part = diagnose_skip(contender, agent, free, headroom, self.now_s)
+        if not code and outcome.winner is not None and outcome.part.booking is not None:
+            return "held", booking_reason([outcome.part.booking], contender)
         if not code and outcome.winner is not None:
             return "outranked", _outranked(contender, outcome.winner, sorter)
         if not code:

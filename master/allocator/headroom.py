@@ -175,9 +175,9 @@ class Headroom:
     def forget_offers(self) -> None:
         """Count all outstanding offers as declined."""
         # Views written for earlier releases lack this method.
-        for row in (
-            self._roster.rows() if self.has_rules and hasattr(self._view, "offers_to") else ()
-        ):
+        if not (self.has_rules and hasattr(self._view, "offers_to")):
+            return
+        for row in self._roster.rows():
             for offer in self._view.offers_to(row.framework_id):
                 if (agent := self._agents.get(offer.agent_id)) is not None:
                     pair, amounts = (offer.framework_id, offer.role), offer.resources.scalars
@@ -374,8 +374,10 @@ class Headroom:
             if not covers(rest.scalars, booking.kept) or self.refusal(owner, agent, booking.kept):
                 return NOTHING
             maximum = self.maxima(owner, agent)
-        maximum.update((name, booking.kept.get(name, 0)) for name in (*ESSENTIAL, *wait.size))
-        offered = cap_scalars(rest, maximum) if booking.kept else EMPTY
+        allowed = cap_scalars(rest, maximum)
+        minimum = next((each.scalars for each in owner.min_free if allowed.contains(each)), {})
+        size = {n: max(booking.kept.get(n, 0), minimum.get(n, 0)) for n in (*ESSENTIAL, *wait.size)}
+        offered = cap_scalars(rest, maximum | size) if booking.kept else EMPTY
         if free.has_reserved:
             offered += free.only(partial(_is_reserved_for, owner))
         limit_s = wait.need.max_task_s if booking.is_backfill else None

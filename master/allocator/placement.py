@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from master.allocator.needs import allows
+from master.allocator.quantities import Quantities, covers
 from master.allocator.reservations import Reservations, may_use
 from master.allocator.roles import Contender
 from mesos_py.allocation import AgentRow, Need
@@ -35,4 +36,12 @@ def can_host(contender: Contender, need: Need, agent: AgentRow, reservations: Re
         and allows(need, agent)
         and usable_by(contender, agent.total).contains(need.resources)
         and not exclusion(contender, agent, reservations)
+        and meets_minimum(contender, agent.total.plain.scalars)
     )
+
+
+def meets_minimum(contender: Contender, amounts: Quantities) -> bool:
+    """Return whether some amounts reach the smallest offer that a framework accepts."""
+    if not contender.min_free or contender.watching:
+        return True
+    return any(covers(amounts, each.scalars) for each in contender.min_free)

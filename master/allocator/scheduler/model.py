@@ -12,7 +12,7 @@ from functools import partial
 
 from master.allocator.filters import blocked_until
 from master.allocator.headroom import Headroom
-from master.allocator.placement import can_host, usable_by
+from master.allocator.placement import can_host, meets_minimum, usable_by
 from master.allocator.quantities import Quantities, add, covers, least, subtract
 from master.allocator.scheduler.calendar import Booking, State
 from master.allocator.scheduler.policy import Policy, Pool
@@ -155,20 +155,20 @@ class Model:
     def obstacle(self, wait: Wait, site: Site, *, coming: bool = False) -> str:
         """Return the skip code of what keeps one more task off an agent, or "" if it fits."""
         size, future = wait.need.resources, site.future
-        if not covers(self.room(wait, site, coming=coming), size.scalars):
+        room = self.room(wait, site, coming=coming)
+        if not covers(room, size.scalars) or self.seats(wait, site) < 1:
             return "nothing-free"
-        if self.seats(wait, site) < 1:
+        if not meets_minimum(wait.contender, room) and not any(b.wait is wait for b in site.placed):
             return "nothing-free"
         if size.ranges or size.sets:
             freed = (task.resources for task in (site.stopped if coming else ()))
             items = usable_by(wait.contender, total((site.unallocated, *freed)))
             if not items.contains(Resources({}, size.ranges, size.sets)):
                 return "nothing-free"
-        is_promised = (
-            future is not None and future.is_certain and self.ends_s(wait) > future.start_s
-        )
-        if coming and future is not None and is_promised and not covers(future.slack, size.scalars):
-            return "held"
+        if coming and future is not None and future.is_certain:
+            outlasts = self.ends_s(wait) > future.start_s
+            if outlasts and not covers(future.slack, size.scalars):
+                return "held"
         return self.refusal(wait, site, self._unreserved_part(wait, site), coming=coming)
 
     def refusal(self, wait: Wait, site: Site, amounts: Quantities, *, coming: bool = False) -> str:
@@ -212,15 +212,9 @@ class Model:
         kept = subtract(amounts, later)
         borrowed = subtract(kept, site.spare)
         # A future booking may also be in the way by counting against a limit.
-        is_backfill = bool(
-            borrowed
-            or (
-                self._futures
-                and self.rules.has_rules
-                and self._passed(wait)
-                and self.rules.refusal(contender, site.agent, amounts)
-            )
-        )
+        is_backfill = bool(borrowed)
+        if not borrowed and self.rules.has_rules and self._passed(wait):
+            is_backfill = bool(self.rules.refusal(contender, site.agent, amounts))
         self._add(site.coming, later, -1)
         self._add(site.spare, subtract(kept, borrowed), -1)
         if future is not None and borrowed:

@@ -18,9 +18,13 @@ from master.allocator.scheduler.order import Item, Order
 from master.allocator.scheduler.placing import Placer
 from master.allocator.scheduler.policy import Pool
 from master.allocator.scheduler.preempting import Preemption, Preemptor
-from master.allocator.scheduler.rights import units_within_guarantee, units_within_share
+from master.allocator.scheduler.rights import (
+    could_preempt_at_once,
+    units_within_guarantee,
+    units_within_share,
+)
 from master.allocator.scheduler.vacancies import Vacancies
-from master.allocator.scheduler.verdicts import Verdict, kind_of
+from master.allocator.scheduler.verdicts import Verdict
 from master.allocator.scheduler.waits import Wait
 
 # The most tasks, apart from gangs, that one pass places. Ordinary offers hand out the rest.
@@ -55,7 +59,7 @@ class Pass:
         return min(self.preemptor.wake_s, self._booker.wake_s)
 
     def run(self) -> None:
-        """Serve earlier preemptions, guarantees and earlier bookings, and then everyone in order."""
+        """Serve earlier preemptions, guarantees and earlier bookings, then everyone in order."""
         waits = self._policy.waits
         for wait in (each for each in waits if each.paid):
             self._confirm(wait)
@@ -110,15 +114,9 @@ class Pass:
             return False
         if policy.ranking.outranks(other.contender, holder.contender):
             return True
-        if other.contender.owner == holder.contender.owner:
-            return other.rank > holder.rank
-        users = [pool.shares.path(*holder.contender.pair)[-2] for pool in policy.pools]
-        has_share = any(
-            sum(user.share.get(name, 0) - user.held.get(name, 0) for user in users)
-            < min(milli, other.size.get(name, 0))
-            for name, milli in holder.size.items()
-        )
-        return has_share and units_within_share(policy, other) >= other.together
+        if other.contender.owner == holder.contender.owner and other.rank > holder.rank:
+            return True
+        return could_preempt_at_once(policy, other, holder)
 
     def _serve_in_order(self, items: Iterable[Item], *, defers: bool) -> list[Wait]:
         """Serve one unit at a time. If `defers`, return the needs that fit but exceed their share.
@@ -130,7 +128,7 @@ class Pass:
             is_done, has_rivals = True, order.size + len(deferred) > 1
             if isinstance(item, Contender):
                 self._earlier.append(item)
-            elif (same := self._blocked.get(kind_of(item))) is not None:
+            elif (same := self._blocked.get(item.kind)) is not None:
                 self.verdicts[item].block_like(same)
             elif defers and has_rivals and self._is_beyond_share(item) and self._placer.fits(item):
                 deferred.append(item)
@@ -156,7 +154,9 @@ class Pass:
         model, verdict = self.model, self.verdicts[wait]
         count = wait.count if wait.need.gang else wait.paid
         mark, first = model.mark(), len(model.bookings)
-        placed = self._placer.place(wait, verdict, count)
+        # Room that has appeared elsewhere spares the victims, unless another unit has booked it.
+        booked = {a for other in self._policy.waits if other.keeps_booking for a in other.agents}
+        placed = self._placer.place(wait, verdict, count, avoid=booked.difference(wait.agents))
         if placed < count:
             placed += self.preemptor.confirm(wait, verdict, count - placed)
         if wait.need.gang and placed < count:
@@ -216,11 +216,10 @@ class Pass:
     def _is_wanted(self, booking: Booking) -> bool:
         """Return whether a framework without needs that ranks higher could be offered the agent."""
         model = self.model
+        if not self._earlier or self._policy.is_assured(booking.owner):
+            return False
+        agent, free = model.site(booking.agent_id).agent, self._policy.view.free(booking.agent_id)
         for other in self._earlier[:_MAX_EARLIER]:
-            agent, free = (
-                model.site(booking.agent_id).agent,
-                self._policy.view.free(booking.agent_id),
-            )
             try:
                 if free and not diagnose_skip(other, agent, free, model.rules, model.now_s)[0]:
                     return True
@@ -235,6 +234,6 @@ class Pass:
         if site is not None:
             # If nothing is in the way on that agent, the framework has declined it.
             verdict.obstacle = self.model.obstacle(wait, site) or "filtered"
-        self._blocked[kind_of(wait)] = verdict
+        self._blocked[wait.kind] = verdict
         if verdict.obstacle != "filtered" and not wait.is_guess:
             self._booker.book(wait, verdict)

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from itertools import chain
 
-from master.allocator.quantities import covers
+from master.allocator.quantities import covers, times_in
 from master.allocator.scheduler.model import Model, Site
 from master.allocator.scheduler.policy import Pool
 from master.allocator.scheduler.vacancies import Vacancies
@@ -30,16 +30,23 @@ class Placer:
         self._cursors.pop(wait, None)
         return placed == wait.together
 
-    def place(self, wait: Wait, verdict: Verdict, count: int, pools: Sequence[Pool] = ()) -> int:
-        """Place up to `count` tasks, and return their number. Note in `verdict` what was in the way.
+    def place(
+        self,
+        wait: Wait,
+        verdict: Verdict,
+        count: int,
+        pools: Sequence[Pool] = (),
+        avoid: Collection[str] = (),
+    ) -> int:
+        """Place up to `count` tasks and return their number. Note obstacles in `verdict`.
 
-        `pools` restricts the search, which otherwise covers all pools.
+        The search covers `pools`, or all pools if there are none, without the agents in `avoid`.
         """
         model, placed = self._model, 0
         # A gang's tasks may be taken back, so its search always starts from the first agent.
-        is_resumable = not pools and not wait.need.gang
+        is_resumable = not (pools or avoid or wait.need.gang)
         cursor = self._cursors.get(wait) if is_resumable else None
-        site, sites = cursor or (None, self._sites(wait, pools))
+        site, sites = cursor or (None, self._sites(wait, pools, set(avoid)))
         while placed < count and (site := site or next(sites, None)) is not None:
             obstacle = model.obstacle(wait, site)
             if not obstacle and not model.is_declined(wait, site):
@@ -48,7 +55,9 @@ class Placer:
                 continue
             is_booked = site.future is not None and covers(site.unallocated.scalars, wait.size)
             is_telling = obstacle != "nothing-free" or is_booked
-            # A decline outweighs other obstacles: nothing is preempted while it lasts.
+            if not obstacle:
+                fitting = times_in(model.room(wait, site), wait.size)
+                verdict.declined[site] = int(min(fitting, model.seats(wait, site)))
             if not obstacle or (is_telling and verdict.obstacle_at is None):
                 verdict.obstacle_at = site
             site = None
@@ -56,9 +65,9 @@ class Placer:
             self._cursors[wait] = site, sites
         return placed
 
-    def _sites(self, wait: Wait, pools: Sequence[Pool]) -> Iterator[Site]:
+    def _sites(self, wait: Wait, pools: Sequence[Pool], seen: set[str]) -> Iterator[Site]:
         """Yield the agents that may have room for a need, those of its last bookings first."""
-        policy, seen = self._model.policy, set[str]()
+        policy = self._model.policy
         for pool in pools or policy.pools_for(wait.contender):
             agents = policy.agents_for(wait) & pool.agents
             known = (each for each in wait.agents if policy.reach.has(agents, each))

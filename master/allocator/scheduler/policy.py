@@ -7,10 +7,11 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from enum import Enum, auto
+from functools import cached_property
 from typing import NamedTuple, Protocol
 
 from master.allocator.needs import allocated
-from master.allocator.quantities import Quantities, add, whole
+from master.allocator.quantities import Quantities, add, covers, whole
 from master.allocator.roles import Contender, Roster
 from master.allocator.scheduler.demand import Want, fill, waiting_wants
 from master.allocator.scheduler.reach import Mask, Reach
@@ -166,6 +167,15 @@ class Policy:
             most.update((n, max(m, most[n])) for n, m in policy.guarantee.items() if n in most)
             most.update((n, min(m, most.get(n, m))) for n, m in policy.limit.items())
         return most
+
+    def is_assured(self, contender: Contender) -> bool:
+        """Return whether a user would be within its share even if everyone wanted everything."""
+        held = self.pools[0].shares.path(*contender.pair)[-2].held
+        return covers(self._least_shares.path(*contender.pair)[-2].share, held)
+
+    @cached_property
+    def _least_shares(self) -> ShareTree:
+        return least_shares(self.options, self.roster, self.view, self.reach)
 
     def why_never(self, wait: Wait) -> str:
         """Explain why a unit that fits the agents and its role's limits fails `could_start`."""

@@ -56,15 +56,16 @@ class Preemptor:
         self._surveys: dict[tuple[Mask, int], Survey] = {}
 
     def confirm(self, wait: Wait, verdict: Verdict, count: int) -> int:
-        """Choose again the victims that have a notice for a need. Return how many tasks then fit."""
+        """Choose the victims that have a notice for a need again. Return how many tasks fit."""
         claim = Claim(self._model, wait, is_round=False, is_entitled=True, is_confirming=True)
         return self._search(wait, verdict, claim, list(wait.agents), count)
 
     def preempt(self, wait: Wait, verdict: Verdict, count: int, pools: Sequence[Pool]) -> int:
         """Choose victims for up to `count` tasks. Return how many tasks then fit."""
-        model, site = self._model, verdict.obstacle_at
-        has_declined_room = site is not None and not model.obstacle(wait, site)
-        if verdict.has_searched or has_declined_room or self.settings.victim_policy is None:
+        model = self._model
+        # Nothing is preempted for the tasks that the framework could have started.
+        count = min(count, verdict.left - sum(verdict.declined.values()))
+        if verdict.has_searched or count <= 0 or self.settings.victim_policy is None:
             return 0
         agent_ids = list(wait.agents) if wait.paid else []
         if self.is_round:

@@ -17,16 +17,78 @@ from master.allocator.needs import ORDINARY
 from master.allocator.quantities import add
 from master.allocator.scheduler.model import Model
 from master.allocator.scheduler.policy import Cause, Policy, Pool
+from master.allocator.scheduler.shares import Node
 from master.allocator.scheduler.units import CHEAP_S, Unit, rank_of
 from master.allocator.scheduler.waits import Wait
 
 
 def units_within_share(policy: Policy, wait: Wait) -> int:
     """Return how many more tasks of a need its user's shares of all pools cover."""
-    pair, size = wait.contender.pair, wait.size
-    return sum(
-        pool.shares.path(*pair)[-2].units_within_share(size) for pool in _pools(policy, wait)
-    )
+    count = 0
+    for pool in _pools(policy, wait):
+        path = pool.shares.path(*wait.contender.pair)[:-1]
+        # Only the levels from the first one with a rival count.
+        parents = (pool.shares.root, *path)
+        top = next((n for n, each in enumerate(parents[:-1]) if len(each.children) > 1), -1)
+        count += path[-1].units_within_share(wait.size) or _is_rounded_up(path[top:], wait)
+    return count
+
+
+def _is_rounded_up(nodes: Sequence[Node], wait: Wait) -> bool:
+    """Return whether a user that holds nothing may run one task on its role's share.
+
+    A role with more users than tasks would otherwise get nothing.
+    """
+    for node in reversed(nodes):
+        if node.units_within_share(wait.size):
+            return True
+        if node.holds_any(wait.size):
+            break
+    return False
+
+
+def _has_room(nodes: Sequence[Node], wait: Wait) -> bool:
+    """Return whether one more task is within the share at each level, from the top down."""
+    return all(_is_rounded_up(nodes[: level + 1], wait) for level in range(len(nodes)))
+
+
+def could_preempt_at_once(policy: Policy, claimant: Wait, victim: Wait) -> bool:
+    """Return whether a fair share would let one waiting unit preempt another that has started."""
+    is_same_user = claimant.contender.owner == victim.contender.owner
+    level = -1 if is_same_user else -2
+    mine = [pool.shares.path(*claimant.contender.pair)[level] for pool in policy.pools]
+    theirs = [pool.shares.path(*victim.contender.pair)[level] for pool in policy.pools]
+    if is_same_user:
+        count = sum(node.units_within_share(claimant.size) for node in mine)
+        if mine == theirs or not victim.need.preemptible or claimant.rank != victim.rank:
+            return False
+    else:
+        count = units_within_share(policy, claimant)
+
+    def is_above(name: str) -> bool:
+        left = sum(node.held.get(name, 0) for node in theirs)
+        margin = rounding(
+            victim.size[name],
+            claimant.size[name],
+            left=left,
+            is_preemptible=victim.need.preemptible,
+            is_claimant_idle=not any(node.holds_any([name]) for node in mine),
+        )
+        return left + margin > sum(node.share.get(name, 0) for node in theirs)
+
+    return count >= claimant.together and any(map(is_above, victim.size.keys() & claimant.size))
+
+
+def rounding(
+    victim: int, claimant: int, *, left: int, is_preemptible: bool, is_claimant_idle: bool
+) -> int:
+    """Return by less than how much of a resource a preemption may take an owner below its share.
+
+    This is the size of the smaller of the two tasks, because a backlog of small tasks would
+    otherwise kill a large task at every start. It is the size of the victim if that is preemptible,
+    or if the claimant has nothing while the victim's owner has something `left`.
+    """
+    return victim if is_preemptible or (is_claimant_idle and left > 0) else min(victim, claimant)
 
 
 def units_within_guarantee(policy: Policy, wait: Wait, pools: Iterable[Pool] = ()) -> int:
@@ -96,7 +158,7 @@ class Claim:
 
     def right(self, unit: Unit, pool: Pool, lacking: Collection[str]) -> Right | None:
         """Return the right to preempt a unit for the `lacking` resources, if there is one."""
-        wait, task = self._wait, unit.first
+        wait, task, policy = self._wait, unit.first, self._policy
         mine = pool.shares.path(*wait.contender.pair)
         theirs = self._model.path(pool, task.framework_id, task.role)
         # Only the nodes below the point where the two paths part are in competition.
@@ -105,14 +167,12 @@ class Claim:
             len(mine),
         )
         is_same_user = mine[-2] is theirs[-2]
-        mine, theirs = (
-            (mine[split:], theirs[split:]) if is_same_user else (mine[split:-1], theirs[split:-1])
-        )
-        if any(
-            node.is_within_guarantee(task.resources.scalars) for node in theirs if node.guarantee
-        ):
+        rivals = slice(split, None if is_same_user else -1)
+        mine, theirs = mine[rivals], theirs[rivals]
+        held = task.resources.scalars
+        if any(node.is_within_guarantee(held) for node in theirs if node.guarantee):
             return None
-        is_above = bool(theirs) and self._is_above(unit, len(theirs), is_same_user, lacking)
+        is_above = bool(theirs) and self._is_above(unit, rivals, mine[-1], lacking)
         guarantees = (node for node in mine if node.guarantee and self._is_entitled)
         if any(node.units_within_guarantee(wait.size) for node in guarantees):
             is_due = self._is_due(unit, pool, self._entitled_s, is_guaranteed=True)
@@ -120,19 +180,15 @@ class Claim:
         if task.precedence > 0:
             # It would preempt the claimant in turn.
             return None
-        if (
-            is_above
-            and self._policy.options.preempt
-            and self._policy.ranking.outranks(wait.contender, task)
-        ):
+        if is_above and policy.options.preempt and policy.ranking.outranks(wait.contender, task):
             return Right(Cause.PRIORITY) if self._is_due(unit, pool, wait.since_s) else None
         is_fair = (
             is_above
             and (self._is_entitled or is_same_user)
-            and all(node.units_within_share(wait.size) for node in mine)
+            and _has_room(mine, wait)
             and (
-                self._policy.terms(pool, task.role).is_prompt
-                or self._policy.may_take_share(pool, wait, theirs[0])
+                policy.terms(pool, task.role).is_prompt
+                or policy.may_take_share(pool, wait, theirs[0])
             )
         )
         if is_same_user:
@@ -158,11 +214,11 @@ class Claim:
         return right if is_allowed else None
 
     def _is_above(
-        self, unit: Unit, levels: int, is_same_user: bool, lacking: Collection[str]
+        self, unit: Unit, rivals: slice, claimant: Node, lacking: Collection[str]
     ) -> bool:
         """Return whether the unit's owner keeps its share of a lacking resource without the unit.
 
-        Shares are not whole tasks, so the owner may fall below its share by less than one task.
+        `rivals` selects the levels of the owner's path that compete with the `claimant`.
         """
         task, by_pool = unit.first, dict[str, tuple[Pool, dict[str, int]]]()
         for each in unit.tasks:
@@ -170,12 +226,18 @@ class Claim:
             add(by_pool.setdefault(pool.name, (pool, {}))[1], each.resources.scalars)
 
         def keeps_share(name: str) -> bool:
-            rounding = min(task.resources.scalars[name], self._wait.size.get(name, 0))
             for pool, amounts in by_pool.values():
                 path = self._model.path(pool, task.framework_id, task.role)
-                for node in path[-1:] if is_same_user else path[-1 - levels : -1]:
+                for node in path[rivals]:
                     left = node.held.get(name, 0) - amounts.get(name, 0)
-                    if left + rounding <= node.share.get(name, 0):
+                    margin = rounding(
+                        task.resources.scalars[name],
+                        self._wait.size.get(name, 0),
+                        left=left,
+                        is_preemptible=unit.is_preemptible,
+                        is_claimant_idle=not claimant.holds_any([name]),
+                    )
+                    if left + margin <= node.share.get(name, 0):
                         return False
             return True
 

@@ -149,26 +149,31 @@ class Scheduler:
 
     def current(self, rules: Headroom, now_s: float) -> list[Wait]:
         """Return the waits that count: those of admitted frameworks that have not lapsed."""
-        unadmitted = rules.admission.waiting
+        unadmitted, left_s = rules.admission.waiting, now_s - self._options.revocation_patience_s
         return [
             wait
             for wait in self.waits
-            if wait.lapsed_until_s <= now_s and wait.contender.framework_id not in unadmitted
+            if wait.lapsed_until_s <= now_s
+            and wait.contender.framework_id not in unadmitted
+            # What was preempted for a framework outlasts a short disconnection.
+            and (wait.away_s == math.inf or (wait.paid and wait.away_s > left_s))
         ]
 
     def _needs_no_pass(self, view: ClusterView, waits: Sequence[Wait], now_s: float) -> bool:
         """Return whether nothing competes, so that frameworks may choose their agents freely."""
         if not waits:
             return True
-        if any(w.need.gang or w.paid or w.keeps_booking or w.is_guess for w in waits):
+        if any(wait.need.gang or wait.paid or wait.is_guess for wait in waits):
             return False
         if any(wait.has_grown and wait.contender.refusals for wait in waits):
             return False
         if self._roster.is_alone() and len(waits) == len(waits[0].contender.needs) == 1:
+            # It is first in line when a rival arrives.
+            waits[0].keeps_booking = True
             return True
         until_s = min(wait.since_s for wait in waits) + self._options.revocation_patience_s
         tasks = sum(wait.count for wait in waits)
-        if until_s <= now_s or tasks > _MAX_ROOMY_TASKS:
+        if until_s <= now_s or tasks > _MAX_ROOMY_TASKS or any(w.keeps_booking for w in waits):
             return False
         reach = self.reach_index.at(now_s)
         for size, mask in {(w.need.resources, reach.of_need(w.contender, w.need)) for w in waits}:
@@ -186,7 +191,8 @@ class Scheduler:
         noticed = self.notices.beneficiaries | {
             (n.task.framework_id, n.task.task_id): "" for n in leaving
         }
-        return Units(view, now_s, noticed, self._killed_s, self._agents.__contains__)
+        has_agent = self._agents.__contains__
+        return Units(view, now_s, noticed, self._killed_s, has_agent, self._on_failure)
 
     def run_pass(
         self,
@@ -223,10 +229,8 @@ class Scheduler:
             view = done.model.policy.view
             self.notices.keep_only(view, {(n.task.framework_id, n.task.task_id) for n in notices})
             self.notices.give(notices)
-            if self.notices.new or units.agents_read > _MANY_AGENTS:
-                self._round_s = max(
-                    self._round_s, now_s + self.interval_s if done.preemptor.is_round else 0.0
-                )
+            if done.preemptor.is_round and (self.notices.new or units.agents_read > _MANY_AGENTS):
+                self._round_s = now_s + self.interval_s
             if self.victim_policy is not None:
                 self.notices.new += revocations_for(results.offers_in_the_way(done, self.calendar))
         self._remember(done, now_s)
@@ -250,6 +254,7 @@ class Scheduler:
             freeing = sum(each.count for each in placed if each.state is State.FREEING)
             if freeing and not wait.paid:
                 wait.deficit = done.model.deficit
+            wait.freeing = freeing
             wait.paid = max(freeing, min(wait.paid, sum(each.count for each in placed)))
             is_owed = verdict.is_entitled or (freeing and wait.entitled_s < math.inf)
             wait.entitled_s = min(wait.entitled_s, now_s) if is_owed else math.inf

@@ -53,10 +53,23 @@ class Node:
         return times_in({n: self.share.get(n, 0) - self.held.get(n, 0) for n in size}, size)
 
     def units_within_guarantee(self, size: Quantities) -> int:
-        """Return how many more tasks the guarantee covers, judged by the resources it names."""
+        """Return how many more tasks the guarantee covers, judged by the resources it names.
+
+        What is guaranteed to a subrole and unused is not available to the rest of the role.
+        """
         named = {name: milli for name, milli in size.items() if name in self.guarantee}
-        left = {name: self.guarantee[name] - self.held.get(name, 0) for name in named}
+        left = {n: self.guarantee[n] - self.held.get(n, 0) - self._unused_below(n) for n in named}
         return times_in(left, named) if named else 0
+
+    def _unused_below(self, name: str) -> int:
+        return sum(
+            max(each.guarantee.get(name, 0) - each.held.get(name, 0), each._unused_below(name))
+            for each in self.children
+            if each.key.kind == "role"
+        )
+
+    def holds_any(self, names: Iterable[str]) -> bool:
+        return any(self.held.get(name, 0) > 0 for name in names)
 
     def is_within_guarantee(self, names: Iterable[str]) -> bool:
         """Return whether the guarantee names some of these resources, and covers those it names."""

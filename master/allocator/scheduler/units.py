@@ -9,6 +9,7 @@ from typing import Final, NamedTuple
 from master.allocator.needs import Rank
 from master.allocator.roles import Roster
 from master.allocator.scheduler.waits import Wait
+from master.allocator.sorter import OnFailure
 from mesos_py.allocation import ClusterView, Tenant
 
 # Work that is younger than this, or declares a lower cost, is cheap to preempt.
@@ -86,12 +87,14 @@ class Units:
         noticed: Mapping[TaskKey, str],
         killed_s: Mapping[TaskKey, float],
         has_agent: Callable[[str], bool],
+        on_failure: OnFailure,
     ) -> None:
         self._view = view
         self._now_s = now_s
         self._noticed = noticed
         self._killed_before_s = killed_s
         self._has_agent = has_agent
+        self._on_failure = on_failure
         self.killed_s: dict[TaskKey, float] = {}
         self._by_agent: dict[str, list[Unit]] = {}
         self._by_framework: dict[str, Sequence[Tenant]] = {}
@@ -105,9 +108,17 @@ class Units:
         if found is None:
             found = self._tasks[agent_id] = [
                 task if task.agent_id else replace(task, agent_id=agent_id)
-                for task in self._view.tenants(agent_id)
+                for task in self._read(self._view.tenants, agent_id)
             ]
         return found
+
+    def _read(self, method: Callable[[str], Sequence[Tenant]], key: str) -> Sequence[Tenant]:
+        """Read the tasks of an agent or framework. One broken record must not stop the pass."""
+        try:
+            return method(key)
+        except Exception as error:
+            self._on_failure(key, error)
+            return ()
 
     def on(self, agent_id: str) -> list[Unit]:
         """Return the units that have a task on an agent, except those on the short-task share."""
@@ -124,7 +135,8 @@ class Units:
         if found is None:
             found = self._killed[agent_id] = []
             # Views written for earlier releases lack this method.
-            for task in self._view.leaving(agent_id) if hasattr(self._view, "leaving") else ():
+            leaving = getattr(self._view, "leaving", None)
+            for task in self._read(leaving, agent_id) if leaving else ():
                 key = task.framework_id, task.task_id
                 self.killed_s[key] = self._killed_before_s.get(key, self._now_s)
                 if self._now_s < self.killed_s[key] + _EXIT_S and not task.short:
@@ -160,7 +172,7 @@ class Units:
     def of_framework(self, framework_id: str) -> Sequence[Tenant]:
         """Return a framework's tasks on all agents."""
         if framework_id not in self._by_framework:
-            tasks = self._view.tenants_of(framework_id)
+            tasks = self._read(self._view.tenants_of, framework_id)
             self._by_framework[framework_id] = [t for t in tasks if self._has_agent(t.agent_id)]
         return self._by_framework[framework_id]
 
@@ -181,11 +193,10 @@ class Units:
             gangs: dict[tuple[str, str, str], list[Tenant]] = {}
             for each in self.of_framework(task.framework_id):
                 if each.unit.gang:
-                    gangs.setdefault((each.framework_id, each.role, each.unit.gang), []).append(
-                        each
-                    )
+                    name = each.framework_id, each.role, each.unit.gang
+                    gangs.setdefault(name, []).append(each)
             self._gangs.update((name, self._new_unit(tasks)) for name, tasks in gangs.items())
-        return self._gangs[key]
+        return self._gangs.get(key) or self._new_unit([task])
 
     def _new_unit(self, tasks: list[Tenant]) -> Unit:
         for task in tasks if self._noticed else ():

@@ -75,7 +75,10 @@ class Vacancies:
 
 
 def _unallocated(view: ClusterView, agent_id: str) -> Quantities:
-    found = view.free(agent_id).plain.scalars
-    for offer in view.on_offer(agent_id):
+    try:
+        found, offers = view.free(agent_id).plain.scalars, view.on_offer(agent_id)
+    except Exception:  # A cycle reports the record that cannot be read.
+        return {}
+    for offer in offers:
         add(found := dict(found), (offer.resources + offer.reserved).plain.scalars)
     return found

@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Hashable
 from dataclasses import dataclass, field
 
 from master.allocator.scheduler.calendar import Booking
 from master.allocator.scheduler.model import Site
 from master.allocator.scheduler.victims import Choice
-from master.allocator.scheduler.waits import Wait
 
 
 @dataclass(slots=True)
@@ -19,6 +17,7 @@ class Verdict:
         left: The waiting tasks that have no place.
         obstacle: The skip code of what blocks the next of them, or "" if nothing does.
         obstacle_at: An agent with room, on which a rule, a booking or a decline was the obstacle.
+        declined: By agent, how many tasks would fit into room that the framework has declined.
         is_entitled: Whether the blocked unit is within its share or guarantee.
         has_searched: Whether a search for victims has found all that it can.
         refusals: Why tasks above their share were not preempted. See `Claim.obstacles`.
@@ -29,6 +28,7 @@ class Verdict:
     left: int
     obstacle: str = ""
     obstacle_at: Site | None = None
+    declined: dict[Site, int] = field(default_factory=dict)
     is_entitled: bool = False
     has_searched: bool = False
     refusals: set[str] = field(default_factory=set)
@@ -42,11 +42,3 @@ class Verdict:
         self.obstacle, self.obstacle_at = same.obstacle, same.obstacle_at
         self.is_entitled, self.refusals = same.is_entitled, same.refusals
         self.ahead = same.future or same.ahead
-
-
-def kind_of(wait: Wait) -> Hashable:
-    """Return what makes two needs interchangeable, so that a queue is examined only once."""
-    need = wait.need
-    size = need.resources, wait.together, need.max_task_s
-    where = need.agent_id, need.where, need.per_agent
-    return wait.contender, size, where, wait.rank, need.preemptible

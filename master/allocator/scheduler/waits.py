@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Collection, Iterator, Mapping
+from collections import Counter
+from collections.abc import Collection, Hashable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple, TypeAlias
 
@@ -16,6 +17,10 @@ from mesos_py.resources import Resources
 
 # How long a need is ignored after its framework has left a ready booking unused.
 LAPSE_S: Final = 300.0
+
+# Of a framework's waiting needs that differ only by name, this many are examined. The others take
+# their places as these start.
+_MAX_ALIKE: Final = 100
 
 # The framework and role, the need's name and size, and its position among needs that share those.
 _Key: TypeAlias = tuple[Contender, str, Resources, int]
@@ -40,10 +45,12 @@ class Wait:
         since_s: When the master first saw the need wait.
         entitled_s: Since when the need has been blocked although it is within its share.
         paid: The units for which tasks were preempted, and which have not started yet.
+        freeing: Those of the paid units whose victims have not exited yet.
         deficit: What guarantees lacked before that preemption. The paid units need not repay it.
         keeps_booking: Whether the need has booked a start, which it keeps until a unit starts.
         ready_s: Since when booked resources have been ready for the framework to use.
         lapsed_until_s: Until when the need is ignored, because a ready booking went unused.
+        away_s: Since when the framework has been disconnected or has suppressed its offers.
         agents: The agents of its last bookings. Passes try them first, so that bookings stay put.
     """
 
@@ -56,10 +63,12 @@ class Wait:
     has_grown: bool = True
     entitled_s: float = math.inf
     paid: int = 0
+    freeing: int = 0
     deficit: Quantities = field(default_factory=dict)
     keeps_booking: bool = False
     ready_s: float = math.inf
     lapsed_until_s: float = -math.inf
+    away_s: float = math.inf
     agents: Collection[str] = ()
 
     @property
@@ -76,11 +85,16 @@ class Wait:
     def rank(self) -> Rank:
         return self.need.priority, self.need.service
 
+    @property
+    def kind(self) -> Hashable:
+        """What the need has in common with the others of its queue, which is examined only once."""
+        return self.contender, _kind_of(self.need, self.count)
+
     def update(self, need: Need, count: int, covered: int) -> None:
         """Take the current counts, and settle the bookings of the units that have started."""
         started = max(covered - self.covered, 0 if self.is_guess else self.count - count, 0)
         if started and not need.gang:
-            self.paid = max(0, self.paid - started)
+            self.paid = max(self.freeing, self.paid - started)
             self.keeps_booking, self.ready_s = False, math.inf
         if started or (need.count != self.need.count and not self.is_guess):
             self.lapsed_until_s = -math.inf
@@ -91,8 +105,15 @@ class Wait:
     def lapse(self, now_s: float) -> None:
         """Give up the bookings, and ignore the need for a while."""
         self.lapsed_until_s = now_s + LAPSE_S
-        self.paid, self.keeps_booking, self.agents = 0, False, ()
+        self.paid, self.freeing, self.keeps_booking, self.agents = 0, 0, False, ()
         self.ready_s = self.entitled_s = math.inf
+
+
+class _Unmet(NamedTuple):
+    """A framework's waiting needs with their counts, and what they were computed from."""
+
+    inputs: tuple[Sequence[Need], Quantities, Mapping[str, int]]
+    waiting: list[tuple[Need, int]]
 
 
 class Waits:
@@ -101,6 +122,7 @@ class Waits:
     def __init__(self, roster: Roster) -> None:
         self._roster = roster
         self._waits: dict[_Key, Wait] = {}
+        self._unmet: dict[Contender, _Unmet] = {}
         # The frameworks that have declined an offer since the last refresh.
         self.declined: set[Contender] = set()
 
@@ -119,24 +141,29 @@ class Waits:
     ) -> bool:
         """Compare the needs with the holdings. Return whether any declared need has changed."""
         before, self._waits, changed = self._waits, {}, False
+        known, self._unmet = self._unmet, {}
         for contender in self._roster.with_needs:
-            if not (contender.contending or contender.watching):
-                continue
             try:
                 held = allocated(view, contender.framework_id, contender.role)
             except Exception as error:
                 on_failure(contender.framework_id, error)
                 continue
-            counts = unmet(contender.needs, held, contender.launched)
-            for need, count in zip(contender.needs, counts, strict=True):
-                if not count:
-                    continue
+            inputs = contender.needs, dict(held), dict(contender.launched)
+            found = known.get(contender)
+            if found is None or found.inputs != inputs:
+                found = _Unmet(inputs, _first_waiting(*inputs))
+            self._unmet[contender] = found
+            is_away = not (contender.contending or contender.watching)
+            for need, count in found.waiting:
                 key = self._key(contender, need)
                 wait = before.pop(key, None)
-                changed = changed or wait is None or count != wait.count
-                wait = self._waits[key] = wait or Wait(contender, need, count, 0, now_s)
+                if wait is None or now_s > wait.away_s + LAPSE_S:
+                    wait, changed = Wait(contender, need, count, 0, now_s), True
+                changed = changed or count != wait.count or is_away != (wait.away_s < math.inf)
                 wait.update(need, count, need.count - count)
+                wait.away_s = min(wait.away_s, now_s) if is_away else math.inf
                 wait.has_grown &= contender not in self.declined
+                self._waits[key] = wait
         for contender, (need, launched) in guesses.items():
             key = self._key(contender, need)
             wait = before.pop(key, None) or Wait(contender, need, 0, launched, now_s, True, False)
@@ -150,3 +177,23 @@ class Waits:
         while (key := (contender, need.name, need.resources, position)) in self._waits:
             position += 1
         return key
+
+
+def _first_waiting(
+    needs: Sequence[Need], held: Quantities, launched: Mapping[str, int]
+) -> list[tuple[Need, int]]:
+    found, seen = [], Counter[Hashable]()
+    for need, count in zip(needs, unmet(needs, held, launched), strict=True):
+        if count and len(needs) > _MAX_ALIKE:
+            seen[kind := _kind_of(need, count)] += 1
+            count = count if seen[kind] <= _MAX_ALIKE else 0
+        if count:
+            found.append((need, count))
+    return found
+
+
+def _kind_of(need: Need, count: int) -> Hashable:
+    """Return what makes two needs of a framework interchangeable."""
+    size = need.resources, count if need.gang else 1, need.max_task_s
+    where = need.agent_id, need.where, need.per_agent
+    return size, where, need.priority, need.service, need.preemptible
