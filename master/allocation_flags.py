@@ -197,7 +197,7 @@ class AllocationFlags:
         kind=config.duration_s,
         check=at_least(0),
         group="Revocation",
-        help="How long resources that are booked for a framework are kept while it does not use them",
+        help="How long booked resources are kept for a framework that does not use them",
     )
     revocation_grace_s: float = flag(
         5.0,

@@ -132,9 +132,9 @@ class Engine(Allocator):
     def outranks(self, one: FrameworkRole, other: FrameworkRole) -> bool:
         """Return whether `one` has the priority to preempt `other`.
 
-        It also passes bookings, but preempts only with `AllocatorOptions.preempt`. The relation must
-        be asymmetric, free of side effects and valid for frameworks that have been removed. It is
-        always false by default.
+        It also passes bookings, but preempts only with `AllocatorOptions.preempt`. The relation
+        must be asymmetric, free of side effects and valid for frameworks that have been removed. It
+        is always false by default.
         """
         return False
 

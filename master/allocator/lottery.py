@@ -2,9 +2,9 @@
 
 The draw descends the role tree. Sibling roles win in proportion to their weights, and the
 users of a role, like the frameworks of a user, have equal chances. If the winner cannot use the
-agent, drawing continues without replacement. Agents that several frameworks prefer are therefore shared by weight, whereas
-DRF would give them all to the framework with the lowest share. See Hindman et al., "Mesos", NSDI
-2011, section 4.3, and Waldspurger and Weihl, OSDI 1994.
+agent, drawing continues without replacement. Agents that several frameworks prefer are therefore
+shared by weight, whereas DRF would give them all to the framework with the lowest usage. See
+Hindman et al., "Mesos", NSDI 2011, section 4.3, and Waldspurger and Weihl, OSDI 1994.
 
 Current allocations and priorities are ignored. A role's own frameworks compete with its subroles as
 one more sibling of weight 1.

@@ -114,8 +114,8 @@ class Pass:
             return False
         if policy.ranking.outranks(other.contender, holder.contender):
             return True
-        if other.contender.owner == holder.contender.owner and other.rank > holder.rank:
-            return True
+        if other.contender.owner == holder.contender.owner:
+            return other.rank > holder.rank
         return could_preempt_at_once(policy, other, holder)
 
     def _serve_in_order(self, items: Iterable[Item], *, defers: bool) -> list[Wait]:

@@ -25,7 +25,7 @@ def subject(wait: Wait) -> str:
 
 
 def describe(done: Pass, wait: Wait) -> str:
-    """Return the reasons for a need, or "" if no agent could ever run it or it is about to start."""
+    """Return why a need waits, or "" if no agent could ever run it or it is about to start."""
     now_s, verdict = done.model.now_s, done.verdicts.get(wait)
     if wait.lapsed_until_s > now_s:
         left = format_duration(wait.lapsed_until_s - now_s)

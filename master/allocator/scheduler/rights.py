@@ -54,41 +54,13 @@ def _has_room(nodes: Sequence[Node], wait: Wait) -> bool:
 
 def could_preempt_at_once(policy: Policy, claimant: Wait, victim: Wait) -> bool:
     """Return whether a fair share would let one waiting unit preempt another that has started."""
-    is_same_user = claimant.contender.owner == victim.contender.owner
-    level = -1 if is_same_user else -2
-    mine = [pool.shares.path(*claimant.contender.pair)[level] for pool in policy.pools]
-    theirs = [pool.shares.path(*victim.contender.pair)[level] for pool in policy.pools]
-    if is_same_user:
-        count = sum(node.units_within_share(claimant.size) for node in mine)
-        if mine == theirs or not victim.need.preemptible or claimant.rank != victim.rank:
-            return False
-    else:
-        count = units_within_share(policy, claimant)
-
-    def is_above(name: str) -> bool:
-        left = sum(node.held.get(name, 0) for node in theirs)
-        margin = rounding(
-            victim.size[name],
-            claimant.size[name],
-            left=left,
-            is_preemptible=victim.need.preemptible,
-            is_claimant_idle=not any(node.holds_any([name]) for node in mine),
-        )
-        return left + margin > sum(node.share.get(name, 0) for node in theirs)
-
-    return count >= claimant.together and any(map(is_above, victim.size.keys() & claimant.size))
-
-
-def rounding(
-    victim: int, claimant: int, *, left: int, is_preemptible: bool, is_claimant_idle: bool
-) -> int:
-    """Return by less than how much of a resource a preemption may take an owner below its share.
-
-    This is the size of the smaller of the two tasks, because a backlog of small tasks would
-    otherwise kill a large task at every start. It is the size of the victim if that is preemptible,
-    or if the claimant has nothing while the victim's owner has something `left`.
-    """
-    return victim if is_preemptible or (is_claimant_idle and left > 0) else min(victim, claimant)
+    users = [pool.shares.path(*victim.contender.pair)[-2] for pool in policy.pools]
+    has_share = any(
+        sum(user.share.get(name, 0) - user.held.get(name, 0) for user in users)
+        < min(milli, claimant.size.get(name, 0))
+        for name, milli in victim.size.items()
+    )
+    return has_share and units_within_share(policy, claimant) >= claimant.together
 
 
 def units_within_guarantee(policy: Policy, wait: Wait, pools: Iterable[Pool] = ()) -> int:
@@ -141,6 +113,8 @@ class Claim:
         self._is_round = is_round
         self._is_confirming = is_confirming
         self._is_entitled = is_entitled
+        # Whether another framework of the same user has more than its part.
+        self._has_own_rival = False
         self.wake_s = math.inf
         self.obstacles: set[str] = set()
 
@@ -154,6 +128,10 @@ class Claim:
             return True
         if wait.need.gang:
             return self._is_entitled
+        if self._has_own_rival:
+            paths = (pool.shares.path(*wait.contender.pair) for pool in policy.pools)
+            if any(path[-1].units_within_share(wait.size) for path in paths):
+                return True
         return bool(units_within_share(policy, wait) or units_within_guarantee(policy, wait))
 
     def right(self, unit: Unit, pool: Pool, lacking: Collection[str]) -> Right | None:
@@ -210,6 +188,7 @@ class Claim:
             right = None if is_twin else Right(Cause.OWN_WORK)
         else:
             right = Right(Cause.SHARE) if is_cheap and is_fair else None
+            self._has_own_rival |= right is not None
         is_allowed = right and self._spares_service(unit) and self._is_due(unit, pool, wait.since_s)
         return right if is_allowed else None
 
@@ -230,18 +209,24 @@ class Claim:
                 path = self._model.path(pool, task.framework_id, task.role)
                 for node in path[rivals]:
                     left = node.held.get(name, 0) - amounts.get(name, 0)
-                    margin = rounding(
-                        task.resources.scalars[name],
-                        self._wait.size.get(name, 0),
-                        left=left,
-                        is_preemptible=unit.is_preemptible,
-                        is_claimant_idle=not claimant.holds_any([name]),
-                    )
-                    if left + margin <= node.share.get(name, 0):
+                    if left + self._rounding(unit, name, left, claimant) <= node.share.get(name, 0):
                         return False
             return True
 
         return any(keeps_share(name) for name in lacking if name in task.resources.scalars)
+
+    def _rounding(self, unit: Unit, name: str, left: int, claimant: Node) -> int:
+        """Return by less than how much of a resource a preemption may undercut the owner's share.
+
+        This is the smaller of the two tasks, or else a backlog of small tasks would kill a large
+        task at every start. But a need that arrives later may displace a larger task if that is
+        preemptible, or if the claimant has nothing while the owner would have something `left`.
+        """
+        size = unit.first.resources.scalars[name]
+        is_starved = left > 0 and not claimant.holds_any([name])
+        if self._wait.since_s >= unit.since_s and (unit.is_preemptible or is_starved):
+            return size
+        return min(size, self._wait.size.get(name, 0))
 
     def _is_ripe(self, unit: Unit, pool: Pool) -> bool:
         """Return whether a unit is cheap, or the claimant has waited long enough for any unit."""
