@@ -102,7 +102,7 @@ class AllocationFlags:
         ("gpus",),
         kind=config.text_list,
         group="Allocation",
-        help="Resources excluded from dominant shares because few frameworks can use them",
+        help="Resources that do not count towards usage, because few frameworks can use them",
     )
     filter_gpu_resources: bool = flag(
         True,

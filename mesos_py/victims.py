@@ -2,7 +2,7 @@
 
 A policy is a pure function that returns the cost of killing one task. The built-in allocators pick
 the cheapest tasks until the demand fits, and compare total costs between agents. The allocator
-decides which tasks are eligible, and never takes a framework below its guarantee.
+decides which tasks are eligible, by the shares of their users.
 
 Register a third-party policy in the entry-point group `mesos_py.victims` and select it with
 `--revocation`. It must pass `mesos_py.testing.victims_contract`.
@@ -27,9 +27,8 @@ class Victim:
     Attributes:
         tenant: The task.
         ran_s: Seconds since launch, or infinity if unknown.
-        share: The task's dominant share of the cluster.
-        over: Share of the cluster by which the framework exceeds its guarantee, including this
-            task.
+        share: The largest fraction of any resource of the cluster that the task holds.
+        over: The fraction of the cluster by which its user exceeds its share, including this task.
     """
 
     tenant: Tenant
@@ -56,7 +55,7 @@ def youngest(victim: Victim) -> float:
 
 
 def most_over(victim: Victim) -> float:
-    """Prefer tasks of the framework that is furthest above its guarantee."""
+    """Prefer tasks of the user that is furthest above its share."""
     return max(1.0 - victim.over, 0.0)
 
 

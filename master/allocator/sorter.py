@@ -247,11 +247,11 @@ class DrfSorter:
                 break
         else:
             return "its record is valid"
-        text = f"share {theirs.share:.3f} against {mine.share:.3f}"
+        text = f"usage {theirs.share:.1%} against {mine.share:.1%}"
         if theirs.key[0] != mine.key[0]:
             text = self.level_text(theirs.key[0], mine.key[0])
         elif theirs.share == mine.share:
-            text = f"the same share, {mine.share:.3f}, and waiting longer"
+            text = f"the same usage, {mine.share:.1%}, and waiting longer"
         if isinstance(theirs, RoleNode) and isinstance(mine, RoleNode):
             names = theirs.role.name, mine.role.name
             if theirs.members is not None:

@@ -64,7 +64,9 @@ class Pass:
         for wait in (each for each in waits if each.paid):
             self._confirm(wait)
         self._serve_guarantees()
-        for wait in sorted((each for each in waits if each.keeps_booking), key=lambda w: w.since_s):
+        for wait in sorted(
+            (each for each in waits if each.keeps_booking), key=lambda w: w.booked_s
+        ):
             verdict = self.verdicts[wait]
             is_served = verdict.left < wait.count or verdict.obstacle
             if not is_served and not any(self._passes_booking(other, wait) for other in waits):

@@ -102,6 +102,7 @@ class Policy:
 
     Attributes:
         waits: The waits that could ever start. No others count as demand.
+        impossible: The other waits.
         is_paused: Whether nothing may be preempted for now.
         is_hurried: Whether the terms of some role are prompt.
         reclaims_first: Whether an owner preempts where it owns before it looks in other pools.
@@ -127,7 +128,10 @@ class Policy:
         self._guaranteed = [role for role in roster.roles.values() if role.policy.guarantee]
         self._masks: dict[Wait, Mask] = {}
         self._ceilings: dict[str, Quantities] = {}
-        self.waits = [wait for wait in waits if self.could_start(wait)]
+        self.waits: list[Wait] = []
+        self.impossible: list[Wait] = []
+        for wait in waits:
+            (self.waits if self.could_start(wait) else self.impossible).append(wait)
         self.pools = self._make_pools()
 
     def _make_pools(self) -> list[Pool]:

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from master.allocator.headroom_reasons import refusal_reason
+from master.allocator.quantities import dominant
 from master.allocator.scheduler.calendar import Booking, State
 from master.allocator.scheduler.passes import Pass
 from master.allocator.scheduler.verdicts import Verdict
 from master.allocator.scheduler.waits import Wait
 from mesos_py.base.human_units import format_duration
 from mesos_py.policy import ancestors
-from mesos_py.resources import Resources
 from mesos_py.resources.vector import milli_text
 
 
@@ -88,11 +88,18 @@ def _why_not_preempted(done: Pass, wait: Wait, verdict: Verdict) -> str:
     if done.preemptor.settings.victim_policy is None:
         return "it waits for tasks to end, because the master runs with --revocation off"
     users = [pool.shares.path(*wait.contender.pair)[-2] for pool in policy.pools]
-    share = {n: m for n in wait.size if (m := sum(user.share.get(n, 0) for user in users))}
-    amounts = Resources(share) or "none"
+    capacity = policy.view.cluster_total()
+    share = {n: sum(user.share.get(n, 0) for user in users) for n in wait.size}
+    held = {n: sum(user.held.get(n, 0) for user in users) for n in wait.size}
+    wanted = {n: held[n] + wait.together * milli for n, milli in wait.size.items()}
+    # A share is capped by demand, so only the scarcest resource says anything.
+    scarcest = max(wait.size, key=lambda name: dominant({name: wait.size[name]}, capacity))
+    exceeded = (n for n in (scarcest, *wait.size) if wanted[n] > share[n])
+    name = next(exceeded, scarcest)
+    amounts = f"{name}:{milli_text(share[name])}"
     if not verdict.is_entitled:
         text = f"it would exceed its user's share ({amounts}), so it waits for tasks to end"
-        if any(user.held.get(name) for user in users for name in wait.size):
+        if any(held.values()):
             text += " (with a higher --priority, it would preempt the user's own tasks)"
         return text
     if held_back := policy.why_held_back(wait):
@@ -107,12 +114,13 @@ def _why_not_preempted(done: Pass, wait: Wait, verdict: Verdict) -> str:
             verdict.future and verdict.future.is_certain and verdict.future.start_s < ripe_s
         ):
             text += f" until it has waited another {format_duration(ripe_s - done.model.now_s)}"
-        return f"{text} (an operator's guarantee for its role would start it at once)"
-    if "service" in verdict.refusals:
-        return (
-            f"{within}, but batch work does not take a service below its minimum of ready instances"
-        )
-    return f"{within}, but the tasks in its way are within their own shares or cannot be preempted"
+    elif "service" in verdict.refusals:
+        text = f"{within}, but batch work leaves a service its minimum of ready instances"
+    elif "guaranteed" in verdict.refusals:
+        return f"{within}, but the tasks in its way have a guarantee or precedence"
+    else:
+        text = f"{within}, but preempting the tasks in its way would take their users below theirs"
+    return f"{text} (an operator's guarantee for its role would start it at once)"
 
 
 def _start(done: Pass, booking: Booking) -> str:

@@ -112,9 +112,11 @@ def outlooks_of(done: Pass, calendar: Calendar) -> dict[str, Outlook]:
             needs = ready.setdefault(each.owner.framework_id, {})
             needs.setdefault(each.wait.need.name, Counter())[each.agent_id] += each.count
     freeing = {each.wait for each in calendar if each.state is State.FREEING}
-    blocked: dict[str, set[str]] = {}
-    for wait, verdict in done.verdicts.items():
-        if wait.contender.watching and (verdict.obstacle or wait in freeing):
+    waits = [wait for wait, verdict in done.verdicts.items() if verdict.obstacle or wait in freeing]
+    policy, blocked = done.model.policy, dict[str, set[str]]()
+    # A limit may not apply to a role's reservations, so only a transaction can tell.
+    for wait in waits + ([] if policy.reach.has_reserved else policy.impossible):
+        if wait.contender.watching:
             blocked.setdefault(wait.contender.framework_id, set()).add(wait.need.name)
     return {
         each: Outlook(ready.get(each, {}), frozenset(blocked.get(each, ())))

@@ -55,10 +55,12 @@ def _has_room(nodes: Sequence[Node], wait: Wait) -> bool:
 def could_preempt_at_once(policy: Policy, claimant: Wait, victim: Wait) -> bool:
     """Return whether a fair share would let one waiting unit preempt another that has started."""
     users = [pool.shares.path(*victim.contender.pair)[-2] for pool in policy.pools]
+    held = {name: sum(user.held.get(name, 0) for user in users) for name in victim.size}
     has_share = any(
-        sum(user.share.get(name, 0) - user.held.get(name, 0) for user in users)
-        < min(milli, claimant.size.get(name, 0))
+        held[name] + min(milli, claimant.size.get(name, 0))
+        > sum(u.share.get(name, 0) for u in users)
         for name, milli in victim.size.items()
+        if held[name]
     )
     return has_share and units_within_share(policy, claimant) >= claimant.together
 
@@ -90,7 +92,7 @@ class Claim:
 
     Attributes:
         wake_s: When time alone will next allow a victim that was refused.
-        obstacles: Why victims above their share were refused, for `explain`.
+        obstacles: Why victims were refused, if not for their share, for `explain`.
     """
 
     def __init__(
@@ -149,14 +151,16 @@ class Claim:
         mine, theirs = mine[rivals], theirs[rivals]
         held = task.resources.scalars
         if any(node.is_within_guarantee(held) for node in theirs if node.guarantee):
+            self.obstacles.add("guaranteed")
             return None
-        is_above = bool(theirs) and self._is_above(unit, rivals, mine[-1], lacking)
+        is_above = bool(theirs) and self._is_above(unit, rivals, lacking)
         guarantees = (node for node in mine if node.guarantee and self._is_entitled)
         if any(node.units_within_guarantee(wait.size) for node in guarantees):
             is_due = self._is_due(unit, pool, self._entitled_s, is_guaranteed=True)
             return Right(Cause.GUARANTEE, not is_above) if is_due else None
         if task.precedence > 0:
             # It would preempt the claimant in turn.
+            self.obstacles.add("guaranteed")
             return None
         if is_above and policy.options.preempt and policy.ranking.outranks(wait.contender, task):
             return Right(Cause.PRIORITY) if self._is_due(unit, pool, wait.since_s) else None
@@ -192,12 +196,10 @@ class Claim:
         is_allowed = right and self._spares_service(unit) and self._is_due(unit, pool, wait.since_s)
         return right if is_allowed else None
 
-    def _is_above(
-        self, unit: Unit, rivals: slice, claimant: Node, lacking: Collection[str]
-    ) -> bool:
+    def _is_above(self, unit: Unit, rivals: slice, lacking: Collection[str]) -> bool:
         """Return whether the unit's owner keeps its share of a lacking resource without the unit.
 
-        `rivals` selects the levels of the owner's path that compete with the `claimant`.
+        `rivals` selects the levels of the owner's path that compete with the claimant.
         """
         task, by_pool = unit.first, dict[str, tuple[Pool, dict[str, int]]]()
         for each in unit.tasks:
@@ -209,24 +211,25 @@ class Claim:
                 path = self._model.path(pool, task.framework_id, task.role)
                 for node in path[rivals]:
                     left = node.held.get(name, 0) - amounts.get(name, 0)
-                    if left + self._rounding(unit, name, left, claimant) <= node.share.get(name, 0):
+                    if left + self._rounding(unit, name, left) <= node.share.get(name, 0):
                         return False
             return True
 
         return any(keeps_share(name) for name in lacking if name in task.resources.scalars)
 
-    def _rounding(self, unit: Unit, name: str, left: int, claimant: Node) -> int:
+    def _rounding(self, unit: Unit, name: str, left: int) -> int:
         """Return by less than how much of a resource a preemption may undercut the owner's share.
 
-        This is the smaller of the two tasks, or else a backlog of small tasks would kill a large
-        task at every start. But a need that arrives later may displace a larger task if that is
-        preemptible, or if the claimant has nothing while the owner would have something `left`.
+        As a rule, this is the smaller of the two tasks. A need that arrives later than a larger
+        task may displace it if the task is preemptible, or if its owner has as much `left`. A need
+        that the unit has already overtaken may not, and may not leave the owner with nothing.
+        Otherwise, a backlog would kill a large task at every start.
         """
         size = unit.first.resources.scalars[name]
-        is_starved = left > 0 and not claimant.holds_any([name])
-        if self._wait.since_s >= unit.since_s and (unit.is_preemptible or is_starved):
-            return size
-        return min(size, self._wait.size.get(name, 0))
+        smaller = min(size, self._wait.size.get(name, 0))
+        if self._wait.since_s < unit.since_s:
+            return smaller if left else 1
+        return size if unit.is_preemptible or left >= size else smaller
 
     def _is_ripe(self, unit: Unit, pool: Pool) -> bool:
         """Return whether a unit is cheap, or the claimant has waited long enough for any unit."""

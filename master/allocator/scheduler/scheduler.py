@@ -114,7 +114,7 @@ class Scheduler:
         self.wake_s = min(
             (w.lapsed_until_s for w in self.waits if w.lapsed_until_s > now_s), default=math.inf
         )
-        if self.notices or not self._needs_no_pass(view, waits, now_s):
+        if self.notices or not self._needs_no_pass(view, rules, waits, now_s):
             policy = self._make_policy(view, rules, waits, now_s)
             is_round = may_preempt and self.is_round_due(now_s)
             done = self.run_pass(policy, rules, now_s, is_round=is_round)
@@ -159,7 +159,9 @@ class Scheduler:
             and (wait.away_s == math.inf or (wait.paid and wait.away_s > left_s))
         ]
 
-    def _needs_no_pass(self, view: ClusterView, waits: Sequence[Wait], now_s: float) -> bool:
+    def _needs_no_pass(
+        self, view: ClusterView, rules: Headroom, waits: Sequence[Wait], now_s: float
+    ) -> bool:
         """Return whether nothing competes, so that frameworks may choose their agents freely."""
         if not waits:
             return True
@@ -167,9 +169,11 @@ class Scheduler:
             return False
         if any(wait.has_grown and wait.contender.refusals for wait in waits):
             return False
+        if rules.has_rules and any(wait.contender.watching for wait in waits):
+            return False  # Its outlook tells a watcher not to commit what a rule would refuse.
         if self._roster.is_alone() and len(waits) == len(waits[0].contender.needs) == 1:
             # It is first in line when a rival arrives.
-            waits[0].keeps_booking = True
+            waits[0].booked_s = min(waits[0].booked_s, now_s)
             return True
         until_s = min(wait.since_s for wait in waits) + self._options.revocation_patience_s
         tasks = sum(wait.count for wait in waits)
@@ -258,7 +262,8 @@ class Scheduler:
             wait.paid = max(freeing, min(wait.paid, sum(each.count for each in placed)))
             is_owed = verdict.is_entitled or (freeing and wait.entitled_s < math.inf)
             wait.entitled_s = min(wait.entitled_s, now_s) if is_owed else math.inf
-            wait.keeps_booking = verdict.keeps_booking or (wait.keeps_booking and bool(placed))
+            is_booked = verdict.keeps_booking or (wait.keeps_booking and placed)
+            wait.booked_s = min(wait.booked_s, now_s) if is_booked else math.inf
             wait.agents = dict.fromkeys(each.agent_id for each in bookings)
             offerable = [each for each in placed if each.is_offerable]
             if is_offer_due or wait.ready_s == math.inf or wait.has_grown:

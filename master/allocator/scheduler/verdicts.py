@@ -20,7 +20,7 @@ class Verdict:
         declined: By agent, how many tasks would fit into room that the framework has declined.
         is_entitled: Whether the blocked unit is within its share or guarantee.
         has_searched: Whether a search for victims has found all that it can.
-        refusals: Why tasks above their share were not preempted. See `Claim.obstacles`.
+        refusals: Why tasks were not preempted. See `Claim.obstacles`.
         future: One part of the need's future booking, if it has one.
         ahead: The future booking of another need, on agents that this need could use.
     """

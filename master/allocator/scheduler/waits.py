@@ -47,7 +47,7 @@ class Wait:
         paid: The units for which tasks were preempted, and which have not started yet.
         freeing: Those of the paid units whose victims have not exited yet.
         deficit: What guarantees lacked before that preemption. The paid units need not repay it.
-        keeps_booking: Whether the need has booked a start, which it keeps until a unit starts.
+        booked_s: When the need booked a start, which it keeps until a unit starts.
         ready_s: Since when booked resources have been ready for the framework to use.
         lapsed_until_s: Until when the need is ignored, because a ready booking went unused.
         away_s: Since when the framework has been disconnected or has suppressed its offers.
@@ -65,7 +65,7 @@ class Wait:
     paid: int = 0
     freeing: int = 0
     deficit: Quantities = field(default_factory=dict)
-    keeps_booking: bool = False
+    booked_s: float = math.inf
     ready_s: float = math.inf
     lapsed_until_s: float = -math.inf
     away_s: float = math.inf
@@ -82,6 +82,10 @@ class Wait:
         return self.count if self.need.gang else 1
 
     @property
+    def keeps_booking(self) -> bool:
+        return self.booked_s < math.inf
+
+    @property
     def rank(self) -> Rank:
         return self.need.priority, self.need.service
 
@@ -95,7 +99,7 @@ class Wait:
         started = max(covered - self.covered, 0 if self.is_guess else self.count - count, 0)
         if started and not need.gang:
             self.paid = max(self.freeing, self.paid - started)
-            self.keeps_booking, self.ready_s = False, math.inf
+            self.booked_s = self.ready_s = math.inf
         if started or (need.count != self.need.count and not self.is_guess):
             self.lapsed_until_s = -math.inf
         self.has_grown |= count > self.count and not self.is_guess
@@ -105,8 +109,8 @@ class Wait:
     def lapse(self, now_s: float) -> None:
         """Give up the bookings, and ignore the need for a while."""
         self.lapsed_until_s = now_s + LAPSE_S
-        self.paid, self.freeing, self.keeps_booking, self.agents = 0, 0, False, ()
-        self.ready_s = self.entitled_s = math.inf
+        self.paid, self.freeing, self.agents = 0, 0, ()
+        self.booked_s = self.ready_s = self.entitled_s = math.inf
 
 
 class _Unmet(NamedTuple):

@@ -75,7 +75,7 @@ def test_outranked_explanation_compares_framework_shares():
     h.framework("g")
     h.agent("b", "cpus:8;mem:100")
     (skip,) = [skip for skip in explained_skips(h) if skip.code == "outranked"]
-    assert skip.message == "b: framework 'G' (g) comes first: share 0.000 against 0.500"
+    assert skip.message == "b: framework 'G' (g) comes first: usage 0.0% against 50.0%"
     assert skip.agent_id == "b"
     assert explained_skips(h, "g") == []
 
@@ -88,7 +88,7 @@ def test_outranked_explanation_compares_role_shares():
     h.framework("g", "s")
     h.agent("b")
     (skip,) = [skip for skip in explained_skips(h) if skip.code == "outranked"]
-    assert "framework 'G' (g) in role 's' comes first: share 0.000 against 0.250" in skip.message
+    assert "framework 'G' (g) in role 's' comes first: usage 0.0% against 25.0%" in skip.message
 
 
 def test_outranked_explanation_mentions_equal_shares():
@@ -97,7 +97,7 @@ def test_outranked_explanation_mentions_equal_shares():
     h.framework("e")
     h.agent("a")
     (skip,) = explained_skips(h)
-    assert "the same share, 0.000" in skip.message
+    assert "the same usage, 0.0%" in skip.message
 
 
 def test_explain_groups_agents_with_the_same_reason():

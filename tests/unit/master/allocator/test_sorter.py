@@ -99,7 +99,7 @@ def test_weights_divide_the_shares_of_roles():
     ranking = stage.ranking()
     assert order(ranking) == ["f", "g"]
     why = ranking.explain_rank(stage.contender("g", "s"), stage.contender("f", "r"))
-    assert why == "share 0.050 against 0.060"
+    assert why == "usage 5.0% against 6.0%"
 
 
 def test_resources_of_departed_frameworks_count_towards_their_roles_share():
@@ -151,9 +151,9 @@ def test_resource_grant_moves_the_framework_and_its_role_back_in_drf_order():
     ranking.charge(stage.contender("h", "s"), Resources.of(mem=200))
     assert order(ranking) == ["g", "f", "h"]
     why = ranking.explain_rank(stage.contender("h", "s"), stage.contender("f", "r"))
-    assert why == "share 0.100 against 0.200"
+    assert why == "usage 10.0% against 20.0%"
     why = ranking.explain_rank(stage.contender("f", "r"), stage.contender("g", "r"))
-    assert why == "share 0.000 against 0.100"
+    assert why == "usage 0.0% against 10.0%"
 
 
 def test_granting_only_ports_moves_a_framework_behind_others_of_equal_share():
@@ -287,12 +287,12 @@ def test_ranking_a_subset_of_a_role_tree_keeps_the_relative_order(others):
 @pytest.mark.parametrize(
     ("mine", "theirs", "why"),
     [
-        (("f", "a/x"), ("g", "a/y"), "share 0.020 against 0.100"),
-        (("f", "a/x"), ("h", "b/x"), "share 0.050 against 0.120, comparing role 'b' and role 'a'"),
-        (("g", "a/y"), ("i", "b/y"), "share 0.050 against 0.120, comparing role 'b' and role 'a'"),
-        (("f", "a/x"), ("j", "a"), "share 0.000 against 0.100"),
-        (("h", "b/x"), ("k", "b/x"), "share 0.000 against 0.050"),
-        (("i", "b/y"), ("l", "b/y"), "the same share, 0.000, and waiting longer"),
+        (("f", "a/x"), ("g", "a/y"), "usage 2.0% against 10.0%"),
+        (("f", "a/x"), ("h", "b/x"), "usage 5.0% against 12.0%, comparing role 'b' and role 'a'"),
+        (("g", "a/y"), ("i", "b/y"), "usage 5.0% against 12.0%, comparing role 'b' and role 'a'"),
+        (("f", "a/x"), ("j", "a"), "usage 0.0% against 10.0%"),
+        (("h", "b/x"), ("k", "b/x"), "usage 0.0% against 5.0%"),
+        (("i", "b/y"), ("l", "b/y"), "the same usage, 0.0%, and waiting longer"),
     ],
 )
 def test_explain_rank_compares_shares_where_the_role_paths_diverge(mine, theirs, why):

@@ -69,7 +69,7 @@ def test_reason_suggests_a_priority_if_the_users_own_work_is_in_the_way():
 
 
 def test_reason_names_a_services_minimum():
-    assert "below its minimum of ready instances" in why(waiting(cost=0.0, service="web"))
+    assert "its minimum of ready instances" in why(waiting(cost=0.0, service="web"))
 
 
 def test_reason_says_that_revocation_is_off():
