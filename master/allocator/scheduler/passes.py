@@ -68,8 +68,11 @@ class Pass:
             (each for each in waits if each.keeps_booking), key=lambda w: w.booked_s
         ):
             verdict = self.verdicts[wait]
-            is_served = verdict.left < wait.count or verdict.obstacle
-            if not is_served and not any(self._passes_booking(other, wait) for other in waits):
+            if verdict.left < wait.count or verdict.obstacle:
+                continue
+            if any(self._passes_booking(other, wait) for other in waits):
+                verdict.keeps_booking = True  # It comes next after the need that passes it.
+            else:
                 self._serve(wait, 1, 1, is_firm=True)
         waiting = {wait.contender for wait in waits}
         contenders = self._policy.roster.all_contenders()
@@ -118,7 +121,7 @@ class Pass:
             return True
         if other.contender.owner == holder.contender.owner:
             return other.rank > holder.rank
-        return could_preempt_at_once(policy, other, holder)
+        return could_preempt_at_once(self.model, other, holder)
 
     def _serve_in_order(self, items: Iterable[Item], *, defers: bool) -> list[Wait]:
         """Serve one unit at a time. If `defers`, return the needs that fit but exceed their share.
@@ -136,7 +139,8 @@ class Pass:
                 deferred.append(item)
             elif item.need.gang or len(self.model.bookings) < _MAX_PLACED:
                 verdict = self.verdicts[item]
-                served = self._serve(item, 1 if has_rivals else _MAX_PLACED, verdict.left)
+                count = 1 if has_rivals or self._earlier else _MAX_PLACED
+                served = self._serve(item, count, verdict.left)
                 is_done = not (served and verdict.left)
             order.advance(is_done=is_done)
         return deferred

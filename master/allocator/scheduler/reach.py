@@ -11,6 +11,7 @@ from master.allocator.placement import exclusion, usable_by
 from master.allocator.quantities import Quantities, add, count_fitting, covers
 from master.allocator.reservations import Reservations
 from master.allocator.roles import Contender, Roster
+from master.allocator.sorter import OnFailure
 from mesos_py.allocation import AgentRow, Need
 from mesos_py.policy import ancestors
 
@@ -33,7 +34,10 @@ _LAG_S: Final = 0.0002
 class Reach:
     """A snapshot of the active agents. Each distinct question visits them once."""
 
-    def __init__(self, agents: Iterable[AgentRow], reservations: Reservations) -> None:
+    def __init__(
+        self, agents: Iterable[AgentRow], reservations: Reservations, on_failure: OnFailure
+    ) -> None:
+        self._on_failure = on_failure
         self.reservations = reservations
         self._agents = [agent for agent in agents if agent.active]
         self.everywhere: Mask = (1 << len(self._agents)) - 1
@@ -53,7 +57,16 @@ class Reach:
     def of_contender(self, contender: Contender) -> Mask:
         """Return the agents that the framework may use in its role."""
         key = "framework", contender.gpu_capable, contender.constraint
-        mask = self.select(key, lambda agent: not exclusion(contender, agent, _NO_RESERVATIONS))
+
+        def may_use(agent: AgentRow) -> bool:
+            is_allowed = contender.allows(agent.agent_id, agent.host)
+            return is_allowed and not exclusion(contender, agent, _NO_RESERVATIONS)
+
+        try:
+            mask = self.select(key, may_use)
+        except Exception as error:  # A broken constraint must not affect other frameworks.
+            self._on_failure(contender.framework_id, error)
+            return 0
         return mask & self._of_role(contender.role) if self.reservations else mask
 
     def of_need(self, contender: Contender, need: Need) -> Mask:
@@ -153,7 +166,10 @@ def _remember(cache: dict[K, V], key: K, value: V) -> V:
 class ReachIndex:
     """The current `Reach`. Set `stale` when agents or the roles that own them change."""
 
-    def __init__(self, agents: Mapping[str, AgentRow], roster: Roster) -> None:
+    def __init__(
+        self, agents: Mapping[str, AgentRow], roster: Roster, on_failure: OnFailure
+    ) -> None:
+        self._on_failure = on_failure
         self._agents = agents
         self._roster = roster
         self._reach: Reach | None = None
@@ -167,6 +183,6 @@ class ReachIndex:
         if self._reach is None or (self.stale and is_due):
             roles = self._roster.roles.values()
             dedicated = Reservations({one.name: one.policy for one in roles if one.policy.agents})
-            self._reach = Reach(self._agents.values(), dedicated)
+            self._reach = Reach(self._agents.values(), dedicated, self._on_failure)
             self._built_s, self.stale = now_s, False
         return self._reach

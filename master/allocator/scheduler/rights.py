@@ -52,17 +52,28 @@ def _has_room(nodes: Sequence[Node], wait: Wait) -> bool:
     return all(_is_rounded_up(nodes[: level + 1], wait) for level in range(len(nodes)))
 
 
-def could_preempt_at_once(policy: Policy, claimant: Wait, victim: Wait) -> bool:
-    """Return whether a fair share would let one waiting unit preempt another that has started."""
-    users = [pool.shares.path(*victim.contender.pair)[-2] for pool in policy.pools]
-    held = {name: sum(user.held.get(name, 0) for user in users) for name in victim.size}
-    has_share = any(
-        held[name] + min(milli, claimant.size.get(name, 0))
-        > sum(u.share.get(name, 0) for u in users)
-        for name, milli in victim.size.items()
-        if held[name]
-    )
-    return has_share and units_within_share(policy, claimant) >= claimant.together
+def could_preempt_at_once(model: Model, claimant: Wait, holder: Wait) -> bool:
+    """Return whether a fair share would let a need preempt a unit right after its booked start."""
+    users = [pool.shares.path(*holder.contender.pair)[-2] for pool in model.policy.pools]
+    held, share = dict[str, int](), dict[str, int]()
+    for user in users:
+        add(held, user.held)
+        add(share, user.share)
+
+    def has_share() -> bool:
+        return any(
+            held[name] + min(milli, claimant.size.get(name, 0)) > share.get(name, 0)
+            for name, milli in holder.size.items()
+            if held.get(name)
+        )
+
+    if not has_share() or units_within_share(model.policy, claimant) < claimant.together:
+        return False
+    for framework_id in {each.key.name for user in users for each in user.children}:
+        for task in model.units.of_framework(framework_id):
+            if task.role == holder.contender.role and task.until_s <= holder.start_s:
+                add(held, task.resources.scalars, -1)
+    return has_share()
 
 
 def units_within_guarantee(policy: Policy, wait: Wait, pools: Iterable[Pool] = ()) -> int:

@@ -74,7 +74,7 @@ class Scheduler:
     ) -> None:
         self.victim_policy = victim_policy_of(options)
         self.interval_s = max(_MIN_INTERVAL_S, options.revocation_interval_s)
-        self.reach_index = ReachIndex(agents, roster)
+        self.reach_index = ReachIndex(agents, roster, on_failure)
         self.vacancies = Vacancies(agents)
         self.waits = Waits(roster)
         self.calendar = Calendar()
@@ -264,6 +264,8 @@ class Scheduler:
             wait.entitled_s = min(wait.entitled_s, now_s) if is_owed else math.inf
             is_booked = verdict.keeps_booking or (wait.keeps_booking and placed)
             wait.booked_s = min(wait.booked_s, now_s) if is_booked else math.inf
+            if verdict.future is not None:
+                wait.start_s = verdict.future.start_s if verdict.future.is_certain else -math.inf
             wait.agents = dict.fromkeys(each.agent_id for each in bookings)
             offerable = [each for each in placed if each.is_offerable]
             if is_offer_due or wait.ready_s == math.inf or wait.has_grown:

@@ -76,11 +76,17 @@ class Node:
         named = [name for name in names if name in self.guarantee]
         return bool(named) and all(self.held.get(n, 0) <= self.guarantee[n] for n in named)
 
-    def demand(self, name: str) -> int:
-        """Return how much of a resource the node wants, as far as the limits below it allow."""
+    def demand(self, name: str, *, keep_idle: bool = True) -> int:
+        """Return how much of a resource the node wants, as far as the limits below it allow.
+
+        With `keep_idle`, the guarantees of its subroles count as wanted.
+        """
         wanted = self.want.get(name, 0)
         if self.children and self.key.kind not in ("members", "user"):
-            wanted = sum(child.demand(name) for child in self.children)
+            wanted = sum(
+                max(each.demand(name, keep_idle=keep_idle), each.floor(name) if keep_idle else 0)
+                for each in self.children
+            )
         return min(wanted, self.limit.get(name, wanted))
 
     def floor(self, name: str) -> int:
@@ -187,7 +193,7 @@ class ShareTree:
         parts: list[dict[str, int]] = [{} for _ in node.children]
         weights = [max(1, round(min(each.weight, 1e12) * RATIO_SCALE)) for each in node.children]
         for name, amount in amounts.items() if parts else ():
-            wants = {number: each.demand(name) for number, each in enumerate(node.children)}
+            wants = {n: c.demand(name, keep_idle=keep_idle) for n, c in enumerate(node.children)}
             floors = {
                 number: floor if keep_idle else min(floor, wants[number])
                 for number, each in enumerate(node.children)

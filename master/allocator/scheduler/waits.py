@@ -48,6 +48,7 @@ class Wait:
         freeing: Those of the paid units whose victims have not exited yet.
         deficit: What guarantees lacked before that preemption. The paid units need not repay it.
         booked_s: When the need booked a start, which it keeps until a unit starts.
+        start_s: That start, if time limits make it certain.
         ready_s: Since when booked resources have been ready for the framework to use.
         lapsed_until_s: Until when the need is ignored, because a ready booking went unused.
         away_s: Since when the framework has been disconnected or has suppressed its offers.
@@ -66,6 +67,7 @@ class Wait:
     freeing: int = 0
     deficit: Quantities = field(default_factory=dict)
     booked_s: float = math.inf
+    start_s: float = -math.inf
     ready_s: float = math.inf
     lapsed_until_s: float = -math.inf
     away_s: float = math.inf
