@@ -92,15 +92,18 @@ class Gate:
             headroom.discharge(opened)
             paid = (b.wait for b in opened if b.owner is self.contender and b.wait.paid)
             self._deficit = next((wait.deficit for wait in paid), {})
-        with headroom.quota.tolerating(self._deficit):
+        is_ready = any(
+            each.state is State.READY and each.kept and each.is_for(self.contender, self._need_name)
+            for each in headroom.calendar.on(agent_id)
+        )
+        with headroom.relaxed(headroom.futures if is_ready else (), self._deficit):
             part = headroom.part(self.contender, agent, available, "claim")
             if part.resources is available or part.resources.contains(resources):
                 return None
             code = headroom.refusal(self.contender, agent, resources.unreserved.scalars)
             code = code if code and part.code != "held" else part.code or "reserved"
-            return Skip(
-                code, refusal_reason(headroom, code, self.contender, agent, resources), agent_id
-            )
+            text = refusal_reason(headroom, code, self.contender, agent, resources)
+            return Skip(code, text, agent_id)
 
     def charge(self, agent_id: str, resources: Resources) -> None:
         self._charged.setdefault(agent_id, []).append((self._need_name, resources))

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from functools import partial
 from typing import Final, Literal, NamedTuple, TypeAlias
@@ -69,6 +69,7 @@ class Headroom:
 
     Attributes:
         calendar: A copy of the bookings, less what this cycle has delivered.
+        futures: Its future bookings. A pass has checked the ready ones against them.
         may_claim: The bookings that the transaction at hand may use.
     """
 
@@ -83,6 +84,7 @@ class Headroom:
         self._roster = roster
         self._agents = agents
         self.calendar = _NO_BOOKINGS
+        self.futures: Sequence[Booking] = ()
         self.may_claim: IsOpen = _is_never_open
         self._free_totals = FreeTotals()
         self._reserved = ReservedTotals()
@@ -132,7 +134,7 @@ class Headroom:
         self._long.clear()
         self._duration_split_cache = None
         self._reset_exhausted()
-        self.calendar, self.may_claim = _NO_BOOKINGS, _is_never_open
+        self.calendar, self.futures, self.may_claim = _NO_BOOKINGS, (), _is_never_open
         if self.quota:
             for agent_id in self._counted_agents() if self._totals_stale else changed:
                 self._refresh_totals(agent_id)
@@ -143,6 +145,7 @@ class Headroom:
         """Withhold the bookings, and charge them so that nobody uses up their limits elsewhere."""
         if calendar:
             self.calendar = calendar.copy()
+            self.futures = [each for each in self.calendar if each.state is State.FUTURE]
             self._charge_bookings(self.calendar, 1)
 
     def dry_run_copy(self, view: ClusterView) -> Headroom:
@@ -352,7 +355,7 @@ class Headroom:
     def refusal(self, contender: Contender, agent: AgentRow, amounts: Quantities) -> str:
         """Return the skip code of the hard rule that denies unreserved resources, or ""."""
         for name, cap in self.caps(contender.role, agent).items():
-            if cap.maximum < amounts.get(name, 0):
+            if cap.maximum < amounts.get(name, 0) or (not cap.maximum and name in ESSENTIAL):
                 return cap.code
         if self.options.short_share and not covers(self.long_task_allowance(agent), amounts):
             return "short-only"
@@ -367,10 +370,7 @@ class Headroom:
         """
         owner, wait = booking.owner, booking.wait
         rest = self.calendar.available(agent.agent_id, free.unreserved, lambda b: b is booking)
-        passed = (
-            [b for b in self.calendar if b.state is State.FUTURE] if booking.is_backfill else []
-        )
-        with self.relaxed([booking, *passed], wait.deficit if wait.paid else {}):
+        with self.relaxed([booking, *self.futures], wait.deficit if wait.paid else {}):
             if not covers(rest.scalars, booking.kept) or self.refusal(owner, agent, booking.kept):
                 return NOTHING
             maximum = self.maxima(owner, agent)

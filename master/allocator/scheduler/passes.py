@@ -10,10 +10,11 @@ from collections.abc import Hashable, Iterable, Sequence
 from typing import Final
 
 from master.allocator.cycle import diagnose_skip
+from master.allocator.quantities import scaled
 from master.allocator.roles import Contender
 from master.allocator.scheduler.calendar import Booking
 from master.allocator.scheduler.future import Booker
-from master.allocator.scheduler.model import Model
+from master.allocator.scheduler.model import Model, Site
 from master.allocator.scheduler.order import Item, Order
 from master.allocator.scheduler.placing import Placer
 from master.allocator.scheduler.policy import Pool
@@ -224,14 +225,22 @@ class Pass:
         model = self.model
         if not self._earlier or self._policy.is_assured(booking.owner):
             return False
-        agent, free = model.site(booking.agent_id).agent, self._policy.view.free(booking.agent_id)
-        for other in self._earlier[:_MAX_EARLIER]:
-            try:
-                if free and not diagnose_skip(other, agent, free, model.rules, model.now_s)[0]:
-                    return True
-            except Exception as error:
-                model.on_failure(other.framework_id, error)
-        return False
+        site, mark = model.site(booking.agent_id), model.mark()
+        # The booking itself must not use up a limit that the other framework shares.
+        model.charge(booking.wait, site, scaled(booking.kept, -1))
+        is_wanted = any(self._would_take(other, site) for other in self._earlier[:_MAX_EARLIER])
+        model.undo(mark)
+        return is_wanted
+
+    def _would_take(self, other: Contender, site: Site) -> bool:
+        model = self.model
+        try:
+            free = self._policy.view.free(site.agent.agent_id)
+            code, _ = diagnose_skip(other, site.agent, free, model.rules, model.now_s)
+            return bool(free) and not code
+        except Exception as error:
+            model.on_failure(other.framework_id, error)
+            return False
 
     def _block(self, wait: Wait, verdict: Verdict) -> None:
         """Record why a need's next unit waits, and book its start if no earlier unit has."""

@@ -120,7 +120,7 @@ def _why_not_preempted(done: Pass, wait: Wait, verdict: Verdict) -> str:
         return f"{within}, but the tasks in its way have a guarantee or precedence"
     else:
         text = f"{within}, but preempting the tasks in its way would take their users below theirs"
-    return f"{text} (an operator's guarantee for its role would start it at once)"
+    return f"{text} (a guarantee or ownership would start it at once)"
 
 
 def _start(done: Pass, booking: Booking) -> str:

@@ -16,7 +16,11 @@ from mesos_py.allocation import Outlook
 
 def calendar_of(done: Pass) -> Calendar:
     """Merge the bookings of single tasks by need and agent, and find those that can be offered."""
-    bookings = [each for each in done.model.bookings if each not in done.unbound]
+    bookings = [
+        each
+        for each in done.model.bookings
+        if each not in done.unbound or done.verdicts[each.wait].victims
+    ]
     # A gang starts whole. So does a guess on one agent, since the real task size may be larger.
     late = {_together(each) for each in bookings if each.state is State.FREEING}
     merged: dict[tuple[Wait, str, State, bool], Booking] = {}

@@ -15,6 +15,7 @@ from master.allocator.scheduler.policy import Cause, Spent
 from master.allocator.scheduler.rights import Claim, units_within_guarantee
 from master.allocator.scheduler.units import Unit
 from master.allocator.scheduler.waits import Wait
+from mesos_py.resources import Resources
 from mesos_py.resources.overlap import overlap
 from mesos_py.victims import Victim, VictimPolicy
 
@@ -283,8 +284,11 @@ class Search:
     def _supply(self, unit: Unit, site: Site, lacking: Collection[str]) -> float:
         """Score a unit by how much of each lacking resource it frees on an agent."""
         tasks = [task for task in unit.tasks if task.agent_id == site.agent.agent_id]
-        size = self._wait.size
-        return sum(
+        size, wanted = self._wait.size, self._wait.need.resources
+        # No other task can supply a port or device that the need names.
+        items = Resources({}, wanted.ranges, wanted.sets)
+        is_holder = bool(items) and any(overlap(items, task.reusable) for task in tasks)
+        return is_holder * len(size) + sum(
             min(1.0, sum(t.reusable.scalars.get(n, 0) for t in tasks) / size[n]) for n in lacking
         )
 
