@@ -31,7 +31,7 @@ def generate(seed):
     generator = _Generator(random.Random(seed))
     themes = (
         *(generator.mixed, generator.contest, generator.queue, generator.steady, generator.mixed),
-        *(generator.contest, generator.services, generator.mixed, generator.backlog),
+        *(generator.choice, generator.services, generator.mixed, generator.backlog),
     )
     return themes[seed % len(themes)]()
 
@@ -174,6 +174,32 @@ class _Generator:
             at_s += self.between(10, 100)
         roles = self.roles(guarantees=0.3 if self.plan else 0.1, limits=0)
         return self.scenario(jobs, roles)
+
+    def choice(self):
+        """Return a claimant that has many valid victims, which differ in size and age."""
+        cause = self.pick("cheap", "waited", "guarantee", "guarantee", "own rank", "own rank")
+        jobs, left, at_s = [], self.cpus, 0
+        step_s = (4, 9) if cause == "cheap" else (600, HOUR_S)
+        while left > 0:
+            size = self.pick(_SMALL, _SMALL, _MEDIUM) if left > 1 else _SMALL
+            count = self.between(1, min(4, left // size[0]))
+            job = self.job("ann", count, size=size, role="a", start_s=at_s)
+            jobs.append(replace(job, gang=count > 1 and self.chance(0.6)))
+            left, at_s = left - count * size[0], at_s + self.between(*step_s)
+        at_s += self.pick(0, 4 * step_s[0])
+        if self.chance(0.3):
+            # The oldest job ends by itself within the grace period of a preemption.
+            jobs[0] = replace(jobs[0], run_s=(at_s + 3,), limit_s=at_s + 3.5)
+        size, count = self.pick((_SMALL, 1), (_SMALL, 1), (_SMALL, 2), (_MEDIUM, 1))
+        claimant, roles = self.job("bob", count, size=size, role="b", start_s=at_s), ()
+        if cause == "own rank":
+            claimant = replace(claimant, user="ann", role="a", priority=1)
+        elif cause == "guarantee":
+            # An idle guarantee stays free, unless a plan lends it.
+            self.plan = self.plan or Plan(0, 5)
+            owned = Role("b", guarantee=sizes.times(size, count), lend=True)
+            roles = Role("a", borrow=True), owned
+        return self.scenario([*jobs, claimant], roles)
 
     def services(self):
         """Return a cluster that one user fills with services and batch work."""

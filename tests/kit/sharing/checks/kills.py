@@ -115,6 +115,9 @@ class KillsAreJustified(Check):
             self.require("kill-has-claimant", round_.claimants, f"nothing waits for {units}")
             self._judge_round(round_, units, leaving)
         except Violation as violation:
+            # The time limits would cancel the kill, but a scheduler may act on the notice.
+            if violation.rule == "limits-come-first":
+                raise
             round_.violation = violation
 
     def _judge_round(self, round_, units, leaving):
