@@ -25,7 +25,7 @@ from mesos_py.allocation import FrameworkChanged, FrameworkRow, Grant
 AGENTS: Final = 10_000
 FAN_OUT: Final = 10
 RUNS: Final = 3
-TARGET_RATIO: Final = 1.5
+TARGET_RATIO: Final = 1.2
 # Agents changed per cycle -> cycles.
 LOADS: Final = {1: 2000, 10: 1000, 100: 300}
 FILLING: Final = "all agents free"

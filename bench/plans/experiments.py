@@ -128,8 +128,11 @@ def hierarchy(*, flat: bool = False, phase_s: float = HOUR_S) -> Run:
 
 
 def owner_returns(want: int = 32, lend_limit: int = 32) -> Run:
-    """M3: ConsB1 and ConsB2 borrow what ConsB3 owns. After 60 s, ConsB3 declares its needs."""
-    cluster = PlannedCluster(AGENTS)
+    """M3: ConsB1 and ConsB2 borrow what ConsB3 owns. After 60 s, ConsB3 declares its needs.
+
+    As in Megos, a share beyond the ownership is reclaimed from tasks of any age.
+    """
+    cluster = PlannedCluster(AGENTS, options=AllocatorOptions(fair_share_wait_s=0.0))
     settings = {
         **_OWNERS,
         B1: "borrow = true",

@@ -10,12 +10,13 @@ from typing import Final, NamedTuple
 
 from master.allocator.plan import schedule
 from master.allocator.plan.groups import Vector
-from master.allocator.plan.model import Amount, Interval, Plan
+from master.allocator.plan.model import Amount, Interval, Plan, Rules
 from master.allocator.plan.reasons import units_text
 from master.allocator.plan.tree import Column, Node, Tree
 from master.plans.parser import MAX_PROBLEMS, Place, consumer_place, parse, plain_value
 from master.plans.problems import Problem
 from master.plans.values import DAYS, clock_text
+from mesos_py.allocation import AllocatorOptions
 from mesos_py.config.types import duration_text
 
 MIN_INTERVAL_MINUTES: Final = 15
@@ -25,6 +26,7 @@ KILL_S: Final = 5.0
 CYCLE_S: Final = 1.0
 # Stands in for an unknown capacity and host count, so that like amounts can be compared.
 _NOMINAL: Final = 100_000
+_DEFAULT_WAIT_S: Final = AllocatorOptions().fair_share_wait_s
 _MONDAY: Final = date(2024, 1, 1)
 _WEEK: Final = [_MONDAY + timedelta(days=number) for number in range(7)]
 # Settings that have no effect unless the consumer lends or borrows.
@@ -73,9 +75,16 @@ def check_text(text: str, wall_s: float) -> Checked:
     return Checked(None, problems, []) if plan is None else check(plan, {}, wall_s)
 
 
-def check(plan: Plan, capacities: Mapping[str, Capacity], wall_s: float) -> Checked:
+def check(
+    plan: Plan,
+    capacities: Mapping[str, Capacity],
+    wall_s: float,
+    fair_share_wait_s: float = _DEFAULT_WAIT_S,
+) -> Checked:
     """Check a plan, also against the capacities of the groups that are given."""
     problems = [*_check_intervals(plan), *_check_clock_changes(plan, wall_s)]
+    if fair_share_wait_s >= _DEFAULT_WAIT_S:
+        problems += _check_share_reclaim(plan, fair_share_wait_s)
     seen: set[tuple[object, ...]] = set()
     used: set[tuple[str, str]] = set()
     times: dict[str, ReturnTime] = {}
@@ -112,6 +121,25 @@ def periods(plan: Plan) -> list[str]:
         for day, minute in itertools.product(_WEEK, minutes)
     )
     return [""] * has_gap + [each.name for each in plan.intervals]
+
+
+def _check_share_reclaim(plan: Plan, wait_s: float) -> Iterator[Problem]:
+    """Warn about the settings that only restrain a kind of reclaim that rarely happens."""
+    reason = (
+        "has little effect: beyond ownership, tasks that are over a minute old and not preemptible "
+        f"are reclaimed only after the master's --fair-share-wait of {duration_text(wait_s)}"
+    )
+    for key in ("deadband", "max_reclaim_per_round"):
+        if (value := getattr(plan.rules, key)) != getattr(Rules(), key):
+            yield Place("plan").problem("W11", key, value, reason)
+    rows = [(path, one.values) for path, one in plan.consumers.items()]
+    rows += ((path, row) for path, one in plan.consumers.items() for row in one.by_group.values())
+    rows += ((path, row) for each in plan.intervals for (path, _), row in each.rows.items())
+    for path, values in rows:
+        if values.get("min_run"):
+            value = duration_text(values["min_run"])
+            yield consumer_place(path).problem("W11", "min_run", value, reason)
+            return
 
 
 def _check_intervals(plan: Plan) -> Iterator[Problem]:

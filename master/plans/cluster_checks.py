@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterable, Iterator
 from operator import add
 from typing import Final
 
-from master.allocator.plan.groups import DEFAULT_SLOT, matching_groups, measure, units_of
+from master.allocator.plan.groups import DEFAULT_SLOT, Meter, matching_groups, units_of
 from master.allocator.plan.model import REST, UNPLANNED, Group, Plan
 from master.core.roles import plans
 from master.core.state.cluster import Cluster
@@ -33,6 +33,7 @@ def survey(plan: Plan, agents: Iterable[AgentRow]) -> tuple[dict[str, Capacity],
     """Return the capacity of each group, and the problems with the groups."""
     zero = (0,) * len(plan.dimensions)
     capacities = {group.name: Capacity(zero, 0) for group in plan.groups}
+    meters = {group.name: Meter(plan, group) for group in plan.groups}
     largest: dict[str, AgentRow] = {}
     overlaps: dict[tuple[str, str], list[str]] = {}
     for agent in agents:
@@ -40,7 +41,7 @@ def survey(plan: Plan, agents: Iterable[AgentRow]) -> tuple[dict[str, Capacity],
         for other in others[:-1]:
             overlaps.setdefault((group.name, other.name), []).append(agent.host.hostname)
         units, hosts = capacities[group.name]
-        size = units_of(plan, measure(plan, group, agent))
+        size = units_of(plan, meters[group.name].measure(agent))
         capacities[group.name] = Capacity(tuple(map(add, units, size)), hosts + any(size))
         if _cpus(agent) >= _cpus(largest.get(group.name, agent)):
             largest[group.name] = agent

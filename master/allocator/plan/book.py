@@ -1,22 +1,28 @@
 """The accounts of one resource group: capacity, holdings, targets and the order of offers.
 
 Accounts are kept in thousandths of each resource that the plan counts. Slots are only a unit of
-input and display: one slot stands for an equal part of the group's resources.
+input and display.
 """
 
 from __future__ import annotations
 
 import copy
 from bisect import bisect_left, insort
+from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
+from fractions import Fraction
 from typing import Final, TypeAlias
 
-from master.allocator.plan.groups import DEFAULT_SLOT, Size, Vector
+from master.allocator.headroom import ESSENTIAL
+from master.allocator.plan.groups import DEFAULT_SLOT, NO_SIZE, Meter, Size, Vector
 from master.allocator.plan.model import Group, Plan
 from master.allocator.plan.room import LenderSets, Room
+from master.allocator.plan.slots import Slots, convert
 from master.allocator.plan.targets import Calculator, Target
-from master.allocator.plan.tree import UNLIMITED, Column, Node, Tree
-from master.allocator.quantities import Quantities, add
+from master.allocator.plan.tree import Node, Tree
+from master.allocator.quantities import Quantities, add, whole
+from mesos_py.allocation import AgentRow
 from mesos_py.resources.vector import MILLI
 
 # (framework ID, role). The ID is empty for a role's unused reservations.
@@ -28,17 +34,19 @@ OWN, SHARE, BORROW, IDLE_OWNER, SATISFIED = range(5)
 
 _NOTHING: Final[Quantities] = {}
 _NO_HOLDINGS: Final[Mapping[Pair, Quantities]] = {}
+_MAX_CACHED_ROLES: Final = 100_000
 
 
 class Book:
     """The accounts of one group under one interval.
 
     Attributes:
-        names: The resources that are counted. Vectors and `rooms` have one entry for each.
+        names: The counted resources. Vectors, `columns`, `rooms` and `targets` follow this order.
         sizes: What each agent adds to the group, which is nothing while it is inactive.
+        hosts: The number of agents that add something.
+        slot: The size of a typical task.
         holdings: By agent, what each framework holds there, including offers.
         held_by: The same, summed over the agents.
-        order: The keys of the leaves with frameworks, sorted.
         unbounded: The leaves that wanted everything when the targets were computed.
         drifted: Whether holdings have changed in a way that may change the targets.
         stale: Whether the demand or the capacity has changed since the targets were computed.
@@ -48,172 +56,219 @@ class Book:
     def __init__(self, plan: Plan, group: Group, interval: str) -> None:
         self.group = group
         self.in_slots = plan.rules.units == "slots"
-        self.names = tuple(group.slot or DEFAULT_SLOT) if self.in_slots else plan.dimensions
-        self.tree = Tree(plan, group.name, interval)
+        self._meter = Meter(plan, group)
+        self.names = self._meter.names
         self.sizes: dict[str, Size] = {}
-        self.total: dict[str, int] = {}
-        self.hosts = self.slots = 0
-        # By resource, the slots of the agents that have it.
-        self._slots_with: dict[str, int] = {}
+        self._shapes: Counter[Size] = Counter()
         self.holdings: dict[str, Mapping[Pair, Quantities]] = {}
         self.held_by: dict[Pair, dict[str, int]] = {}
-        self.order: list[Key] = []
-        self.unbounded: Collection[int] = ()
-        self._keys: dict[int, Key] = {}
-        self._turns = [0] * len(self.tree.nodes)
-        self._turn = 0
-        self._leaves: dict[str, Node] = {}
-        self._first: Vector = ()
-        self.drifted = self.is_resized = False
+        # What is held on each agent that adds no capacity.
+        self._stranded: dict[str, Quantities] = {}
         self.rooms: list[Room] = []
         self.targets: list[Target] = []
         self._exact: list[Target] | None = None
-        self.rebuild()
+        self.unbounded: Collection[int] = ()
+        self.drifted = False
+        self._order: list[Key] = []
+        self._keys: dict[int, Key] = {}
+        # The leaves whose keys are out of date, and when each leaf last received an offer.
+        self._moved: set[int] = set()
+        self._turns: dict[int, int] = {}
+        self._turn = 0
+        self.switch(plan, interval)
 
     def copy(self) -> Book:
         """Return an independent copy, for a dry run."""
         made = copy.copy(self)
-        made.sizes, made.holdings, made.total = (
-            dict(self.sizes),
-            dict(self.holdings),
-            dict(self.total),
-        )
-        made._slots_with = dict(self._slots_with)
+        made.sizes, made._shapes = dict(self.sizes), Counter(self._shapes)
+        made.holdings, made._stranded = dict(self.holdings), dict(self._stranded)
         made.held_by = {pair: dict(each) for pair, each in self.held_by.items()}
         made.rooms = [each.copy() for each in self.rooms]
-        made.order, made._keys, made._turns = list(self.order), dict(self._keys), list(self._turns)
+        made._order, made._keys = list(self._order), dict(self._keys)
+        made._moved, made._turns = set(self._moved), dict(self._turns)
         return made
 
-    def switch(self, interval: str) -> None:
-        """Take the settings of another interval. Node indexes stay the same."""
-        self.tree, self._leaves = Tree(self.tree.plan, self.group.name, interval), {}
+    def switch(self, plan: Plan, interval: str) -> None:
+        """Take the settings of an interval. Node indexes are the same in all intervals."""
+        self.tree = Tree(plan, self.group.name, interval)
+        self._sets = LenderSets(self.tree)
+        self._leaves: dict[str, Node] = {}
         self.rebuild()
 
     # --- Capacity --------------------------------------------------------------------------------
 
-    def resize(self, agent_id: str, size: Size | None, names: Iterable[str] = ()) -> None:
-        """Add, change or remove an agent. Call `rebuild` after the last one."""
-        for each, sign in ((self.sizes.pop(agent_id, None), -1), (size, 1)):
-            if each is not None and each.scalars:
-                add(self.total, each.scalars, sign)
-                add(self._slots_with, dict.fromkeys(each.scalars, each.slots), sign)
-                self.hosts, self.slots = self.hosts + sign, self.slots + sign * each.slots
-        if size is not None:
-            self.sizes[agent_id] = size
-        if new := [name for name in names if name not in self.names]:
-            self.names = (*self.names, *new)
+    def add_agent(self, agent: AgentRow) -> None:
+        """Add an agent's capacity. Call `rebuild` after the last change of agents."""
+        size = self._meter.measure(agent)
+        self.sizes[agent.agent_id] = size if agent.active else NO_SIZE
+        if agent.active and size.scalars:
+            self._shapes[size] += 1
+        if self.names is not self._meter.names:
+            # The agent's holdings of a new resource need an account at once.
+            self.names = self._meter.names
             self.rebuild()
+        self.is_resized = True
+
+    def remove_agent(self, agent_id: str) -> None:
+        """Remove an agent with its holdings. Call `rebuild` after the last change of agents."""
+        self.put(agent_id, _NO_HOLDINGS)
+        self._shapes -= {self.sizes.pop(agent_id): 1}
         self.is_resized = True
 
     def rebuild(self) -> None:
         """Resolve the plan's amounts for the group's current size."""
-        tree, nothing = self.tree, [0] * len(self.tree.nodes)
+        self.hosts = self._shapes.total()
+        self.total: dict[str, int] = {}
+        for size, agents in self._shapes.items():
+            add(self.total, size.scalars, agents)
+        # Tasks on inactive agents count as held, but must not use up the other agents' capacity.
+        capacity = dict(self.total)
+        for amounts in self._stranded.values():
+            add(capacity, amounts)
         if self.in_slots:
-            [slots] = tree.columns([self.slots], self.hosts)
-            columns = [self._column_for(name, slots) for name in self.names]
-            # A slot has no shape of its own, so each resource is divided separately.
-            self._calculators = [Calculator(tree, [column]) for column in columns]
+            self._resolve_slots(capacity)
         else:
-            columns = tree.columns([self.total.get(name, 0) for name in self.names], self.hosts)
-            self._calculators = [Calculator(tree, columns)]
-        held = [room.held for room in self.rooms] + [nothing] * (len(columns) - len(self.rooms))
-        self._sets = LenderSets(tree)
-        self.rooms = [Room(tree, self._sets, *each) for each in zip(columns, held, strict=True)]
-        self._idle: list[Room] | None = None
-        self.grains: Vector = (1,) * len(columns)
-        if len(self.targets) != len(columns):
-            self.retarget({}, (), self.grains, ())
+            self._resolve_resources(capacity)
+        held = {room.column.name: room.held for room in self.rooms}
+        self.rooms = [self._new_room(d, held.get(name)) for d, name in enumerate(self.names)]
+        self._empty_rooms: list[Room] = []
+        if len(self.targets) != len(self.names):
+            self.retarget({}, (), (1,) * len(self.names), ())
         self.is_resized, self.stale, self.changed = False, True, True
 
-    def _column_for(self, name: str, slots: Column) -> Column:
-        """Convert a column of slots to one resource.
+    def _resolve_slots(self, capacity: Quantities) -> None:
+        slots = self._slots = Slots(self._shapes, self.names, self.group.slot or DEFAULT_SLOT)
+        [counts] = self.tree.columns([slots.count], self.hosts)
+        self.columns = [
+            slots.for_targets(name, counts, capacity.get(name, 0)) for name in self.names
+        ]
+        self._bounds = [slots.for_hard_rules(column, counts) for column in self.columns]
+        self._claims: list[Sequence[int]] = [
+            convert(counts.owned, slots.size[name]) for name in self.names
+        ]
+        # Tasks need not have the shape of a slot, so each resource is divided on its own.
+        self._calculators = [Calculator(self.tree, [column]) for column in self.columns]
+        self.slot = whole({name: int(milli) for name, milli in slots.mean.items()})
 
-        Ownership is an equal part of the whole group. A limit must also allow its slots to be on
-        the few agents with a scarce resource, so it counts only the agents that have the resource.
-        """
-        total = (
-            self.total.get(name, 0)
-            if self.slots
-            else (self.group.slot or DEFAULT_SLOT).get(name, 0)
-        )
+    def _resolve_resources(self, capacity: Quantities) -> None:
+        columns = self.tree.columns([self.total.get(name, 0) for name in self.names], self.hosts)
+        self.columns = [replace(each, capacity=capacity.get(each.name, 0)) for each in columns]
+        self._bounds = self.columns
+        self._claims = [column.owned for column in self.columns]
+        self._calculators = [Calculator(self.tree, self.columns)]
+        cpus = max(1, -(-self.total.get("cpus", 0) // MILLI))
+        per_cpu = {name: self.total.get(name, 0) // cpus for name in ("cpus", "mem")}
+        self.slot = whole(self.group.slot or per_cpu)
 
-        def converted(amounts: Sequence[int], count: int) -> list[int]:
-            return [each if each == UNLIMITED else each * total // (count or 1) for each in amounts]
-
-        parts = (converted(each, self.slots) for each in (slots.owned, slots.lend))
-        limits = slots.borrow, slots.share_limit, slots.limit
-        most = (converted(each, self._slots_with.get(name, 0)) for each in limits)
-        return Column(name, self.total.get(name, 0), *parts, *most)
-
-    def slot(self) -> dict[str, int]:
-        """Return the average size of a slot or, if the plan counts resources, of a one-CPU task."""
-        if not self.in_slots and self.group.slot:
-            return dict(self.group.slot)
-        count = self.slots if self.in_slots else -(-self.total.get("cpus", 0) // MILLI)
-        names = self.names if self.in_slots else ("cpus", "mem")
-        return {n: m for n in names if count and (m := self.total.get(n, 0) // count)}
+    def _new_room(self, dimension: int, held: Sequence[int] | None = None) -> Room:
+        """Apply the hard rules for one resource to some holdings, which default to none."""
+        held = held or [0] * len(self.tree.nodes)
+        return Room(self.tree, self._sets, self._bounds[dimension], held)
 
     def shown(self, amounts: Iterable[int]) -> dict[str, float]:
         """Convert a vector to the plan's units. In slots, the dominant resource decides."""
         pairs = zip(self.names, amounts, strict=True)
-        if not self.in_slots:
-            return {name: milli / MILLI for name, milli in pairs}
-        return {"slots": max((self.in_units(*each) for each in pairs), key=abs)}
+        units = {name: self.in_units(name, milli) for name, milli in pairs}
+        return {"slots": max(units.values(), key=abs)} if self.in_slots else units
 
     def in_units(self, name: str, milli: int) -> float:
         """Convert an amount of one resource to the plan's units."""
-        if not self.in_slots:
-            return milli / MILLI
-        if not self.slots:
-            return milli / (self.group.slot or DEFAULT_SLOT).get(name, UNLIMITED)
-        total = self.total.get(name, 0)
-        return round(milli * self._slots_with[name] / total, 3) if total else 0.0
+        return self._slots.count_in(name, milli) if self.in_slots else milli / MILLI
 
-    # --- Reading ---------------------------------------------------------------------------------
+    # --- Leaves ----------------------------------------------------------------------------------
 
     def leaf(self, role: str) -> Node:
         """Return the leaf that a role is charged to."""
         leaf = self._leaves.get(role)
         if leaf is None:
-            if len(self._leaves) > 100_000:
+            if len(self._leaves) > _MAX_CACHED_ROLES:
                 self._leaves.clear()
             leaf = self._leaves[role] = self.tree.leaf_of(role)
         return leaf
 
-    def held(self, leaf: Node) -> Vector:
-        return tuple([room.held[leaf.index] for room in self.rooms])
+    def held(self, leaf: Node) -> dict[str, int]:
+        return {room.column.name: room.held[leaf.index] for room in self.rooms}
 
-    def target(self, leaf: Node) -> Vector:
-        return tuple([each.total[leaf.index] for each in self.targets])
+    def target(self, leaf: Node) -> dict[str, int]:
+        pairs = zip(self.names, self.targets, strict=True)
+        return {name: target.total[leaf.index] for name, target in pairs}
 
-    def deficit(self, leaf: Node) -> Vector:
+    def usable_target(self, leaf: Node) -> dict[str, int]:
+        """Return a target for display, without the memory that lacks CPUs or the reverse."""
+        found, held, index = self.target(leaf), self.held(leaf), leaf.index
+        targets = zip(self.names, self.targets, strict=True)
+        wants = {n: each.want[index] for n, each in targets if n in ESSENTIAL and each.want[index]}
+        if self.in_slots and wants:
+            part = min(Fraction(found[name], want) for name, want in wants.items())
+            for name, want in wants.items():
+                found[name] = min(found[name], max(int(want * part), held[name]))
+        return found
+
+    def deficit(self, leaf: Node) -> dict[str, int]:
         """Return how far a leaf is below its target; negative entries are a surplus."""
-        pairs = zip(self.targets, self.rooms, strict=True)
-        return tuple([target.total[leaf.index] - room.held[leaf.index] for target, room in pairs])
+        add(found := self.target(leaf), self.held(leaf), -1)
+        return found
 
-    def exact_target(self, leaf: Node) -> Vector:
+    def has_surplus(self, leaf: Node) -> bool:
+        """Return whether a leaf holds more than its target of any resource."""
+        return min(self.deficit(leaf).values()) < 0
+
+    def exact_target(self, leaf: Node) -> dict[str, int]:
         """Return a leaf's target without rounding to whole tasks."""
         if self._exact is None:
             self._exact = self._compute([each.want for each in self.targets], [1] * len(self.names))
-        return tuple([each.total[leaf.index] for each in self._exact])
+        pairs = zip(self.names, self._exact, strict=True)
+        return {name: target.total[leaf.index] for name, target in pairs}
+
+    def guarantee(self, leaf: Node) -> dict[str, int]:
+        """Return what a leaf may reclaim as an owner."""
+        found, index = {}, leaf.index
+        for column, target, claims in zip(self.columns, self.targets, self._claims, strict=True):
+            owned, own = column.owned[index], target.own[index]
+            if own < min(owned, target.want[index]):
+                # The group has shrunk below what is owned, and this leaf's rank comes too late.
+                found[column.name] = claims[index] * own // owned
+            elif claims[index]:
+                found[column.name] = claims[index]
+        return found
 
     def available(self, leaf: Node) -> dict[str, int]:
         """Return how much more a leaf may hold under the hard rules."""
         return {room.column.name: room.available(leaf) for room in self.rooms}
 
-    def available_when_idle(self, leaf: Node) -> dict[str, int]:
+    def available_when_empty(self, leaf: Node) -> dict[str, int]:
         """Return how much a leaf could hold under the hard rules if nobody held anything."""
-        if self._idle is None:
-            nothing = [0] * len(self.tree.nodes)
-            self._idle = [Room(self.tree, self._sets, room.column, nothing) for room in self.rooms]
-        return {room.column.name: room.available(leaf) for room in self._idle}
+        if not self._empty_rooms:
+            self._empty_rooms = [self._new_room(d) for d in range(len(self.names))]
+        return {room.column.name: room.available(leaf) for room in self._empty_rooms}
 
-    def below_target(self) -> Iterator[Node]:
-        """Yield the leaves with frameworks that are below their target, in the order of offers."""
-        for key in self.order:
-            if key[0] >= IDLE_OWNER:
-                return
-            yield self.tree.nodes[key[-1]]
+    def allows_whole(self, leaf: Node, amounts: Quantities) -> bool:
+        """Return whether the first leaf in `order` may take an offer without having it cut."""
+        index = leaf.index
+        is_below_target = self._keys[index][0] < IDLE_OWNER
+        for room, target in zip(self.rooms, self.targets):  # noqa: B905 (hot path)
+            milli = amounts.get(room.column.name, 0)
+            if is_below_target and room.held[index] + milli > target.total[index]:
+                return False
+            if not room.allows(leaf, milli):
+                return False
+        return True
+
+    def kind(self, leaf: Node) -> int:
+        """Return whether the last unit that a leaf holds is OWN, SHARE or BORROW."""
+        index, found = leaf.index, OWN
+        for room, target, claims in zip(self.rooms, self.targets, self._claims, strict=True):
+            excess = room.held[index] - claims[index]
+            if excess > 0:
+                borrows = room.column.borrow[index] and excess > target.share[index]
+                found = max(found, BORROW if borrows else SHARE)
+        return found
+
+    def labels(self) -> list[Target]:
+        """Split the current holdings into what is owned, from pools, and borrowed."""
+        return self._compute([room.held for room in self.rooms], self._grains)
+
+    # --- Agents ----------------------------------------------------------------------------------
 
     def vacant(self, agent_id: str, name: str) -> int:
         """Return how much of a counted resource nobody holds on an agent."""
@@ -222,120 +277,93 @@ class Book:
             left -= held.get(name, 0)
         return left
 
-    def has_vacancy(self, agent_id: str, size: Quantities) -> bool:
-        return all(self.vacant(agent_id, n) >= m for n, m in size.items() if n in self.names)
-
-    def is_drained(self) -> bool:
-        """Return whether the pools and lenders have no CPUs or no memory left."""
-        for room in self.rooms:
-            if room.column.name in ("cpus", "mem") and max(room.slack) <= 0 < room.column.capacity:
-                return True
-        return False
-
-    def has_other_consumer(self, agent_id: str, leaf: Node) -> bool:
-        """Return whether the group is exclusive, and another leaf holds resources on an agent."""
+    def is_closed(self, agent_id: str, leaf: Node) -> bool:
+        """Return whether an agent has no slots or, in an exclusive group, another consumer."""
+        if not self.sizes[agent_id].scalars:
+            return True
         return self.group.host_choice == "exclusive" and any(
             any(held.values()) and self.leaf(role) is not leaf
             for (_, role), held in self.holdings.get(agent_id, _NO_HOLDINGS).items()
         )
 
-    def kind(self, leaf: Node) -> int:
-        """Return whether the last unit that a leaf holds is OWN, SHARE or BORROW."""
-        index, found = leaf.index, OWN
-        for room, target in zip(self.rooms, self.targets, strict=True):
-            excess = room.held[index] - room.column.owned[index]
-            if excess > 0:
-                borrows = room.column.borrow[index] and excess > target.share[index]
-                found = max(found, BORROW if borrows else SHARE)
-        return found
-
-    def labels(self) -> list[Target]:
-        """Split the current holdings into own, shared and borrowed units."""
-        return self._compute([room.held for room in self.rooms], self.grains)
-
-    def key(self, index: int) -> Key:
-        """Compute the position of a leaf in the order of offers."""
-        # A leaf that has its target of one contested resource cannot use more of the others.
-        found = None
-        for room, target in zip(self.rooms, self.targets):  # noqa: B905 (hot path)
-            if target.want[index] > target.total[index]:
-                key = self._key_in(room, target, index)
-                found = key if found is None or key > found else found
-        pairs = zip(self.rooms, self.targets, strict=True)
-        return found or min([self._key_in(room, target, index) for room, target in pairs])
-
-    def _key_in(self, room: Room, target: Target, index: int) -> Key:
-        held, owned, turn = room.held[index], room.column.owned[index], self._turns[index]
-        if held < target.total[index]:
-            own, share = target.own[index], target.share[index]
-            if held < own:
-                return OWN, self.tree.nodes[index].settings.rank, held / (owned or 1), turn, index
-            if held < own + share:
-                return SHARE, 0, (held - own) / share, turn, index
-            return BORROW, 0, (held - own - share) / target.borrow[index], turn, index
-        node = self.tree.nodes[index]
-        if held < owned:
-            return IDLE_OWNER, node.settings.rank, held / owned, turn, index
-        level = (held - owned) / ((room.column.capacity or 1) * (node.fraction or 1))
-        return SATISFIED, -node.settings.share_priority if node.fraction else 0, level, turn, index
-
     # --- Holdings --------------------------------------------------------------------------------
 
-    def put(self, agent_id: str, held: Mapping[Pair, Quantities]) -> None:
-        """Replace what is held on an agent."""
+    def put(self, agent_id: str, held: Mapping[Pair, Quantities], *, is_news: bool = True) -> None:
+        """Replace what is held on an agent. Undoing tentative charges is not news."""
         before = self.holdings.pop(agent_id, _NO_HOLDINGS)
         if held:
             self.holdings[agent_id] = held
-        for pair in {**before, **held} if before != held else ():
+        if before == held:
+            return
+        if not self.sizes[agent_id].scalars:
+            self._strand(agent_id, held.values())
+        for pair in {**before, **held}:
             old, new = before.get(pair, _NOTHING), held.get(pair, _NOTHING)
             if old != new:
-                self._change(pair, {n: new.get(n, 0) - old.get(n, 0) for n in self.names})
+                add(change := dict(new), old, -1)
+                leaf = self._change(pair, change, 1)
+                self.drifted |= is_news and leaf.index not in self.unbounded
 
-    def charge(self, agent_id: str, pair: Pair, amounts: Quantities, sign: int = 1) -> None:
-        """Add resources to a holding, or subtract them if `sign` is -1, until the next `put`."""
+    def _strand(self, agent_id: str, holdings: Iterable[Quantities]) -> None:
+        before, total = self._stranded.pop(agent_id, _NOTHING), dict[str, int]()
+        for amounts in holdings:
+            add(total, amounts)
+        if total:
+            self._stranded[agent_id] = total
+        self.is_resized |= total != before
+
+    def charge(self, agent_id: str, pair: Pair, amounts: Quantities, sign: int = 1) -> Node:
+        """Add to a holding, or subtract if `sign` is -1, until the next `put`. Return its leaf."""
         before = self.holdings.get(agent_id, _NO_HOLDINGS)
-        add(held := dict(before.get(pair, _NOTHING)), amounts, sign)
+        held = amounts
+        if pair in before or sign < 0:
+            add(held := dict(before.get(pair, _NOTHING)), amounts, sign)
         self.holdings[agent_id] = {**before, pair: held}
-        self._change(pair, {name: sign * amounts.get(name, 0) for name in self.names})
+        return self._change(pair, amounts, sign)
 
-    def take_turn(self, leaf: Node) -> None:
-        """Put a leaf behind its equals at its next charge."""
+    def grant(self, agent_id: str, pair: Pair, amounts: Quantities) -> Node:
+        """Charge an offer, and put its leaf behind its equals. Return the leaf."""
+        leaf = self.charge(agent_id, pair, amounts)
         self._turns[leaf.index] = self._turn = self._turn + 1
+        return leaf
 
-    def _change(self, pair: Pair, delta: Quantities) -> None:
-        leaf = self.leaf(pair[1])
-        add(held := self.held_by.setdefault(pair, {}), delta)
+    def _change(self, pair: Pair, amounts: Quantities, sign: int) -> Node:
+        leaf, held = self.leaf(pair[1]), self.held_by.setdefault(pair, {})
+        for room in self.rooms:
+            name = room.column.name
+            if milli := sign * amounts.get(name, 0):
+                held[name] = held.get(name, 0) + milli
+                room.change(leaf, milli)
         if not any(held.values()):
             del self.held_by[pair]
-        for room in self.rooms:
-            if units := delta[room.column.name]:
-                room.change(leaf, units)
-        index, self.changed = leaf.index, True
-        self.drifted = self.drifted or index not in self.unbounded
-        if (old := self._keys.get(index)) is not None:
-            del self.order[bisect_left(self.order, old)]
-            self._keys[index] = key = self.key(index)
-            insort(self.order, key)
+        self._moved.add(leaf.index)
+        self.changed = True
+        return leaf
 
     # --- Targets ---------------------------------------------------------------------------------
 
     def retarget(
-        self, wants: Mapping[int, Vector], unbounded: Collection[int], grains: Vector, first: Vector
+        self,
+        wants: Mapping[int, Quantities],
+        unbounded: Collection[int],
+        grains: Vector,
+        first: Vector,
     ) -> None:
-        """Recompute the targets from the demand of each leaf.
+        """Recompute the targets from the demand of each leaf, by node index.
 
         Targets are rounded to `grains`. `first` is the size of one task of the unplanned roles.
         """
         table = [[0] * len(self.tree.nodes) for _ in self.names]
-        for index, amounts in wants.items():
-            for row, amount in zip(table, amounts, strict=True):
-                row[index] = amount
-        self.grains, self._first, self.unbounded = grains, first, unbounded
+        for name, row in zip(self.names, table, strict=True):
+            for index, amounts in wants.items():
+                row[index] = amounts.get(name, 0)
+        self._grains, self._first, self.unbounded = grains, first, unbounded
         self.targets = self._compute(table, grains)
         self._exact = None if self.in_slots else self.targets
         self.stale, self.drifted, self.changed = False, False, True
         self._keys = {index: self.key(index) for index in self._keys}
-        self.order = sorted(self._keys.values())
+        self._order = sorted(self._keys.values())
+        self._moved.clear()
 
     def _compute(self, wants: Sequence[Sequence[int]], grains: Sequence[int]) -> list[Target]:
         if not self.in_slots:
@@ -345,10 +373,55 @@ class Book:
             for d, calculator in enumerate(self._calculators)
         ]
 
+    # --- The order of offers ---------------------------------------------------------------------
+
     def enlist(self, index: int, listed: bool) -> None:
         """Add a leaf to the order of offers, or remove it."""
         if listed and index not in self._keys:
             self._keys[index] = key = self.key(index)
-            insort(self.order, key)
+            insort(self._order, key)
         elif not listed and index in self._keys:
-            del self.order[bisect_left(self.order, self._keys.pop(index))]
+            del self._order[bisect_left(self._order, self._keys.pop(index))]
+
+    def order(self) -> list[Key]:
+        """Return the sorted keys of the leaves that have frameworks."""
+        order, keys = self._order, self._keys
+        while self._moved:
+            if (index := self._moved.pop()) in keys:
+                del order[0 if order[0] is keys[index] else bisect_left(order, keys[index])]
+                keys[index] = key = self.key(index)
+                insort(order, key)
+        return order
+
+    def below_target(self) -> Iterator[Node]:
+        """Yield the leaves with frameworks that are below their target, in the order of offers."""
+        for key in self.order():
+            if key[0] >= IDLE_OWNER:
+                return
+            yield self.tree.nodes[key[-1]]
+
+    def key(self, index: int) -> Key:
+        """Compute the position of a leaf in the order of offers."""
+        # A leaf that has its target of one contested resource cannot use more of the others.
+        found = None
+        for dimension, target in enumerate(self.targets):
+            if target.want[index] > target.total[index]:
+                key = self._key_in(dimension, index)
+                found = key if found is None or key > found else found
+        return found or min([self._key_in(d, index) for d in range(len(self.names))])
+
+    def _key_in(self, dimension: int, index: int) -> Key:
+        column, target = self.columns[dimension], self.targets[dimension]
+        held, turn = self.rooms[dimension].held[index], self._turns.get(index, 0)
+        node, owned = self.tree.nodes[index], column.owned[index]
+        if held < target.total[index]:
+            own, share = target.own[index], target.share[index]
+            if held < own:
+                return OWN, node.settings.rank, held / (owned or 1), turn, index
+            if held < own + share:
+                return SHARE, 0, (held - own) / share, turn, index
+            return BORROW, 0, (held - own - share) / target.borrow[index], turn, index
+        if held < owned:
+            return IDLE_OWNER, node.settings.rank, held / owned, turn, index
+        level = (held - owned) / ((column.capacity or 1) * (node.fraction or 1))
+        return SATISFIED, -node.settings.share_priority if node.fraction else 0, level, turn, index

@@ -14,8 +14,6 @@ from master.allocator.quantities import covers
 from master.allocator.roles import Contender
 from mesos_py.resources import Resources
 
-# A framework that uses this part of an offer probably wants more.
-HUNGRY_USE: Final = 0.9
 # How long a decline or a commit counts as evidence.
 EVIDENCE_S: Final = 30.0
 
@@ -103,7 +101,7 @@ class Demand:
     ) -> bool:
         """Record launched tasks. Return whether their size differs from the last."""
         size = tasks[0].plain.scalars
-        if len(tasks) > 1 and any(each != tasks[0] for each in tasks):
+        if tasks.count(tasks[0]) < len(tasks):
             sizes = [each.plain.scalars for each in tasks]
             # Rare resources, such as a GPU for one task, must not become a requirement.
             size = {
@@ -144,6 +142,11 @@ class Demand:
         was_idle = bool(idle)
         idle.clear()
         return was_idle
+
+    def forget_proof(self, contender: Contender) -> None:
+        """Make the next reclaim for a framework start with a small step again."""
+        if contender in self._evidence:
+            self._evidence[contender].proven = 0
 
     def forget(self, contender: Contender) -> None:
         self._evidence.pop(contender, None)

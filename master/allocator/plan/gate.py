@@ -8,7 +8,6 @@ from master.allocator.placement import exclusion
 from master.allocator.plan.book import Book
 from master.allocator.plan.demand import State
 from master.allocator.plan.headroom import PlanHeadroom
-from master.allocator.plan.state import PlanState
 from master.allocator.plan.tree import Node
 from mesos_py.allocation import Skip, Tenant
 from mesos_py.resources import Resources
@@ -23,17 +22,13 @@ class PlanGate(Gate):
 
     _headroom: PlanHeadroom
 
-    @property
-    def _state(self) -> PlanState:
-        assert self._headroom.state is not None
-        return self._headroom.state
-
     def check(self, agent_id: str, resources: Resources, available: Resources) -> Skip | None:
-        skip, book = super().check(agent_id, resources, available), self._state.book_of(agent_id)
+        skip = super().check(agent_id, resources, available)
+        book = self._headroom.state.book_of(agent_id)
         if skip is not None or book is None or self.is_booked(agent_id):
             return skip
         leaf, amounts = book.leaf(self.contender.role), resources.unreserved.scalars
-        deficit = dict(zip(book.names, book.deficit(leaf), strict=True))
+        deficit = book.deficit(leaf)
         is_within = all(amounts.get(name, 0) <= max(0, milli) for name, milli in deficit.items())
         if is_within or (rival := self._rival(book, leaf, agent_id, available)) is None:
             return None
@@ -41,9 +36,11 @@ class PlanGate(Gate):
         return Skip("plan", text, agent_id)
 
     def _rival(self, book: Book, leaf: Node, agent_id: str, free: Resources) -> Node | None:
-        demand, headroom, agent = self._state.demand, self._headroom, self._agents[agent_id]
+        """Return another leaf below its target that would take the agent's free resources."""
+        headroom, agent = self._headroom, self._agents[agent_id]
+        demand = headroom.state.demand
         for other in (each for each in book.below_target() if each is not leaf):
-            for one in self._state.members_of(other):
+            for one in headroom.state.members_of(other):
                 if (
                     demand.state(one, book.group.name, self._now_s) is State.HUNGRY
                     and demand.can_use(one, free)
@@ -55,12 +52,11 @@ class PlanGate(Gate):
         return None
 
     def protects(self, tenant: Tenant) -> bool:
-        book = self._state.book_of(tenant.agent_id)
+        book = self._headroom.state.book_of(tenant.agent_id)
         if book is None or super().protects(tenant):
             return True
         # Precedence must not take another consumer below its target.
         leaf = book.leaf(tenant.role)
-        surplus = zip(book.names, book.deficit(leaf), strict=True)
-        scalars = tenant.resources.scalars
-        has_surplus = any(0 < scalars.get(name, 0) <= -deficit for name, deficit in surplus)
+        scalars, deficit = tenant.resources.scalars, book.deficit(leaf)
+        has_surplus = any(0 < scalars.get(name, 0) <= -deficit[name] for name in deficit)
         return leaf is not book.leaf(self.contender.role) and not has_surplus

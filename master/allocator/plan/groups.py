@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from typing import Final, NamedTuple, TypeAlias
+from dataclasses import dataclass
+from typing import Final, TypeAlias
 
 from master.allocator.plan.model import Group, Plan
 from mesos_py.allocation import AgentRow
 from mesos_py.base.local_hosts import agent_names
+from mesos_py.resources import Resources
 from mesos_py.resources.vector import MILLI
 
 # One integer per dimension: whole slots, or thousandths of a resource.
@@ -19,7 +21,8 @@ MAX_SLOTS_PER_AGENT: Final = 1_000_000
 _ALWAYS_METERED: Final = ("cpus", "mem", "gpus")
 
 
-class Size(NamedTuple):
+@dataclass(frozen=True, slots=True, eq=False)
+class Size:
     """What an agent adds to its group: the resources that the plan counts, and its slots."""
 
     scalars: Mapping[str, int]
@@ -40,21 +43,41 @@ def matching_groups(plan: Plan, agent: AgentRow) -> Iterator[Group]:
             yield group
 
 
-def measure(plan: Plan, group: Group, agent: AgentRow) -> Size:
-    """Return an agent's size. What is left beyond its whole slots does not count."""
-    total = agent.total.plain.scalars
-    if plan.rules.units == "resources":
-        return Size({name: total[name] for name in plan.dimensions if name in total})
-    size: dict[str, int] = {name: total[name] for name in _ALWAYS_METERED if name in total}
-    if group.slots is None:
-        slot = group.slot or DEFAULT_SLOT
-        count = min(total.get(name, 0) // milli for name, milli in slot.items())
-        size.update((name, count * milli) for name, milli in slot.items())
-    else:
-        value = group.slots.evaluate(_properties(agent))
-        is_valid = size and isinstance(value, (int, float)) and value >= 1
-        count = int(min(float(value), MAX_SLOTS_PER_AGENT, *size.values())) if is_valid else 0
-    return Size(size, count) if count else NO_SIZE
+class Meter:
+    """The source of the sizes of a group's agents. Equal agents get the same `Size` object.
+
+    Attributes:
+        names: The resources that the plan counts on the agents measured so far.
+    """
+
+    def __init__(self, plan: Plan, group: Group) -> None:
+        self._group = group
+        self._in_slots = plan.rules.units == "slots"
+        self.names = tuple(group.slot or DEFAULT_SLOT) if self._in_slots else plan.dimensions
+        self._sizes: dict[tuple[Resources, float], Size] = {}
+
+    def measure(self, agent: AgentRow) -> Size:
+        """Return an agent's size. What is left beyond its whole slots does not count."""
+        value = self._group.slots.evaluate(_properties(agent)) if self._group.slots else 0
+        key = agent.total.plain, value if isinstance(value, (int, float)) and value >= 1 else 0
+        size = self._sizes.get(key)
+        if size is None:
+            size = self._sizes[key] = self._size_of(key[0].scalars, key[1])
+        return size
+
+    def _size_of(self, total: Mapping[str, int], slots: float) -> Size:
+        if not self._in_slots:
+            return Size({name: total[name] for name in self.names if name in total})
+        size: dict[str, int] = {name: total[name] for name in _ALWAYS_METERED if name in total}
+        if new := [name for name in size if name not in self.names]:
+            self.names = (*self.names, *new)
+        if self._group.slots is None:
+            slot = self._group.slot or DEFAULT_SLOT
+            count = min(total.get(name, 0) // milli for name, milli in slot.items())
+            size.update((name, count * milli) for name, milli in slot.items())
+        else:
+            count = int(min(slots, MAX_SLOTS_PER_AGENT, min(size.values(), default=0)))
+        return Size(size, count) if count else NO_SIZE
 
 
 def units_of(plan: Plan, size: Size) -> Vector:

@@ -1,4 +1,4 @@
-"""Decide how much to reclaim for frameworks that do not declare needs.
+"""Infer the demand of frameworks that do not declare needs, and decide how much to reclaim for it.
 
 Inferred demand may be wrong, so such a framework must prove it. The first step is a quarter of what
 its consumer owns, or one task beyond that. Each task that it launches on reclaimed resources adds
@@ -7,21 +7,137 @@ one more, which doubles the step.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+import math
+from collections.abc import Mapping, Sequence
 from typing import Final
 
-from master.allocator.plan.book import OWN, Book
-from master.allocator.plan.demand import State
-from master.allocator.plan.policy import guessed_size
-from master.allocator.plan.state import PlanState
+from master.allocator.plan.book import Book
+from master.allocator.plan.demand import EVIDENCE_S, State
+from master.allocator.plan.state import DRIFT_FACTOR, PlanState
 from master.allocator.plan.tree import Node
-from master.allocator.quantities import Quantities, times_in
+from master.allocator.quantities import Quantities, subtract, times_in
 from master.allocator.roles import Contender
-from master.allocator.scheduler.waits import Guess
-from mesos_py.allocation import Need
+from master.allocator.scheduler.scheduler import Scheduler
+from master.allocator.scheduler.waits import LAPSE_S, Guess, Wait
+from mesos_py.allocation import Grant, Need
 from mesos_py.resources import Resources
 
 FIRST_STEP_DIVISOR: Final = 4
+# A framework that uses this part of a resource in an offer probably wants more.
+HUNGRY_USE: Final = 0.9
+# The delay between the cycle that finds a guess and the first pass for it.
+_FIRST_PASS_S: Final = 0.01
+
+
+class Guesser:
+    """The source of `Scheduler.guesses`, which it revises at most once per round.
+
+    Attributes:
+        wake_s: When a cycle should run to revise the guesses.
+    """
+
+    def __init__(self, scheduler: Scheduler) -> None:
+        self._scheduler = scheduler
+        self._due_s = self._updated_s = self._passed_s = -math.inf
+        self.wake_s = math.inf
+
+    def hurry(self, contender: Contender) -> None:
+        """Revise the guesses before the next pass, if there is one for this framework."""
+        if contender in self._scheduler.guesses:
+            self._due_s = self.wake_s = -math.inf
+
+    def before_cycle(self, state: PlanState, now_s: float, *, has_new_rules: bool) -> None:
+        """Revise the guesses that the cycle's pass is about to act on."""
+        if has_new_rules or (self._scheduler.guesses and now_s >= self._due_s):
+            self._update(state, now_s, now_s)
+
+    def after_cycle(self, state: PlanState, now_s: float) -> None:
+        """Look for the deficits that free resources have not covered."""
+        self.wake_s = math.inf
+        if self._scheduler.victim_policy is None or state.plan.rules.reclaim_on != "hungry":
+            return
+        lacking = (
+            state.members_of(leaf) for b in state.books.values() for leaf in b.below_target()
+        )
+        undeclared = (one for members in lacking for one in members if not one.needs)
+        ready_s = math.inf
+        for contender in undeclared:
+            ready_s = min(ready_s, state.demand.of(contender).lapsed_until_s)
+            if ready_s <= now_s:
+                break
+        if ready_s > now_s and not self._scheduler.guesses:
+            self.wake_s = ready_s
+        elif now_s >= self._due_s:
+            self._update(state, now_s, now_s + _FIRST_PASS_S)
+        elif now_s > self._updated_s:
+            self.wake_s = self._due_s
+
+    def _update(self, state: PlanState, now_s: float, pass_s: float) -> None:
+        scheduler, found = self._scheduler, {}
+        if scheduler.victim_policy is not None:
+            paid = {w.contender: w.paid for w in scheduler.waits if w.is_guess and w.paid}
+            found = guesses(state, paid, now_s, is_unlimited=state.is_rebalancing)
+        for contender in scheduler.guesses.keys() - found.keys():
+            state.demand.forget_proof(contender)
+        # A pass over a large plan is slow, and for the same guesses it rarely finds anything new.
+        is_overdue = now_s >= self._passed_s + DRIFT_FACTOR * state.refresh_s
+        if found != scheduler.guesses or (found and is_overdue):
+            scheduler.guesses, scheduler.wake_s = found, min(scheduler.wake_s, pass_s)
+            self._passed_s = now_s
+        self._updated_s, self._due_s = now_s, now_s + max(scheduler.interval_s, state.refresh_s)
+
+    # --- Answers to offers -----------------------------------------------------------------------
+
+    def launched(
+        self,
+        state: PlanState,
+        book: Book,
+        contender: Contender,
+        offer: Grant,
+        tasks: Sequence[Resources],
+    ) -> bool:
+        """Learn the size of a framework's tasks. Return whether it may want more."""
+        is_proof = self._paid_for(contender, offer.agent_id) is not None
+        book.stale |= state.demand.record_launch(contender, tasks, is_proof=is_proof)
+        if is_proof:
+            self.hurry(contender)
+        offered = offer.resources.plain.scalars
+        for name, milli in state.demand.task_size(contender).items():
+            used, total = milli * len(tasks), offered.get(name, 0)
+            if used >= HUNGRY_USE * total or total - used < milli:
+                book.stale |= state.demand.record_use(contender, book.group.name)
+                return True
+        return False
+
+    def declined(
+        self, state: PlanState, book: Book, contender: Contender, offer: Grant, now_s: float
+    ) -> bool:
+        """Learn from an offer on which nothing was launched. Return whether it may want more."""
+        if (wait := self._paid_for(contender, offer.agent_id)) is not None:
+            state.demand.forget_proof(contender)
+            state.demand.of(contender).lapsed_until_s = now_s + LAPSE_S
+            self._scheduler.lapse(wait, now_s)
+            self.hurry(contender)
+            return False
+        # An offer that was too small for a task says nothing about the demand.
+        missing = subtract(state.guessed_size(book, contender), offer.resources.plain.scalars)
+        return bool(missing.keys() - {"gpus"})
+
+    def went_idle(
+        self, state: PlanState, book: Book, contender: Contender, now_s: float, refuse_s: float
+    ) -> None:
+        """Count a framework as wanting only what it holds, until it is polled again."""
+        poll_s = now_s + max(EVIDENCE_S, refuse_s)
+        if state.demand.record_decline(contender, book.group.name, poll_s):
+            self.hurry(contender)
+            state.invalidate()
+
+    def _paid_for(self, contender: Contender, agent_id: str) -> Wait | None:
+        """Return the framework's wait for which tasks were preempted on an agent."""
+        for booking in self._scheduler.calendar.on(agent_id):
+            if booking.owner is contender and booking.wait.paid:
+                return booking.wait
+        return None
 
 
 def guesses(
@@ -32,38 +148,43 @@ def guesses(
     `paid` is what is already being reclaimed for each. If `is_unlimited`, the need is all it lacks.
     """
     found: dict[Contender, Guess] = {}
-    for name, book in state.books.items() if state.plan.rules.reclaim_on == "hungry" else ():
-        if not paid and not any(min(book.deficit(leaf)) < 0 for leaf in book.tree.leaves):
+    if state.plan.rules.reclaim_on != "hungry":
+        return found
+    for name, book in state.books.items():
+        members = [(leaf, one) for leaf in book.below_target() for one in state.members_of(leaf)]
+        if not members or not (paid or any(map(book.has_surplus, book.tree.leaves))):
             continue
-        for leaf in book.below_target():
-            for one in state.members_of(leaf):
-                evidence = state.demand.of(one)
-                is_hungry = state.demand.state(one, name, now_s) is State.HUNGRY
-                if one in found or not is_hungry or now_s < evidence.lapsed_until_s:
-                    continue
-                size = guessed_size(state, book, one)
-                lacking = _tasks_in(book, book.deficit(leaf), size)
-                step = lacking if is_unlimited else _step(book, leaf, size, evidence.proven)
-                if count := max(min(step, lacking), paid.get(one, 0)):
-                    found[one] = Guess(Need(one.role, Resources(size), count), evidence.launched)
+        for leaf, one in members:
+            evidence = state.demand.of(one)
+            is_hungry = state.demand.state(one, name, now_s) is State.HUNGRY
+            if one in found or not is_hungry or now_s < evidence.lapsed_until_s:
+                continue
+            size = state.guessed_size(book, one)
+            step = _step(book, leaf, size, None if is_unlimited else evidence.proven)
+            if count := max(step, paid.get(one, 0)):
+                found[one] = Guess(Need(one.role, Resources(size), count), evidence.launched)
     return found
 
 
-def _step(book: Book, leaf: Node, size: Quantities, proven: int) -> int:
-    if book.key(leaf.index)[0] != OWN:
-        return 1 + proven
-    owned = tuple([room.column.owned[leaf.index] for room in book.rooms])
-    missing = tuple([units - held for units, held in zip(owned, book.held(leaf), strict=True)])
-    named = {
-        name: size[name]
-        for name, units in zip(book.names, owned, strict=True)
-        if units and name in size
-    }
-    first = -(-_tasks_in(book, owned, named) // FIRST_STEP_DIVISOR)
-    # A guess goes beyond the ownership only after what is owned has been used.
-    return max(1, min(first + proven, _tasks_in(book, missing, named)))
+def _step(book: Book, leaf: Node, size: Quantities, proven: int | None) -> int:
+    """Return how many tasks to reclaim next after `proven` were used, or all if that is None."""
+    owned, held = book.guarantee(leaf), book.held(leaf)
+    as_owner = _tasks_in({name: milli - held[name] for name, milli in owned.items()}, size)
+    lacking = _tasks_in(book.deficit(leaf), size)
+    if proven is None:
+        return max(as_owner, lacking)
+    if as_owner:
+        # A guess goes beyond the ownership only after what is owned has been used.
+        first = math.ceil(_tasks_in(owned, size) / FIRST_STEP_DIVISOR)
+        return min(first + proven, as_owner)
+    if lacking and any(held.values()):
+        # No pass would reclaim what only the rounding of the target assigns.
+        exact = {name: milli - held[name] for name, milli in book.exact_target(leaf).items()}
+        lacking = min(lacking, _tasks_in(exact, size))
+    return min(1 + proven, lacking)
 
 
-def _tasks_in(book: Book, amounts: tuple[int, ...], size: Quantities) -> int:
-    counted = {name: milli for name, milli in size.items() if name in book.names}
-    return times_in(dict(zip(book.names, amounts, strict=True)), counted) if counted else 0
+def _tasks_in(amounts: Quantities, size: Quantities) -> int:
+    """Return how many tasks fit, judged by the resources that `amounts` names."""
+    named = {name: milli for name, milli in size.items() if name in amounts}
+    return times_in(amounts, named) if named else 0

@@ -20,11 +20,12 @@ def units_text(plan: Plan, units: Iterable[int]) -> str:
     return ";".join(f"{name}:{milli_text(each)}" for name, each in pairs if each) or "0"
 
 
-def amount_text(book: Book, amounts: Sequence[int]) -> str:
-    """Format a vector of a book in the units of its plan."""
+def amount_text(book: Book, amounts: Quantities) -> str:
+    """Format an amount of a group's resources in the units of its plan."""
+    vector = [amounts.get(name, 0) for name in book.names]
     if book.in_slots:
-        return milli_text(round(book.shown(amounts)["slots"] * MILLI))
-    return units_text(book.tree.plan, amounts)
+        return milli_text(round(book.shown(vector)["slots"] * MILLI))
+    return units_text(book.tree.plan, vector)
 
 
 def framework_text(contender: Contender) -> str:
@@ -35,7 +36,9 @@ def framework_text(contender: Contender) -> str:
 def reclaimed(book: Book, beneficiary: Contender, victim_role: str) -> str:
     """Build the reason that a victim's framework is given."""
     claimant, victim = book.leaf(beneficiary.role), book.leaf(victim_role)
-    owned = amount_text(book, [room.column.owned[claimant.index] for room in book.rooms])
+    owned = amount_text(
+        book, {column.name: column.owned[claimant.index] for column in book.columns}
+    )
     if victim is claimant:
         return (
             f"reclaimed for {framework_text(beneficiary)}, which has less than its share of "
@@ -55,27 +58,25 @@ def rebalanced(book: Book, victim: Node) -> str:
 
 def position(book: Book, leaf: Node) -> str:
     """Describe what a leaf holds and should hold."""
-    held, target = amount_text(book, book.held(leaf)), amount_text(book, book.target(leaf))
-    return f"holds {held}, target {target}"
+    held, target = book.held(leaf), book.usable_target(leaf)
+    return f"holds {amount_text(book, held)}, target {amount_text(book, target)}"
 
 
 def why_no_room(book: Book, leaf: Node, wanted: Quantities) -> str:
     """Name the hard rule that keeps a leaf from taking `wanted` or, if that is empty, anything."""
     available = book.available(leaf)
-    short = [
-        n for n, milli in available.items() if milli < wanted.get(n, not wanted and n != "gpus")
-    ]
+    wanted = wanted or {name: 1 for name in available if name != "gpus"}
+    short = [name for name, milli in available.items() if milli < wanted.get(name, 0)]
     dimension = book.names.index(short[0]) if short else 0
     room, more = book.rooms[dimension], available[book.names[dimension]]
     found = _limit_reached(book, leaf, dimension, room.held, more)
     if found is not None:
         return found
     if more:
-        return f"the share pools and lenders have only {_amount(book, dimension, more)} more for it"
-    loans = _why_no_loan(
-        book, leaf, dimension, room.held[leaf.index] - room.column.owned[leaf.index]
-    )
-    return f"the share pools are in use, the free units belong to other owners, and {loans}"
+        return f"the pools and lenders have only {_amount(book, dimension, more)} more for it"
+    borrowed = room.held[leaf.index] - room.column.owned[leaf.index]
+    loans = _why_no_loan(book, leaf, dimension, borrowed)
+    return f"the pools are in use, the free units belong to other owners, and {loans}"
 
 
 def why_not_more(book: Book, leaf: Node) -> str | None:
@@ -90,16 +91,16 @@ def why_not_more(book: Book, leaf: Node) -> str | None:
         return None
     # The contested resource is the one of which the least is left.
     dimension = max(
-        short, key=lambda d: sum(book.targets[d].total) / (book.rooms[d].column.capacity or 1)
+        short, key=lambda d: sum(book.targets[d].total) / (book.columns[d].capacity or 1)
     )
-    target, column = book.targets[dimension], book.rooms[dimension].column
+    target, column = book.targets[dimension], book.columns[dimension]
     if target.own[index] < min(target.want[index], column.owned[index]):
         own = _amount(book, dimension, target.own[index])
         return (
             f"the group has only {_amount(book, dimension, column.capacity)}, less than its "
             f"consumers own, and rank {leaf.settings.rank} gets {own}"
         )
-    pools = f"its part of the share pools is {_amount(book, dimension, target.share[index])}"
+    pools = f"its part of the pools is {_amount(book, dimension, target.share[index])}"
     for node in (leaf, *leaf.capped):
         if sum(target.share[node.index : node.end]) >= column.share_limit[node.index]:
             limit = _amount(book, dimension, column.share_limit[node.index])
@@ -110,7 +111,7 @@ def why_not_more(book: Book, leaf: Node) -> str | None:
 def _limit_reached(
     book: Book, leaf: Node, dimension: int, amounts: Sequence[int], more: int
 ) -> str | None:
-    column, kept = book.rooms[dimension].column, book.targets[dimension].kept
+    column, kept = book.columns[dimension], book.targets[dimension].kept
     for node in (leaf, *leaf.capped):
         span = slice(node.index, node.end)
         idle = sum(kept[span]) - kept[leaf.index]
@@ -122,7 +123,7 @@ def _limit_reached(
 
 
 def _why_no_loan(book: Book, leaf: Node, dimension: int, borrowed: int) -> str:
-    column, target = book.rooms[dimension].column, book.targets[dimension]
+    column, target = book.columns[dimension], book.targets[dimension]
     if not leaf.settings.borrow:
         return "it does not borrow"
     if not book.tree.lenders:

@@ -10,9 +10,10 @@ from typing import Final
 from master.allocator.plan import reasons
 from master.allocator.plan.book import IDLE_OWNER, Book
 from master.allocator.plan.demand import State
-from master.allocator.plan.policy import agents_of
 from master.allocator.plan.state import PlanState
+from master.allocator.plan.survey import agents_of
 from master.allocator.plan.tree import Node
+from master.allocator.quantities import subtract
 from master.allocator.roles import Contender
 from master.allocator.scheduler.passes import Pass
 from master.allocator.scheduler.reasons import describe, subject
@@ -23,7 +24,7 @@ _MAX_NEEDS: Final = 3
 
 
 class Report:
-    """A snapshot of a plan's accounts. The pass behind its reasons runs only if one is asked for."""
+    """A snapshot of a plan's accounts. The pass behind its reasons runs on demand."""
 
     def __init__(
         self, state: PlanState, run_pass: Callable[[], Pass], waits: Iterable[Wait], now_s: float
@@ -51,9 +52,10 @@ class Report:
                 continue
             leaf = book.leaf(role)
             text = f"consumer {leaf.path} in group {name!r} {reasons.position(book, leaf)}"
-            why = (
-                "; ".join(self._position(book, leaf)) if contender else self.why_waiting(book, leaf)
-            )
+            if contender is None:
+                why = self.why_waiting(book, leaf)
+            else:
+                why = "; ".join(self._position(book, leaf))
             text += f": {why}" if why else ""
             if contender and self.state.demand.state(contender, name, self._now_s) is State.IDLE:
                 text += "; the framework did not use its last offer, so it counts as idle"
@@ -62,15 +64,16 @@ class Report:
 
     def _position(self, book: Book, leaf: Node) -> Iterator[str]:
         """Compare a leaf's holdings, target and demand."""
-        wanted = (each.want[leaf.index] for each in book.targets)
+        pairs = zip(book.targets, book.rooms, strict=True)
+        wants_more = any(target.want[leaf.index] > room.held[leaf.index] for target, room in pairs)
         if book.key(leaf.index)[0] < IDLE_OWNER:
-            lacking = reasons.amount_text(book, [max(0, each) for each in book.deficit(leaf)])
+            lacking = reasons.amount_text(book, subtract(book.usable_target(leaf), book.held(leaf)))
             yield f"{lacking} below its target"
             is_stated = any(one.needs for one in self.state.members_of(leaf))
             if self.state.plan.rules.reclaim_on == "stated" and not is_stated:
                 yield "nothing is reclaimed for it unless a framework declares needs"
-        elif any(map(int.__gt__, wanted, book.held(leaf))):
-            yield from filter(None, [reasons.why_not_more(book, leaf)])
+        elif wants_more and (why := reasons.why_not_more(book, leaf)):
+            yield why
         if agents := self.state.confined.get((book.group.name, leaf.index)):
             yield (
                 f"it has work that can run on only {agents} of the group's {book.hosts} agents, "
@@ -92,4 +95,22 @@ class Report:
                 elif not mask & agents_of(book, reach):
                     yield f"{name}, {what}: it can run only in other groups"
                 elif why := describe(done, wait):
+                    if _is_fragmented(book, done, wait):
+                        why = f"{wait.need.resources} is not free on one agent; {why}"
                     yield f"{name}, {what}: {why}"
+
+
+def _is_fragmented(book: Book, done: Pass, wait: Wait) -> bool:
+    """Return whether a task has no place, although its agents together have enough free."""
+    verdict, policy = done.verdicts.get(wait), done.model.policy
+    if (
+        verdict is None
+        or verdict.obstacle != "nothing-free"
+        or verdict.obstacle_at
+        or wait.need.gang
+    ):
+        return False
+    agents = policy.reach.agents(policy.agents_for(wait))
+    agent_ids = [each.agent_id for each in agents if each.agent_id in book.sizes]
+    sizes = ((name, milli) for name, milli in wait.size.items() if name in book.names)
+    return all(sum(book.vacant(each, name) for each in agent_ids) >= m for name, m in sizes)

@@ -12,14 +12,13 @@ from __future__ import annotations
 import copy
 from collections.abc import Sequence
 
-from master.allocator.plan.tree import Column, Node, Tree
+from master.allocator.plan.tree import UNLIMITED, Column, Node, Tree
 
 
 class LenderSets:
     """The distinct sets of lenders that the leaves of a tree may borrow from. Set 0 is empty.
 
     Attributes:
-        own: By node index, the leaf's set.
         covering: By node index, the sets that include the leaf's set.
         containing: By node index, the sets that the leaf is a lender in.
     """
@@ -32,8 +31,7 @@ class LenderSets:
         numbers = {mask: number for number, mask in enumerate(masks)}
         supersets = [frozenset(numbers[m] for m in masks if m & own == own) for own in masks]
         self.count = len(masks)
-        self.own = [numbers[node.lenders] for node in tree.nodes]
-        self.covering = [supersets[number] for number in self.own]
+        self.covering = [supersets[numbers[node.lenders]] for node in tree.nodes]
         self.containing: list[frozenset[int]] = [frozenset()] * len(tree.nodes)
         for node in tree.lenders:
             found = (numbers[mask] for mask in masks if mask >> node.index & 1)
@@ -51,6 +49,8 @@ class Room:
     def __init__(self, tree: Tree, sets: LenderSets, column: Column, held: Sequence[int]) -> None:
         self.column = column
         self._sets = sets
+        self._owners = [leaf.index for leaf in tree.leaves if column.owned[leaf.index]]
+        self._is_unlimited = min(*column.limit, *column.share_limit) == UNLIMITED
         self._pool = column.capacity - sum(column.owned[leaf.index] for leaf in tree.leaves)
         self.slack = [self._pool] * sets.count
         # By lender set, what the lenders have left after the loans that share limits force.
@@ -73,11 +73,6 @@ class Room:
         made._loan_slack = list(self._loan_slack)
         made._used, made._pooled = dict(self._used), dict(self._pooled)
         return made
-
-    def resize(self, delta: int) -> None:
-        """Account for a change of the group's capacity."""
-        self._pool += delta
-        self.slack = [each + delta for each in self.slack]
 
     def change(self, leaf: Node, delta: int) -> None:
         """Account for a change of a leaf's holdings."""
@@ -107,10 +102,21 @@ class Room:
             self._used[branch.index] += after - before - idle
             self._pooled[branch.index] += pooled
 
-    def available(self, leaf: Node, grown: int = 0) -> int:
-        """Return how much more a leaf may hold if the group's capacity grows by `grown`."""
-        index, column = leaf.index, self.column
-        slack = [each + grown for each in self.slack] if grown else self.slack
+    def is_drained(self) -> bool:
+        """Return whether the pools and the lenders have nothing left."""
+        return max(self.slack) <= 0
+
+    def idle_owners(self) -> set[int]:
+        """Return the indexes of the leaves that hold less than they own."""
+        return {index for index in self._owners if self.held[index] < self.column.owned[index]}
+
+    def allows(self, leaf: Node, amount: int) -> bool:
+        """Return whether a leaf may take an amount. Without limits, that is usually quick."""
+        return (self._is_unlimited and amount <= min(self.slack)) or amount <= self.available(leaf)
+
+    def available(self, leaf: Node) -> int:
+        """Return how much more a leaf may hold."""
+        index, column, slack = leaf.index, self.column, self.slack
         held = self.held[index]
         excess = held - column.owned[index]
         kept = returned = lendable = 0
@@ -120,7 +126,7 @@ class Room:
             kept, excess = -excess - lendable, 0
             for number in containing:
                 # In a shortage, the owner's demand comes before the idle units of other owners.
-                unused = min(slack[number] - min(self._pool + grown, 0), self._loan_slack[number])
+                unused = min(slack[number] - min(self._pool, 0), self._loan_slack[number])
                 returned = max(0, min(returned, unused))
         borrow_left = max(0, column.borrow[index] - excess)
         more = 0

@@ -9,6 +9,7 @@ from itertools import compress
 from operator import sub
 from typing import Final, TypeAlias
 
+from master.allocator.engine import Engine
 from master.allocator.plan import schedule
 from master.allocator.plan.book import Book
 from master.allocator.plan.model import Plan
@@ -23,6 +24,7 @@ from master.core.state.disclosure import HIDDEN, Disclosure
 from master.plans import checks, cluster_checks, diff, parser
 from master.plans.problems import NOT_FOLLOWED, Problem, raise_first
 from master.plans.reports import review_of
+from mesos_py.allocation import AllocatorOptions
 from mesos_py.base.clock import Now
 from mesos_py.errors import InvalidValue, NotFound
 from mesos_py.security.authorization.actions import Action
@@ -112,12 +114,15 @@ class PlanCalls:
             agents, old = cluster_checks.known_agents(c), c.plans.latest
             old_text = plans.revision(c, version).text if version and old is None else None
 
+            options = c.allocator.options if isinstance(c.allocator, Engine) else AllocatorOptions()
+            wait_s = options.fair_share_wait_s
+
             def run() -> tuple[checks.Checked, list[diff.Change]]:
                 plan, problems = parser.parse(proposal.text)
                 if plan is None:
                     return checks.Checked(None, problems, []), []
                 capacities, problems = cluster_checks.survey(plan, agents)
-                checked = checks.check(plan, capacities, wall_s)
+                checked = checks.check(plan, capacities, wall_s, wait_s)
                 checked.problems.extend(problems)
                 return checked, diff.compare(parser.parse(old_text)[0] if old_text else old, plan)
 
@@ -146,10 +151,13 @@ def _add_dry_run(review: pl.Review, c: Cluster, plan: Plan, view: Visibility, no
     for name, book in new.books.items():
         old_book = old.books.get(name) if old is not None else None
         for leaf in book.tree.leaves:
-            used, after = book.shown(book.held(leaf)), book.shown(book.target(leaf))
+            used, after = (
+                book.shown(book.held(leaf).values()),
+                book.shown(book.usable_target(leaf).values()),
+            )
             before = used
             if old_book is not None and (old_leaf := old_book.tree.by_path.get(leaf.path)):
-                before = old_book.shown(old_book.target(old_leaf))
+                before = old_book.shown(old_book.usable_target(old_leaf).values())
             if before != after or used != after:
                 review.targets.add(
                     group=name, consumer=leaf.path, used=used, before=before, after=after
@@ -195,7 +203,7 @@ def status(c: Cluster, view: Visibility, now: Now) -> pl.Status:
             group = found.groups.add(
                 name=name,
                 agents=len(book.sizes),
-                capacity=book.shown(room.column.capacity for room in book.rooms),
+                capacity=book.shown(column.capacity for column in book.columns),
             )
             _add_consumers(group, c, report, book, members, view)
     return found
@@ -210,14 +218,15 @@ def _add_consumers(
     view: Visibility,
 ) -> None:
     labels = book.labels()
-    columns = [room.column for room in book.rooms]
+    columns = book.columns
+    targets = [book.usable_target(node) for node in book.tree.nodes]
     sums: dict[str, list[Sequence[int]]] = {
         "used": [room.held for room in book.rooms],
         "own": [each.own for each in labels],
         "share": [each.share for each in labels],
         "borrow": [each.borrow for each in labels],
         "lent": [each.lent for each in labels],
-        "target": [each.total for each in book.targets],
+        "target": [[each[name] for each in targets] for name in book.names],
         "want": [each.want for each in book.targets],
     }
 
@@ -246,7 +255,7 @@ def _add_consumers(
         return made
 
     for node in book.tree.nodes[1:]:
-        is_used = node.path in members or any(book.held(node))
+        is_used = node.path in members or any(book.held(node).values())
         if (is_used or not node.implied) and _is_visible(view, node.path.removesuffix("/.")):
             group.consumers.append(message(node))
     top = [node for node in book.tree.root.children if not node.implied]

@@ -9,7 +9,7 @@ from typing import Final
 
 from google.protobuf.message import Message
 
-from master.allocator.plan import schedule
+from master.allocator.plan import entitlements, schedule
 from master.allocator.plan.allocator import PlanAllocator
 from master.allocator.plan.model import UNPLANNED, Plan
 from master.core.offers import offer_lifecycle
@@ -179,7 +179,7 @@ def _take_effect(c: Cluster, why: str, now: Now) -> None:
     model = allocator.snapshot(c.ledger, now.monotonic_s)
     for offer in reversed(list(c.offers.values())):
         book = model.book_of(offer.agent_id)
-        if book is not None and min(book.deficit(book.leaf(offer.role))) < 0:
+        if book is not None and book.has_surplus(book.leaf(offer.role)):
             pair = offer.framework_id, offer.role
             book.charge(offer.agent_id, pair, offer.resources.plain.scalars, -1)
             offer_lifecycle.rescind(c, offer, why, now)
@@ -268,9 +268,9 @@ def effective_policies(c: Cluster) -> dict[str, RolePolicy]:
     if state is None:
         return c.policies
     found = dict(c.policies)
-    tree = state.books[state.plan.default_group].tree
+    tree = state.default_book.tree
     for path in (each for each in state.plan.consumers if not each.endswith("/.")):
-        guarantee, limit = state.entitlement(path)
+        guarantee, limit = entitlements.of_consumer(state, path)
         for name, milli in c.policy(path).limit.items():
             limit[name] = min(milli, limit.get(name, milli))
         for name, milli in c.policy(path).guarantee.items():

@@ -11,6 +11,7 @@ from master.api.operator.plans import status
 from master.api.operator.visibility import EVERYTHING
 from master.plans import checks, parser, simulation
 from master.plans.problems import raise_first
+from mesos_py.allocation import AllocatorOptions
 from mesos_py.resources import Resources
 from mesos_py.v1.scheduler_pb2 import Call
 from mesos_py.v1.types_pb2 import FrameworkInfo, Request
@@ -18,6 +19,8 @@ from mesos_py.v1.types_pb2 import FrameworkInfo, Request
 MEGOS = Path(__file__).parents[2] / "fixtures" / "plans" / "megos-figure-2.toml"
 # The slot of `bench.plans.virtual`.
 GROUP = '[[group]]\nname = "all"\nslot = "cpus:0.25;mem:512"\n'
+# With these options, a share may be reclaimed from tasks of any age.
+EAGER = AllocatorOptions(fair_share_wait_s=0.0)
 
 
 def plan_text(consumers, options="", tables="", zone="UTC"):
@@ -51,9 +54,9 @@ def _vector(amount):
     return (amount,) if isinstance(amount, int) else tuple(int(1000 * each) for each in amount)
 
 
-def planned(sizes, consumers, options="", tables=GROUP, **kwargs):
+def planned(sizes, consumers, options="", tables=GROUP, flags=None):
     """Return a virtual cluster with agents of these slot counts and a plan in force."""
-    cluster = PlannedCluster(list(sizes), **kwargs)
+    cluster = PlannedCluster(list(sizes), options=flags)
     cluster.apply(plan_text(consumers, options, tables))
     return cluster
 
@@ -61,11 +64,12 @@ def planned(sizes, consumers, options="", tables=GROUP, **kwargs):
 class Placed(Load):
     """A framework that declares its tasks as one need with these `Request` fields, and obeys them.
 
-    It does not use reservations.
+    It does not use reservations. Without `user`, it has a user of its own.
     """
 
-    def __init__(self, cluster, role, want, task, *, gpus=True, stated=True, **need):
+    def __init__(self, cluster, role, want, task, *, gpus=True, stated=True, user="", **need):
         self.need, self._hosts = need, {}
+        self._user = user or f"user{len(cluster.core.cluster.frameworks)}"
         super().__init__(cluster, role, 0, task=task)
         if not gpus:
             c = cluster.core.cluster
@@ -81,6 +85,11 @@ class Placed(Load):
         if stated:
             self._send(Call(type=Call.REQUEST, request=Call.Request(requests=[request])))
         self.set_needs_offers(True)
+
+    def _send(self, call):
+        if call.type == Call.SUBSCRIBE:
+            call.subscribe.framework_info.user = self._user
+        super()._send(call)
 
     def hosts(self):
         """Return the number of running tasks by host name."""

@@ -10,7 +10,7 @@ from bench.plans.virtual import Load
 from master.allocator.plan import schedule
 from master.plans.values import clock_text
 from tests.kit.master.plan_world import apply, column, join, need, new_world, read, successor
-from tests.kit.master.plans import planned, random_consumers
+from tests.kit.master.plans import EAGER, planned, random_consumers
 from tests.kit.seeds import seeds
 
 pytestmark = pytest.mark.parametrize("seed", seeds(12))
@@ -49,6 +49,7 @@ def test_resource_plan_borrowers_are_preempted_in_rank_order(seed):
         [5] * rng.randint(1, 4),
         {"a": 'owned = "100%", lend = true', **consumers},
         "max_kills_per_s = 1",
+        flags=EAGER,
     )
     loads = {path: Load(cluster, path, stated=True, want=20) for path in ranks}
     cluster.run_for(600)

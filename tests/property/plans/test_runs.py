@@ -9,10 +9,11 @@ import pytest
 from bench.plans.virtual import SLOT, Load, slots
 from master.core import invariants
 from master.core.offers import revocation
-from mesos_py.resources.vector import MILLI
-from tests.kit.master.plans import GROUP, consumer, plan_text, planned, random_consumers
+from tests.kit.master.plans import EAGER, GROUP, consumer, plan_text, planned, random_consumers
 from tests.kit.seeds import seeds
 
+# The CPUs of a slot, in thousandths. Tasks have the shape of a slot, so their CPUs tell all.
+SLOT_CPUS = SLOT.scalars["cpus"]
 GRACE_S = 4.0
 OPTIONS = 'reclaim_delay = "2s"\ndeadband = 0\nmax_reclaim_per_round = 0.5'
 # The reclaim delay, the grace period and the time until a deficit is noticed.
@@ -30,7 +31,7 @@ class Scene:
         agents = [rng.choice([8, 16]) for _ in range(rng.randint(2, 4))]
         self.capacity = sum(agents)
         self.consumers = self.new_consumers(**features)
-        self.cluster = planned(agents, self.consumers, OPTIONS)
+        self.cluster = planned(agents, self.consumers, OPTIONS, flags=EAGER)
         self.c = self.cluster.core.cluster
         self.loads = {}
         for leaf in (each for each in self.book.tree.leaves if not each.implied):
@@ -59,15 +60,15 @@ class Scene:
         invariants.check(self.c)
         book = self.book
         room, labels = book.rooms[0], book.labels()[0]
-        assert book.capacity == (self.capacity * MILLI,)
-        assert sum(room.held) <= self.capacity * MILLI
+        assert room.column.capacity == self.capacity * SLOT_CPUS
+        assert sum(room.held) <= self.capacity * SLOT_CPUS
         for leaf in book.tree.leaves:
             held = self.c.ledger.held_by_role(leaf.path).get("cpus", 0)
-            assert room.held[leaf.index] * SLOT.scalars["cpus"] == held * MILLI
+            assert room.held[leaf.index] == held
         for node in book.tree.nodes:
             assert sum(room.held[node.index : node.end]) <= room.column.limit[node.index]
         # Resources that are not lent are idle or used by their owner.
-        assert sum(room.held) + sum(labels.kept) <= self.capacity * MILLI
+        assert sum(room.held) + sum(labels.kept) <= self.capacity * SLOT_CPUS
 
     @property
     def kills(self):
@@ -90,8 +91,8 @@ def test_allocations_converge_to_resource_plan_targets_without_further_kills(see
         book, kills = scene.book, scene.kills
         # A slot that only rounding assigns is not reclaimed.
         for leaf in book.tree.leaves:
-            assert book.deficit(leaf)[0] <= MILLI
-            assert book.held(leaf)[0] >= book.targets[0].own[leaf.index]
+            assert book.deficit(leaf)["cpus"] <= SLOT_CPUS
+            assert book.held(leaf)["cpus"] >= book.targets[0].own[leaf.index]
         scene.run(40)
         assert scene.kills == kills
 
@@ -115,7 +116,7 @@ def test_resource_plan_lender_regains_its_slots_within_the_reclaim_time_bound(se
         for path, load in scene.loads.items():
             load.set_want(0 if path == owner.path else 1000)
         scene.run(30)
-        owned = book.rooms[0].column.owned[owner.index] // MILLI
+        owned = book.rooms[0].column.owned[owner.index] // SLOT_CPUS
         scene.loads[owner.path].set_want(owned)
         scene.run(RETURN_S)
         assert len(scene.loads[owner.path].running) >= owned
@@ -129,14 +130,14 @@ def test_resource_plan_preemption_gives_notice_and_leaves_the_victim_its_entitle
     def checked_begin(c, plan, now, **options):
         book, noticed = scene.book, Counter()
         for each in (plan, *(each.plan for each in c.revocations.by_name.values())):
-            noticed[each.role] += MILLI * each.resources.scalars["cpus"] // SLOT.scalars["cpus"]
+            noticed[each.role] += each.resources.scalars["cpus"]
         victim = book.leaf(plan.role)
         claimant = book.leaf(c.frameworks[plan.beneficiary].roles[0])
         own = book.targets[0].own
-        assert book.deficit(claimant)[0] > 0
-        for_owner = book.held(claimant)[0] < own[claimant.index]
-        floor = own[victim.index] if for_owner else book.target(victim)[0]
-        assert not plan.task_ids or book.held(victim)[0] - noticed[plan.role] >= floor
+        assert book.deficit(claimant)["cpus"] > 0
+        for_owner = book.held(claimant)["cpus"] < own[claimant.index]
+        floor = own[victim.index] if for_owner else book.target(victim)["cpus"]
+        assert not plan.task_ids or book.held(victim)["cpus"] - noticed[plan.role] >= floor
         return begin(c, plan, now, **options)
 
     monkeypatch.setattr(revocation, "begin", checked_begin)

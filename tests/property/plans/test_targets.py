@@ -8,8 +8,9 @@ import networkx
 import pytest
 
 from master.allocator.plan.division import divide
-from master.allocator.plan.groups import SlotMeter
+from master.allocator.plan.groups import Size
 from master.allocator.plan.room import LenderSets, Room
+from master.allocator.plan.slots import Slots
 from master.allocator.plan.targets import Calculator
 from master.allocator.plan.tree import Column, Tree
 from tests.kit.master.plans import load_plan, random_consumers
@@ -236,14 +237,18 @@ def test_multi_resource_plan_targets_neither_overcommit_nor_waste_capacity(seed)
                 assert any(left[d] <= 0.002 * capacity[d] for d in needed)
 
 
-def test_converting_resources_to_plan_slots_is_subadditive_and_never_undercharges(seed):
+def test_hard_rules_in_resources_allow_whatever_fits_a_consumers_slots(seed):
     rng = random.Random(seed)
-    for _ in range(500):
-        size = {"cpus": rng.randint(100, 64_000), "mem": rng.randint(1000, 10**8)}
-        meter = SlotMeter(size, rng.randint(1, 100))
-        one, other = ({name: rng.randint(0, 3 * size[name]) for name in size} for _ in range(2))
-        both = {name: one[name] + other[name] for name in size}
-        assert meter.cost(one) <= meter.cost(both) <= (meter.cost(one)[0] + meter.cost(other)[0],)
-        paid = meter.amounts(meter.cost(both))
-        assert all(paid[name] >= both[name] for name in size)
-        assert meter.cost(paid) == meter.cost(both)
+    for _ in range(PLANS_PER_SEED):
+        shapes = [Size({"mem": 60 * rng.randint(0, 9)}, rng.randint(1, 6)) for _ in range(4)]
+        slots = Slots(dict.fromkeys(shapes, 1), ["mem"], {})
+        # The memory of each slot, the largest first.
+        sizes = sorted(s.scalars["mem"] // s.slots for s in shapes for _ in range(s.slots))[::-1]
+        plan = load_plan(random_consumers(rng, slots.count))
+        tree = Tree(plan, plan.default_group)
+        [counts] = tree.columns([slots.count], len(shapes))
+        column = slots.for_hard_rules(slots.for_targets("mem", counts, sum(sizes)), counts)
+        empty, sets = [0] * len(tree.nodes), LenderSets(tree)
+        in_slots, in_memory = Room(tree, sets, counts, empty), Room(tree, sets, column, empty)
+        for leaf in tree.leaves:
+            assert in_memory.available(leaf) >= sum(sizes[: in_slots.available(leaf)])

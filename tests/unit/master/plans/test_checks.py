@@ -29,6 +29,24 @@ def test_megos_example_plan_has_no_errors_or_warnings():
 
 
 @pytest.mark.parametrize(
+    ("settings", "options", "key"),
+    [
+        ("", "deadband = 0.1", "deadband"),
+        ("", "max_reclaim_per_round = 0.5", "max_reclaim_per_round"),
+        ('min_run = "5m"', "", "min_run"),
+    ],
+)
+def test_settings_for_share_reclaim_get_a_warning_unless_the_fair_share_wait_is_lowered(
+    settings, options, key
+):
+    plan = load_plan({"a": settings}, options)
+    (problem,) = checks.check(plan, {}, NEW_YEAR_S).problems
+    assert (problem.code, problem.key) == ("W11", key)
+    assert "--fair-share-wait of 12h" in problem.message
+    assert checks.check(plan, {}, NEW_YEAR_S, fair_share_wait_s=60.0).problems == []
+
+
+@pytest.mark.parametrize(
     ("consumers", "code", "words"),
     [
         ({"a": "lend_limt = 3"}, "E01", ['consumer "a".lend_limt: 3', "did you mean lend_limit?"]),

@@ -1,12 +1,13 @@
 """When a plan reclaims resources, and from which consumer."""
 
 import math
+from collections import Counter
 
 import pytest
 
 from bench.plans.virtual import Load, slots
 from mesos_py.resources import Resources
-from tests.kit.master.plans import GROUP, consumer, plan_text, planned
+from tests.kit.master.plans import EAGER, GROUP, consumer, load_plan, plan_text, planned
 
 LOAN = {"owner": "owned = 8, lend = true", "b": "borrow = true"}
 
@@ -122,7 +123,8 @@ def test_lent_slots_are_reclaimed_from_the_least_important_borrower_first():
 
 def test_min_run_time_protects_tasks_from_fair_share_reclaim_but_not_owner_reclaim():
     cluster, first = filled(
-        {"owner": "owned = 2, lend = true", "a": "", "b": 'borrow = true, min_run = "10m"'}
+        {"owner": "owned = 2, lend = true", "a": "", "b": 'borrow = true, min_run = "10m"'},
+        flags=EAGER,
     )
     sharer = Load(cluster, "a", 3, stated=True)
     owner = Load(cluster, "owner", 2, stated=True)
@@ -180,3 +182,109 @@ def test_lowered_plan_consumer_limit_kills_nothing_without_competing_demand():
     cluster.apply(plan_text({"b": "limit = 2"}, tables=GROUP))
     cluster.run_for(300)
     assert (len(first.running), first.notices) == (8, [])
+
+
+@pytest.mark.parametrize(
+    ("before", "after"),
+    [
+        ({"p": "", "p/a": "", "p/b": ""}, {"p": "limit = 4"}),
+        (
+            {**LOAN, "p": "", "p/a": "borrow = true", "p/b": "borrow = true"},
+            {"owner": "owned = 8, lend = true, lend_limit = 4"},
+        ),
+    ],
+    ids=["limit", "lend_limit"],
+)
+def test_rebalance_reclaims_what_two_consumers_together_hold_above_a_lowered_limit(before, after):
+    cluster = planned([4, 4], before)
+    loads = [Load(cluster, role) for role in ("p/a", "p/b")]
+    cluster.run_for(600)
+    cluster.apply(plan_text(before | after, 'switch = "rebalance"', GROUP))
+    cluster.run_for(35)
+    assert [(len(each.running), len(each.killed)) for each in loads] == [(2, 2), (2, 2)]
+
+
+@pytest.mark.parametrize("stated", [True, False])
+@pytest.mark.parametrize("order", ["default", "no-share-reclaim"])
+def test_rebalance_reclaims_a_share_from_old_tasks_at_once(order, stated):
+    cluster, first = filled({"a": "share_ratio = 0", "b": ""})
+    second = Load(cluster, "a", 8, stated=stated)
+    cluster.run_for(600)
+    options = f'order = "{order}"\nswitch = "rebalance"'
+    cluster.apply(plan_text({"a": "", "b": ""}, options, GROUP))
+    cluster.run_for(32)
+    assert (len(second.running), len(first.notices), len(first.killed)) == (4, 4, 4)
+
+
+def test_switch_delay_postpones_reclaim_for_an_owner():
+    interval = '[[interval]]\nname = "x"\nfrom = "00:10"\nto = "01:00"\n'
+    tables = f'{GROUP}{interval}set = [{{ path = "a", owned = 8 }}]'
+    consumers = {"a": "share_ratio = 0", "b": ""}
+    cluster, first = filled(consumers, 'switch_delay = "100s"', tables=tables)
+    owner = Load(cluster, "a", 2, stated=True)
+    cluster.run_for(800)
+    assert [at_s for at_s, _, _ in first.notices] == pytest.approx([705, 705], abs=1.1)
+    assert len(owner.running) == 2
+
+
+def test_max_kills_per_s_spreads_the_notices():
+    cluster, borrower = filled(options="max_kills_per_s = 2")
+    Load(cluster, "owner", 8, stated=True)
+    cluster.run_for(20)
+    assert list(Counter(at_s for at_s, _, _ in borrower.notices).values()) == [2, 2, 2, 2]
+
+
+def test_max_reclaim_per_round_limits_the_notices_for_a_share():
+    cluster, first = filled({"a": "", "b": ""}, "max_reclaim_per_round = 0.25", flags=EAGER)
+    second = Load(cluster, "a", 8, stated=True)
+    cluster.run_for(30)
+    assert len(first.notices) == 2
+    cluster.run_for(60)
+    assert len(second.running) == 4
+
+
+@pytest.mark.parametrize("hold_s", [5, 60])
+def test_reclaimed_slots_that_stay_unused_return_to_the_borrower_after_the_hold(hold_s):
+    cluster, borrower = filled(options=f"hold = {hold_s}")
+    owner = Load(cluster, "owner", 2, stated=True)
+    owner.task = slots(9)
+    cluster.run_for(200)
+    assert borrower.launched_s[-1] - borrower.killed[-1].ended_s == pytest.approx(hold_s, abs=1.5)
+
+
+@pytest.mark.parametrize(("order", "kills"), [("default", 0), ("reclaim-first", 2)])
+def test_owner_reclaims_in_its_preferred_group_only_with_reclaim_first(order, kills):
+    slot = 'slot = "cpus:0.25;mem:512"'
+    tables = f'[[group]]\nname = "one"\nhosts = ["node1"]\n{slot}\n[[group]]\nname = "two"\n{slot}'
+    consumers = {
+        "owner": "owned = 4, lend = true, in.one.prefer = 1",
+        "b": "borrow = true, in.two.limit = 0",
+    }
+    cluster, borrower = filled(consumers, f'order = "{order}"', tables=tables)
+    cluster.run_for(100)
+    owner = Load(cluster, "owner", 2, stated=True)
+    cluster.run_for(100)
+    assert (len(owner.running), len(borrower.killed)) == (2, kills)
+
+
+@pytest.mark.parametrize(
+    ("consumers", "options", "kills"),
+    [
+        ({"a": "", "b": ""}, "", 0),
+        ({"a": "", "b": ""}, 'switch = "rebalance"', 4),
+        ({"a": "owned = 3", "b": ""}, "", 3),
+        ({"a": "share_ratio = 0, limit = 0", "b": "limit = 6"}, 'switch = "rebalance"', 2),
+    ],
+)
+def test_dry_run_lists_the_tasks_that_the_plan_then_reclaims(consumers, options, kills):
+    cluster, first = filled({"a": "share_ratio = 0", "b": ""})
+    Load(cluster, "a", 8, stated=True)
+    cluster.run_for(600)
+    c, now_s = cluster.core.cluster, cluster.loop.now_s
+    state = c.allocator.preview(load_plan(consumers, options, GROUP), "", c.ledger, now_s)
+    listed = [
+        t for each in c.allocator.would_reclaim(state, c.ledger, now_s) for t in each.task_ids
+    ]
+    cluster.apply(plan_text(consumers, options, GROUP))
+    cluster.run_for(100)
+    assert len(listed) == len(first.killed) == kills

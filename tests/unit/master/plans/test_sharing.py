@@ -4,22 +4,23 @@ import pytest
 
 from bench.plans.virtual import PlannedCluster
 from master.core.roles import plans, policies
+from mesos_py.allocation import AllocatorOptions
 from mesos_py.policy import RolePolicy
 from mesos_py.resources import Resources
-from tests.kit.master.plans import Placed, consumer, plan_text, read_status
+from tests.kit.master.plans import EAGER, Placed, consumer, plan_text, read_status
 
 CPU = Resources.of(cpus=1, mem=128)
 GPU = Resources.of(cpus=1, mem=128, gpus=1)
 FOUR = "cpus:4;mem:4096"
 EQUALS = {"a": "", "b": ""}
 TWO_GROUPS = '[[group]]\nname = "one"\nhosts = ["n1"]\n[[group]]\nname = "two"\n'
-# The reclaim delay, the last resort and the grace period, with a margin.
+# The reclaim delay and the grace period, with a margin.
 SETTLE_S = 60
 
 
-def cluster_of(agents, consumers, options="", tables=""):
+def cluster_of(agents, consumers, options="", tables="", flags=EAGER):
     """Return a cluster with agents n1, n2, ... and a plan that has the default slot."""
-    cluster = PlannedCluster([])
+    cluster = PlannedCluster([], options=flags)
     for number, resources in enumerate(agents, 1):
         cluster.add_agent(Resources.parse(resources), f"n{number}")
     cluster.apply(plan_text(consumers, options, tables))
@@ -74,7 +75,7 @@ def test_slots_reclaimed_for_a_plan_consumer_are_split_among_its_frameworks():
 @pytest.mark.parametrize("cpus", [0.5, 1, 3])
 def test_plan_reclaims_for_a_consumers_first_task_even_within_the_deadband(cpus):
     cluster = cluster_of(["cpus:6;mem:4096"], EQUALS, "deadband = 0.5")
-    start(cluster, "a", 6)
+    start(cluster, "a", 12, Resources.of(cpus=0.5, mem=128))
     assert counts(start(cluster, "b", 1, Resources.of(cpus=cpus, mem=128))) == (1,)
 
 
@@ -162,12 +163,13 @@ def test_gpu_only_workloads_share_the_gpu_agent_equally(roles):
     assert (counts(first, second), len(first.killed)) == ((2, 2), 2)
 
 
-def test_tasks_pinned_to_a_host_displace_a_plan_consumer_above_its_fair_share():
+@pytest.mark.parametrize(("held", "started"), [(8, 2), (6, 0)])
+def test_tasks_pinned_to_a_host_displace_only_a_plan_consumer_above_its_target(held, started):
     cluster = cluster_of([FOUR, FOUR], EQUALS)
-    first = start(cluster, "a", 6)
+    first = start(cluster, "a", held)
     full = next(host for host, count in first.hosts().items() if count == 4)
     second = start(cluster, "b", 2, hosts=[full])
-    assert (counts(first, second), len(first.killed)) == ((6, 2), 2)
+    assert (counts(first, second), len(first.killed)) == ((6, started), started)
 
 
 def test_resource_need_that_fits_a_free_reservation_causes_no_reclaim():
@@ -177,15 +179,36 @@ def test_resource_need_that_fits_a_free_reservation_causes_no_reclaim():
     assert (counts(first), first.notices) == ((4,), [])
 
 
-def test_plan_reclaims_a_task_larger_than_its_consumers_surplus_as_a_last_resort():
+def test_plan_does_not_take_a_consumer_far_below_its_target_for_another_share():
     cluster = cluster_of([FOUR], EQUALS)
     first = start(cluster, "a", 1, Resources.of(cpus=4, mem=128))
-    asked_s = cluster.loop.now_s
     second = start(cluster, "b", 1)
     cluster.run_for(600)
-    ((notice_s, _, _),) = first.notices
-    assert 8 <= notice_s - asked_s <= 10
-    assert (counts(first, second), second.killed) == ((0, 1), [])
+    assert (counts(first, second), first.notices) == ((1, 0), [])
+
+
+def test_owner_reclaims_a_task_that_is_larger_than_its_consumers_surplus():
+    cluster = cluster_of([FOUR], {"a": "borrow = true", "b": "owned = 1, lend = true"})
+    first = start(cluster, "a", 1, Resources.of(cpus=4, mem=128))
+    second = start(cluster, "b", 1)
+    cluster.run_for(600)
+    assert (counts(first, second), len(first.killed), second.killed) == ((0, 1), 1, [])
+
+
+def test_share_is_reclaimed_from_old_tasks_only_after_the_fair_share_wait():
+    cluster = cluster_of([FOUR], EQUALS, flags=AllocatorOptions(fair_share_wait_s=600.0))
+    first, second = start(cluster, "a", 4), start(cluster, "b", 4)
+    cluster.run_for(500)
+    assert first.notices == []
+    assert "not cheap to preempt" in consumer(cluster, "b").reason
+    cluster.run_for(100)
+    assert counts(first, second) == (2, 2)
+
+
+def test_frameworks_of_one_user_do_not_reclaim_from_each_other():
+    cluster = cluster_of([FOUR], EQUALS)
+    first, second = (start(cluster, "a", 4, user="ann") for _ in range(2))
+    assert (counts(first, second), first.notices) == ((4, 0), [])
 
 
 @pytest.mark.parametrize("tables", ["", TWO_GROUPS])
@@ -205,7 +228,7 @@ def test_gang_that_cannot_be_completed_causes_no_reclaim(count, per_agent, switc
     cluster.apply(plan_text(EQUALS, f'switch = "{switch}"'))
     cluster.run_for(SETTLE_S)
     assert first.notices == []
-    assert f"waits for a gang of {count} tasks" in consumer(cluster, "b").reason
+    assert f"the gang of {count} x" in consumer(cluster, "b").reason
 
 
 def test_free_capacity_is_held_for_a_gang_during_the_reclaim():
@@ -222,7 +245,9 @@ def test_plan_consumer_status_reports_declined_agents():
     load = Placed(cluster, "a", 1, CPU)
     load.task = Resources.of(cpus=9)
     cluster.run_for(2)
-    assert "it declined the agents that have room for it" in consumer(cluster, "a").reason
+    assert (
+        "the framework declined the agents that have room for it" in consumer(cluster, "a").reason
+    )
 
 
 def test_plan_consumer_status_reports_placement_constraints():
@@ -230,7 +255,7 @@ def test_plan_consumer_status_reports_placement_constraints():
     start(cluster, "a", 4, hosts=["n1"])
     Placed(cluster, "b", 1, CPU, hosts=["n1"])
     cluster.run_for(2)
-    assert "placement or constraints exclude; reclaim starts in" in consumer(cluster, "b").reason
+    assert "tasks are about to be preempted for it" in consumer(cluster, "b").reason
     assert "only 1 of the group's 2 agents" in consumer(cluster, "a").reason
 
 
@@ -247,7 +272,7 @@ def test_role_limit_set_outside_the_plan_is_enforced_and_reported():
     set_policy(cluster, "a", limit={"cpus": 1000})
     assert counts(start(cluster, "a", 4)) == (1,)
     assert plans.effective_policies(cluster.core.cluster)["a"].limit == {"cpus": 1000}
-    assert "role 'a' has a role limit of 1 cpus" in consumer(cluster, "a").reason
+    assert "role 'a' is limited to 1 cpus" in consumer(cluster, "a").reason
     assert "`mesos-py roles set a --no-limit`" in read_status(cluster).warnings[0]
 
 

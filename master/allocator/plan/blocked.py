@@ -1,0 +1,66 @@
+"""Remember from whom a plan has withheld free resources, so that they get an offer later.
+
+The engine revisits an agent only if it or a framework changes. Under a plan, a task that ends
+elsewhere can also raise what a framework may take there.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping
+
+from master.allocator.plan.book import Book
+from master.allocator.plan.room import Room
+from master.allocator.quantities import Quantities, covers, least
+from master.allocator.roles import Contender
+
+
+class Blocked:
+    """The frameworks that the hard rules have kept from the free resources of one group."""
+
+    def __init__(self) -> None:
+        # The lowest allowance at which each framework was refused.
+        self._allowances: dict[Contender, Quantities] = {}
+        # By resource of which the pools had nothing left, the only leaves that were asked.
+        self._asked: dict[str, set[int]] = {}
+
+    def __bool__(self) -> bool:
+        return bool(self._asked or self._allowances)
+
+    def skip_all_but_owners(self, room: Room) -> set[int]:
+        """Record that only the idle owners of a resource are asked, and return their indexes."""
+        owners, name = room.idle_owners(), room.column.name
+        self._asked[name] = owners & self._asked.get(name, owners)
+        return owners
+
+    def add(self, contender: Contender, allowance: Quantities) -> None:
+        self._allowances[contender] = least(allowance, self._allowances.get(contender, allowance))
+
+    def lower(self, contenders: Iterable[Contender]) -> None:
+        """Record that an allowance has fallen, so that even a return to its old level is news."""
+        for contender in contenders:
+            if contender in self._allowances:
+                self._allowances[contender] = {}
+
+    def release(
+        self,
+        book: Book,
+        members: Mapping[int, Iterable[Contender]],
+        must_wait: Callable[[Contender], object],
+    ) -> list[Contender]:
+        """Remove and return the frameworks that may now take more. `members` is by leaf index."""
+        leaves: set[int] = set()
+        for room in book.rooms:
+            asked = self._asked.get(room.column.name)
+            if asked is not None and room.is_drained():
+                leaves |= room.idle_owners() - asked
+                asked |= room.idle_owners()
+            elif asked is not None:
+                leaves.update(members)
+                del self._asked[room.column.name]
+        found = [contender for index in sorted(leaves) for contender in members.get(index, ())]
+        for contender, before in list(self._allowances.items()):
+            has_grown = not covers(before, book.available(book.leaf(contender.role)))
+            if not contender.contending or (has_grown and not must_wait(contender)):
+                del self._allowances[contender]
+                found.append(contender)
+        return found

@@ -1,0 +1,54 @@
+"""Report a plan's ownership and limits as the guarantees and limits of roles and frameworks."""
+
+from __future__ import annotations
+
+from master.allocator.plan.groups import DEFAULT_SLOT
+from master.allocator.plan.state import PlanState
+from master.allocator.plan.tree import UNLIMITED
+from master.allocator.quantities import Quantities, add, whole
+from master.allocator.roles import Contender, Roster
+from master.allocator.share_report import Entitlement
+
+
+def of_consumer(state: PlanState, path: str) -> tuple[dict[str, int], dict[str, int]]:
+    """Return a consumer's ownership and limit, summed over the groups."""
+    owned: dict[str, int] = {}
+    limits = []
+    for book in state.books.values():
+        index, columns = book.tree.by_path[path].index, book.columns
+        if book.in_slots and not book.group.slots:
+            # Of a slot, only the resources that define it are shown.
+            columns = [each for each in columns if each.name in (book.group.slot or DEFAULT_SLOT)]
+        add(owned, {each.name: each.owned[index] for each in columns})
+        if book.sizes or book is state.default_book:
+            limits.append({c.name: c.limit[index] for c in columns if c.limit[index] < UNLIMITED})
+    limited = [name for name in limits[0] if all(name in each for each in limits)]
+    limit = whole({name: sum(each[name] for each in limits) for name in limited})
+    return whole(owned), dict.fromkeys(limited, 0) | limit
+
+
+def of_role(state: PlanState, roster: Roster, role: str) -> Entitlement:
+    """Return a role's ownership, and the lower of its limits in the plan and in its policy."""
+    known = roster.roles.get(role)
+    owned, limit = of_consumer(state, role) if role in state.plan.consumers else ({}, {})
+    if known is not None:
+        for name, milli in known.policy.limit.items():
+            limit[name] = min(milli, limit.get(name, milli))
+    return Entitlement(owned, limit)
+
+
+def of_frameworks(state: PlanState, roster: Roster) -> dict[tuple[str, str], Quantities]:
+    """Split what each leaf owns evenly among its users, and then among their frameworks."""
+    by_leaf: dict[str, dict[tuple[str, str], list[Contender]]] = {}
+    for contender in roster.all_contenders():
+        users = by_leaf.setdefault(state.default_book.leaf(contender.role).path, {})
+        users.setdefault(contender.owner, []).append(contender)
+    found: dict[tuple[str, str], Quantities] = {}
+    for path, users in by_leaf.items():
+        owned, _ = of_consumer(state, path)
+        if not owned:
+            continue
+        for members in users.values():
+            part = whole({name: m // (len(users) * len(members)) for name, m in owned.items()})
+            found.update((contender.pair, part) for contender in members)
+    return found

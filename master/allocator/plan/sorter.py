@@ -1,0 +1,60 @@
+"""Order the frameworks within a leaf by DRF, and report the order between leaves."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Collection, Iterator
+
+from master.allocator.plan.book import Key
+from master.allocator.plan.state import PlanState
+from master.allocator.roles import Contender
+from master.allocator.sorter import DrfSorter, Positions
+from mesos_py.policy import ancestors
+from mesos_py.resources import Resources
+
+
+class LeafSorter:
+    """A sorter that builds a `DrfSorter` only when a leaf with several frameworks needs one."""
+
+    def __init__(self, state: PlanState, make_sorter: Callable[[], DrfSorter]) -> None:
+        self._state = state
+        self._make_sorter = make_sorter
+        self._sorter: DrfSorter | None = None
+        self._charges: list[tuple[Contender, Resources]] = []
+
+    def _drf(self) -> DrfSorter:
+        self._sorter = self._sorter or self._make_sorter()
+        for contender, granted in self._charges:
+            self._sorter.charge(contender, granted)
+        self._charges.clear()
+        return self._sorter
+
+    def walk(
+        self, only: Collection[Contender] | None = None, agent_id: str = ""
+    ) -> Iterator[Contender]:
+        return self._drf().walk(only, agent_id)
+
+    def charge(self, contender: Contender, granted: Resources) -> None:
+        self._charges.append((contender, granted))
+
+    def explain_rank(self, contender: Contender, winner: Contender) -> str:
+        mine, theirs = (self._state.plan.leaf_of(each.role) for each in (contender, winner))
+        if mine == theirs:
+            return self._drf().explain_rank(contender, winner)
+        return f"the plan puts consumer {theirs} before {mine}"
+
+    def positions(self) -> Positions:
+        """Rank each role among its siblings by its first leaf in the default group's order."""
+        found = dict(self._drf().positions())
+        first: dict[str, Key] = {}
+        for key in self._state.default_book.order():
+            contending = (each for each in self._state.members[key[-1]] if each.contending)
+            for role in {role for each in contending for role in ancestors(each.role)}:
+                if (role, "") in found:
+                    first.setdefault(role, key)
+        ranked: Counter[str] = Counter()
+        for role in sorted(first, key=lambda role: (first[role], found[role, ""])):
+            parent, siblings = role.rpartition("/")[0], found[role, ""][1]
+            ranked[parent] += 1
+            found[role, ""] = ranked[parent], siblings
+        return found

@@ -1,0 +1,207 @@
+"""Collect the demand in each group, and compute the targets of its leaves from it."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable, Mapping, Sequence
+from functools import cached_property
+
+from master.allocator.plan.book import Book, Pair
+from master.allocator.plan.demand import State
+from master.allocator.plan.groups import Vector
+from master.allocator.plan.model import UNPLANNED
+from master.allocator.plan.state import PlanState
+from master.allocator.quantities import Quantities, add, scaled, subtract, times_in
+from master.allocator.roles import Contender, Roster
+from master.allocator.scheduler.demand import Want, fill
+from master.allocator.scheduler.policy import Policy, Pool, Ranking
+from master.allocator.scheduler.reach import Mask, Reach
+from master.allocator.scheduler.shares import Key, Node, ShareTree
+from master.allocator.scheduler.waits import Wait
+from mesos_py.allocation import AllocatorOptions, ClusterView, Need
+from mesos_py.resources import Resources
+
+# The weight of a consumer whose share ratio is 0.
+_NO_WEIGHT = 1e-6
+
+
+def agents_of(book: Book, reach: Reach) -> Mask:
+    """Return the agents that add capacity to a group."""
+    if book.hosts == reach.everywhere.bit_length():
+        return reach.everywhere
+    key, sizes = (book.tree.plan, book.group.name), book.sizes
+    return reach.select(key, lambda a: a.agent_id in sizes and bool(sizes[a.agent_id].scalars))
+
+
+class Retargeting(Policy):
+    """The part of a plan's policy that offers need too. Creating it recomputes the targets."""
+
+    def __init__(
+        self,
+        options: AllocatorOptions,
+        roster: Roster,
+        view: ClusterView,
+        reach: Reach,
+        ranking: Ranking,
+        waits: Iterable[Wait],
+        *,
+        state: PlanState,
+        now_s: float,
+    ) -> None:
+        self.state = state
+        self.now_s = now_s
+        self.books = [book for book in state.books.values() if book.sizes] or [state.default_book]
+        super().__init__(options, roster, view, reach, ranking, waits)
+
+    def could_start(self, wait: Wait) -> bool:
+        if not super().could_start(wait):
+            return False
+        mask, count = self.agents_for(wait), 0
+        for book in self.books:
+            if agents := mask & agents_of(book, self.reach):
+                allowed = book.available_when_empty(book.leaf(wait.contender.role))
+                count += times_in({**self.reach.capacity(agents), **allowed}, wait.size)
+        return count >= wait.together or self.reach.has_reserved
+
+    def _make_pools(self) -> list[Pool]:
+        self.state.refreshed_s, self.state.expiry_s, self.state.confined = self.now_s, math.inf, {}
+        self.surveys = [Survey(self, book) for book in self.books]
+        for survey in self.surveys:
+            survey.wants += self._waiting_wants(survey.agents, survey.holdings)
+            survey.retarget()
+        return []
+
+
+class Survey:
+    """What the frameworks hold and want in one group.
+
+    Attributes:
+        holdings: What each framework holds, without its offers.
+        wants: What the frameworks want beyond that.
+    """
+
+    def __init__(self, policy: Retargeting, book: Book) -> None:
+        self.book = book
+        self.agents = agents_of(book, policy.reach)
+        self.holdings: dict[Contender, Quantities] = {}
+        self.wants: list[Want] = []
+        self._policy = policy
+        # Unused reservations, and the tasks of frameworks that have left their role.
+        self._ownerless: dict[Pair, Quantities] = {}
+        # The leaves that want everything, and the sizes of the tasks that each role waits for.
+        self._unbounded: set[int] = set()
+        self._sizes: list[tuple[str, Quantities]] = []
+        for pair, held in self._held_without_offers().items():
+            if (contender := policy.roster.contender(*pair)) is not None:
+                self.holdings[contender] = held
+            else:
+                self._ownerless[pair] = held
+        for wait in policy.waits:
+            if policy.agents_for(wait) & self.agents:
+                self._sizes.append((wait.contender.role, wait.size))
+        self._add_inferred_demand()
+
+    def _held_without_offers(self) -> dict[Pair, Quantities]:
+        book, view = self.book, self._policy.view
+        found: dict[Pair, Quantities] = dict(book.held_by)
+        if not hasattr(view, "offers_to"):  # Views written for earlier releases lack this method.
+            return found
+        for framework_id in {framework_id for framework_id, _ in found}:
+            for offer in view.offers_to(framework_id):
+                pair = framework_id, offer.role
+                if offer.agent_id in book.sizes and pair in found:
+                    found[pair] = subtract(found[pair], offer.resources.scalars)
+        return found
+
+    def _add_inferred_demand(self) -> None:
+        """Let each hungry or committing framework want all that its agents could hold."""
+        book, state, reach = self.book, self._policy.state, self._policy.reach
+        # Most frameworks are alike, so their agents and their total demand are computed once.
+        known: dict[object, tuple[Mask, Quantities]] = {}
+        for contender in state.all_members():
+            kind = state.demand.state(contender, book.group.name, self._policy.now_s)
+            if kind is State.COMMITTING:
+                state.expiry_s = min(state.expiry_s, state.demand.committing_until_s(contender))
+            elif kind is not State.HUNGRY:
+                continue
+            size, task = state.guessed_size(book, contender), state.demand.task_size(contender)
+            owner = contender.role if reach.has_reserved else None
+            key = reach.of_contender(contender), tuple(size.items()), tuple(task.items()), owner
+            if key not in known:
+                known[key] = self._everything(contender, size, task)
+            mask, everything = known[key]
+            if everything:
+                more = subtract(everything, self.holdings.get(contender, {}))
+                self.wants.append(Want(contender, mask, more))
+                self._unbounded.add(book.leaf(contender.role).index)
+                self._sizes.append((contender.role, size))
+
+    def _everything(
+        self, contender: Contender, size: Quantities, task: Quantities
+    ) -> tuple[Mask, Quantities]:
+        """Return the agents that a framework can use, and more tasks than those could hold."""
+        reach = self._policy.reach
+        mask = reach.of_contender(contender) & self.agents
+        if task:
+            mask &= reach.of_need(contender, Need(contender.role, Resources(dict(task))))
+        if not (mask and size):
+            return 0, {}
+        is_whole_group = mask == self.agents and size.keys() <= self.book.total.keys()
+        capacity = self.book.total if is_whole_group else reach.capacity(mask)
+        return mask, scaled(size, 1 + times_in(capacity, size))
+
+    @cached_property
+    def shares(self) -> ShareTree:
+        """The holdings and the demand as a share tree, whose top nodes are the leaves."""
+        policy, book = self._policy, self.book
+        capacity = policy.reach.capacity(self.agents)
+        tree = ShareTree(policy.roster, capacity, policy.options.unfair, self._consumer_node)
+        for pair, held in self._ownerless.items():
+            tree.add(*pair, held, held)
+        confined = fill(tree, self.holdings, self.wants, policy.reach, self.agents)
+        for contender, count in confined.items():
+            key = book.group.name, book.leaf(contender.role).index
+            policy.state.confined.setdefault(key, count)
+        return tree
+
+    def _consumer_node(self, role: str) -> Node:
+        leaf = self.book.leaf(role)
+        return Node(Key("consumer", leaf.path), leaf.fraction or _NO_WEIGHT)
+
+    def retarget(self) -> None:
+        """Compute the targets of the group's leaves."""
+        book, sizes = self.book, [size for _, size in self._sizes]
+        grains = [
+            math.gcd(book.slot.get(name, 0), *{size.get(name, 0) for size in sizes}) or 1
+            for name in book.names
+        ]
+        book.retarget(self._demand(), self._unbounded, tuple(grains), self._unplanned_task())
+
+    def _demand(self) -> Mapping[int, Quantities]:
+        """Return the demand of each leaf. Only confined work and role limits need the tree."""
+        book, found = self.book, dict[int, dict[str, int]]()
+        is_confined = any(want.agents != self.agents for want in self.wants)
+        if is_confined or any(role.policy.limit for role in self._policy.roster.roles.values()):
+            for node in self.shares.root.children:
+                index = book.tree.by_path[node.key.consumer].index
+                found[index] = {name: node.demand(name) for name in book.names}
+            return found
+        parts = [(role, held) for (_, role), held in self._ownerless.items()]
+        parts += ((contender.role, held) for contender, held in self.holdings.items())
+        parts += ((want.contender.role, want.amounts) for want in self.wants)
+        for role, amounts in parts:
+            add(found.setdefault(book.leaf(role).index, {}), amounts)
+        return found
+
+    def _unplanned_task(self) -> Vector:
+        """Return the smallest task that the unplanned roles run or wait for, or else one slot."""
+        book, unplanned = self.book, self.book.tree.by_path[UNPLANNED]
+        sizes = [size for role, size in self._sizes if book.leaf(role) is unplanned]
+        for contender in self.holdings:
+            if contender.needs and book.leaf(contender.role) is unplanned:
+                sizes += (need.resources.scalars for need in contender.needs)
+        return min(_vector(size, book.names) for size in sizes or [book.slot])
+
+
+def _vector(amounts: Quantities, names: Sequence[str]) -> Vector:
+    return tuple(amounts.get(name, 0) for name in names)
