@@ -43,7 +43,7 @@ def test_reason_for_protected_work_gives_the_remaining_wait_and_suggests_a_guara
     text = why(h)
     assert "it is within its user's share (cpus:1)" in text
     assert "not cheap to preempt until it has waited another 11 h 0 min" in text
-    assert "guarantee for its role would start it at once" in text
+    assert "a guarantee or ownership would start it at once" in text
     assert "starts when tasks without a time limit have ended" in text
 
 
