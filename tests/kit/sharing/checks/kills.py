@@ -165,25 +165,34 @@ class KillsAreJustified(Check):
                 return _OWN_RANK
             if victim.job.preemptible:
                 return _OWN_CHEAP
-        owner = claimant.owner
-        if owner != victim.owner and victims.units_within(
-            state, claimant, owner, self.shares.high(owner), gone
-        ):
+        if self._units_within_share(claimant, victim, gone):
             if victims.is_cheap(unit, noticed_s):
                 return _CHEAP
             if state.now_s - claimant.waiting_since_s >= FAIR_SHARE_WAIT_S - 1:
                 return _WAITED
         return ""
 
+    def _units_within_share(self, claimant, victim, gone=()):
+        """Return how many units a fair share lets the claimant start at the victim's cost."""
+        counts = [
+            victims.units_within(self.state, claimant, node, self.shares.high(node), gone)
+            for node in victims.branch(claimant.owner, victim.owner)
+        ]
+        # A role may have more users than tasks, so a user's first unit may use the role's share.
+        is_first = self.state.usage(claimant.owner, gone) == NOTHING
+        return max(counts[-1], is_first and any(counts)) if counts else 0
+
     def _check_victim_keeps_share(self, claimants, unit, gone):
-        """Require that the victim was above its share, and that the total deficit shrinks."""
+        """Require that the victim's owner falls below its share by less than one unit."""
         state, victim = self.state, unit[0].work
         taken = {task for task in gone if self._causes.get(task) in (_CHEAP, _WAITED)}
         usage, share = state.usage(victim.owner, taken), self.shares.low(victim.owner)
-        lost = (x.work.unit_size for x in taken if x.work.owner == victim.owner)
-        largest = [max(each) for each in zip(*lost, strict=True)]
+        lost = {task.work for task in taken if task.work.owner == victim.owner}
+        # A large gang is no rounding error, so it counts only up to the size of the claimant.
         holds = any(
-            share[k] - usage[k] < min(largest[k], claimant.unit_size[k]) - EPSILON / 10
+            share[k] - usage[k] + EPSILON / 10
+            < max(work.size[k], min(work.unit_size[k], claimant.unit_size[k]))
+            for work in lost
             for claimant in claimants
             for k in KINDS
             if victim.size[k] and claimant.size[k]
@@ -212,8 +221,7 @@ class KillsAreJustified(Check):
         state, causes = self.state, {self._causes[unit[0]] for unit in units}
         count = min(state.room(claimant, tasks_of(units)), claimant.waiting_units)
         if causes <= {_CHEAP, _WAITED}:
-            share = self.shares.high(claimant.owner)
-            count = min(count, victims.units_within(state, claimant, claimant.owner, share))
+            count = min(count, max(self._units_within_share(claimant, x[0].work) for x in units))
         if not count:
             return
         rivals = [each for each in state.waiting() if each is not claimant]
