@@ -23,7 +23,7 @@ T = TypeVar("T")
 REFUSALS: Final = frozenset({Rejection.GUARANTEE, Rejection.NOT_ALLOWED})
 # The longest pause before other agents are tried.
 ELSEWHERE_S: Final = 0.05
-# The longest pause between passes. A refused agent may be held for this framework by then.
+# The longest pause between passes. A refused agent may be booked for this framework by then.
 AGAIN_S: Final = 1.0
 
 
