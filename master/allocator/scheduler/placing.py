@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from itertools import chain
 
 from master.allocator.quantities import covers, times_in
 from master.allocator.scheduler.model import Model, Site
 from master.allocator.scheduler.policy import Pool
+from master.allocator.scheduler.reach import Mask
 from master.allocator.scheduler.vacancies import Vacancies
 from master.allocator.scheduler.verdicts import Verdict
 from master.allocator.scheduler.waits import Wait
+from mesos_py.resources import Resources
 
 
 class Placer:
@@ -21,6 +23,9 @@ class Placer:
         self._vacancies = vacancies
         # For each need, the agent that it was last placed on and the agents after it.
         self._cursors: dict[Wait, tuple[Site | None, Iterator[Site]]] = {}
+        # By task size: the agents that this pass has filled, and those that may still have room.
+        self._full: dict[Resources, set[str]] = {}
+        self._vacant: dict[tuple[Resources, Mask], list[str]] = {}
 
     def fits(self, wait: Wait) -> bool:
         """Return whether the need's next unit could be placed now."""
@@ -53,6 +58,10 @@ class Placer:
                 model.place(wait, site)
                 placed += 1
                 continue
+            is_plain = site.future is None and not site.reserved
+            # What this call has placed may be taken back.
+            if is_plain and not placed and not covers(site.spare, wait.size):
+                self._full[wait.need.resources].add(site.agent.agent_id)
             is_booked = site.future is not None and covers(site.unallocated.scalars, wait.size)
             is_telling = obstacle != "nothing-free" or is_booked
             if not obstacle:
@@ -67,14 +76,23 @@ class Placer:
 
     def _sites(self, wait: Wait, pools: Sequence[Pool], seen: set[str]) -> Iterator[Site]:
         """Yield the agents that may have room for a need, those of its last bookings first."""
-        policy = self._model.policy
+        model, policy, size = self._model, self._model.policy, wait.need.resources
+        full = self._full.setdefault(size, set())
         for pool in pools or policy.pools_for(wait.contender):
             agents = policy.agents_for(wait) & pool.agents
             known = (each for each in wait.agents if policy.reach.has(agents, each))
-            others = self._vacancies.with_room(
-                policy.view, policy.reach, wait.need.resources, agents
-            )
+            others: Iterable[str] | None = self._vacant.get((size, agents))
+            if others is None:
+                others = self._find_vacant(size, agents)
             for agent_id in chain(known, others) if agents else ():
-                if agent_id not in seen:
+                if agent_id not in seen and agent_id not in full:
                     seen.add(agent_id)
-                    yield from self._model.sites_for(wait, [agent_id])
+                    yield from model.sites_for(wait, [agent_id])
+
+    def _find_vacant(self, size: Resources, agents: Mask) -> Iterator[str]:
+        """Yield the agents that had room when the pass began, and remember a complete list."""
+        policy, found = self._model.policy, []
+        for agent_id in self._vacancies.with_room(policy.view, policy.reach, size, agents):
+            found.append(agent_id)
+            yield agent_id
+        self._vacant[size, agents] = [each for each in found if each not in self._full[size]]
