@@ -27,7 +27,7 @@ from master.allocator.headroom import Headroom
 from master.allocator.interest import at_limit, can_use, showed_no_interest
 from master.allocator.quantities import add, subtract, whole
 from master.allocator.roles import Contender, Roster, RosterChange
-from master.allocator.scheduler import reasons
+from master.allocator.scheduler import reasons, results
 from master.allocator.scheduler.passes import Pass
 from master.allocator.scheduler.policy import (
     FrameworkRole,
@@ -445,17 +445,21 @@ class Engine(Allocator):
         )
         return list(dict.fromkeys(islice(texts, MAX_EXPLAINED_NEEDS)))
 
-    def dry_pass(self, view: ClusterView, now_s: float) -> Pass:
+    def dry_pass(self, view: ClusterView, now_s: float, *, is_round: bool = True) -> Pass:
         """Run a pass on a copy of the accounts, to explain its verdicts."""
         self._reload_policies()
+        self.scheduler.vacancies.changed(self._dirty)
         rules = self._headroom.dry_run_copy(view)
         policy = self.make_policy(view, rules, self.scheduler.current(rules, now_s), now_s)
-        return self.scheduler.run_pass(policy, rules, now_s, is_thorough=True)
+        return self.scheduler.run_pass(policy, rules, now_s, is_round=is_round, is_thorough=True)
 
     def _dry_run_headroom(self, view: ClusterView, now_s: float) -> Headroom:
         self._reload_policies()
         headroom = self._headroom.dry_run_copy(view)
-        headroom.load(self.scheduler.calendar)
+        calendar = self.scheduler.calendar
+        if calendar and self.scheduler.is_stale:
+            calendar = results.calendar_of(self.dry_pass(view, now_s, is_round=False))
+        headroom.load(calendar)
         return headroom
 
     def may_want(self, framework_id: str, offered: Grant, view: ClusterView, now_s: float) -> bool:

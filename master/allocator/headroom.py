@@ -16,7 +16,7 @@ from master.allocator.free_totals import (
     ReservedTotals,
     reserved_scalars,
 )
-from master.allocator.quantities import Quantities, add, cap_scalars, covers, scaled
+from master.allocator.quantities import Quantities, add, cap_scalars, covers, scaled, subtract
 from master.allocator.quota import Cap, Quota
 from master.allocator.reservations import Reservations, may_use, shared_scalars
 from master.allocator.roles import Contender, Roster
@@ -505,6 +505,8 @@ class Headroom:
         if last is None or not known:
             maximum = self.long_task_allowance(agent)
             if stage == "short":
+                for booking in self.calendar.on(agent.agent_id):
+                    add(maximum, subtract(booking.charged, booking.kept))
                 # Resources available to long tasks are never offered as short-task only.
                 maximum = {
                     name: max(milli - maximum[name], 0) for name, milli in free.scalars.items()

@@ -226,6 +226,7 @@ class Model:
         self._charge(contender.pair, site, amounts, 1)
         for node in site.pool.shares.path(*contender.pair):
             self._add(node.held, wait.size, 1)
+            self._add(node.placed, wait.size, 1)
         state = State.FREEING if later or (coming and site.stopped) else State.READY
         booking = Booking(wait, site.agent.agent_id, state, 1, kept, is_backfill=is_backfill)
         for bookings in (self.bookings, site.placed):

@@ -74,7 +74,7 @@ class Pass:
             if any(self._passes_booking(other, wait) for other in waits):
                 verdict.keeps_booking = True  # It comes next after the need that passes it.
             else:
-                self._serve(wait, 1, 1, is_firm=True)
+                self._serve(wait, 1, verdict.left, is_firm=True)
         waiting = {wait.contender for wait in waits}
         contenders = self._policy.roster.all_contenders()
         others = [each for each in contenders if each.contending and each not in waiting]
@@ -163,7 +163,8 @@ class Pass:
         mark, first = model.mark(), len(model.bookings)
         # Room that has appeared elsewhere spares the victims, unless another unit has booked it.
         booked = {a for other in self._policy.waits if other.keeps_booking for a in other.agents}
-        placed = self._placer.place(wait, verdict, count, avoid=booked.difference(wait.agents))
+        booked.difference_update(wait.agents)
+        placed = self._placer.place(wait, verdict, count, self._owned_pools(wait), booked)
         if placed < count:
             placed += self.preemptor.confirm(wait, verdict, count - placed)
         if wait.need.gang and placed < count:

@@ -221,7 +221,8 @@ class Claim:
             for pool, amounts in by_pool.values():
                 path = self._model.path(pool, task.framework_id, task.role)
                 for node in path[rivals]:
-                    left = node.held.get(name, 0) - amounts.get(name, 0)
+                    # A running task is not killed on account of one that has yet to start.
+                    left = node.held.get(name, 0) - node.placed.get(name, 0) - amounts.get(name, 0)
                     if left + self._rounding(unit, name, left) <= node.share.get(name, 0):
                         return False
             return True
@@ -239,7 +240,7 @@ class Claim:
         size = unit.first.resources.scalars[name]
         smaller = min(size, self._wait.size.get(name, 0))
         if self._wait.since_s < unit.since_s:
-            return smaller if left else 1
+            return smaller if left > 0 else 1
         return size if unit.is_preemptible or left >= size else smaller
 
     def _is_ripe(self, unit: Unit, pool: Pool) -> bool:

@@ -35,7 +35,8 @@ class Key(NamedTuple):
 class Node:
     """A consumer, role, user or framework, with the totals of everything below it.
 
-    `held` excludes offers, and `want` includes `held`.
+    `held` excludes offers. It includes `placed`, the tasks for which a pass has just found room.
+    `want` includes `held`.
     """
 
     key: Key
@@ -45,6 +46,7 @@ class Node:
     limit: Quantities = field(default_factory=dict)
     children: list[Node] = field(default_factory=list)
     held: dict[str, int] = field(default_factory=dict)
+    placed: dict[str, int] = field(default_factory=dict)
     want: dict[str, int] = field(default_factory=dict)
     share: dict[str, int] = field(default_factory=dict)
 

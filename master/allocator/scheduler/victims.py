@@ -97,6 +97,8 @@ class Search:
         # Choosing one task at a time overlooks that a large victim makes room for several.
         large = [each for each in best.victims if self._frees_several(each.unit)]
         starts = [large] if 0 < len(large) < len(best.victims) else []
+        if len({(len(each.unit.tasks), each.unit.first.resources) for each in large}) > 1:
+            starts.append(large[-1:])
         unused = (each for each in self._large.values() if each not in best.victims)
         for each in heapq.nsmallest(_MAX_LARGE_STARTS, unused, key=attrgetter("price")):
             if count > 1 and (best.placed < count or each.price < _total(best.victims)):
