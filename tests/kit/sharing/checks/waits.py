@@ -249,13 +249,14 @@ class BookingsAreKept(QuietCheck):
         if any(self._could_preempt(work, each) for each in self._starts for work in waiting):
             self._starts = {}
 
-    def _could_preempt(self, work, booked):
+    def _could_preempt(self, work, booked, without=()):
         state, shares = self.state, self.shares
         if work.owner == booked.owner:
             return False
         usage = sizes.plus(state.usage(booked.owner), sizes.least(work.unit_size, booked.unit_size))
         is_above = max(sizes.minus(usage, shares.low(booked.owner))) > sizes.EPSILON
-        return is_above and victims.units_within(state, work, work.owner, shares.high(work.owner))
+        share = shares.high(work.owner)
+        return is_above and victims.units_within(state, work, work.owner, share, without)
 
     def on_fault(self):
         self._starts = {}
@@ -264,6 +265,8 @@ class BookingsAreKept(QuietCheck):
         if self.state.now_s <= self._starts.get(task.work, -math.inf) + self.start_s:
             self._starts = {}
             self.reach("booking-is-kept")
+        elif any(self._could_preempt(task.work, each, {task}) for each in self._starts):
+            self._starts = {}
 
     def _expire(self, starts):
         if starts is self._starts:
@@ -290,7 +293,7 @@ class OwnWorkIsOrdered(Check):
             )
             if is_comparable:
                 # Both may be placed in one cycle, and then the order of the launches is open.
-                self.cluster.after(START_S, lambda x=other: self._look(x, task))
+                self.cluster.after(2, lambda x=other: self._look(x, task))
 
     def _look(self, other, task):
         is_in_order = other.rank < task.work.rank or other.last_launch_s >= task.started_s
