@@ -405,8 +405,8 @@ class AllocatorHarness:
         """Return the reason why granting `offered` is invalid, or "" if it is valid.
 
         `before` is the agent's free resources at the start of the cycle (default: now). `lacking`
-        means that the framework has unmet needs, which exempts it from `max_offer` and from its
-        refusals.
+        means that the framework has unmet needs, which exempts it from `max_offer`,
+        `min_offer_share` and its refusals.
         """
         row = self.frameworks.get(framework_id)
         agent = self.agents.get(agent_id)
@@ -429,7 +429,8 @@ class AllocatorHarness:
         if before is None:
             before = self.cluster.free(agent_id)
         if lacking:
-            rules = replace(self.rules, options=replace(self.options, max_offer=EMPTY))
+            options = replace(self.options, max_offer=EMPTY, min_offer_share=0.0)
+            rules = replace(self.rules, options=options)
         may_have = (rules or self.rules).bundles(role, agent, row.refines)
         lengths = {length_s: bundle for bundle, length_s in may_have}
         return _policy_violation(
@@ -443,7 +444,8 @@ class AllocatorHarness:
         for need in row.needs if row is not None else ():
             for name, milli in need.resources.scalars.items() if need.role == role else ():
                 total[name] = total.get(name, 0) + need.count * milli
-        return any(milli > held.get(name, 0) for name, milli in total.items())
+        offered = self.cluster.offered_to(framework_id, role)
+        return any(milli > held.get(n, 0) - offered.get(n, 0) for n, milli in total.items())
 
     def left_out(self) -> list[tuple[str, str, str]]:
         """Return each (framework, role, agent) that the last cycle could have served but did

@@ -89,15 +89,14 @@ class RevocableHarness(AllocatorHarness):
         self.open: list[Revocation] = []
         self.stopped: list[Revocation] = []
         self._numbers = count(1)
-        # Revoked during a quota deficit, by framework, role and agent.
-        self._transfers: dict[tuple[str, str, str], dict[str, int]] = {}
+        # Revoked during a quota deficit, by framework and role.
+        self._transfers: dict[tuple[str, str], dict[str, int]] = {}
 
     def cycle(self) -> list[Grant]:
         waits = self.allocator.scheduler.waits if isinstance(self.allocator, Engine) else ()
         self._transfers = {
-            (*wait.contender.pair, agent_id): {n: wait.paid * m for n, m in wait.size.items()}
+            wait.contender.pair: {n: wait.paid * m for n, m in wait.size.items()}
             for wait in waits
-            for agent_id in wait.agents
             if wait.paid and wait.deficit
         }
         return super().cycle()
@@ -107,7 +106,7 @@ class RevocableHarness(AllocatorHarness):
         if grant.backfill:
             # The reference model knows only the time limit of the short-task share.
             grant = replace(grant, max_task_s=None)
-        revoked = self._transfers.get((grant.framework_id, grant.role, grant.agent_id))
+        revoked = self._transfers.get((grant.framework_id, grant.role))
         if revoked is None:
             super().check(grant)
             return

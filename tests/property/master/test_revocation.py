@@ -1,6 +1,7 @@
 """Revocation on random histories: never excessive and never useless."""
 
 import random
+from collections import Counter
 from dataclasses import replace
 
 import pytest
@@ -9,12 +10,13 @@ from hypothesis import strategies as st
 
 from master.allocator.drf import DrfAllocator
 from master.allocator.priority import PriorityAllocator
-from master.allocator.revocation.quantities import add, covers
-from mesos_py.allocation import AllocatorOptions, Need, RevocationEnded
+from master.allocator.scheduler.calendar import State
+from mesos_py.allocation import AllocatorOptions, Grant, Need, RevocationEnded
 from mesos_py.policy import RolePolicy
 from mesos_py.resources import Resources
 from mesos_py.testing.allocator_harness import AllocatorHarness
 from mesos_py.testing.allocator_runs import RandomRun
+from mesos_py.victims import POLICIES as VICTIM_POLICIES
 from tests.kit.master.revocable import RevocableHarness
 
 ROLES = ("r", "s", "t")
@@ -22,15 +24,17 @@ POLICIES = {"s": RolePolicy(weight=2.0), "t": RolePolicy(guarantee={"cpus": 3000
 
 
 class Campaign:
-    """Random steps whose planned revocations are checked against the harness's ledger.
+    """Random steps whose revocations are checked against the harness's ledger.
 
-    Only CPUs are scarce, so guarantees concern CPUs.
+    Only CPUs are scarce, so shares concern CPUs. Each framework is a user of its own.
     """
 
-    def __init__(self, seed, victims="youngest"):
+    def __init__(self, seed, victims="least-work"):
         self.rng = random.Random(seed)
-        # Whether a role has an explicit guarantee. Without one, a hold affects only its own agent.
+        # Whether a role has a guarantee. Without one, a booking affects only its own agent.
         self.promised = self.rng.random() < 0.5
+        # Whether needs are pinned to agents, and agents become inactive.
+        self.confines = self.rng.random() < 0.5
         self.h = RevocableHarness(
             policies=POLICIES if self.promised else {"s": POLICIES["s"]},
             victims=victims,
@@ -38,9 +42,10 @@ class Campaign:
             revocation_interval_s=self.rng.choice((0.0, 1.0)),
             revocation_cap=self.rng.choice((0.1, 1.0)),
             revocation_hold_s=self.rng.choice((2.0, 30.0)),
+            fair_share_wait_s=self.rng.choice((0.0, 600.0, 43200.0)),
         )
-        assert isinstance(self.h.allocator, DrfAllocator)
-        self.holds = self.h.allocator.revoker.progress.holds
+        # When each framework first declared a need.
+        self.needy_since_s = {}
         self.born = 0
         self.kills = 0
         self.alone = 0
@@ -54,7 +59,7 @@ class Campaign:
             (2, self.toggle_framework),
             (30, self.launch),
             (5, self.decline),
-            (10, self.finish),
+            (4, self.finish),
             (12, self.answer),
             (10, self.advance),
             (20, self.cycle),
@@ -70,130 +75,113 @@ class Campaign:
 
     def cycle(self):
         h = self.h
-        h.cycle()
-        self.check_nobody_is_left_out()
-        before = {agent_id: self.coming(agent_id) for agent_id in h.agents}
-        found = h.revocations()
-        self.check_guarantees(found)
-        for agent_id in {one.agent_id for one in found}:
-            self.check_it_helps(agent_id, [one for one in found if one.agent_id == agent_id])
-            usable = self.beside_headroom(before[agent_id])
-            assert not covers(usable, self.holds.total_held(agent_id)), "for nothing"
-        wake_s = h.allocator.next_wake_s()
-        assert wake_s is None or wake_s > h.now_s
-        assert not h.allocator.failures()
+        # A lapse asks for one more cycle at once.
+        for _ in range(3):
+            h.cycle()
+            found = [one for one in h.revocations() if one.task_ids]
+            self.check_nobody_is_left_out()
+            for one in found:
+                self.check_work_is_cheap(one)
+                self.check_share(one)
+            for agent_id in {one.agent_id for one in found}:
+                self.check_it_helps(agent_id, found)
+            assert not h.allocator.failures()
+            wake_s = h.allocator.next_wake_s()
+            if wake_s is None or wake_s > h.now_s:
+                return
+        raise AssertionError("the allocator keeps asking for a cycle")
 
     def check_nobody_is_left_out(self):
-        if self.holds.all() and self.promised:
-            # A hold on one agent counts toward guarantees on all agents. The harness does not model
-            # that, so the check waits until no holds remain.
+        booked = {each.agent_id for each in self.h.bookings()}
+        if booked and self.promised:
+            # A booking on one agent counts toward guarantees on all agents. The harness does not
+            # model that, so the check waits until no bookings remain.
             return
-        left_out = [one for one in self.h.left_out() if not self.holds.all_on(one[2])]
+        left_out = [one for one in self.h.left_out() if one[2] not in booked]
         assert not left_out, f"could be granted and were not: {left_out}"
 
-    def check_guarantees(self, found):
+    def is_for_guarantee(self, revocation):
+        needs = self.h.frameworks[revocation.beneficiary].needs
+        return self.promised and revocation.role != "t" and any(n.role == "t" for n in needs)
+
+    def check_work_is_cheap(self, revocation):
+        """Check that a fair share takes old work only if declared cheap, or after the wait."""
         h = self.h
-        for framework_id in {one.framework_id for one in found if one.resources.scalar("cpus")}:
-            if h.held_by(framework_id, "mem") > h.guaranteed(framework_id, "mem"):
-                continue  # Its offers take it above its share of memory.
-            going = self.going(framework_id)
-            left = h.held_by(framework_id) - going
-            mine = [one for one in found if one.framework_id == framework_id]
-            parts = [h.tasks[t] if t else one for one in mine for t in one.task_ids or [""]]
-            sizes = [each.resources.scalar("cpus") for each in parts]
-            # Only the last victim may take a framework below its guaranteed share.
-            lacking = h.guaranteed(framework_id) - left
-            is_explicit = self.promised and any(
-                "t" in h.frameworks[one.beneficiary].roles for one in found
-            )
-            assert lacking < max(sizes) or lacking <= self.to_be_had(found) or is_explicit, (
-                f"below a guarantee: {found}"
-            )
+        waited_s = h.now_s - self.needy_since_s[revocation.beneficiary]
+        if self.is_for_guarantee(revocation) or waited_s >= h.options.fair_share_wait_s:
+            return
+        for task in h.cluster.tenants(revocation.agent_id):
+            if task.task_id in revocation.task_ids:
+                assert task.cost == 0 or h.now_s - task.since_s < 60, f"protected: {revocation}"
 
-    def going(self, framework_id):
-        """Return the CPUs being revoked from the framework.
-
-        A revocation that the allocator considered lost and planned again counts once.
+    def check_share(self, revocation):
+        """Check that only its last victim takes a framework below its share, or a role below its
+        guarantee.
         """
-        mine = [one for one in self.h.open if one.framework_id == framework_id]
-        tasks = {name for one in mine for name in one.task_ids if name in self.h.tasks}
-        offers = dict.fromkeys(one for one in mine if not one.task_ids)
-        return sum(self.h.tasks[name].resources.scalar("cpus") for name in tasks) + sum(
-            one.resources.scalar("cpus") for one in offers
+        h, role = self.h, revocation.role
+        going = {name for one in self.standing() for name in one.task_ids}
+        largest = max(h.tasks[name].resources.scalars["cpus"] for name in going & {*h.tasks})
+        staying = [t for name, t in h.tasks.items() if t.role == role and name not in going]
+        # Waiting tasks that have been given room count as running.
+        staying += (
+            Grant(*each.owner.pair, each.agent_id, each.wait.need.resources)
+            for each in h.bookings()
+            if each.owner.role == role and each.state != State.FUTURE
+            for _ in range(each.count)
         )
+        claims_in_role = any(n.role == role for n in h.frameworks[revocation.beneficiary].needs)
+        if self.promised and role == "t" and not claims_in_role:
+            left = sum(task.resources.scalars["cpus"] for task in staying)
+            assert left + largest > POLICIES["t"].guarantee["cpus"], f"guaranteed: {revocation}"
+        # The reported share is exact only while all work could run on every agent.
+        if self.confines or self.is_for_guarantee(revocation):
+            return
+        (share,) = (
+            each.guarantee.get("cpus", 0)
+            for each in h.allocator.standings(h.cluster)
+            if (each.framework_id, each.role) == (revocation.framework_id, role)
+        )
+        own = (task for task in staying if task.framework_id == revocation.framework_id)
+        left = sum(task.resources.scalars["cpus"] for task in own)
+        assert left + largest > share, f"below its share of {share}: {revocation}"
 
-    def to_be_had(self, found):
-        """Return the CPUs that are or will be free and are not held for any framework.
-
-        A beneficiary with an offer is assumed to decline the part that it does not need.
-        """
-        h = self.h
-        free = sum(h.cluster.free(agent_id).scalar("cpus") for agent_id in h.agents)
-        going = sum(map(self.going, h.frameworks))
-        kept = sum(self.holds.total_held(agent_id).get("cpus", 0) for agent_id in h.agents)
-        helped = {one.beneficiary for one in found}
-        free += sum(one.resources.scalar("cpus") for one in h.held if one.framework_id in helped)
-        return free + going - kept / 1000
+    def standing(self):
+        """Return the revocations that are neither completed nor withdrawn."""
+        return list(Counter(self.h.open) - Counter(self.h.stopped))
 
     def check_it_helps(self, agent_id, found):
-        """Check that the victims free enough for all holds on the agent and that each is needed.
+        """Check that the victims free enough for the bookings on the agent and that each is needed.
 
         Minimality is checked only if no other framework competes for the agent.
         """
-        kept = self.holds.total_held(agent_id)
-        coming = self.coming(agent_id)
-        assert covers(self.with_own_offers(agent_id), kept), f"does not help: {found}"
-        competing = set(self.h.competing())
-        needy = {(f, one.role) for f, row in self.h.frameworks.items() for one in row.needs}
-        if len(needy & competing) > 1:
+        h = self.h
+        bookings = [b for b in h.bookings() if b.agent_id == agent_id and b.state != State.FUTURE]
+        booked = sum(each.count * each.wait.size["cpus"] for each in bookings)
+        new = [one for one in found if one.agent_id == agent_id]
+        owners = {each.owner.framework_id for each in bookings}
+        assert {one.beneficiary for one in new} <= owners, f"nothing is booked: {new}"
+        going = {name for one in self.standing() for name in one.task_ids}
+        room = h.agents[agent_id].total.scalars["cpus"] - sum(
+            task.resources.scalars["cpus"]
+            for name, task in h.tasks.items()
+            if task.agent_id == agent_id and name not in going
+        )
+        assert room >= booked, f"does not help: {new}"
+        if self.promised or sum(len(row.needs) for row in h.frameworks.values()) > 1:
             return
         self.alone += 1
-        for one in found:
-            tasks = [self.h.tasks[name].resources for name in one.task_ids]
-            for resources in tasks or [one.resources]:
-                less = self.beside_headroom(coming)
-                add(less, resources.scalars, -1)
-                assert not covers(less, kept), f"not needed: {resources} of {one}"
-
-    def beside_headroom(self, amounts):
-        """Subtract the CPUs that may have to stay free for role t's guarantee."""
-        if not self.promised:
-            return dict(amounts)
-        going = {name for one in self.h.open for name in one.task_ids}
-        used = sum(
-            task.resources.scalars["cpus"]
-            for name, task in self.h.tasks.items()
-            if task.role == "t" and name not in going
-        )
-        unmet = max(0, POLICIES["t"].guarantee["cpus"] - used)
-        return {**amounts, "cpus": amounts.get("cpus", 0) - unmet}
-
-    def coming(self, agent_id):
-        """Return the resources that are or will be free on the agent."""
-        amounts = dict(self.h.cluster.free(agent_id).scalars)
-        for hold in self.holds.on(agent_id):
-            for one in hold.in_progress:
-                add(amounts, one.resources.scalars)
-        return amounts
-
-    def with_own_offers(self, agent_id):
-        """Return `coming` plus the resources offered to frameworks with holds on the agent."""
-        amounts = self.coming(agent_id)
-        keepers = {(hold.framework_id, hold.role) for hold in self.holds.on(agent_id)}
-        for grant in self.h.held:
-            if grant.agent_id == agent_id and (grant.framework_id, grant.role) in keepers:
-                add(amounts, grant.resources.scalars)
-        return amounts
+        for name in (name for one in new for name in one.task_ids):
+            assert room - h.tasks[name].resources.scalars["cpus"] < booked, f"not needed: {name}"
 
     def wind_up(self):
-        """Complete all revocations, clear all needs and check that no holds remain."""
+        """Complete all revocations, clear all needs and check that no bookings remain."""
         h = self.h
         while h.open:
             h.carry_out(h.open[:1])
         for framework_id in h.frameworks:
             h.change_framework(framework_id, needs=())
         self.cycle()
-        assert not self.holds.all()
+        assert not h.bookings()
         assert not h.left_out()
 
     # ---- Steps -----------------------------------------------------------------------
@@ -213,7 +201,7 @@ class Campaign:
                     self.h.allocator.tell(RevocationEnded(one, freed=False))
 
     def toggle_agent(self):
-        if self.h.agents:
+        if self.h.agents and self.confines:
             agent_id = self.rng.choice(list(self.h.agents))
             self.h.change_agent(agent_id, active=self.rng.random() < 0.8)
 
@@ -239,11 +227,13 @@ class Campaign:
                     self.rng.choice(row.roles),
                     Resources.of(cpus=self.rng.choice((0.5, 1, 2, 3)), mem=1),
                     self.rng.randint(1, 6),
-                    self.rng.choice((*self.h.agents, "", "", "")),
+                    self.rng.choice((*self.h.agents, "", "", "")) if self.confines else "",
                 )
                 for _ in range(self.rng.choice((0, 1, 1, 2)))
             )
             self.h.change_framework(row.framework_id, needs=needs)
+            if needs:
+                self.needy_since_s.setdefault(row.framework_id, self.h.now_s)
 
     def toggle_framework(self):
         if self.h.frameworks:
@@ -261,7 +251,8 @@ class Campaign:
             size = self.rng.choice((0.5, 1, 1, 2))
             most = int(grant.resources.scalar("cpus") // size)
             if most and grant.resources.scalar("mem") >= most:
-                self.h.launch(grant, f"cpus:{size};mem:1", self.rng.randint(1, most))
+                count = self.rng.choice((most, most, self.rng.randint(1, most)))
+                self.h.launch(grant, f"cpus:{size};mem:1", count, cost=self.rng.choice((None, 0.0)))
 
     def decline(self):
         if self.h.held:
@@ -278,6 +269,7 @@ class Campaign:
                 self.kills += len(self.h.carry_out([one]))
             else:
                 self.h.answer(one, freed=False)
+            self.h.stopped[:] = [each for each in self.h.stopped if each in self.h.open]
             if self.rng.random() < 0.1:
                 self.h.allocator.tell(RevocationEnded(one, self.rng.random() < 0.5))
 
@@ -292,7 +284,7 @@ class Campaign:
         return self.rng.choice(list(self.h.frameworks))
 
 
-@given(seed=st.integers(0, 2**32), victims=st.sampled_from(["youngest", "most-over", "cost"]))
+@given(seed=st.integers(0, 2**32), victims=st.sampled_from(sorted(VICTIM_POLICIES)))
 def test_revocations_respect_guarantees_and_are_necessary_and_sufficient(seed, victims):
     Campaign(seed, victims).go(200)
 
@@ -334,6 +326,10 @@ def roles_policies(rng):
 )
 # Another grant is valid only because of a held one that comes later in the list.
 @example(seed=3663, make=DrfAllocator, min_offer_share=0.0, preempt=False, short_share=0.0)
+# A later booking that waits for quota must not use up the quota of the ready one.
+@example(seed=269, make=DrfAllocator, min_offer_share=0.0, preempt=False, short_share=0.25)
+# Booked resources are not added to the offer for short tasks.
+@example(seed=1, make=DrfAllocator, min_offer_share=0.3, preempt=False, short_share=0.25)
 # The held resources are all that is left for long tasks.
 @example(seed=493, make=DrfAllocator, min_offer_share=0.0, preempt=False, short_share=0.25)
 @example(seed=877, make=DrfAllocator, min_offer_share=0.0, preempt=False, short_share=0.25)
@@ -393,7 +389,7 @@ def test_revoked_resources_are_offered_to_the_framework_that_they_were_revoked_f
 @settings(max_examples=min(30, settings().max_examples))
 def test_enabling_revocation_changes_no_allocation_without_declared_resource_needs(seed, steps):
     histories = []
-    for victims in ("youngest", "off"):
+    for victims in ("least-work", "off"):
         options = AllocatorOptions(victims=victims, seed=seed, policies=POLICIES)
 
         class Asked(RandomRun):

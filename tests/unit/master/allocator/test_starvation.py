@@ -466,7 +466,6 @@ def test_urgent_resource_need_is_served_promptly_despite_fifty_thousand_queued_n
     h.framework("urgent", "urgent", needs=(Need("urgent", one),))
     counting = Counting(h)
     h.give_back(h.held[0])
-    grants = [g for _ in range(2) for g in h.allocator.allocate(counting, h.now_s)]
-    assert winners(grants) == [("urgent", "a")]
+    assert winners(h.allocator.allocate(counting, h.now_s)) == [("urgent", "a")]
     # Free resources are queried for the changed agent, not for each waiting framework.
     assert counting.looks <= 4

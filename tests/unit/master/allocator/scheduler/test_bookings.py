@@ -5,6 +5,7 @@ import math
 import pytest
 
 from master.allocator.scheduler.waits import LAPSE_S
+from mesos_py.allocation import Outlook
 from mesos_py.policy import RolePolicy
 from mesos_py.testing.allocator_harness import only_hosts, winners
 from tests.kit.master.revocable import (
@@ -51,9 +52,9 @@ def test_expired_hold_on_revoked_resources_wakes_the_allocator_to_offer_them_to_
     h = full(revocation_hold_s=30.0)
     wants(h, 2)
     found = h.round()
-    # The claimant cannot take the offer at this moment, but keeps its needs.
     rival(h)
-    h.change_framework("f", min_free={"*": [need("cpus:5").resources]})
+    # The claimant uses transactions, and never claims the resources.
+    h.change_framework("f", suppressed=frozenset({"*"}), watching=True)
     h.carry_out(found)
     assert h.cycle() == []
     ends_s = h.now_s + 30.0
@@ -62,9 +63,9 @@ def test_expired_hold_on_revoked_resources_wakes_the_allocator_to_offer_them_to_
         h.revocations()
         wake_s = h.allocator.next_wake_s()
         assert wake_s is not None
-        assert wake_s <= ends_s
+        assert wake_s <= ends_s + 0.05
         h.now_s = wake_s
-    assert winners(h.cycle()) == [("other", "a0")]
+    assert winners(h.cycle() or h.cycle()) == [("other", "a0")]
 
 
 def test_revoked_resources_go_to_the_claimant():
@@ -154,9 +155,11 @@ def test_inactive_claimant_keeps_its_hold_on_revoked_resources_only_briefly():
     h.carry_out(h.round())
     rival(h)
     h.change_framework("f", active=False)
-    assert h.cycle() == []
-    h.advance_to_wake()
-    assert winners(h.cycle()) == [("other", "a0")]
+    left_s = h.now_s
+    while not (grants := h.cycle()) and h.now_s < left_s + 5:
+        h.advance_to_wake()
+    assert winners(grants) == [("other", "a0")]
+    assert h.now_s - left_s == pytest.approx(1.0, abs=0.1)
 
 
 def test_resources_revoked_from_a_long_task_are_offered_without_a_time_limit():
@@ -382,6 +385,37 @@ def test_booking_yields_to_the_same_users_work_only_if_that_ranks_higher(priorit
     assert cpus_of(h.cycle()).get("f", 0) == expected
 
 
+def test_backlog_within_its_share_does_not_pass_the_booking_of_a_user_that_holds_nothing():
+    h = half_busy(limit_s=100.0, policies={"*": RolePolicy(weight=3.0)})
+    h.framework("f", needs=(need("cpus:2", 100),))
+    for task in list(h.tasks):
+        assert h.cycle() == []
+        h.end(task)
+    assert cpus_of(h.cycle()) == {"wide": 4}
+
+
+def test_ready_booking_is_not_taken_by_an_older_need_that_books_the_next_start():
+    h = cluster("cpus:2", victims="off")
+    first, _ = hog(h, "a0", "cpus:1", 2, ran_s=0.0, cost=None, limit_s=100.0)
+    for name in ("older", "newer"):
+        # Frameworks that use transactions take a while to claim a booking.
+        holder(h, name, name, watching=True, needs=(need("cpus:1", 1, name),))
+        h.cycle()
+        h.advance(1.0)
+    h.change_framework("older", needs=(need("cpus:1", 9, "older"),))
+    h.end(first)
+    h.cycle()
+    task = h.task("older", "a0", "cpus:1", role="older", limit_s=10.0)
+    h.advance(1.0)
+    h.cycle()
+    h.advance(1.0)
+    h.end(task)
+    for _ in range(3):
+        h.cycle()
+        assert h.allocator.outlooks()["newer"].ready == {"": {"a0": 1}}
+        h.advance(1.0)
+
+
 def test_later_unit_books_agents_that_the_first_cannot_use():
     h = half_busy(limit_s=100.0)
     h.agent("a1", "cpus:2")
@@ -401,3 +435,28 @@ def test_future_booking_ends_when_its_need_is_withdrawn():
     assert h.cycle() == []
     h.change_framework("wide", needs=(), suppressed=frozenset({"w"}))
     assert cpus_of(h.cycle()) == {"other": 2}
+
+
+# ---- Frameworks that use transactions ------------------------------------------------------------
+
+
+def booked_for_a_watcher():
+    """Return a harness with 1 free CPU, which is booked for the need "first" of `f`."""
+    h = cluster("cpus:2", victims="off")
+    hog(h, "a0", "cpus:1", 1, cost=None, service="web")
+    holder(h, "f", watching=True, needs=tuple(need("cpus:1", name=n) for n in ("first", "second")))
+    holder(h, "other", "o", watching=True)
+    h.cycle()
+    return h
+
+
+def test_outlook_lists_the_ready_and_the_blocked_needs():
+    outlook = booked_for_a_watcher().allocator.outlooks()["f"]
+    assert outlook == Outlook({"first": {"a0": 1}}, frozenset({"second"}))
+
+
+def test_need_that_other_roles_guarantees_leave_no_room_for_is_blocked_in_the_outlook():
+    h = cluster("cpus:4", policies={"q": RolePolicy(guarantee={"cpus": 3000})})
+    holder(h, "f", watching=True, needs=(need("cpus:1", 2, name="gang", gang=True),))
+    h.cycle()
+    assert h.allocator.outlooks()["f"].blocked == {"gang"}

@@ -63,8 +63,9 @@ def test_revocation_holds_both_free_and_revoked_resources_for_the_claimant():
     (found,) = h.round()
     assert len(found.task_ids) == 1
     h.carry_out([found])
+    h.framework("other", "o")
     h.cycle()
-    assert h.held_by("f") == 2
+    assert cpus_of(h.held) == {"f": 2, "other": 1}
 
 
 def test_framework_with_unmet_resource_needs_keeps_offer_priority_despite_holding_all_disk():

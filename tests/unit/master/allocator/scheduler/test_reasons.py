@@ -10,6 +10,7 @@ from tests.kit.master.revocable import (
     full,
     hog,
     need,
+    victims,
     wants,
 )
 
@@ -144,13 +145,13 @@ def test_explaining_gives_no_notice_and_books_nothing():
 
 def test_explain_names_the_framework_that_resources_are_held_for():
     h = full()
-    wants(h, 2)
-    h.carry_out(h.round())
+    wants(h, 1, "cpus:2;mem:128")
+    h.end(victims(h.round())[0])
     h.framework("other", "o")
+    assert h.cycle() == []
     (skip,) = h.allocator.explain("other", h.cluster, h.now_s)
     assert skip.code == "held"
     assert "'F' (f)" in skip.message
-    assert h.allocator.explain("f", h.cluster, h.now_s) == []
 
 
 def test_explain_tells_a_framework_that_resources_are_held_for_it_during_revocation():

@@ -169,6 +169,14 @@ def test_small_need_preempts_a_larger_cheap_task_that_is_only_partly_above_the_s
     assert len(victims(h.round())) == 1
 
 
+@pytest.mark.parametrize(("cost", "preempted"), [(None, 0), (0.0, 1)])
+def test_small_need_takes_an_owners_only_large_task_only_if_it_is_declared_cheap(cost, preempted):
+    h = cluster("cpus:4", fair_share_wait_s=0.0)
+    hog(h, "a0", "cpus:4", 1, cost=cost)
+    h.framework("f", needs=(need("cpus:1"),))
+    assert len(victims(h.round())) == preempted
+
+
 def test_task_with_a_precedence_is_not_preempted_for_a_fair_share():
     h = full()
     for name in list(h.tasks):

@@ -103,7 +103,9 @@ def fill(world, size, missing):
     agent = world.agent("host", "cpus:8;mem:512;gpus:4")
     low = SharedFramework(world, "low", role="low", capabilities=GPU)
     for first in range(0, 4, size):
-        assert low.commit(low.claim(f"t{first}", agent, f"cpus:1;gpus:{size}")).launched
+        claim = low.claim(f"t{first}", agent, f"cpus:1;gpus:{size}")
+        claim.task.revocation_cost = 0
+        assert low.commit(claim).launched
         names = [f"gpu={index}" for index in range(first, first + size)]
         agent.report(f"t{first}", pb.TASK_RUNNING, low, container_status={"devices": names})
     gone = {"resource": "gpus", "problem": "gone", "assigned": True}

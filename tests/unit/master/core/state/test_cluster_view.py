@@ -4,6 +4,7 @@ import math
 
 import pytest
 
+from master.core.state.cluster import Options
 from mesos_py.model.job_requests import JOB_LABEL
 from mesos_py.model.task_states import TASK_ERROR, TASK_KILLING, TASK_RUNNING
 from mesos_py.model.task_units import MIN_READY_LABEL, NEED_LABEL, PRIORITY_LABEL, UnitLabels
@@ -90,7 +91,7 @@ def test_new_master_derives_task_age_from_the_reported_launch_time(world, launch
     assert world.clock.now().monotonic_s - since_s == pytest.approx(ran_s)
 
 
-# ---- Units -----------------------------------------------------------------------------------------
+# ---- Units ---------------------------------------------------------------------------------------
 
 UNIT = UnitLabels(need="web", gang="g1", service="web", min_ready=2, priority=-7)
 BAD_LABELS = [
@@ -181,3 +182,15 @@ def test_task_that_is_being_killed_is_leaving_and_no_longer_a_candidate(world):
     ledger = world.cluster.ledger
     assert (tenants(world, agent), ledger.tenants_of(framework.id)) == ({}, [])
     assert [each.task_id for each in ledger.leaving(agent.id)] == ["t"]
+
+
+@pytest.mark.parametrize(
+    ("has_logins", "principal", "user"),
+    [(True, "ann", "ann"), (True, "", "nobody"), (False, "ann", "nobody")],
+)
+def test_frameworks_share_belongs_to_its_principal_only_if_there_are_logins(
+    world, has_logins, principal, user
+):
+    framework = world.cluster.frameworks[world.framework(principal=principal).id]
+    cluster = World(Options(authenticate_jobs=has_logins)).cluster
+    assert cluster.framework_row(framework).user == user

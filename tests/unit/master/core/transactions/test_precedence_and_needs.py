@@ -4,6 +4,7 @@ import pytest
 
 from master.allocator.plan.allocator import PlanAllocator
 from mesos_py.model.task_states import TASK_KILLED
+from mesos_py.model.task_units import UnitLabels
 from mesos_py.resources import Resources
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import types_pb2 as pb
@@ -97,3 +98,22 @@ def test_resources_held_for_a_framework_do_not_block_its_pending_claims(planned)
     count_victims(world, agents, filler, 2)
 
     assert urgent.latest.launched == 2
+
+
+@pytest.mark.parametrize(
+    ("is_owner", "label", "launched"),
+    [(True, "first", 1), (True, "", 1), (True, "second", 0), (False, "first", 0)],
+)
+def test_claim_takes_a_booking_only_for_its_own_framework_and_need(is_owner, label, launched):
+    world = World()
+    agent = world.agent(resources=TASK)
+    owner, other = SharedFramework(world, "owner"), SharedFramework(world, "other")
+    size = Resources.parse(TASK).to_proto()
+    requests = [pb.Request(name=name, resources=size, count=1) for name in ("first", "second")]
+    owner.call(type=Call.REQUEST, request=Call.Request(requests=requests))
+    world.settle()
+    claimant = owner if is_owner else other
+    claim = claimant.claim("t", agent, TASK)
+    UnitLabels(need=label).add_to(claim.task)
+
+    assert claimant.commit(claim).launched == launched
