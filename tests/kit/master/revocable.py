@@ -99,7 +99,13 @@ class RevocableHarness(AllocatorHarness):
             for wait in waits
             if wait.paid and wait.deficit
         }
-        return super().cycle()
+        grants = super().cycle()
+        for grant in grants:
+            key = grant.framework_id, grant.role, grant.agent_id
+            if self._is_refused(key, grant.resources, grant.max_task_s):
+                # The allocator has dropped these filters to deliver a booking.
+                self._forget_refusals(*key)
+        return grants
 
     def check(self, grant: Grant) -> None:
         """Also allow a grant to exceed the quota headroom by what was revoked for it."""
