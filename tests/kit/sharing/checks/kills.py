@@ -121,7 +121,9 @@ class KillsAreJustified(Check):
             round_.violation = violation
 
     def _judge_round(self, round_, units, leaving):
-        state, gone = self.state, leaving | tasks_of(units)
+        state = self.state
+        ending = {task for task in state.tasks.values() if task.deadline_s <= round_.deadline_s}
+        gone = leaving | ending | tasks_of(units)
         fitting = [each for each in round_.claimants if state.room(each, gone, headroom=False)]
         self.require("kill-makes-room", fitting, f"{round_.claimants} cannot run without {units}")
         for unit in units:
@@ -139,7 +141,7 @@ class KillsAreJustified(Check):
                 self._check_service(fitting, unit, gone)
         # With several claims at once, the oracle cannot tell which resources are meant for which.
         if len(round_.claimants) == 1 and not leaving:
-            self._check_choice(fitting[0], units, round_.deadline_s)
+            self._check_choice(fitting[0], units, ending)
 
     def _describe(self, *works):
         return "; ".join(
@@ -216,22 +218,21 @@ class KillsAreJustified(Check):
         ]
         self.require("batch-goes-first", not batch, f"{unit} is preempted before {batch}")
 
-    def _check_choice(self, claimant, units, deadline_s):
+    def _check_choice(self, claimant, units, ending):
         """Require that every victim is needed, and that no valid choice is much cheaper."""
         state, causes = self.state, {self._causes[unit[0]] for unit in units}
-        count = min(state.room(claimant, tasks_of(units)), claimant.waiting_units)
+        count = min(state.room(claimant, ending | tasks_of(units)), claimant.waiting_units)
         if causes <= {_CHEAP, _WAITED}:
             count = min(count, max(self._units_within_share(claimant, x[0].work) for x in units))
         if not count:
             return
         rivals = [each for each in state.waiting() if each is not claimant]
-        for unit in units:
-            rest = tasks_of(each for each in units if each is not unit)
-            is_needed = state.room(claimant, rest, rivals=rivals) < count
-            self.require("victim-is-needed", is_needed, f"{count} of {claimant} fit beside {unit}")
-        ending = {x for x in state.tasks.values() if x.deadline_s < deadline_s - 1}
         is_needed = state.room(claimant, ending, rivals=rivals) < count
         self.require("limits-come-first", is_needed, f"the limits of {ending} make room as soon")
+        for unit in units:
+            rest = ending | tasks_of(each for each in units if each is not unit)
+            is_needed = state.room(claimant, rest, rivals=rivals) < count
+            self.require("victim-is-needed", is_needed, f"{count} of {claimant} fit beside {unit}")
         if len(causes) == 1:
             self._check_cost(claimant, count, units, causes.pop(), rivals)
 
