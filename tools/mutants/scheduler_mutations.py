@@ -48,8 +48,8 @@ MUTATIONS: Final = (
     Mutation(
         "victims may be exactly at their share",
         "scheduler/rights.py",
-        "if left + rounding <= node.share.get(name, 0):",
-        "if left + rounding < node.share.get(name, 0):",
+        " <= node.share.get(name, 0):",
+        " < node.share.get(name, 0):",
     ),
     Mutation(
         "claimants may be beyond their share",
