@@ -28,6 +28,7 @@ from mesos_py.base.ids import MasterIds
 from mesos_py.errors import InternalError
 from mesos_py.model.task_states import TASK_FINISHED, TASK_KILLED, TASK_RUNNING, TaskState
 from mesos_py.resources import Resources
+from mesos_py.resources.vector import MILLI
 from mesos_py.security.caller import JOB_LOGIN, Caller, Login, Policy
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import types_pb2 as pb
@@ -36,8 +37,8 @@ from mesos_py.v1.scheduler_pb2 import Calls, Event
 
 # A Monday at 00:00 UTC, which matters to the intervals of a plan.
 START_WALL_S: Final = 1_704_067_200.0
-# A gang's leader takes a port.
-_PORTS: Final = Resources.parse("ports:[1024-65535]")
+_MIN_PORTS: Final = 1000
+_MAX_PORTS: Final = 60_000
 _UPDATE: Final = agent_pb2.Call.UPDATE
 
 
@@ -76,6 +77,12 @@ def job_service(clock: Clock) -> JobService:
     """Create a job scheduler without jobs."""
     service: JobService = plugins.resolve("mesos_py.jobs", {}, "simulation")(clock)
     return service
+
+
+def _with_ports(each: Resources) -> Resources:
+    """Add a port for each gang that could have its leader on the agent. Spare ones cost time."""
+    count = min(_MAX_PORTS, max(_MIN_PORTS, 10 * each.scalars.get("cpus", 0) // MILLI))
+    return each + Resources.parse(f"ports:[2000-{2000 + count}]")
 
 
 class Launch(NamedTuple):
@@ -136,7 +143,7 @@ class JobCluster:
         self._jobs = job_service(self)
         self.core = self._new_master(scenario)
         for _ in range(scenario.agents):
-            self._add_agent(scenario.each + _PORTS)
+            self._add_agent(_with_ports(scenario.each))
         for role, policy in scenario.options.policies.items():
             self.core.set_policy(role, policy, self.now())
         if scenario.plan is not None:
