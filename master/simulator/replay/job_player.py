@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Final, NamedTuple
@@ -12,6 +13,7 @@ from master.simulator.replay.scenario import Scenario
 from master.simulator.replay.summary import Kill, Outcome, Start
 from master.simulator.replay.trace import MAX_LIMIT_S, TraceJob
 from mesos_py.base.clock import ManualClock
+from mesos_py.base.gc_tuning import THRESHOLDS
 from mesos_py.resources.vector import MILLI
 from mesos_py.v1.types_pb2 import TaskInfo
 
@@ -214,5 +216,11 @@ def play(
 ) -> Outcome:
     """Replay jobs until nothing more can run. `progress` receives counts of finished tasks."""
     player = _Player(jobs, scenario, progress)
-    player.run()
+    # Frequent full collections would traverse the whole trace and its results.
+    thresholds = gc.get_threshold()
+    gc.set_threshold(*THRESHOLDS)
+    try:
+        player.run()
+    finally:
+        gc.set_threshold(*thresholds)
     return player.outcome
