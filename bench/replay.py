@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import csv
+import heapq
 import json
 import random
 import resource
 import subprocess
 import sys
 import tempfile
-from collections.abc import Iterator
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
@@ -17,6 +19,10 @@ from bench.processes import BenchFailed
 from bench.report import Result, Row
 from bench.stats import Spread
 from master.simulator.replay.formats import read_trace
+from master.simulator.replay.scenario import multiple
+from master.simulator.replay.summary import Outcome, Start, summarize
+from master.simulator.replay.trace import TraceJob
+from mesos_py.resources import Resources
 
 MAX_LOST: Final = 0.005
 MAX_SECONDS: Final = 180
@@ -30,23 +36,19 @@ _COLUMNS: Final = ("submit", "job", "user", "kind", "cpus", "duration", "time_li
 def run(quick: bool, trace: Path | None = None) -> Result:
     with tempfile.TemporaryDirectory() as directory:
         path = trace or write_lab_trace(Path(directory, "lab.csv"), hours=3 if quick else 48)
-        size = [] if read_trace(path).cpus else ["--agents", str(AGENTS)]
-        shape = ["--agent-resources", "cpus:8"] if _needs_only_cpus(path) else []
+        read = read_trace(path)
+        size = [] if read.cpus else ["--agents", str(AGENTS)]
+        shape = ["--agent-resources", "cpus:8"] if _needs_only_cpus(read.jobs) else []
         cpu_s, found = timed_replay(path, "--scheduler", "jobs", *size, *shape)
+    total = multiple(Resources.of(**found["agent_resources"]), found["agents"])
+    plain = summarize(read.jobs, Outcome(first_come_first_served(read.jobs, total.scalars)), total)
     lost = found["lost_fraction"]["cpus"]
-    rows = [
-        Row("lost work", Spread.of([100 * lost]), "%", note=f"{found['kills']} kills", digits=2)
-    ]
-    hours = {"mean delay": found["delay_mean_s"], "longest delay": found["delay_max_s"]}
-    if found["wide"]:
-        hours["mean delay of wide jobs"] = found["wide"]["delay_mean_s"]
-    if len(found["users"]) <= _MAX_USERS_SHOWN:
-        hours |= {f"turnaround of {n}": u["turnaround_mean_s"] for n, u in found["users"].items()}
-    rows += [
-        Row(what, Spread.of([seconds / _HOUR_S]), "h", digits=2)
-        for what, seconds in hours.items()
-        if seconds is not None
-    ]
+    kills = f"kills: {found['kills']}"
+    rows = [Row("lost work", Spread.of([100 * lost]), "%", note=kills, digits=2)]
+    baselines = _hours(plain)
+    for what, hours in _hours(found).items():
+        rows.append(Row(what, Spread.of([hours]), "h", digits=2))
+        rows.append(Row("  bare FCFS queue", Spread.of([baselines[what]]), "h", True, digits=2))
     return Result(
         name="replay",
         title=f"replay: {found['jobs']:,} jobs of {path.name} ({found['name']})",
@@ -59,8 +61,18 @@ def run(quick: bool, trace: Path | None = None) -> Result:
     )
 
 
-def _needs_only_cpus(path: Path) -> bool:
-    sizes = {job.each for job in read_trace(path).jobs}
+def _hours(found: Mapping[str, Any]) -> dict[str, float]:
+    """Select the delays and turnarounds of a scenario."""
+    seconds = {"mean delay": found["delay_mean_s"], "longest delay": found["delay_max_s"]}
+    if found["wide"]:
+        seconds["mean delay of wide jobs"] = found["wide"]["delay_mean_s"]
+    if len(found["users"]) <= _MAX_USERS_SHOWN:
+        seconds |= {f"turnaround of {n}": u["turnaround_mean_s"] for n, u in found["users"].items()}
+    return {what: value / _HOUR_S for what, value in seconds.items() if value is not None}
+
+
+def _needs_only_cpus(jobs: Sequence[TraceJob]) -> bool:
+    sizes = {job.each for job in jobs}
     return all(each.scalars.keys() == {"cpus"} and each.scalars["cpus"] <= 8000 for each in sizes)
 
 
@@ -103,3 +115,19 @@ def timed_replay(path: Path, *options: str) -> tuple[float, Any]:
         raise BenchFailed(done.stderr.strip())
     cpu_s = after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime
     return cpu_s, json.loads(done.stdout)["scenarios"][0]
+
+
+def first_come_first_served(jobs: Sequence[TraceJob], total: Mapping[str, int]) -> list[Start]:
+    """Start whole jobs in order from one pool, without agents, roles or backfilling."""
+    free, now_s, starts = Counter(total), 0.0, []
+    running: list[tuple[float, int, dict[str, int]]] = []
+    for number, job in enumerate(jobs):
+        need, now_s = multiple(job.each, job.count).scalars, max(now_s, job.submit_s)
+        while running and any(free[name] < milli for name, milli in need.items()):
+            end_s, _, released = heapq.heappop(running)
+            now_s = max(now_s, end_s)
+            free.update(released)
+        free.subtract(need)
+        heapq.heappush(running, (now_s + job.duration_s, number, need))
+        starts.append(Start(job, job.count, now_s - job.submit_s))
+    return starts

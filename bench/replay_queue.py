@@ -2,22 +2,18 @@
 
 from __future__ import annotations
 
-import heapq
 import random
 import tempfile
 import time
-from collections import Counter
-from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
-from bench.replay import timed_replay
+from bench.replay import first_come_first_served, timed_replay
 from bench.report import Result, Row
 from bench.stats import Spread
 from master.simulator.replay.formats import read_trace
 from master.simulator.replay.scenario import multiple
-from master.simulator.replay.summary import Outcome, Start, summarize
-from master.simulator.replay.trace import TraceJob
+from master.simulator.replay.summary import Outcome, summarize
 from mesos_py.resources import Resources
 
 # The target is the NASA Ames iPSC/860 log in 20 s.
@@ -39,7 +35,7 @@ def run(quick: bool, trace: Path | None = None) -> Result:
             total = multiple(Resources.of(**scenario["agent_resources"]), scenario["agents"])
             start_s = time.process_time()
             jobs = read_trace(path).jobs
-            floor = summarize(jobs, Outcome(_first_come_first_served(jobs, total.scalars)), total)
+            floor = summarize(jobs, Outcome(first_come_first_served(jobs, total.scalars)), total)
             floor_seconds.append(time.process_time() - start_s)
     scaled_s = max(seconds) * JOBS / len(jobs)
     waits = [f"mean wait {each['wait_mean_s']:.1f} s" for each in (scenario, floor)]
@@ -68,19 +64,3 @@ def _generate(path: Path, count: int) -> Path:
         lines.append(f"{job} -1 -1 -1 -1 -1 1 1 {rng.randint(1, 2)} -1 -1 -1 -1 -1")
     path.write_text("\n".join(lines))
     return path
-
-
-def _first_come_first_served(jobs: Sequence[TraceJob], total: Mapping[str, int]) -> list[Start]:
-    """Start whole jobs in order from one pool, without agents, roles or backfilling."""
-    free, now_s, starts = Counter(total), 0.0, []
-    running: list[tuple[float, int, dict[str, int]]] = []
-    for number, job in enumerate(jobs):
-        need, now_s = multiple(job.each, job.count).scalars, max(now_s, job.submit_s)
-        while running and any(free[name] < milli for name, milli in need.items()):
-            end_s, _, released = heapq.heappop(running)
-            now_s = max(now_s, end_s)
-            free.update(released)
-        free.subtract(need)
-        heapq.heappush(running, (now_s + job.duration_s, number, need))
-        starts.append(Start(job, job.count, now_s - job.submit_s))
-    return starts
