@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
 from operator import attrgetter
 from typing import Final, NamedTuple
 
@@ -194,7 +195,7 @@ def _releases(model: Model, sites: Sequence[Site], horizon_s: float) -> Iterator
     now_s = model.now_s
     for site in sites:
         agent_id, stopped = site.agent.agent_id, site.stopped
-        for task in model.units.tasks_on(agent_id):
+        for task in (*model.units.tasks_on(agent_id), *_placed(model, site)):
             if task.short or task.unit.service or (stopped and task in stopped):
                 continue
             age_s = now_s - task.since_s
@@ -206,3 +207,12 @@ def _releases(model: Model, sites: Sequence[Site], horizon_s: float) -> Iterator
         for unit in model.units.killed_on(agent_id):
             if unit not in model.stopped:
                 yield _Release((False, now_s), unit.first, site)
+
+
+def _placed(model: Model, site: Site) -> Iterator[Tenant]:
+    """Yield the batch tasks that this pass has placed on an agent, as if they had just started."""
+    for booking in site.placed:
+        wait, agent_id = booking.wait, site.agent.agent_id
+        if not wait.need.service:
+            task = Tenant(*wait.contender.pair, "", wait.need.resources, model.now_s)
+            yield replace(task, agent_id=agent_id, until_s=model.ends_s(wait))
