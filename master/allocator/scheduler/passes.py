@@ -7,6 +7,8 @@ the caller reconciles them with the previous ones.
 from __future__ import annotations
 
 from collections.abc import Hashable, Iterable, Sequence
+from itertools import islice
+from operator import attrgetter
 from typing import Final
 
 from master.allocator.cycle import diagnose_skip
@@ -32,6 +34,9 @@ from master.allocator.scheduler.waits import Wait
 _MAX_PLACED: Final = 2000
 # The most frameworks without needs whose offers one pass takes into account.
 _MAX_EARLIER: Final = 8
+# The shortest wait after which a user counts as starving, and how many of them a pass serves first.
+_MIN_STARVING_S: Final = 3600.0
+_MAX_STARVING: Final = 8
 
 
 class Pass:
@@ -68,13 +73,10 @@ class Pass:
         for wait in sorted(
             (each for each in waits if each.keeps_booking), key=lambda w: w.booked_s
         ):
-            verdict = self.verdicts[wait]
-            if verdict.left < wait.count or verdict.obstacle:
-                continue
-            if any(self._passes_booking(other, wait) for other in waits):
-                verdict.keeps_booking = True  # It comes next after the need that passes it.
-            else:
-                self._serve(wait, 1, verdict.left, is_firm=True)
+            if self._serve_out_of_order(wait):
+                self.verdicts[wait].keeps_booking = True  # It comes next afterwards.
+        for wait in self._starving():
+            self._serve_out_of_order(wait)
         waiting = {wait.contender for wait in waits}
         contenders = self._policy.roster.all_contenders()
         others = [each for each in contenders if each.contending and each not in waiting]
@@ -101,6 +103,30 @@ class Pass:
                 served = self._serve(wait, 1, count, self._owned_pools(wait), is_firm=True)
             allowed[wait] -= served
             order.advance(is_done=not served)
+
+    def _serve_out_of_order(self, wait: Wait) -> bool:
+        """Serve a need's next unit now, unless another need passes it. Return whether one does."""
+        verdict = self.verdicts[wait]
+        if verdict.left < wait.count or verdict.obstacle:
+            return False
+        is_passed = any(self._passes_booking(other, wait) for other in self._policy.waits)
+        if not is_passed:
+            self._serve(wait, 1, verdict.left, is_firm=True)
+        return is_passed
+
+    def _starving(self) -> list[Wait]:
+        """Return the first need of each user that has started nothing for long, the oldest first.
+
+        The order alone may never reach them: others in their role can keep its usage high.
+        """
+        latest_s = self.model.now_s - max(self._policy.options.fair_share_wait_s, _MIN_STARVING_S)
+        firsts: dict[tuple[str, str], Wait] = {}
+        for wait in sorted(self._policy.waits, key=attrgetter("since_s")):
+            known = firsts.get(wait.contender.owner)
+            if not wait.is_guess and (known is None or wait.rank > known.rank):
+                firsts[wait.contender.owner] = wait
+        starving = (w for w in firsts.values() if max(w.since_s, w.served_s) <= latest_s)
+        return list(islice(starving, _MAX_STARVING))
 
     def _owned_pools(self, wait: Wait) -> list[Pool]:
         """Return the pools in which an owner reclaims before it takes what is free in others."""

@@ -63,7 +63,9 @@ def _blocked(done: Pass, wait: Wait, verdict: Verdict) -> Iterator[str]:
     if verdict.obstacle == "filtered":
         yield "the framework declined the agents that have room for it"
         return
-    is_booked_away = site is not None and site.future is not None and site.future.wait is not wait
+    booking = site.future if site is not None else None
+    if booking is None and "held" in verdict.refusals:
+        booking = verdict.ahead
     if site is not None and verdict.obstacle != "nothing-free":
         why = refusal_reason(
             model.rules, verdict.obstacle, wait.contender, site.agent, wait.need.resources
@@ -71,9 +73,9 @@ def _blocked(done: Pass, wait: Wait, verdict: Verdict) -> Iterator[str]:
         yield f"{why} ({verdict.obstacle})"
         if verdict.ahead is not None and verdict.ahead.charged:
             yield _behind(done, wait, verdict.ahead)
-    elif site is not None and site.future is not None and is_booked_away:
-        yield _behind(done, wait, site.future)
-        yield _backfill_advice(done, wait, site.future)
+    elif booking is not None and booking.wait is not wait:
+        yield _behind(done, wait, booking)
+        yield _backfill_advice(done, wait, booking)
         return
     else:
         yield _why_not_preempted(done, wait, verdict)

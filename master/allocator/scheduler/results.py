@@ -121,7 +121,9 @@ def outlooks_of(done: Pass, calendar: Calendar) -> dict[str, Outlook]:
     # A limit may not apply to a role's reservations, so only a transaction can tell.
     for wait in waits + ([] if policy.reach.has_reserved else policy.impossible):
         if wait.contender.watching:
-            blocked.setdefault(wait.contender.framework_id, set()).add(wait.need.name)
+            blocked.setdefault(wait.contender.framework_id, set()).update(
+                [wait.need.name, *wait.behind]
+            )
     return {
         each: Outlook(ready.get(each, {}), frozenset(blocked.get(each, ())))
         for each in {**ready, **blocked}

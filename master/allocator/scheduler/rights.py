@@ -232,16 +232,16 @@ class Claim:
     def _rounding(self, unit: Unit, name: str, left: int) -> int:
         """Return by less than how much of a resource a preemption may undercut the owner's share.
 
-        As a rule, this is the smaller of the two tasks. A need that arrives later than a larger
-        task may displace it if the task is preemptible, or if its owner has as much `left`. A need
-        that the unit has already overtaken may not, and may not leave the owner with nothing.
-        Otherwise, a backlog would kill a large task at every start.
+        As a rule, this is the smaller of the two tasks, and the owner must have something `left`.
+        Otherwise, a backlog of small tasks would kill a large task at every start. A need that
+        arrives later than the unit may also displace a unit that is preemptible, that is no larger
+        than its own task, or whose owner has as much left.
         """
-        size = unit.first.resources.scalars[name]
-        smaller = min(size, self._wait.size.get(name, 0))
-        if self._wait.since_s < unit.since_s:
-            return smaller if left > 0 else 1
-        return size if unit.is_preemptible or left >= size else smaller
+        size, wanted = unit.first.resources.scalars[name], self._wait.size.get(name, 0)
+        is_later = self._wait.since_s >= unit.since_s
+        if is_later and (unit.is_preemptible or size <= max(left, wanted)):
+            return size
+        return min(size, wanted) if left > 0 else 1
 
     def _is_ripe(self, unit: Unit, pool: Pool) -> bool:
         """Return whether a unit is cheap, or the claimant has waited long enough for any unit."""

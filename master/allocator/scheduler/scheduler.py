@@ -250,9 +250,13 @@ class Scheduler:
         by_wait: dict[Wait, list[Booking]] = {}
         for booking in self.calendar:
             by_wait.setdefault(booking.wait, []).append(booking)
+        served = {
+            each.owner.owner for each in done.model.bookings if each.state is not State.FUTURE
+        }
         is_offer_due = now_s >= self._offered_s + self.interval_s
         self._offered_s = now_s if is_offer_due else self._offered_s
         for wait, verdict in done.verdicts.items():
+            wait.served_s = now_s if wait.contender.owner in served else wait.served_s
             bookings = by_wait.get(wait, [])
             placed = [each for each in bookings if each.state is not State.FUTURE]
             freeing = sum(each.count for each in placed if each.state is State.FREEING)

@@ -32,15 +32,17 @@ class Price(NamedTuple):
     Attributes:
         tier: Whether it needs a new notice, is a last resort or a service, and the plan's order.
         cost: The result of the victim policy.
-        work: Its resources times its age, which breaks ties.
+        deficit: How far its user would fall below its share. This and `work` break ties.
+        work: Its resources times its age.
     """
 
     tier: tuple[int, ...]
     cost: float
+    deficit: float
     work: float
 
 
-_FREE: Final = Price((), 0.0, 0.0)
+_FREE: Final = Price((), 0.0, 0.0, 0.0)
 
 
 class Choice(NamedTuple):
@@ -211,7 +213,20 @@ class Search:
             sorted(options, key=lambda each: supply[each.unit]),
         )
         sets = [best, *(self._enough(site, order, lacking) for order in orders if order != options)]
-        return min((each for each in sets if each is not None), key=_total, default=None)
+        best = min((each for each in sets if each is not None), key=_total, default=None)
+        if best is None and site.future is not None and site.future.is_certain:
+            self._note_booking(site, options)
+        return best
+
+    def _note_booking(self, site: Site, options: Sequence[Choice]) -> None:
+        """Record if victims would make room, but the task would then delay a booked start."""
+        model, mark = self._model, self._model.mark()
+        for each in options:
+            model.stop(each.unit)
+            if model.obstacle(self._wait, site, coming=True) == "held":
+                self._claim.obstacles.add("held")
+                break
+        model.undo(mark)
 
     def _enough(
         self, site: Site, options: Sequence[Choice], lacking: Collection[str]
@@ -264,24 +279,23 @@ class Search:
             return any(overlap(size, task.reusable) for task in unit.tasks)
         return any(name in task.reusable.scalars for task in unit.tasks for name in lacking)
 
-    def _costs(self, unit: Unit, site: Site) -> tuple[float, float] | None:
+    def _costs(self, unit: Unit, site: Site) -> tuple[float, float, float] | None:
         """Apply the victim policy to all members. A unit is spared if the policy fails."""
         model, first = self._model, unit.first
         total = model.policy.view.cluster_total()
         user = model.path(site.pool, first.framework_id, first.role)[-2]
-        over, cost, work = dominant(subtract(user.held, user.share), total), 0.0, 0.0
+        over, cost, work, fraction = dominant(subtract(user.held, user.share), total), 0.0, 0.0, 0.0
         for task in unit.tasks:
-            ran_s, size = (
-                max(0.0, model.now_s - task.since_s),
-                dominant(task.resources.scalars, total),
-            )
+            ran_s = max(0.0, model.now_s - task.since_s)
+            size = dominant(task.resources.scalars, total)
+            fraction += size
             try:
                 cost += self._victim_policy(Victim(task, ran_s, size, over))
             except Exception as error:
                 model.on_failure(task.framework_id, error)
                 return None
             work += size * ran_s if size else 0.0
-        return None if math.isnan(cost) else (cost, work)
+        return None if math.isnan(cost) else (cost, max(0.0, round(fraction - over, 9)), work)
 
     def _supply(self, unit: Unit, site: Site, lacking: Collection[str]) -> float:
         """Score a unit by how much of each lacking resource it frees on an agent."""
@@ -305,6 +319,5 @@ def _is_new(choice: Choice) -> bool:
 
 
 def _total(victims: Sequence[Choice]) -> Price:
-    prices = [each.price for each in victims]
-    tier = max((each.tier for each in prices), default=())
-    return Price(tier, sum(each.cost for each in prices), sum(each.work for each in prices))
+    tiers, *amounts = zip(_FREE, *(each.price for each in victims), strict=True)
+    return Price(max(tiers), *map(sum, amounts))

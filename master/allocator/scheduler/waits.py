@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import math
-from collections import Counter
 from collections.abc import Collection, Hashable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple, TypeAlias
@@ -43,6 +42,7 @@ class Wait:
         is_guess: Whether the need is a `Guess`.
         has_grown: Whether more units wait than at the last pass, which outdates earlier declines.
         since_s: When the master first saw the need wait.
+        served_s: When a pass last found room for any work of its user, if it has since then.
         entitled_s: Since when the need has been blocked although it is within its share.
         paid: The units for which tasks were preempted, and which have not started yet.
         freeing: Those of the paid units whose victims have not exited yet.
@@ -53,6 +53,7 @@ class Wait:
         lapsed_until_s: Until when the need is ignored, because a ready booking went unused.
         away_s: Since when the framework has been disconnected or has suppressed its offers.
         agents: The agents of its last bookings. Passes try them first, so that bookings stay put.
+        behind: The names of the later needs of its kind that are not examined.
     """
 
     contender: Contender
@@ -62,6 +63,7 @@ class Wait:
     since_s: float
     is_guess: bool = False
     has_grown: bool = True
+    served_s: float = -math.inf
     entitled_s: float = math.inf
     paid: int = 0
     freeing: int = 0
@@ -72,6 +74,7 @@ class Wait:
     lapsed_until_s: float = -math.inf
     away_s: float = math.inf
     agents: Collection[str] = ()
+    behind: Sequence[str] = ()
 
     @property
     def size(self) -> Quantities:
@@ -119,7 +122,7 @@ class _Unmet(NamedTuple):
     """A framework's waiting needs with their counts, and what they were computed from."""
 
     inputs: tuple[Sequence[Need], Quantities, Mapping[str, int]]
-    waiting: list[tuple[Need, int]]
+    waiting: list[tuple[Need, int, list[str]]]
 
 
 class Waits:
@@ -160,13 +163,14 @@ class Waits:
                 found = _Unmet(inputs, _first_waiting(*inputs))
             self._unmet[contender] = found
             is_away = not (contender.contending or contender.watching)
-            for need, count in found.waiting:
+            for need, count, behind in found.waiting:
                 key = self._key(contender, need)
                 wait = before.pop(key, None)
                 if wait is None or now_s > wait.away_s + LAPSE_S:
                     wait, changed = Wait(contender, need, count, 0, now_s), True
                 changed = changed or count != wait.count or is_away != (wait.away_s < math.inf)
                 wait.update(need, count, need.count - count)
+                wait.behind = behind
                 wait.away_s = min(wait.away_s, now_s) if is_away else math.inf
                 wait.has_grown &= contender not in self.declined
                 self._waits[key] = wait
@@ -187,14 +191,19 @@ class Waits:
 
 def _first_waiting(
     needs: Sequence[Need], held: Quantities, launched: Mapping[str, int]
-) -> list[tuple[Need, int]]:
-    found, seen = [], Counter[Hashable]()
+) -> list[tuple[Need, int, list[str]]]:
+    """Return the waiting needs to examine, each with its count and the names of those behind it."""
+    found: list[tuple[Need, int, list[str]]] = []
+    alike: dict[Hashable, list[list[str]]] = {}
     for need, count in zip(needs, unmet(needs, held, launched), strict=True):
-        if count and len(needs) > _MAX_ALIKE:
-            seen[kind := _kind_of(need, count)] += 1
-            count = count if seen[kind] <= _MAX_ALIKE else 0
-        if count:
-            found.append((need, count))
+        if not count:
+            continue
+        queue = alike.setdefault(_kind_of(need, count), []) if len(needs) > _MAX_ALIKE else []
+        if len(queue) < _MAX_ALIKE:
+            queue.append([])
+            found.append((need, count, queue[-1]))
+        else:
+            queue[-1].append(need.name)
     return found
 
 
