@@ -147,7 +147,7 @@ def test_resource_plan_preemption_gives_notice_and_leaves_the_victim_its_entitle
     for load in scene.loads.values():
         for task_id, _, ended_s in load.killed:
             at_s, _, reason = max(each for each in load.notices if each[1] == task_id)
-            assert ended_s - at_s >= GRACE_S
+            assert ended_s >= at_s + GRACE_S
             assert reason.startswith("reclaimed for ")
     live = [
         (e.plan.framework_id, t)
