@@ -318,7 +318,7 @@ class Book:
         held = amounts
         if pair in before or sign < 0:
             add(held := dict(before.get(pair, _NOTHING)), amounts, sign)
-        self.holdings[agent_id] = {**before, pair: held}
+        self.holdings[agent_id] = {**before, pair: held} if before else {pair: held}
         return self._change(pair, amounts, sign)
 
     def grant(self, agent_id: str, pair: Pair, amounts: Quantities) -> Node:
@@ -328,7 +328,8 @@ class Book:
         return leaf
 
     def _change(self, pair: Pair, amounts: Quantities, sign: int) -> Node:
-        leaf, held = self.leaf(pair[1]), self.held_by.setdefault(pair, {})
+        leaf = self._leaves.get(pair[1]) or self.leaf(pair[1])
+        held = self.held_by.get(pair) or self.held_by.setdefault(pair, {})
         for room in self.rooms:
             name = room.column.name
             if milli := sign * amounts.get(name, 0):

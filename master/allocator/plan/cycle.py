@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator
 
 from master.allocator.cycle import Cycle, Outcome, skip_code
-from master.allocator.headroom import Part
+from master.allocator.headroom import NOTHING, Part
 from master.allocator.plan.headroom import PlanHeadroom
 from master.allocator.roles import Contender
 from mesos_py.allocation import AgentRow
@@ -19,6 +19,8 @@ class PlanCycle(Cycle):
     """
 
     _headroom: PlanHeadroom
+    # The last part, which equal agents share.
+    _whole = NOTHING
 
     def run(
         self, agents: Iterable[tuple[AgentRow, Collection[Contender] | None]]
@@ -44,11 +46,12 @@ class PlanCycle(Cycle):
         if free.has_reserved:
             return None
         winner = self._headroom.whole_taker(self._sorter, agent, free, contenders)
-        whole = Part(free, "", None, free)
+        if self._whole.resources is not free:
+            self._whole = Part(free, "", None, free)
         if winner is None or winner in self._broken:
             return None
-        if skip_code(winner, agent, free, whole, self._now_s):
+        if skip_code(winner, agent, free, self._whole, self._now_s):
             return None
         self._sorter.charge(winner, free)
-        self._headroom.charge(winner, agent, whole, EMPTY)
-        return Outcome(agent, free, winner, whole)
+        self._headroom.charge_plan(winner, agent, free)
+        return Outcome(agent, free, winner, self._whole)

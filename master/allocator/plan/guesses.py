@@ -152,7 +152,8 @@ def guesses(
         return found
     for name, book in state.books.items():
         members = [(leaf, one) for leaf in book.below_target() for one in state.members_of(leaf)]
-        if not members or not (paid or any(map(book.has_surplus, book.tree.leaves))):
+        holders = (book.leaf(role) for _, role in book.held_by)
+        if not members or not (paid or any(map(book.has_surplus, holders))):
             continue
         for leaf, one in members:
             evidence = state.demand.of(one)

@@ -101,10 +101,15 @@ class PlanHeadroom(Headroom):
             # Reservations are already charged to their role.
             resources = resources.unreserved
             self.state.touched[agent.agent_id] = True
-        leaf = book.grant(agent.agent_id, contender.pair, resources.scalars)
-        self.blocked[book.group.name].lower(self.state.members_of(leaf))
+        self.charge_plan(contender, agent, resources)
         if contender in self.polled[book.group.name]:
             self._end_poll(book, contender)
+
+    def charge_plan(self, contender: Contender, agent: AgentRow, resources: Resources) -> None:
+        """Account for a grant of unreserved resources in the plan's books only."""
+        book = self.state.placed[agent.agent_id]
+        leaf = book.grant(agent.agent_id, contender.pair, resources.scalars)
+        self.blocked[book.group.name].lower(self.state.members.get(leaf.index, ()))
 
     # --- Order -----------------------------------------------------------------------------------
 

@@ -82,15 +82,19 @@ class Room:
         self.held[index] += delta
         idle = borrowed = 0
         if (before < 0 or after < 0) and (lend := column.lend[index]):
-            idle = min(max(-after, 0), lend) - min(max(-before, 0), lend)
+            # Most lenders lend all that is idle, which needs no clamping.
+            is_all_lent = -lend <= before <= 0 and -lend <= after <= 0
+            idle = -delta if is_all_lent else min(max(-after, 0), lend) - min(max(-before, 0), lend)
             for number in self._sets.containing[index]:
                 slack[number] += idle
                 self._loan_slack[number] += idle
         before, after = before if before > 0 else 0, after if after > 0 else 0
         if before != after and (borrow := column.borrow[index]):
-            borrowed = min(after, borrow) - min(before, borrow)
-            share_limit = column.share_limit[index]
-            forced = max(after, share_limit) - max(before, share_limit)
+            borrowed, forced, share_limit = after - before, 0, column.share_limit[index]
+            if before > borrow or after > borrow:
+                borrowed = min(after, borrow) - min(before, borrow)
+            if before > share_limit or after > share_limit:
+                forced = max(after, share_limit) - max(before, share_limit)
             for number in self._sets.covering[index]:
                 slack[number] -= borrowed
                 self._loan_slack[number] -= forced
