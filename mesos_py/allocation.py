@@ -81,6 +81,7 @@ class Need:
         priority: The rank among the user's own work, highest first.
         service: Whether the units are instances of a service.
         preemptible: Whether the tasks will have a low revocation cost.
+        surge: Whether the tasks replace instances of a service that still run.
     """
 
     role: str
@@ -96,6 +97,7 @@ class Need:
     priority: int = 0
     service: bool = False
     preemptible: bool = False
+    surge: bool = False
 
 
 @dataclass(frozen=True, slots=True)

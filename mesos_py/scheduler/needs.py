@@ -46,6 +46,8 @@ class Need:
             work of equal priority.
         preemptible: Whether the tasks will have a low `revocation_cost`. Such work shares with the
             user's other frameworks instead of being served by age.
+        surge: Whether the units replace instances of a service that still run. Of the user's batch
+            work of equal priority, they preempt only what is cheap.
     """
 
     name: str
@@ -63,6 +65,7 @@ class Need:
     priority: int = 0
     service: bool = False
     preemptible: bool = False
+    surge: bool = False
 
 
 def _unpickle(need: Need, state: list[Any]) -> None:
@@ -95,17 +98,25 @@ def requests_of(needs: Iterable[NeedLike], *, waiting: bool = False) -> list[Req
             request.mandatory = True
         if waiting:
             request.waiting = True
-        if check_priority("priority", need.priority):
-            request.priority = need.priority
-        if need.service:
-            request.service = True
-        if need.preemptible:
-            request.preemptible = True
+        _add_class(request, need)
         _add_placement(request, need)
         requests.append(request)
     if len(requests) > MAX_NEEDS:
         raise InvalidValue("needs", len(requests), f"must be at most {MAX_NEEDS}")
     return requests
+
+
+def _add_class(request: Request, need: Need) -> None:
+    if check_priority("priority", need.priority):
+        request.priority = need.priority
+    if need.service:
+        request.service = True
+    if need.preemptible:
+        request.preemptible = True
+    if need.surge:
+        if not need.service:
+            raise InvalidValue("surge", need.surge, "applies only to a service")
+        request.surge = True
 
 
 def _is_name(value: object) -> bool:

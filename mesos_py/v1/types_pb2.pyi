@@ -4228,6 +4228,7 @@ class Request(_message.Message):
     PRIORITY_FIELD_NUMBER: _builtins.int
     SERVICE_FIELD_NUMBER: _builtins.int
     PREEMPTIBLE_FIELD_NUMBER: _builtins.int
+    SURGE_FIELD_NUMBER: _builtins.int
     count: _builtins.int
     """Number of units of `resources` requested (default: 1), and a description of their purpose."""
     name: _builtins.str
@@ -4252,6 +4253,10 @@ class Request(_message.Message):
     """The units are instances of a service. They come before the user's batch work of equal priority."""
     preemptible: _builtins.bool
     """The tasks will have a low `revocation_cost`, as the workers of an engine do."""
+    surge: _builtins.bool
+    """The units replace instances of a service that still run, as in a rolling update. Of the user's
+    batch work of equal priority, they preempt only what is cheap.
+    """
     @_builtins.property
     def agent_id(self) -> Global___AgentID: ...
     @_builtins.property
@@ -4291,10 +4296,11 @@ class Request(_message.Message):
         priority: _builtins.int | None = ...,
         service: _builtins.bool | None = ...,
         preemptible: _builtins.bool | None = ...,
+        surge: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_count", b"_count", "_gang", b"_gang", "_mandatory", b"_mandatory", "_name", b"_name", "_per_agent", b"_per_agent", "_preemptible", b"_preemptible", "_priority", b"_priority", "_role", b"_role", "_service", b"_service", "_waiting", b"_waiting", "agent_id", b"agent_id", "count", b"count", "gang", b"gang", "mandatory", b"mandatory", "max_task_duration", b"max_task_duration", "name", b"name", "per_agent", b"per_agent", "preemptible", b"preemptible", "priority", b"priority", "role", b"role", "service", b"service", "waiting", b"waiting"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_count", b"_count", "_gang", b"_gang", "_mandatory", b"_mandatory", "_name", b"_name", "_per_agent", b"_per_agent", "_preemptible", b"_preemptible", "_priority", b"_priority", "_role", b"_role", "_service", b"_service", "_surge", b"_surge", "_waiting", b"_waiting", "agent_id", b"agent_id", "count", b"count", "gang", b"gang", "mandatory", b"mandatory", "max_task_duration", b"max_task_duration", "name", b"name", "per_agent", b"per_agent", "preemptible", b"preemptible", "priority", b"priority", "role", b"role", "service", b"service", "surge", b"surge", "waiting", b"waiting"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_count", b"_count", "_gang", b"_gang", "_mandatory", b"_mandatory", "_name", b"_name", "_per_agent", b"_per_agent", "_preemptible", b"_preemptible", "_priority", b"_priority", "_role", b"_role", "_service", b"_service", "_waiting", b"_waiting", "agent_id", b"agent_id", "attributes", b"attributes", "avoid", b"avoid", "count", b"count", "gang", b"gang", "hosts", b"hosts", "mandatory", b"mandatory", "max_task_duration", b"max_task_duration", "name", b"name", "per_agent", b"per_agent", "preemptible", b"preemptible", "priority", b"priority", "resources", b"resources", "role", b"role", "service", b"service", "waiting", b"waiting"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_count", b"_count", "_gang", b"_gang", "_mandatory", b"_mandatory", "_name", b"_name", "_per_agent", b"_per_agent", "_preemptible", b"_preemptible", "_priority", b"_priority", "_role", b"_role", "_service", b"_service", "_surge", b"_surge", "_waiting", b"_waiting", "agent_id", b"agent_id", "attributes", b"attributes", "avoid", b"avoid", "count", b"count", "gang", b"gang", "hosts", b"hosts", "mandatory", b"mandatory", "max_task_duration", b"max_task_duration", "name", b"name", "per_agent", b"per_agent", "preemptible", b"preemptible", "priority", b"priority", "resources", b"resources", "role", b"role", "service", b"service", "surge", b"surge", "waiting", b"waiting"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__count: _TypeAlias = _typing.Literal["count"]  # noqa: Y015
     _WhichOneofArgType__count: _TypeAlias = _typing.Literal["_count", b"_count"]  # noqa: Y015
@@ -4314,6 +4320,8 @@ class Request(_message.Message):
     _WhichOneofArgType__role: _TypeAlias = _typing.Literal["_role", b"_role"]  # noqa: Y015
     _WhichOneofReturnType__service: _TypeAlias = _typing.Literal["service"]  # noqa: Y015
     _WhichOneofArgType__service: _TypeAlias = _typing.Literal["_service", b"_service"]  # noqa: Y015
+    _WhichOneofReturnType__surge: _TypeAlias = _typing.Literal["surge"]  # noqa: Y015
+    _WhichOneofArgType__surge: _TypeAlias = _typing.Literal["_surge", b"_surge"]  # noqa: Y015
     _WhichOneofReturnType__waiting: _TypeAlias = _typing.Literal["waiting"]  # noqa: Y015
     _WhichOneofArgType__waiting: _TypeAlias = _typing.Literal["_waiting", b"_waiting"]  # noqa: Y015
     @_typing.overload
@@ -4334,6 +4342,8 @@ class Request(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__role) -> _WhichOneofReturnType__role | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__service) -> _WhichOneofReturnType__service | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__surge) -> _WhichOneofReturnType__surge | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__waiting) -> _WhichOneofReturnType__waiting | None: ...
 

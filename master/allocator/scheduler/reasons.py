@@ -89,6 +89,11 @@ def _why_not_preempted(done: Pass, wait: Wait, verdict: Verdict) -> str:
     policy = done.model.policy
     if done.preemptor.settings.victim_policy is None:
         return "it waits for tasks to end, because the master runs with --revocation off"
+    if "surge" in verdict.refusals:
+        return (
+            "it waits for tasks to end, because a service that is up does not preempt its user's "
+            "long tasks for an update (raise its priority, or set update.unavailable)"
+        )
     users = [pool.shares.path(*wait.contender.pair)[-2] for pool in policy.pools]
     capacity = policy.view.cluster_total()
     share = {n: sum(user.share.get(n, 0) for user in users) for n in wait.size}

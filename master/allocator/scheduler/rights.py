@@ -197,6 +197,10 @@ class Claim:
         """Apply the rules for a unit of the claimant's own user."""
         wait, need = self._wait, self._wait.need
         is_cheap = unit.is_preemptible and unit.rank == wait.rank
+        if need.surge and unit.rank == (need.priority, False) and not self._is_cheap(unit):
+            # The service is up, so updating it is not worth a long task.
+            self.obstacles.add("surge")
+            return None
         if unit.rank < wait.rank or (is_cheap and is_same_framework and not need.preemptible):
             # A task that serves the need itself would only be replaced by its twin.
             is_twin = is_same_framework and unit.first.unit.need in ("", need.name)
@@ -243,13 +247,17 @@ class Claim:
             return size
         return min(size, wanted) if left > 0 else 1
 
+    def _is_cheap(self, unit: Unit) -> bool:
+        is_young = self._model.now_s - unit.since_s < CHEAP_S
+        return unit.is_preemptible or is_young or self._has_notice(unit)
+
     def _is_ripe(self, unit: Unit, pool: Pool) -> bool:
         """Return whether a unit is cheap, or the claimant has waited long enough for any unit."""
         now_s, terms = self._model.now_s, self._policy.terms(pool, unit.first.role)
         if terms.is_prompt or self._has_notice(unit):
             return True
         ripe_s = unit.since_s + terms.min_run_s if terms.min_run_s else -math.inf
-        if not (unit.is_preemptible or now_s - unit.since_s < CHEAP_S):
+        if not self._is_cheap(unit):
             ripe_s = max(ripe_s, self._entitled_s + self._policy.options.fair_share_wait_s)
         if now_s < ripe_s:
             self.wake_s = min(self.wake_s, ripe_s)

@@ -7,7 +7,8 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from itertools import islice
+from itertools import groupby, islice
+from operator import attrgetter
 from typing import Final, TypeAlias
 
 from master.allocator.headroom import Headroom
@@ -39,6 +40,7 @@ _MIN_HOLD_S: Final = 1.0
 _MANY_AGENTS: Final = 100
 # With more waiting tasks, checking for plenty of room would cost as much as a pass.
 _MAX_ROOMY_TASKS: Final = 500
+_RANK: Final = attrgetter("rank")
 
 
 def victim_policy_of(options: AllocatorOptions) -> VictimPolicy | None:
@@ -276,6 +278,7 @@ class Scheduler:
                 self.due += (b for b in offerable if b.kept and (b.is_firm or wait.has_grown))
             wait.has_grown = False
             self._check_use(wait, [] if freeing else offerable, done.model.policy, now_s)
+        _share_waiting_time(done.verdicts)
 
     def _check_use(
         self, wait: Wait, ready: Iterable[Booking], policy: Policy, now_s: float
@@ -293,3 +296,19 @@ class Scheduler:
         self.lapses += bool(wait.paid)
         wait.lapse(now_s)
         self.wake_s = now_s
+
+
+def _share_waiting_time(waits: Iterable[Wait]) -> None:
+    """Credit each need with the wait of its user's lower-ranked needs.
+
+    Tasks would otherwise be preempted for those needs first, which this one would then preempt.
+    """
+    earliest: dict[tuple[str, str], float] = {}
+    entitled = sorted((wait for wait in waits if wait.entitled_s < math.inf), key=_RANK)
+    for _, group in groupby(entitled, _RANK):
+        equals = list(group)
+        for wait in equals:
+            wait.entitled_s = min(wait.entitled_s, earliest.get(wait.contender.owner, math.inf))
+        for wait in equals:
+            owner = wait.contender.owner
+            earliest[owner] = min(wait.entitled_s, earliest.get(owner, math.inf))

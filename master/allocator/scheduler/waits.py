@@ -211,4 +211,4 @@ def _kind_of(need: Need, count: int) -> Hashable:
     """Return what makes two needs of a framework interchangeable."""
     size = need.resources, count if need.gang else 1, need.max_task_s
     where = need.agent_id, need.where, need.per_agent
-    return size, where, need.priority, need.service, need.preemptible
+    return size, where, need.priority, need.service, need.preemptible, need.surge

@@ -108,6 +108,7 @@ def need_of(item: pb.Request, role: str) -> alloc.Need:
         item.priority,
         item.service,
         item.preemptible,
+        item.surge,
     )
 
 

@@ -65,7 +65,7 @@ class JobRow(Cells):
         if (kind := self.raw("kind").lower()) in ("", "task", "gang", "service"):
             return kind
         # Other tools use a column of this name for other things.
-        notes["rows whose kind is not task, gang or service, and was ignored"] += 1
+        notes["rows whose ignored kind is none of task, gang and service"] += 1
         return ""
 
     def is_split(self) -> bool:

@@ -22,7 +22,7 @@ from typing import Final
 
 from frameworks.jobs.core.placement import gangs
 from frameworks.jobs.core.placement.placer import Placer
-from frameworks.jobs.core.spec.job import BATCH, SYSTEM
+from frameworks.jobs.core.spec.job import BATCH, SERVICE, SYSTEM
 from frameworks.jobs.core.state.framework import Framework, Link
 from frameworks.jobs.core.state.records import Attempt, Job, Slot, Version, Want
 from frameworks.jobs.core.state.room import Room
@@ -44,7 +44,7 @@ _MAX_REPORTED: Final = 50
 _MAX_NEEDS: Final = MAX_NEEDS - _MAX_REPORTED
 _MERGE_KEY: Final = attrgetter(
     *("resources", "max_task_s", "agent_id", "hosts", "avoid", "gang"),
-    *("priority", "service", "preemptible"),
+    *("priority", "service", "preemptible", "surge"),
 )
 # Makes `explain` say that no agent matches, for rules that a need cannot state.
 _NO_AGENT: Final = {"placement": "see `mesos-py job status`"}
@@ -115,7 +115,12 @@ def _need_of(job: Job, version: Version, count: int = 1) -> Need:
         priority=job.spec.priority,
         service=job.type != BATCH,
         preemptible=job.spec.preemptible,
+        surge=job.type == SERVICE and 0 < job.instances <= len(_ready_indices(job)),
     )
+
+
+def _ready_indices(job: Job) -> set[int]:
+    return {each.index for each in job.attempts.values() if each.ready}
 
 
 def _within(needs: list[Need], limit: int) -> Iterable[Need]:

@@ -55,7 +55,7 @@ def test_csv_kinds_are_read_as_tasks_gangs_and_services(write):
         ("c", "cy", "*", "cpus:1", 1, False, True),
         ("d", "*", "*", "cpus:1", 1, False, False),
     ]
-    assert trace.notes == {"rows whose kind is not task, gang or service, and was ignored": 1}
+    assert trace.notes == {"rows whose ignored kind is none of task, gang and service": 1}
 
 
 def test_csv_gang_with_a_count_keeps_the_size_of_its_members(write):

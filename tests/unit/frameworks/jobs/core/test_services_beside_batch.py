@@ -104,6 +104,36 @@ def test_new_service_and_additional_instances_preempt_their_owners_array():
     assert (len(killed(world, "work-a")), world.status("work-a")["failures"]) == (2, 0)
 
 
+@pytest.mark.parametrize(("age_s", "priority", "kills"), [(600, 0, 0), (5, 0, 1), (600, -1, 1)])
+def test_update_of_a_ready_service_preempts_only_cheap_or_lower_priority_work(
+    age_s, priority, kills
+):
+    world = World(1, checked=False)
+    world.deploy(service(role="a"))
+    world.apply(array(priority=priority))
+    world.run_for(age_s)
+
+    world.apply(service(command="v2", role="a"))
+    world.run_for(60)
+
+    assert len(killed(world, "work-a")) == kills
+
+
+def test_update_of_a_ready_service_takes_the_next_place_that_its_owners_array_frees():
+    world = World(1, checked=False)
+    world.deploy(service(role="a"))
+    world.apply(array())
+    world.run_for(600)
+    (old,) = world.alive("web")
+    world.apply(service(command="v2", role="a"))
+    world.run_for(30)
+
+    world.alive("work-a")[0].exit(0)
+
+    world.until(lambda: not old.alive, within_s=60)
+    assert len(world.alive("web")) == 1
+
+
 def test_update_without_room_or_batch_work_to_preempt_suggests_replacing_in_place():
     world = World(1, checked=False)
     world.deploy(service(role="a"))

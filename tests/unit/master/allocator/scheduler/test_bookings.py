@@ -455,6 +455,30 @@ def test_outlook_lists_the_ready_and_the_blocked_needs():
     assert outlook == Outlook({"first": {"a0": 1}}, frozenset({"second"}))
 
 
+def test_outlook_blocks_the_whole_of_a_long_queue():
+    h = cluster("cpus:1")
+    hog(h, "a0", "cpus:1", 1, cost=None)
+    names = {f"job{number}" for number in range(250)}
+    holder(h, "f", watching=True, needs=tuple(need("cpus:1", name=name) for name in names))
+    h.cycle()
+    assert h.allocator.outlooks()["f"].blocked == names
+
+
+def test_large_task_books_while_a_place_is_handed_to_the_next_of_many_small_needs():
+    h = cluster("cpus:2")
+    first, _ = hog(h, "a0", "cpus:1", 2, cost=None, limit_s=3600.0)
+    queue = tuple(need("cpus:1", name=f"job{n}", role="s", max_task_s=3600.0) for n in range(3))
+    holder(h, "small", "s", watching=True, needs=queue)
+    h.cycle()
+    h.advance(5.0)
+    holder(h, "f", watching=True, needs=(need("cpus:2"),))
+    h.cycle()
+    h.end(first)
+    h.cycle()
+    booked = [(b.owner.framework_id, b.state.name) for b in h.allocator.scheduler.calendar]
+    assert booked == [("small", "READY"), ("f", "FUTURE")]
+
+
 def test_need_that_other_roles_guarantees_leave_no_room_for_is_blocked_in_the_outlook():
     h = cluster("cpus:4", policies={"q": RolePolicy(guarantee={"cpus": 3000})})
     holder(h, "f", watching=True, needs=(need("cpus:1", 2, name="gang", gang=True),))

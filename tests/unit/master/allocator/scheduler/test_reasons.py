@@ -161,3 +161,15 @@ def test_explain_tells_a_framework_that_resources_are_held_for_it_during_revocat
     skips = h.allocator.explain("f", h.cluster, h.now_s)
     assert {skip.code for skip in skips} == {"held"}
     assert "itself" in skips[0].message
+
+
+def test_reason_names_the_booking_that_keeps_a_priority_from_preempting():
+    h = cluster("cpus:4")
+    hog(h, "a0", "cpus:1", 4, ran_s=600.0, cost=None, limit_s=3600.0)
+    h.framework("f", needs=(need("cpus:1", 4, gang=True),))
+    h.round()
+    h.advance(1.0)
+    h.framework("urgent", "hog", user="hog", needs=(need("cpus:1", role="hog", priority=5),))
+    text = why(h, "urgent")
+    assert "booked for framework 'F' (f)" in text
+    assert "with a --time-limit under 49 min 59 s" in text
