@@ -100,11 +100,10 @@ class RevocableHarness(AllocatorHarness):
             if wait.paid and wait.deficit
         }
         grants = super().cycle()
-        for grant in grants:
-            key = grant.framework_id, grant.role, grant.agent_id
-            if self._is_refused(key, grant.resources, grant.max_task_s):
-                # The allocator has dropped these filters to deliver a booking.
-                self._forget_refusals(*key)
+        for each in self.bookings() if isinstance(self.allocator, Engine) else ():
+            if each.is_offerable and not each.owner.refusals.get(each.agent_id):
+                # The allocator drops an owner's filters to deliver its booking.
+                self._forget_refusals(*each.owner.pair, each.agent_id)
         return grants
 
     def check(self, grant: Grant) -> None:

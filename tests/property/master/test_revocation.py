@@ -152,7 +152,7 @@ class Campaign:
     def check_it_helps(self, agent_id, found):
         """Check that the victims free enough for the bookings on the agent and that each is needed.
 
-        Minimality is checked only if no other framework competes for the agent.
+        Minimality is checked only if one need has booked the agent, and no quota is kept free.
         """
         h = self.h
         bookings = [b for b in h.bookings() if b.agent_id == agent_id and b.state != State.FUTURE]
@@ -167,7 +167,7 @@ class Campaign:
             if task.agent_id == agent_id and name not in going
         )
         assert room >= booked, f"does not help: {new}"
-        if self.promised or sum(len(row.needs) for row in h.frameworks.values()) > 1:
+        if self.promised or len({b.wait for b in h.bookings() if b.agent_id == agent_id}) > 1:
             return
         self.alone += 1
         for name in (name for one in new for name in one.task_ids):
@@ -382,7 +382,9 @@ def test_revoked_resources_are_offered_to_the_framework_that_they_were_revoked_f
             if one.agent_id == agent_id and one.framework_id == "needy"
         ]
         got = sum(one.scalar("cpus") for one in mine)
-        assert got >= wanted.resources.scalar("cpus"), (found, grants, there)
+        # Victims that made room under a limit need not be on the agent that the tasks get.
+        size = wanted.resources.scalar("cpus")
+        assert got >= size or h.held_by("needy") >= wanted.count * size, (found, grants, there)
 
 
 @given(seed=st.integers(0, 2**32), steps=st.integers(1, 400))
