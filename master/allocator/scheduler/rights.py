@@ -186,8 +186,8 @@ class Claim:
         )
         if is_same_user:
             return self._own_work(unit, pool, is_fair, is_same_framework=not theirs)
-        if is_fair and self._is_ripe(unit, pool) and self._is_next_of_owner(unit):
-            is_allowed = self._spares_service(unit) and self._is_due(unit, pool, self._entitled_s)
+        if is_fair and self._spares_service(unit) and self._is_ripe(unit, pool):
+            is_allowed = self._is_next_of_owner(unit) and self._is_due(unit, pool, self._entitled_s)
             return Right(Cause.SHARE) if is_allowed else None
         return None
 

@@ -69,8 +69,9 @@ def test_reason_suggests_a_priority_if_the_users_own_work_is_in_the_way():
     assert "with a higher --priority, it would preempt the user's own tasks" in why(h, "second")
 
 
-def test_reason_names_a_services_minimum():
-    assert "its minimum of ready instances" in why(waiting(cost=0.0, service="web"))
+@pytest.mark.parametrize("cost", [0.0, None])
+def test_reason_names_a_services_minimum(cost):
+    assert "its minimum of ready instances" in why(waiting(cost=cost, service="web"))
 
 
 def test_reason_says_that_revocation_is_off():
