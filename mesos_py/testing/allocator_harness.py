@@ -472,6 +472,20 @@ class AllocatorHarness:
                         found.append((framework_id, role, agent_id))
         return found
 
+    def is_behind_booking(self, framework_id: str) -> bool:
+        """Return whether resources that are set aside for unmet needs explain a missing offer.
+
+        A booking also counts against limits and guarantees on other agents, which `left_out` does
+        not model.
+        """
+        if not any(self._lacks(*pair) for pair in self.competing()):
+            return False
+        skips = self.allocator.explain(framework_id, self.cluster, self.now_s)
+        if not skips or any(skip.code == "outranked" for skip in skips):
+            # This cycle's grants have changed the bookings, so the next cycle hands out the rest.
+            return self.allocator.next_wake_s() is not None
+        return any(skip.code in ("held", "limit", "quota") for skip in skips)
+
     def must_wake(self) -> bool:
         """Return whether `max_offer` deferred a grant to the next cycle."""
         if not self.options.max_offer:

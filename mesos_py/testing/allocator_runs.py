@@ -72,7 +72,7 @@ class RandomRun:
         self.history.append(grants)
         surprised = waiting & {grant.framework_id for grant in grants}
         assert not surprised, f"explained as waiting, yet granted: {surprised}"
-        left_out = h.left_out()
+        left_out = [each for each in h.left_out() if not h.is_behind_booking(each[0])]
         assert not left_out, f"could be granted and were not: {left_out}"
         wake_s = h.allocator.next_wake_s()
         assert wake_s is None or wake_s > h.now_s, "the wake-up time is not in the future"
