@@ -69,6 +69,33 @@ SCENARIOS = {
         (Role("b", weight=3),),
         length_s=3600,
     ),
+    "user-in-a-busy-role-gets-a-booking": Scenario(
+        (MEDIUM, LARGE),
+        (
+            stream("ann", 5, 8428, 9810, 8936, role="b"),
+            stream("bob", 5, 10100, 7670, 9588, start_s=9),
+            Job("eve", 1, LARGE, start_s=11, run_s=(8776,)),
+        ),
+        (Role("b", weight=2),),
+        length_s=3600,
+    ),
+    "engines-with-a-whole-task-to-spare-lose-first": Scenario(
+        (LARGE, LARGE),
+        (
+            Job("cy", 9, preemptible=True),
+            Job("bob", 9, start_s=63, preemptible=True),
+            Job("ann", 9, start_s=176, preemptible=True),
+        ),
+        steady=True,
+    ),
+    "batch-work-that-has-waited-does-not-overtake-its-users-service": Scenario(
+        (LARGE, LARGE),
+        (
+            Job("bob", 2, LARGE),
+            Job("ann", 2, MEDIUM, role="c", start_s=1161),
+            Job("ann", 1, role="c", start_s=1184, min_ready=1),
+        ),
+    ),
     "gang-finds-the-large-victim-that-small-ones-would-rule-out": Scenario(
         (LARGE, MEDIUM),
         (

@@ -170,7 +170,10 @@ class KillsAreJustified(Check):
         if self._units_within_share(claimant, victim, gone):
             if victims.is_cheap(unit, noticed_s):
                 return _CHEAP
-            if state.now_s - claimant.waiting_since_s >= FAIR_SHARE_WAIT_S - 1:
+            # An owner's wait also counts for its work of a higher rank, which has to go first.
+            own = (x for x in state.works if x.owner == claimant.owner and x.rank < claimant.rank)
+            since_s = min(each.waiting_since_s for each in (claimant, *own))
+            if state.now_s - since_s >= FAIR_SHARE_WAIT_S - 1:
                 return _WAITED
         return ""
 
