@@ -66,8 +66,8 @@ MUTATIONS: Final = (
     Mutation(
         "preemptible tasks are not cheap",
         "scheduler/rights.py",
-        "if not (unit.is_preemptible or now_s - unit.since_s < CHEAP_S):",
-        "if not now_s - unit.since_s < CHEAP_S:",
+        "return unit.is_preemptible or is_young",
+        "return is_young",
     ),
     Mutation(
         "the fair-share wait never ends",
