@@ -491,14 +491,18 @@ class Runner:
         """Print why the job is waiting whenever the reason changes."""
         await asyncio.sleep(EXPLAIN_AFTER_S)
         while True:
-            if self._attempt is None and self._client.connected:
+            if self._is_waiting() and self._client.connected:
                 findings = await self._master.reasons(self._client.framework_id)
                 why = main_reason(findings) or "no offers so far"
                 if avoided := self._avoided & self._agents.keys():
                     why = f"{describe_avoided(self._agents[a].hostname for a in avoided)}; {why}"
-                if self._attempt is None and self._waiting_line.update(why, self._now_s()):
+                # The job may have started during the call.
+                if self._is_waiting() and self._waiting_line.update(why, self._now_s()):
                     self._info(f"waiting for {self._settings.request.slots} slots: {why}")
             await asyncio.sleep(EXPLAIN_EVERY_S)
+
+    def _is_waiting(self) -> bool:
+        return self._attempt is None
 
     def _info(self, text: str) -> None:
         if not self._settings.quiet:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 import time
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 import click
 
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from mesos_py.operator import OperatorClient
 
 _HOURS = ("cpu_hours", "mem_gb_hours", "gpu_hours")
-_LOSSES = ("preempted_tasks", "lost_cpu_hours", "lost_mem_gb_hours", "lost_gpu_hours")
+_LOSSES: Final = ("preempted_tasks", "lost_cpu_hours", "lost_mem_gb_hours", "lost_gpu_hours")
 
 
 @click.command(short_help=SUMMARIES["usage"])
