@@ -27,7 +27,7 @@ from master.allocator.headroom import Headroom
 from master.allocator.interest import at_limit, can_use, showed_no_interest
 from master.allocator.quantities import add, subtract, whole
 from master.allocator.roles import Contender, Roster, RosterChange
-from master.allocator.scheduler import reasons, results
+from master.allocator.scheduler import reasons
 from master.allocator.scheduler.passes import Pass
 from master.allocator.scheduler.policy import (
     FrameworkRole,
@@ -76,6 +76,9 @@ MAX_AGENTS: Final = 600
 # Delay before revisiting an agent that was only partly granted because of `max_offer`.
 NEXT_PART_S: Final = 0.02
 MAX_EXPLAINED_NEEDS: Final = 5
+# With more waiting needs, explanations may be older by this long for each, which bounds their cost.
+MANY_WAITS: Final = 20
+REUSE_PER_WAIT_S: Final = 0.01
 
 
 class Engine(Allocator):
@@ -105,6 +108,7 @@ class Engine(Allocator):
             self.options, self.roster, self._agents, self.make_policy, self._failures.record
         )
         self._gate_class = Gate
+        self._explained: Pass | None = None
         self._now_s = -math.inf
         # Whether resources were freed since the last pass.
         self._has_freed = False
@@ -437,7 +441,7 @@ class Engine(Allocator):
 
     def explain_needs(self, framework_id: str, view: ClusterView, now_s: float) -> list[str]:
         waits = [w for w in self.scheduler.waits if w.contender.framework_id == framework_id]
-        done = self.dry_pass(view, now_s) if waits else None
+        done = self._recent_pass(view, now_s, waits) if waits else None
         texts = (
             f"{reasons.subject(wait)}: {why}"
             for wait in waits
@@ -445,20 +449,30 @@ class Engine(Allocator):
         )
         return list(dict.fromkeys(islice(texts, MAX_EXPLAINED_NEEDS)))
 
-    def dry_pass(self, view: ClusterView, now_s: float, *, is_round: bool = True) -> Pass:
+    def _recent_pass(self, view: ClusterView, now_s: float, waits: Iterable[Wait]) -> Pass:
+        """Return a dry pass. With a long queue, the many commands that ask share a recent one."""
+        done, size = self._explained, len(self.scheduler.waits)
+        is_recent = done is not None and now_s < done.model.now_s + size * REUSE_PER_WAIT_S
+        if done is None or not is_recent or any(w.since_s >= done.model.now_s for w in waits):
+            done = self.dry_pass(view, now_s)
+        self._explained = done if size > MANY_WAITS else None
+        return done
+
+    def dry_pass(self, view: ClusterView, now_s: float) -> Pass:
         """Run a pass on a copy of the accounts, to explain its verdicts."""
+        rules = self._dry_run_rules(view)
+        policy = self.make_policy(view, rules, self.scheduler.current(rules, now_s), now_s)
+        return self.scheduler.run_pass(policy, rules, now_s, is_thorough=True)
+
+    def _dry_run_rules(self, view: ClusterView) -> Headroom:
         self._reload_policies()
         self.scheduler.vacancies.changed(self._dirty)
-        rules = self._headroom.dry_run_copy(view)
-        policy = self.make_policy(view, rules, self.scheduler.current(rules, now_s), now_s)
-        return self.scheduler.run_pass(policy, rules, now_s, is_round=is_round, is_thorough=True)
+        return self._headroom.dry_run_copy(view)
 
     def _dry_run_headroom(self, view: ClusterView, now_s: float) -> Headroom:
-        self._reload_policies()
-        headroom = self._headroom.dry_run_copy(view)
-        calendar = self.scheduler.calendar
-        if calendar and self.scheduler.is_stale:
-            calendar = results.calendar_of(self.dry_pass(view, now_s, is_round=False))
+        headroom, calendar = self._dry_run_rules(view), self.scheduler.calendar
+        if len(self.scheduler.waits) <= MANY_WAITS:
+            calendar = self.scheduler.next_calendar(view, headroom, now_s)
         headroom.load(calendar)
         return headroom
 

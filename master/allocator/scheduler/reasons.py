@@ -79,6 +79,8 @@ def _blocked(done: Pass, wait: Wait, verdict: Verdict) -> Iterator[str]:
         return
     else:
         yield _why_not_preempted(done, wait, verdict)
+        if "early" in verdict.refusals:
+            return
     if verdict.future is not None:
         yield _start(done, verdict.future)
     elif verdict.ahead is not None and verdict.obstacle == "nothing-free":

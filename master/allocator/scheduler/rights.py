@@ -14,7 +14,7 @@ from collections.abc import Collection, Iterable, Sequence
 from typing import NamedTuple
 
 from master.allocator.needs import ORDINARY
-from master.allocator.quantities import add
+from master.allocator.quantities import add, least
 from master.allocator.scheduler.model import Model
 from master.allocator.scheduler.policy import Cause, Policy, Pool
 from master.allocator.scheduler.shares import Node
@@ -92,7 +92,7 @@ def _pools(policy: Policy, wait: Wait) -> Sequence[Pool]:
 
 
 class Right(NamedTuple):
-    """Why a unit may be preempted. A last resort takes the victim below its share."""
+    """Why a unit may be preempted. A last resort is chosen only if no other victim helps."""
 
     cause: Cause
     is_last_resort: bool = False
@@ -186,9 +186,13 @@ class Claim:
         )
         if is_same_user:
             return self._own_work(unit, pool, is_fair, is_same_framework=not theirs)
-        if is_fair and self._spares_service(unit) and self._is_ripe(unit, pool):
-            is_allowed = self._is_next_of_owner(unit) and self._is_due(unit, pool, self._entitled_s)
-            return Right(Cause.SHARE) if is_allowed else None
+        if not (is_fair and self._spares_service(unit) and self._is_ripe(unit, pool)):
+            return None
+        is_next = self._is_next_of_owner(unit, lacking)
+        # The lower-ranked work may be of no use, so it must not shield the unit forever.
+        is_allowed = is_next or self._has_notice(unit) or self._has_waited()
+        if is_allowed and self._is_due(unit, pool, self._entitled_s):
+            return Right(Cause.SHARE, is_last_resort=not is_next)
         return None
 
     def _own_work(
@@ -253,19 +257,24 @@ class Claim:
 
     def _is_ripe(self, unit: Unit, pool: Pool) -> bool:
         """Return whether a unit is cheap, or the claimant has waited long enough for any unit."""
-        now_s, terms = self._model.now_s, self._policy.terms(pool, unit.first.role)
+        terms = self._policy.terms(pool, unit.first.role)
         if terms.is_prompt or self._has_notice(unit):
             return True
-        ripe_s = unit.since_s + terms.min_run_s if terms.min_run_s else -math.inf
-        if not self._is_cheap(unit):
-            ripe_s = max(ripe_s, self._entitled_s + self._policy.options.fair_share_wait_s)
-        if now_s < ripe_s:
-            self.wake_s = min(self.wake_s, ripe_s)
-            self.obstacles.add("protected")
-        return now_s >= ripe_s
+        is_ripe = self._is_cheap(unit) or self._has_waited()
+        return is_ripe and (not terms.min_run_s or self._has_come(unit.since_s + terms.min_run_s))
 
-    def _is_next_of_owner(self, unit: Unit) -> bool:
-        """Return whether the unit's owner has no work of a lower rank to lose first.
+    def _has_waited(self) -> bool:
+        return self._has_come(self._entitled_s + self._policy.options.fair_share_wait_s)
+
+    def _has_come(self, time_s: float) -> bool:
+        """Return whether a protection has ended, and otherwise ask for a pass when it does."""
+        if self._model.now_s < time_s:
+            self.wake_s = min(self.wake_s, time_s)
+            self.obstacles.add("protected")
+        return self._model.now_s >= time_s
+
+    def _is_next_of_owner(self, unit: Unit, lacking: Collection[str]) -> bool:
+        """Return whether the unit's owner has too little work of a lower rank to lose first.
 
         The owner would otherwise preempt that work, at any age, to replace the unit.
         """
@@ -274,15 +283,14 @@ class Claim:
             return True
         stopped = {(t.framework_id, t.task_id) for each in model.stopped for t in each.tasks}
         user = model.path(self._policy.pool_of(task.agent_id), task.framework_id, task.role)[-2]
-        is_next = not any(
-            other.role == task.role
-            and rank_of(other) < unit.rank
-            and (other.framework_id, other.task_id) not in stopped
-            for framework in user.children
-            for other in model.units.of_framework(framework.key.name)
-        )
-        self.obstacles.update(() if is_next else ["protected"])
-        return is_next
+        lower: dict[str, int] = {}
+        for framework in user.children:
+            for other in model.units.of_framework(framework.key.name):
+                is_lower = other.role == task.role and rank_of(other) < unit.rank
+                if is_lower and (other.framework_id, other.task_id) not in stopped:
+                    add(lower, other.resources.scalars)
+        smaller = least(task.resources.scalars, self._wait.size)
+        return not any(lower.get(name, 0) >= smaller[name] for name in lacking if name in smaller)
 
     def _spares_service(self, unit: Unit) -> bool:
         """Return whether batch work leaves the unit's service enough ready instances."""

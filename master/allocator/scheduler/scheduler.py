@@ -127,6 +127,19 @@ class Scheduler:
         offerable = (b.agent_id for b in self.calendar if b.is_offerable and b.owner.contending)
         return [*before.differences(self.calendar), *offerable]
 
+    def next_calendar(self, view: ClusterView, rules: Headroom, now_s: float) -> Calendar:
+        """Return the calendar that the next cycle will use. `rules` is as for `update`."""
+        if not self.is_stale:
+            return self.calendar
+        self.refresh(view, now_s)
+        waits = self.current(rules, now_s)
+        if not self.notices and self._needs_no_pass(view, rules, waits, now_s):
+            return Calendar()
+        policy = self._make_policy(view, rules, waits, now_s)
+        done = self.run_pass(policy, rules, now_s, is_round=False)
+        rules.begin(view, ())
+        return results.calendar_of(done)
+
     def refresh(self, view: ClusterView, now_s: float) -> None:
         """Compare the needs with the holdings."""
         self._is_changed |= self.waits.refresh(view, now_s, self.guesses, self._on_failure)

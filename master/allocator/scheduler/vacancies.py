@@ -27,10 +27,13 @@ class Vacancies:
         # By kind of work: the agents, and how many of the changes they reflect.
         self._indexes: dict[tuple[Resources, Mask], tuple[dict[str, None], int]] = {}
         self._rotation = 0
+        # What has been read from the ledger since the last call of `changed`.
+        self._unallocated: dict[str, Quantities] = {}
 
     def changed(self, agent_ids: Iterable[str]) -> None:
-        """Record that tasks may have started or ended on some agents."""
+        """Record that tasks may have started or ended on some agents. Call it before a pass."""
         self._changes.extend(agent_ids)
+        self._unallocated.clear()
         if len(self._changes) > 1000 + 4 * len(self._agents):
             self._indexes.clear()
             del self._changes[:-500]
@@ -51,7 +54,9 @@ class Vacancies:
         start, length = 0, 16
         while batch := list(islice(index, start, start + length)):
             for agent_id in batch:
-                if covers(_unallocated(view, agent_id), size.scalars):
+                if agent_id not in self._unallocated:
+                    self._unallocated[agent_id] = _unallocated(view, agent_id)
+                if covers(self._unallocated[agent_id], size.scalars):
                     start += 1
                     yield agent_id
                 else:

@@ -91,11 +91,18 @@ class Search:
         self._victim_policy = victim_policy
         # The permitted victims that would make room for several tasks.
         self._large: dict[Unit, Choice] = {}
+        self._spared: set[Unit] = set()
 
     def run(self, sites: Sequence[Site], count: int) -> tuple[int, list[Choice]]:
         """Make room for up to `count` tasks, or all of a gang. Return how many, and the victims."""
         model, mark = self._model, self._model.mark()
         best = self._attempt(sites, count, [])
+        if not best.placed and self._large and self._wait.together > 1:
+            # A large victim may have used up what its owner can lose before the gang was whole.
+            model.undo(mark)
+            self._spared = set(self._large)
+            best = self._attempt(sites, count, [])
+            self._spared = self._spared if best.placed else set()
         # Choosing one task at a time overlooks that a large victim makes room for several.
         large = [each for each in best.victims if self._frees_several(each.unit)]
         starts = [large] if 0 < len(large) < len(best.victims) else []
@@ -127,6 +134,7 @@ class Search:
             model.stop(each.unit)
         self._spend(spent, first)
         queue: _Queue = [(_FREE, number, -1, []) for number in range(len(sites))]
+        postponed: list[int] = []
         while queue and placed < count:
             _, number, seen, victims = heapq.heappop(queue)
             # Prices only rise, so an old entry is checked again when it comes first.
@@ -136,7 +144,11 @@ class Search:
             if self._is_paced(spent, victims, is_first=not placed):
                 break
             if not (wait.need.gang or self._claim.may_take(e.cause for e in (*victims, *chosen))):
-                break
+                if any(each.cause for each in victims):
+                    break
+                # Room that costs nothing may become the need's once it preempts its user's work.
+                postponed.append(number)
+                continue
             for each in victims:
                 model.stop(each.unit)
             model.place(wait, sites[number], coming=True)
@@ -144,7 +156,9 @@ class Search:
             chosen += victims
             placed += 1
             self._budget.searches += _SEARCHES_PER_TASK
-            heapq.heappush(queue, (_FREE, number, -1, []))
+            for again in (number, *postponed):
+                heapq.heappush(queue, (_FREE, again, -1, []))
+            postponed.clear()
             if any(len(each.unit.tasks) > 1 for each in victims):
                 # The gang has freed other agents too, so their prices have fallen.
                 queue = [(_FREE, each, -1, []) for each in range(len(sites))]
@@ -257,7 +271,7 @@ class Search:
     def _choice(self, unit: Unit, site: Site, lacking: Collection[str]) -> Choice | None:
         """Return a unit with its cause and price, or None if it may not be stopped or is no use."""
         model, task = self._model, unit.first
-        if not self._helps(unit, lacking):
+        if unit in self._spared or not self._helps(unit, lacking):
             return None
         terms = model.policy.terms(site.pool, task.role)
         grace_s = (

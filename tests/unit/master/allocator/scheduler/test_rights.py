@@ -403,6 +403,18 @@ def test_service_may_take_another_service_below_its_minimum():
     assert len(victims(h.round())) == 2
 
 
+@pytest.mark.parametrize("decoy", ["mem:1", "cpus:0.1", "cpus:1"])
+def test_work_of_a_lower_priority_that_is_of_no_use_does_not_shield_its_owner(decoy):
+    h = cluster("cpus:4", "cpus:1;mem:1", fair_share_wait_s=5.0)
+    urgent = hog(h, "a0", "cpus:1", 4, cost=None, priority=1)
+    hog(h, "a1", decoy, 1, cost=None)
+    h.framework("f", needs=(need("cpus:1", agent_id="a0"),))
+    assert h.round() == []
+    h.advance(5.0)
+    (victim,) = victims(h.round())
+    assert victim in urgent
+
+
 def test_owner_loses_batch_work_on_any_agent_before_a_service():
     h = cluster("cpus:2", "cpus:2")
     hog(h, "a0", "cpus:1", 2, ran_s=1.0, cost=None, service="web")
