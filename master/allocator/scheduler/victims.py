@@ -134,7 +134,8 @@ class Search:
             model.stop(each.unit)
         self._spend(spent, first)
         queue: _Queue = [(_FREE, number, -1, []) for number in range(len(sites))]
-        postponed: list[int] = []
+        postponed: _Queue = []
+        causes = [each.cause for each in first]
         while queue and placed < count:
             _, number, seen, victims = heapq.heappop(queue)
             # Prices only rise, so an old entry is checked again when it comes first.
@@ -143,11 +144,15 @@ class Search:
                 continue
             if self._is_paced(spent, victims, is_first=not placed):
                 break
-            if not (wait.need.gang or self._claim.may_take(e.cause for e in (*victims, *chosen))):
+            causes += (each.cause for each in victims)
+            if not (wait.need.gang or self._claim.may_take(causes)):
                 if any(each.cause for each in victims):
                     break
-                # Room that costs nothing may become the need's once it preempts its user's work.
-                postponed.append(number)
+                # Room that costs nothing becomes the need's if it could preempt its user's work.
+                postponed.append((_FREE, number, -1, []))
+                continue
+            if postponed:
+                queue, postponed = sorted([*queue, *postponed, (_FREE, number, -1, [])]), []
                 continue
             for each in victims:
                 model.stop(each.unit)
@@ -156,13 +161,11 @@ class Search:
             chosen += victims
             placed += 1
             self._budget.searches += _SEARCHES_PER_TASK
-            for again in (number, *postponed):
-                heapq.heappush(queue, (_FREE, again, -1, []))
-            postponed.clear()
+            heapq.heappush(queue, (_FREE, number, -1, []))
             if any(len(each.unit.tasks) > 1 for each in victims):
                 # The gang has freed other agents too, so their prices have fallen.
                 queue = [(_FREE, each, -1, []) for each in range(len(sites))]
-        if wait.need.gang and (placed < count or not self._claim.may_take(e.cause for e in chosen)):
+        if wait.need.gang and (placed < count or not self._claim.may_take(causes)):
             return _Attempt(0, [], first)
         return _Attempt(placed, chosen if placed else [], first)
 

@@ -405,10 +405,10 @@ def test_service_may_take_another_service_below_its_minimum():
 
 @pytest.mark.parametrize("decoy", ["mem:1", "cpus:0.1", "cpus:1"])
 def test_work_of_a_lower_priority_that_is_of_no_use_does_not_shield_its_owner(decoy):
-    h = cluster("cpus:4", "cpus:1;mem:1", fair_share_wait_s=5.0)
+    h = cluster("cpus:4", decoy, fair_share_wait_s=5.0)
     urgent = hog(h, "a0", "cpus:1", 4, cost=None, priority=1)
     hog(h, "a1", decoy, 1, cost=None)
-    h.framework("f", needs=(need("cpus:1", agent_id="a0"),))
+    h.framework("f", needs=(need("cpus:1", agent="a0"),))
     assert h.round() == []
     h.advance(5.0)
     (victim,) = victims(h.round())
