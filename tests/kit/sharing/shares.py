@@ -51,6 +51,8 @@ class Shares:
         if ("low", node) not in self._cache:
             demand = self._demand(node, own=self._least_demand)
             share = _bound(sizes.least, (self._share(node, demand, r) for r in self._readings))
+            if self._state.scenario.plan and node in demand:
+                share = sizes.least(share, self._part_of_consumer(node, demand))
             # Dominant resource fairness gives no more of a resource than the node can use.
             wanted = sizes.total(each for key, each in demand.items() if key[: len(node)] == node)
             usable = min((share[k] / wanted[k] for k in KINDS if wanted[k]), default=0)
@@ -66,6 +68,15 @@ class Shares:
             share = sizes.plus(share, self._loans())
             self._cache["high", node] = self._rounded(share, math.ceil)
         return self._cache["high", node]
+
+    def _part_of_consumer(self, owner, demand):
+        """Return a user's part of its consumer's target, which may go by dominant shares."""
+        users = [each for each in demand if each[:-1] == owner[:-1]]
+        target = self.low(owner[:-1])
+        return tuple(
+            divide(target[k], [(1, 0, demand[each][k]) for each in users])[users.index(owner)]
+            for k in KINDS
+        )
 
     def _refresh(self):
         state = self._state
