@@ -115,15 +115,21 @@ class Calculator:
         return list(map(sub, floor, (each.total[self._unplanned] for each in targets)))
 
     def _fit(self, wants: Sequence[Sequence[int]]) -> Sequence[Sequence[int]]:
-        """Scale down each demand that exceeds the capacity, keeping its proportions."""
+        """Scale down each demand that exceeds the capacity or its limit, keeping its proportions.
+
+        A limit on GPUs scales nothing, because the consumer may have tasks that use none.
+        """
         if len(wants) == 1:
             return wants
         fitted = [list(each) for each in wants]
         for column, amounts in zip(self._columns, fitted, strict=True):
             for index, amount in enumerate(amounts):
-                if amount > column.capacity > 0:
+                most = column.capacity
+                if column.name in ("cpus", "mem"):
+                    most = min(most, column.limit[index])
+                if amount > most > 0:
                     for each in fitted:
-                        each[index] = -(-each[index] * column.capacity // amount)
+                        each[index] = -(-each[index] * most // amount)
         return fitted
 
     def _own(
