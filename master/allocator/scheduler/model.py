@@ -227,7 +227,7 @@ class Model:
         for node in site.pool.shares.path(*contender.pair):
             self._add(node.held, wait.size, 1)
             self._add(node.placed, wait.size, 1)
-        state = State.FREEING if later or (coming and site.stopped) else State.READY
+        state = State.FREEING if later or (coming and self.stopped) else State.READY
         booking = Booking(wait, site.agent.agent_id, state, 1, kept, is_backfill=is_backfill)
         for bookings in (self.bookings, site.placed):
             bookings.append(booking)

@@ -12,7 +12,7 @@ from operator import attrgetter
 from typing import Final
 
 from master.allocator.cycle import diagnose_skip
-from master.allocator.quantities import scaled
+from master.allocator.quantities import scaled, withhold
 from master.allocator.roles import Contender
 from master.allocator.scheduler.calendar import Booking
 from master.allocator.scheduler.future import Booker
@@ -77,9 +77,11 @@ class Pass:
                 self.verdicts[wait].keeps_booking = True  # It comes next afterwards.
         for wait in self._starving():
             self._serve_out_of_order(wait)
-        waiting = {wait.contender for wait in waits}
+        waiting = {wait.contender for wait in (*waits, *self._policy.impossible)}
         contenders = self._policy.roster.all_contenders()
-        others = [each for each in contenders if each.contending and each not in waiting]
+        idle = (each for each in contenders if each.contending and each not in waiting)
+        # A framework whose needs are met and that declines offers wants nothing more.
+        others = [each for each in idle if not (each.needs and each.declined)]
         beyond_share = self._serve_in_order([*self._unserved(), *others], defers=True)
         self._serve_in_order(beyond_share, defers=False)
 
@@ -250,7 +252,7 @@ class Pass:
     def _is_wanted(self, booking: Booking) -> bool:
         """Return whether a framework without needs that ranks higher could be offered the agent."""
         model = self.model
-        if not self._earlier or self._policy.is_assured(booking.owner):
+        if not self._earlier or booking.is_backfill or self._policy.is_assured(booking.owner):
             return False
         site, mark = model.site(booking.agent_id), model.mark()
         # The booking itself must not use up a limit that the other framework shares.
@@ -263,6 +265,7 @@ class Pass:
         model = self.model
         try:
             free = self._policy.view.free(site.agent.agent_id)
+            free = withhold(free, site.future.kept) if site.future is not None else free
             code, _ = diagnose_skip(other, site.agent, free, model.rules, model.now_s)
             return bool(free) and not code
         except Exception as error:

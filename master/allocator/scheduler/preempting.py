@@ -71,6 +71,8 @@ class Preemptor:
         if self.is_round:
             allowed = sum(pool.agents for pool in pools) or model.policy.reach.everywhere
             agent_ids += self._agents(wait, verdict, model.policy.agents_for(wait) & allowed)
+            if agent_ids and verdict.obstacle_at is not None:
+                agent_ids.append(verdict.obstacle_at.agent.agent_id)
         elif not model.policy.is_paused:
             self.wake_s = model.now_s
         claim = Claim(model, wait, is_round=self.is_round, is_entitled=verdict.is_entitled)

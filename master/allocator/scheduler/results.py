@@ -117,6 +117,9 @@ def outlooks_of(done: Pass, calendar: Calendar) -> dict[str, Outlook]:
             needs.setdefault(each.wait.need.name, Counter())[each.agent_id] += each.count
     freeing = {each.wait for each in calendar if each.state is State.FREEING}
     waits = [wait for wait, verdict in done.verdicts.items() if verdict.obstacle or wait in freeing]
+    # Room that is left to the offers is also open to claims.
+    unbound = {each.wait for each in done.unbound}
+    waits = [wait for wait in waits if wait not in unbound]
     policy, blocked = done.model.policy, dict[str, set[str]]()
     # A limit may not apply to a role's reservations, so only a transaction can tell.
     for wait in waits + ([] if policy.reach.has_reserved else policy.impossible):

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Collection, Iterable, Sequence
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from master.allocator.needs import ORDINARY
 from master.allocator.quantities import add, least
@@ -20,6 +20,8 @@ from master.allocator.scheduler.policy import Cause, Policy, Pool
 from master.allocator.scheduler.shares import Node
 from master.allocator.scheduler.units import CHEAP_S, Unit, rank_of
 from master.allocator.scheduler.waits import Wait
+
+_SHARE_TOLERANCE: Final = 1.0001
 
 
 def units_within_share(policy: Policy, wait: Wait) -> int:
@@ -189,8 +191,10 @@ class Claim:
         if not (is_fair and self._spares_service(unit) and self._is_ripe(unit, pool)):
             return None
         is_next = self._is_next_of_owner(unit, lacking)
-        # The lower-ranked work may be of no use, so it must not shield the unit forever.
-        is_allowed = is_next or self._has_notice(unit) or self._has_waited()
+        # The lower-ranked work may be of no use, so it must not shield batch work forever.
+        is_allowed = (
+            is_next or self._has_notice(unit) or (not task.unit.service and self._has_waited())
+        )
         if is_allowed and self._is_due(unit, pool, self._entitled_s):
             return Right(Cause.SHARE, is_last_resort=not is_next)
         return None
@@ -231,7 +235,9 @@ class Claim:
                 for node in path[rivals]:
                     # A running task is not killed on account of one that has yet to start.
                     left = node.held.get(name, 0) - node.placed.get(name, 0) - amounts.get(name, 0)
-                    if left + self._rounding(unit, name, left) <= node.share.get(name, 0):
+                    # Shares are rounded, and include the idle guarantees of subroles.
+                    share = node.share.get(name, 0) * _SHARE_TOLERANCE - node.unused_below(name)
+                    if left + self._rounding(unit, name, left) <= share:
                         return False
             return True
 
@@ -290,7 +296,8 @@ class Claim:
                 if is_lower and (other.framework_id, other.task_id) not in stopped:
                     add(lower, other.resources.scalars)
         smaller = least(task.resources.scalars, self._wait.size)
-        return not any(lower.get(name, 0) >= smaller[name] for name in lacking if name in smaller)
+        enough = dict.fromkeys(smaller, 1) if task.unit.service else smaller
+        return not any(lower.get(name, 0) >= enough[name] for name in lacking if name in enough)
 
     def _spares_service(self, unit: Unit) -> bool:
         """Return whether batch work leaves the unit's service enough ready instances."""

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from itertools import groupby, islice
+from itertools import chain, groupby, islice
 from operator import attrgetter
 from typing import Final, TypeAlias
 
@@ -147,8 +147,7 @@ class Scheduler:
     def claimed(self, contender: Contender, need_name: str, grant: Grant) -> None:
         """Record that a transaction has launched a task for a need."""
         self.is_stale = True
-        if contender.needs and need_name:
-            contender.launched[need_name] = contender.launched.get(need_name, 0) + 1
+        self.waits.claimed(contender, need_name, grant.resources.plain.scalars)
         self.vacancies.changed((grant.agent_id,))
         taken = grant.resources.unreserved.scalars
         self.calendar.use(grant.agent_id, taken, lambda each: each.is_for(contender, need_name))
@@ -285,7 +284,8 @@ class Scheduler:
             wait.booked_s = min(wait.booked_s, now_s) if is_booked else math.inf
             if verdict.future is not None:
                 wait.start_s = verdict.future.start_s if verdict.future.is_certain else -math.inf
-            wait.agents = dict.fromkeys(each.agent_id for each in bookings)
+            victims = (each.unit.first.agent_id for each in verdict.victims)
+            wait.agents = dict.fromkeys(chain((each.agent_id for each in bookings), victims))
             offerable = [each for each in placed if each.is_offerable]
             if is_offer_due or wait.ready_s == math.inf or wait.has_grown:
                 self.due += (b for b in offerable if b.kept and (b.is_firm or wait.has_grown))

@@ -13,7 +13,7 @@ from typing import Literal, NamedTuple
 
 from master.allocator.plan.division import divide
 from master.allocator.plan.tree import RATIO_SCALE
-from master.allocator.quantities import Quantities, add, dominant, times_in
+from master.allocator.quantities import Quantities, add, covers, dominant, times_in
 from master.allocator.roles import Roster
 from mesos_py.policy import DEFAULT_POLICY, ancestors, is_under
 
@@ -60,12 +60,13 @@ class Node:
         What is guaranteed to a subrole and unused is not available to the rest of the role.
         """
         named = {name: milli for name, milli in size.items() if name in self.guarantee}
-        left = {n: self.guarantee[n] - self.held.get(n, 0) - self._unused_below(n) for n in named}
+        left = {n: self.guarantee[n] - self.held.get(n, 0) - self.unused_below(n) for n in named}
         return times_in(left, named) if named else 0
 
-    def _unused_below(self, name: str) -> int:
+    def unused_below(self, name: str) -> int:
+        """Return how much of a resource is guaranteed to subroles that do not use it."""
         return sum(
-            max(each.guarantee.get(name, 0) - each.held.get(name, 0), each._unused_below(name))
+            max(each.guarantee.get(name, 0) - each.held.get(name, 0), each.unused_below(name))
             for each in self.children
             if each.key.kind == "role"
         )
@@ -76,7 +77,8 @@ class Node:
     def is_within_guarantee(self, names: Iterable[str]) -> bool:
         """Return whether the guarantee names some of these resources, and covers those it names."""
         named = [name for name in names if name in self.guarantee]
-        return bool(named) and all(self.held.get(n, 0) <= self.guarantee[n] for n in named)
+        taken = {name: self.held.get(name, 0) + self.unused_below(name) for name in named}
+        return bool(named) and covers(self.guarantee, taken)
 
     def demand(self, name: str, *, keep_idle: bool = True) -> int:
         """Return how much of a resource the node wants, as far as the limits below it allow.

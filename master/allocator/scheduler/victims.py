@@ -6,6 +6,7 @@ import heapq
 import math
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, field, replace
+from itertools import islice
 from operator import attrgetter
 from typing import Final, NamedTuple, TypeAlias
 
@@ -24,6 +25,8 @@ _MAX_SEARCHES: Final = 2000
 _SEARCHES_PER_TASK: Final = 4
 # How many large victims a search tries out as its first.
 _MAX_LARGE_STARTS: Final = 3
+# The other agents on which victims are sought if only a limit or guarantee is in the way.
+_MAX_REMOTE: Final = 32
 
 
 class Price(NamedTuple):
@@ -92,10 +95,13 @@ class Search:
         # The permitted victims that would make room for several tasks.
         self._large: dict[Unit, Choice] = {}
         self._spared: set[Unit] = set()
+        self._sites: Sequence[Site] = ()
+        self._roomy: Site | None = None
 
     def run(self, sites: Sequence[Site], count: int) -> tuple[int, list[Choice]]:
         """Make room for up to `count` tasks, or all of a gang. Return how many, and the victims."""
         model, mark = self._model, self._model.mark()
+        self._sites = sites
         best = self._attempt(sites, count, [])
         if not best.placed and self._large and self._wait.together > 1:
             # A large victim may have used up what its owner can lose before the gang was whole.
@@ -160,6 +166,7 @@ class Search:
             self._spend(spent, victims)
             chosen += victims
             placed += 1
+            self._roomy = None
             self._budget.searches += _SEARCHES_PER_TASK
             heapq.heappush(queue, (_FREE, number, -1, []))
             if any(len(each.unit.tasks) > 1 for each in victims):
@@ -206,9 +213,12 @@ class Search:
         if model.seats(wait, site) < 1:
             return None
         # If the task would fit, a limit or a port is in the way, and any of its resources may help.
-        lacking = subtract(wait.size, model.room(wait, site, coming=True)) or wait.size
-        units = (each for each in model.units.on(site.agent.agent_id) if each not in model.stopped)
-        options = [found for each in units if (found := self._choice(each, site, lacking))]
+        lacking = subtract(wait.size, model.room(wait, site, coming=True))
+        near = [site] if lacking else self._sharing_rules(site)
+        lacking = lacking or dict(wait.size)
+        units = dict.fromkeys(u for each in near for u in model.units.on(each.agent.agent_id))
+        running = (each for each in units if each not in model.stopped)
+        options = [found for each in running if (found := self._choice(each, site, lacking))]
         if not options:
             return None
         self._budget.searches -= 1
@@ -234,6 +244,16 @@ class Search:
         if best is None and site.future is not None and site.future.is_certain:
             self._note_booking(site, options)
         return best
+
+    def _sharing_rules(self, site: Site) -> list[Site]:
+        """Return the agents whose tasks count against the same limits and guarantees as a site.
+
+        Victims there help equally on every agent with room, so only one such agent considers them.
+        """
+        if not self._model.rules.has_rules or self._roomy not in (None, site):
+            return [site]
+        self._roomy = site
+        return [site, *islice((s for s in self._sites if s.pool is site.pool), _MAX_REMOTE)]
 
     def _note_booking(self, site: Site, options: Sequence[Choice]) -> None:
         """Record if victims would make room, but the task would then delay a booked start."""

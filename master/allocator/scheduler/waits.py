@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from typing import Final, NamedTuple, TypeAlias
 
 from master.allocator.needs import Rank, allocated, unmet
-from master.allocator.quantities import Quantities
+from master.allocator.quantities import Quantities, add, covers
 from master.allocator.roles import Contender, Roster
 from master.allocator.sorter import OnFailure
 from mesos_py.allocation import ClusterView, Need
@@ -132,6 +132,8 @@ class Waits:
         self._roster = roster
         self._waits: dict[_Key, Wait] = {}
         self._unmet: dict[Contender, _Unmet] = {}
+        # What each framework holds, unless a task has ended since the last refresh.
+        self._expected: dict[Contender, dict[str, int]] = {}
         # The frameworks that have declined an offer since the last refresh.
         self.declined: set[Contender] = set()
 
@@ -151,12 +153,16 @@ class Waits:
         """Compare the needs with the holdings. Return whether any declared need has changed."""
         before, self._waits, changed = self._waits, {}, False
         known, self._unmet = self._unmet, {}
+        expected, self._expected = self._expected, {}
         for contender in self._roster.with_needs:
             try:
                 held = allocated(view, contender.framework_id, contender.role)
             except Exception as error:
                 on_failure(contender.framework_id, error)
                 continue
+            if not covers(held, expected.get(contender, {})):
+                contender.launched.clear()  # Any of those tasks may be the one that has ended.
+            self._expected[contender] = dict(held)
             inputs = contender.needs, dict(held), dict(contender.launched)
             found = known.get(contender)
             if found is None or found.inputs != inputs:
@@ -181,6 +187,12 @@ class Waits:
             self._waits[key] = wait
         self.declined.clear()
         return changed or any(not wait.is_guess for wait in before.values())
+
+    def claimed(self, contender: Contender, need_name: str, amounts: Quantities) -> None:
+        """Record that a transaction has launched a task for a need."""
+        if contender.needs and need_name:
+            contender.launched[need_name] = contender.launched.get(need_name, 0) + 1
+            add(self._expected.setdefault(contender, {}), amounts)
 
     def _key(self, contender: Contender, need: Need) -> _Key:
         position = 0
