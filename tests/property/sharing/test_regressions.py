@@ -4,6 +4,7 @@ from math import inf
 
 import pytest
 
+from tests.kit.sharing.generator import generate
 from tests.kit.sharing.runner import run
 from tests.kit.sharing.scenario import Job, Role, Scenario
 
@@ -136,5 +137,26 @@ SCENARIOS = {
 @pytest.mark.parametrize("scenario", SCENARIOS.values(), ids=SCENARIOS)
 def test_scenario_breaks_no_rule(scenario):
     result = run(scenario)
+
+    assert not result.violation, result.report()
+
+
+# Generated scenarios that reach a rare case and are too large to write out.
+SEEDS = {
+    "gang-search-spares-a-large-victim": 1522,
+    "ending-task-counts-before-own-work": 1697,
+    "plan-limit-scales-the-demand": 2253,
+    "owner-at-a-rounded-target-is-no-victim": 2245,
+    "ended-task-no-longer-covers-its-need": 2425,
+    "impossible-need-does-not-unbind-a-booking": 2758,
+    "backfill-is-not-left-to-the-offers": 3031,
+    "victim-on-another-agent-makes-headroom": 3034,
+    "idle-guarantee-of-a-subrole-counts-as-held": 3144,
+}
+
+
+@pytest.mark.parametrize("seed", SEEDS.values(), ids=SEEDS)
+def test_generated_scenario_breaks_no_rule(seed):
+    result = run(generate(seed))
 
     assert not result.violation, result.report()
