@@ -95,6 +95,11 @@ class Search:
         # The permitted victims that would make room for several tasks.
         self._large: dict[Unit, Choice] = {}
         self._spared: set[Unit] = set()
+        # The causes of all permitted victims, and those that every attempt may rely on.
+        self._seen: set[Cause | None] = set()
+        self._causes: list[Cause | None] = []
+        # Whether an attempt has left room that costs nothing to the needs that come first.
+        self._has_left_room = False
         self._sites: Sequence[Site] = ()
         self._roomy: Site | None = None
 
@@ -103,6 +108,11 @@ class Search:
         model, mark = self._model, self._model.mark()
         self._sites = sites
         best = self._attempt(sites, count, [])
+        if self._has_left_room and self._claim.may_take(self._seen):
+            # Room that ending tasks make is the need's if it could preempt other tasks instead.
+            model.undo(mark)
+            self._causes = list(self._seen)
+            best = self._attempt(sites, count, [])
         if not best.placed and self._large and self._wait.together > 1:
             # A large victim may have used up what its owner can lose before the gang was whole.
             model.undo(mark)
@@ -140,8 +150,7 @@ class Search:
             model.stop(each.unit)
         self._spend(spent, first)
         queue: _Queue = [(_FREE, number, -1, []) for number in range(len(sites))]
-        postponed: _Queue = []
-        causes = [each.cause for each in first]
+        causes = [*self._causes, *(each.cause for each in first)]
         while queue and placed < count:
             _, number, seen, victims = heapq.heappop(queue)
             # Prices only rise, so an old entry is checked again when it comes first.
@@ -154,11 +163,7 @@ class Search:
             if not (wait.need.gang or self._claim.may_take(causes)):
                 if any(each.cause for each in victims):
                     break
-                # Room that costs nothing becomes the need's if it could preempt its user's work.
-                postponed.append((_FREE, number, -1, []))
-                continue
-            if postponed:
-                queue, postponed = sorted([*queue, *postponed, (_FREE, number, -1, [])]), []
+                self._has_left_room = True
                 continue
             for each in victims:
                 model.stop(each.unit)
@@ -223,6 +228,7 @@ class Search:
             return None
         self._budget.searches -= 1
         options.sort(key=attrgetter("price"))
+        self._seen.update(each.cause for each in options)
         for each in options:
             if each.cause is not None and self._frees_several(each.unit):
                 self._large.setdefault(each.unit, each)

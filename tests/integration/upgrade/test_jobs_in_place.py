@@ -96,7 +96,9 @@ class Scenario:
         """Return the history and the usage of the role `past`, which has only ended tasks."""
         records = self.cluster.operator.task_history(TaskQuery(role="past")).records
         usage = [row for row in self.cluster.operator.usage_report().rows if row.name == "past"]
-        return list(records), usage
+        # Older masters leave the fields for lost work unset, which reads as 0.
+        values = [{f.name: getattr(row, f.name) for f in row.DESCRIPTOR.fields} for row in usage]
+        return list(records), values
 
 
 def access(cluster, name):

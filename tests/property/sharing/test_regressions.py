@@ -145,6 +145,7 @@ def test_scenario_breaks_no_rule(scenario):
 SEEDS = {
     "gang-search-spares-a-large-victim": 1522,
     "ending-task-counts-before-own-work": 1697,
+    "ending-tasks-on-every-agent-spare-a-gang": 3371,
     "plan-limit-scales-the-demand": 2253,
     "owner-at-a-rounded-target-is-no-victim": 2245,
     "ended-task-no-longer-covers-its-need": 2425,
