@@ -153,7 +153,7 @@ def run_scenario(scenario, a, b):
     replies, past = scenario.job_replies(running), scenario.past()
     policy = cluster.operator.security_policy()
     assert [record.task.name for record in past[0]] == ["failing"]
-    assert past[1][0].cpu_hours > 0
+    assert past[1][0]["cpu_hours"] > 0
 
     def assert_unchanged():
         scenario.wait_for_next_tick()
