@@ -102,7 +102,7 @@ class Cycle:
         Yields one outcome per grant, then one without a winner for each agent visited.
         """
         unrestricted, whole = self._headroom.is_unrestricted(), NOTHING
-        calendar = self._headroom.calendar
+        calendar, by_targets = self._headroom.calendar, self._headroom.follows_only_targets()
         for agent, contenders in agents:
             if contenders is None:
                 self._headroom.clear_constrained(agent.agent_id)
@@ -114,17 +114,23 @@ class Cycle:
                 yield Outcome(agent, EMPTY, failed=error)
                 continue
             is_whole = unrestricted and not (calendar and calendar.on(agent.agent_id))
-            if is_whole and free.scalars and not free.has_reserved:
+            if (is_whole or by_targets) and free.scalars and not free.has_reserved:
                 if whole.resources is not free:
                     whole = Part(free, "", None, free)
-                winner = self._first_taker(agent, whole, contenders)
+                if is_whole:
+                    winner = self._first_taker(agent, whole, contenders)
+                else:
+                    winner = self._taker_by_targets(agent, whole, contenders)
                 if winner is not None:
                     yield Outcome(agent, free, winner, whole)
                     self._sorter.charge(winner, free)
+                    if by_targets:
+                        self._headroom.charge_plan(winner, agent, free)
                     self._granted[agent.agent_id] = self._granted.get(agent.agent_id, EMPTY) + free
                     free = EMPTY
-                yield Outcome(agent, free)
-                continue
+                if is_whole or winner is not None:
+                    yield Outcome(agent, free)
+                    continue
             enough = self._headroom.meets_min_share(agent, free)
             for stage in self._headroom.stages(agent, free, enough) if free else ():
                 if stage in BOOKED_STAGES:
@@ -145,11 +151,8 @@ class Cycle:
         """Grant an agent's ready bookings to their owners, and return what remains free."""
         for booking in self._headroom.offerable(agent, stage):
             owner = booking.owner
-            key = (
-                owner,
-                agent.agent_id,
-                booking.wait.need.max_task_s if booking.is_backfill else None,
-            )
+            limit_s = booking.wait.need.max_task_s if booking.is_backfill else None
+            key = owner, agent.agent_id, limit_s
             try:
                 part = self._headroom.booked_part(booking, agent, free, self._taken.get(key, EMPTY))
                 if skip_code(owner, agent, free, part, self._now_s):
@@ -199,6 +202,19 @@ class Cycle:
                 self._broken.add(contender)
                 self._on_failure(contender.framework_id, error)
         return None
+
+    def _taker_by_targets(
+        self, agent: AgentRow, whole: Part, contenders: Collection[Contender] | None
+    ) -> Contender | None:
+        """Return the framework to which a plan's stages would give all that is free, if any."""
+        free = whole.resources
+        try:
+            first = self._headroom.whole_taker(self._sorter, agent, free, contenders)
+            if first is None or first in self._broken:
+                return None
+            return None if skip_code(first, agent, free, whole, self._now_s) else first
+        except Exception:  # The stages read the same records, and report the broken one.
+            return None
 
     def _find_winner(
         self,

@@ -91,7 +91,6 @@ class Engine(Allocator):
     # See `Ranking`.
     by_priority: ClassVar[bool] = False
     by_chance: ClassVar[bool] = False
-    cycle_class: ClassVar[type[Cycle]] = Cycle
     headroom_class: ClassVar[type[Headroom]] = Headroom
 
     def __init__(self, options: AllocatorOptions | None = None) -> None:
@@ -305,7 +304,7 @@ class Engine(Allocator):
         if not candidates:
             return []
         failed: dict[str, Exception] = {}
-        cycle = self.cycle_class(
+        cycle = Cycle(
             view,
             self.make_ranking(view, self._grants, failed.__setitem__),
             self._headroom,

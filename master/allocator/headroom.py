@@ -284,6 +284,18 @@ class Headroom:
             or self.options.min_offer_share
         )
 
+    def follows_only_targets(self) -> bool:
+        """Return whether only a plan restricts this cycle. The next two methods are for plans."""
+        return False
+
+    def whole_taker(
+        self, sorter: Sorter, agent: AgentRow, free: Resources, only: Collection[Contender] | None
+    ) -> Contender | None:
+        raise NotImplementedError
+
+    def charge_plan(self, contender: Contender, agent: AgentRow, resources: Resources) -> None:
+        raise NotImplementedError
+
     def stages(self, agent: AgentRow, free: Resources, enough: bool) -> tuple[Stage, ...]:
         """Return the stages to run on an agent, given the result of `meets_min_share`."""
         first: tuple[Stage, ...] = BOOKED_STAGES if self.calendar.on(agent.agent_id) else ()

@@ -48,8 +48,8 @@ MUTATIONS: Final = (
     Mutation(
         "victims may be exactly at their share",
         "scheduler/rights.py",
-        " <= node.share.get(name, 0):",
-        " < node.share.get(name, 0):",
+        "_SHARE_TOLERANCE: Final = 1.0001",
+        "_SHARE_TOLERANCE: Final = 0.9999",
     ),
     Mutation(
         "claimants may be beyond their share",

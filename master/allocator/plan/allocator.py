@@ -10,7 +10,6 @@ from typing import TypeVar
 from master.allocator.engine import Candidates, Engine
 from master.allocator.headroom import Headroom
 from master.allocator.plan import entitlements, rebalance
-from master.allocator.plan.cycle import PlanCycle
 from master.allocator.plan.demand import Demand
 from master.allocator.plan.gate import PlanGate
 from master.allocator.plan.guesses import Guesser, guesses
@@ -56,7 +55,6 @@ class PlanAllocator(Engine):
 
     _headroom: PlanHeadroom
     headroom_class = PlanHeadroom
-    cycle_class = PlanCycle
 
     def __init__(self, options: AllocatorOptions | None = None) -> None:
         super().__init__(options)

@@ -36,4 +36,4 @@ def test_cost_victim_policy_uses_the_declared_cost_or_else_the_run_time():
 
 
 def test_built_in_victim_policy_names_match_the_flag_values():
-    assert set(POLICIES) == {"youngest", "most-over", "cost"}
+    assert set(POLICIES) == {"least-work", "youngest", "most-over", "cost"}
