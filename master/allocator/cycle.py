@@ -131,19 +131,24 @@ class Cycle:
                 if is_whole or winner is not None:
                     yield Outcome(agent, free)
                     continue
-            enough = self._headroom.meets_min_share(agent, free)
-            for stage in self._headroom.stages(agent, free, enough) if free else ():
-                if stage in BOOKED_STAGES:
-                    free = yield from self._deliver(agent, free, stage)
-                    continue
-                served: set[Contender] = set()
-                while free and (
-                    found := self._find_winner(agent, free, stage, contenders, served, enough)
-                ):
-                    yield Outcome(agent, free, *found)
-                    free = self._record_grant(agent, free, *found)
-                    served.add(found[0])
-            yield Outcome(agent, free)
+            yield from self._run_stages(agent, free, contenders)
+
+    def _run_stages(
+        self, agent: AgentRow, free: Resources, contenders: Collection[Contender] | None
+    ) -> Iterator[Outcome]:
+        enough = self._headroom.meets_min_share(agent, free)
+        for stage in self._headroom.stages(agent, free, enough) if free else ():
+            if stage in BOOKED_STAGES:
+                free = yield from self._deliver(agent, free, stage)
+                continue
+            served: set[Contender] = set()
+            while free and (
+                found := self._find_winner(agent, free, stage, contenders, served, enough)
+            ):
+                yield Outcome(agent, free, *found)
+                free = self._record_grant(agent, free, *found)
+                served.add(found[0])
+        yield Outcome(agent, free)
 
     def _deliver(
         self, agent: AgentRow, free: Resources, stage: Stage
