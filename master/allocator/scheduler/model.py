@@ -93,6 +93,9 @@ class Model:
                     self.on_failure(agent_id, error)
         return found
 
+    def has_agent(self, agent_id: str) -> bool:
+        return agent_id in self._agents
+
     def site(self, agent_id: str) -> Site:
         site = self._sites.get(agent_id)
         if site is None:

@@ -217,6 +217,11 @@ class Pass:
         mark, first = model.mark(), len(model.bookings)
         is_entitled = self._is_entitled(wait)
         try:
+            if wait.together > 1 and not pools and not self._placer.may_fit(wait):
+                verdict.is_entitled = is_entitled
+                if self.preemptor.is_hopeless(wait, verdict):
+                    self._block(wait, verdict)
+                    return 0
             count = verdict.left if is_gang else min(count, verdict.left)
             placed = self._placer.place(wait, verdict, count, pools)
             if placed < wait.together:

@@ -29,11 +29,23 @@ class Placer:
 
     def fits(self, wait: Wait) -> bool:
         """Return whether the need's next unit could be placed now."""
+        if wait.together > 1 and not self.may_fit(wait):
+            return False
         mark = self._model.mark()
         placed = self.place(wait, Verdict(0), wait.together)
         self._model.undo(mark)
         self._cursors.pop(wait, None)
         return placed == wait.together
+
+    def may_fit(self, wait: Wait) -> bool:
+        """Return whether enough is free for a gang, which is quicker to count than to place."""
+        model, left = self._model, wait.together
+        for agent_id in self._agent_ids(wait, (), set()):
+            if model.has_agent(agent_id):
+                left -= times_in(model.room(wait, model.site(agent_id)), wait.size)
+            if left <= 0:
+                return True
+        return False
 
     def place(
         self,
@@ -75,8 +87,12 @@ class Placer:
         return placed
 
     def _sites(self, wait: Wait, pools: Sequence[Pool], seen: set[str]) -> Iterator[Site]:
+        for agent_id in self._agent_ids(wait, pools, seen):
+            yield from self._model.sites_for(wait, [agent_id])
+
+    def _agent_ids(self, wait: Wait, pools: Sequence[Pool], seen: set[str]) -> Iterator[str]:
         """Yield the agents that may have room for a need, those of its last bookings first."""
-        model, policy, size = self._model, self._model.policy, wait.need.resources
+        policy, size = self._model.policy, wait.need.resources
         full = self._full.setdefault(size, set())
         for pool in pools or policy.pools_for(wait.contender):
             agents = policy.agents_for(wait) & pool.agents
@@ -87,7 +103,7 @@ class Placer:
             for agent_id in chain(known, others) if agents else ():
                 if agent_id not in seen and agent_id not in full:
                     seen.add(agent_id)
-                    yield from model.sites_for(wait, [agent_id])
+                    yield agent_id
 
     def _find_vacant(self, size: Resources, agents: Mask) -> Iterator[str]:
         """Yield the agents that had room when the pass began, and remember a complete list."""

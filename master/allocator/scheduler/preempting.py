@@ -82,6 +82,13 @@ class Preemptor:
         self.wake_s = min(self.wake_s, claim.wake_s)
         return placed
 
+    def is_hopeless(self, wait: Wait, verdict: Verdict) -> bool:
+        """Return whether `preempt` would not even search, because the need has no such right."""
+        if wait.paid or not self.is_round or self.settings.is_thorough:
+            return False
+        mask = self._model.policy.agents_for(wait)
+        return self.settings.victim_policy is None or not self._agents(wait, verdict, mask)
+
     def _search(
         self, wait: Wait, verdict: Verdict, claim: Claim, agent_ids: list[str], count: int
     ) -> int:

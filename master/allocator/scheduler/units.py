@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import cached_property
 from typing import Final, NamedTuple
 
 from master.allocator.needs import Rank
@@ -21,7 +22,7 @@ _EXIT_S: Final = 60.0
 TaskKey = tuple[str, str]
 
 
-@dataclass(slots=True, eq=False)
+@dataclass(eq=False)
 class Unit:
     """Tasks that all end if one of them is killed.
 
@@ -42,12 +43,12 @@ class Unit:
     def rank(self) -> Rank:
         return rank_of(self.tasks[0])
 
-    @property
+    @cached_property
     def since_s(self) -> float:
         """When the oldest member was launched."""
         return min(task.since_s for task in self.tasks)
 
-    @property
+    @cached_property
     def is_preemptible(self) -> bool:
         """Whether the framework has declared that killing the unit loses little."""
         return all(task.cost is not None and task.cost < CHEAP_S for task in self.tasks)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import heapq
 import math
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Hashable, Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import islice
 from operator import attrgetter
@@ -95,6 +95,9 @@ class Search:
         # The permitted victims that would make room for several tasks.
         self._large: dict[Unit, Choice] = {}
         self._spared: set[Unit] = set()
+        # What was refused before any victim was taken. A gang comes up on each of its agents.
+        self._mark = model.mark()
+        self._refused: set[Hashable] = set()
         # The causes of all permitted victims, and those that every attempt may rely on.
         self._seen: set[Cause | None] = set()
         self._causes: list[Cause | None] = []
@@ -310,7 +313,13 @@ class Search:
         ends_in_time = not unit.noticed_for and all(t.until_s <= deadline_s for t in unit.tasks)
         if unit.is_leaving or ends_in_time:
             return Choice(unit, None, _FREE)
+        key = unit, site.pool.name, *lacking
+        is_unchanged = model.mark() == self._mark
+        if is_unchanged and key in self._refused:
+            return None
         right = self._claim.right(unit, site.pool, lacking)
+        if right is None and is_unchanged:
+            self._refused.add(key)
         if right is None or (costs := self._costs(unit, site)) is None:
             return None
         tier = (not unit.noticed_for, right.is_last_resort, bool(task.unit.service), *terms.order)

@@ -107,8 +107,13 @@ class TenantLedger(Ledger):
 
 
 def _tenant(task: Task, held: Resources, missing: Resources = EMPTY) -> Tenant:
-    unit = task.unit
-    return Tenant(
+    """Describe a task. Every pass of the scheduler reads it, so the last result is reused."""
+    unit, known = task.unit, task.tenant
+    is_constant = missing is EMPTY and not unit.service
+    is_known = known is not None and (known.role, known.short) == (task.role, task.short)
+    if known is not None and is_known and is_constant and known.resources is held:
+        return known
+    found = Tenant(
         task.framework_id,
         task.role,
         task.task_id,
@@ -123,6 +128,8 @@ def _tenant(task: Task, held: Resources, missing: Resources = EMPTY) -> Tenant:
         unit=unit,
         ready=not unit.service or _is_ready(task),
     )
+    task.tenant = found if is_constant else None
+    return found
 
 
 def _is_ready(task: Task) -> bool:

@@ -16,7 +16,7 @@ from master.core.state import encoded_events
 from master.core.state.ledger import Holder
 from master.core.state.offer_timeout import OfferTimeout
 from master.core.state.status_history import StatusHistory
-from mesos_py.allocation import Need
+from mesos_py.allocation import Need, Tenant
 from mesos_py.base.clock import Now
 from mesos_py.constraints import Constraint, Host
 from mesos_py.model.job_requests import JOB_LABEL
@@ -85,6 +85,8 @@ class Task:
     released_wall_s: float | None = None
     # The result of `unit`, because the scheduler reads it for every candidate.
     _unit: UnitLabels | None = field(default=None, repr=False, compare=False)
+    # The allocator's last view of the task.
+    tenant: Tenant | None = field(default=None, repr=False, compare=False)
 
     @property
     def holder(self) -> Holder:
