@@ -218,6 +218,7 @@ class Model:
         is_backfill = bool(borrowed)
         if not borrowed and self.rules.has_rules and self._passed(wait):
             is_backfill = bool(self.rules.refusal(contender, site.agent, amounts))
+        is_freeing = later or (self.stopped and (coming or self._awaits_exit(wait, site)))
         self._add(site.coming, later, -1)
         self._add(site.spare, subtract(kept, borrowed), -1)
         if future is not None and borrowed:
@@ -230,12 +231,24 @@ class Model:
         for node in site.pool.shares.path(*contender.pair):
             self._add(node.held, wait.size, 1)
             self._add(node.placed, wait.size, 1)
-        state = State.FREEING if later or (coming and self.stopped) else State.READY
+        state = State.FREEING if is_freeing else State.READY
         booking = Booking(wait, site.agent.agent_id, state, 1, kept, is_backfill=is_backfill)
         for bookings in (self.bookings, site.placed):
             bookings.append(booking)
             self._undo.append(bookings.pop)
         return booking
+
+    def _awaits_exit(self, wait: Wait, site: Site) -> bool:
+        """Return whether a limit or guarantee denies a paid task until its victims have exited."""
+        if not (wait.paid and self.rules.has_rules):
+            return False
+        mark = self.mark()
+        for task in (task for unit in self.stopped for task in unit.tasks):
+            pair, amounts = (task.framework_id, task.role), task.resources.scalars
+            self._charge(pair, self.site(task.agent_id), amounts, 1, task.short)
+        refusal = self.refusal(wait, site, self._unreserved_part(wait, site))
+        self.undo(mark)
+        return bool(refusal)
 
     def stop(self, unit: Unit) -> None:
         """Count a task, or all members of a gang, as ended."""

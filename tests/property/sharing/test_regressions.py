@@ -146,6 +146,7 @@ SEEDS = {
     "gang-search-spares-a-large-victim": 1522,
     "ending-task-counts-before-own-work": 1697,
     "ending-tasks-on-every-agent-spare-a-gang": 3371,
+    "limit-is-free-only-when-the-victim-has-exited": 101032,
     "plan-limit-scales-the-demand": 2253,
     "owner-at-a-rounded-target-is-no-victim": 2245,
     "ended-task-no-longer-covers-its-need": 2425,
