@@ -6,7 +6,7 @@ Needs are totals, so everything that a framework holds in a role counts towards 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import TypeAlias
+from typing import Final, TypeAlias
 
 from master.allocator.quantities import Quantities, add, subtract, times_in
 from mesos_py.allocation import AgentRow, ClusterView, FrameworkRow, Need
@@ -15,6 +15,8 @@ from mesos_py.constraints import ANYWHERE
 # The priority, and whether the work is a service. A user's work of a higher rank comes first.
 Rank: TypeAlias = tuple[int, bool]
 ORDINARY: Rank = (0, False)
+# The name under which `mesos_py.cell` declares the tasks that have been launched.
+_RUNNING: Final = "running"
 
 
 def needs_in(row: FrameworkRow, role: str) -> list[Need]:
@@ -44,10 +46,13 @@ def unmet(
     for number, need in enumerate(needs) if known else ():
         if need.name in known:
             known[need.name] -= cover(number, known[need.name])
+    is_outdated = False
     for number, need in enumerate(needs):
-        if not any(pool.values()):
+        # If a running task has ended, what is left over belongs to the other running tasks.
+        if not any(pool.values()) or (is_outdated and need.name != _RUNNING):
             break
         cover(number, need.count)
+        is_outdated |= need.name == _RUNNING and left[number] > 0
     return left
 
 

@@ -147,6 +147,7 @@ SEEDS = {
     "ending-task-counts-before-own-work": 1697,
     "ending-tasks-on-every-agent-spare-a-gang": 3371,
     "limit-is-free-only-when-the-victim-has-exited": 101032,
+    "preempted-job-does-not-take-its-place-back": 202757,
     "plan-limit-scales-the-demand": 2253,
     "owner-at-a-rounded-target-is-no-victim": 2245,
     "ended-task-no-longer-covers-its-need": 2425,
