@@ -301,7 +301,7 @@ class Search:
         return picked
 
     def _choice(self, unit: Unit, site: Site, lacking: Collection[str]) -> Choice | None:
-        """Return a unit with its cause and price, or None if it may not be stopped or is no use."""
+        """Return a unit with its cause and price, or None if it is protected or does not help."""
         model, task = self._model, unit.first
         if unit in self._spared or not self._helps(unit, lacking):
             return None
