@@ -271,11 +271,17 @@ def _strays(below: Path) -> set[str]:
 def _threads() -> set[str]:
     # Dask starts its process-wide pool in whichever test first needs it.
     threads = (t for t in threading.enumerate() if not t.name.startswith("Dask-Offload"))
-    return {f"{t.name} ({t.ident})" for t in threads if not t.daemon}
+    return {f"{t.ident} {t.name}" for t in threads if not t.daemon}
+
+
+def _new(now: set[str], before: set[str]) -> list[str]:
+    """List the new entries, ignoring a name in parentheses, which changes when a process execs."""
+    known = {entry.partition(" (")[0] for entry in before}
+    return sorted(entry for entry in now if entry.partition(" (")[0] not in known)
 
 
 def _still_there(probes: dict[str, Callable[[], set[str]]], before: dict[str, set[str]]) -> str:
-    leaks = {what: sorted(probe() - before[what]) for what, probe in probes.items()}
+    leaks = {what: _new(probe(), before[what]) for what, probe in probes.items()}
     return "; ".join(f"{what}: {', '.join(names)}" for what, names in leaks.items() if names)
 
 

@@ -36,6 +36,17 @@ async def test_clean(tmp_path):
     await process.communicate()
     threading.Thread(target=lambda: None).start()
 
+@pytest.fixture(scope="module")
+def shell(tmp_path_factory):
+    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "bufsize": 0}
+    place = tmp_path_factory.mktemp("shell")
+    with subprocess.Popen(["sh", "-c", "read line; exec cat"], cwd=place, **pipes) as process:
+        yield process
+
+def test_exec(shell):
+    shell.stdin.write(b"go\\nechoed\\n")
+    assert shell.stdout.readline() == b"echoed\\n"
+
 @pytest.mark.needs("no-such-tool", "sh")
 def test_tool():
     pass
@@ -92,7 +103,7 @@ def test_leak_check_reports_leaked_tasks_files_processes_and_threads(folder):
         "threads: ",
     ):
         assert words in output
-    assert "test_clean" in _outcomes(output, "PASSED")
+    assert {"test_clean", "test_exec"} <= _outcomes(output, "PASSED")
     assert "needs no-such-tool\n" in output
     assert "needs a moon\n" in output
     assert _outcomes(output, "FAILED") == set()
