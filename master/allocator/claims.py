@@ -75,7 +75,9 @@ class Gate:
         """Return whether the tasks at hand may use a booking's resources."""
         if booking.is_for(self.contender, self._need_name) or booking.agent_id in self._preempting:
             return True
-        return booking.state is State.FUTURE and self._ends_s <= booking.start_s
+        if booking.state is State.FUTURE:
+            return self._ends_s <= booking.start_s
+        return booking.is_left_to(self.contender)
 
     def is_booked(self, agent_id: str) -> bool:
         """Return whether a pass has placed the tasks at hand on an agent."""
@@ -96,7 +98,7 @@ class Gate:
             each.state is State.READY and each.kept and each.is_for(self.contender, self._need_name)
             for each in headroom.calendar.on(agent_id)
         )
-        with headroom.relaxed(headroom.futures if is_ready else (), self._deficit):
+        with headroom.relaxed(headroom.unready if is_ready else (), self._deficit):
             part = headroom.part(self.contender, agent, available, "claim")
             if part.resources is available or part.resources.contains(resources):
                 return None

@@ -69,7 +69,7 @@ class Headroom:
 
     Attributes:
         calendar: A copy of the bookings, less what this cycle has delivered.
-        futures: Its future bookings. A pass has checked the ready ones against them.
+        unready: Its bookings that are not ready. A pass has checked the ready ones against them.
         may_claim: The bookings that the transaction at hand may use.
     """
 
@@ -84,7 +84,7 @@ class Headroom:
         self._roster = roster
         self._agents = agents
         self.calendar = _NO_BOOKINGS
-        self.futures: Sequence[Booking] = ()
+        self.unready: Sequence[Booking] = ()
         self.may_claim: IsOpen = _is_never_open
         self._free_totals = FreeTotals()
         self._reserved = ReservedTotals()
@@ -134,7 +134,7 @@ class Headroom:
         self._long.clear()
         self._duration_split_cache = None
         self._reset_exhausted()
-        self.calendar, self.futures, self.may_claim = _NO_BOOKINGS, (), _is_never_open
+        self.calendar, self.unready, self.may_claim = _NO_BOOKINGS, (), _is_never_open
         if self.quota:
             for agent_id in self._counted_agents() if self._totals_stale else changed:
                 self._refresh_totals(agent_id)
@@ -145,7 +145,7 @@ class Headroom:
         """Withhold the bookings, and charge them so that nobody uses up their limits elsewhere."""
         if calendar:
             self.calendar = calendar.copy()
-            self.futures = [each for each in self.calendar if each.state is State.FUTURE]
+            self.unready = [each for each in self.calendar if each.state is not State.READY]
             self._charge_bookings(self.calendar, 1)
 
     def dry_run_copy(self, view: ClusterView) -> Headroom:
@@ -382,7 +382,7 @@ class Headroom:
         """
         owner, wait = booking.owner, booking.wait
         rest = self.calendar.available(agent.agent_id, free.unreserved, lambda b: b is booking)
-        with self.relaxed([booking, *self.futures], wait.deficit if wait.paid else {}):
+        with self.relaxed([booking, *self.unready], wait.deficit if wait.paid else {}):
             if not covers(rest.scalars, booking.kept) or self.refusal(owner, agent, booking.kept):
                 return NOTHING
             maximum = self.maxima(owner, agent)
@@ -468,7 +468,7 @@ class Headroom:
             return self.may_claim
         # A pass puts the guarantees of frameworks with needs first. The others get theirs here.
         is_owed = not contender.needs and self.is_owed(contender, agent, stage)
-        return _is_unpaid if is_owed else _is_never_open
+        return _is_unpaid if is_owed else partial(_is_offered_to, contender)
 
     def is_owed(self, contender: Contender, agent: AgentRow, stage: Stage) -> bool:
         """Return whether a stage offers the contender what an operator has guaranteed to it."""
@@ -564,6 +564,11 @@ _NO_BOOKINGS: Final = Calendar()
 
 def _is_never_open(booking: Booking) -> bool:
     return False
+
+
+def _is_offered_to(contender: Contender, booking: Booking) -> bool:
+    is_own = booking.state is State.OPEN and booking.owner is contender
+    return is_own or booking.is_left_to(contender)
 
 
 def _is_unpaid(booking: Booking) -> bool:

@@ -81,14 +81,14 @@ class PlanPolicy(Retargeting):
         delay_s = 0.0 if is_guaranteed and self.reclaims_first else self._rules.reclaim_delay
         return max(since_s, self.state.quiet_until_s) + delay_s
 
-    def may_take_share(self, pool: Pool, wait: Wait, victim: Node) -> bool:
+    def may_take_share(self, pool: Pool, wait: Wait, victim: Node, *, rounds_up: bool) -> bool:
         if wait in self.state.rebalanced:
             return True
         if self._rules.order == "no-share-reclaim":
             return False
         if victim.key.kind != "consumer":
             return True
-        if self._is_only_rounded_up(pool, wait):
+        if not rounds_up and self._is_only_rounded_up(pool, wait):
             return False
         # The first answer stands, so that a reclaim that has begun goes on to the target.
         key = pool.name, wait

@@ -27,6 +27,8 @@ class State(Enum):
     FREEING = auto()
     # Running tasks that are left to end by themselves.
     FUTURE = auto()
+    # The offers, which may go to another user first. Only its user's other needs are kept away.
+    OPEN = auto()
 
 
 @dataclass(slots=True, eq=False)
@@ -64,6 +66,10 @@ class Booking:
     def is_for(self, contender: Contender, need_name: str = "") -> bool:
         """Return whether the booking is a framework's, and for the named need if there is one."""
         return self.wait.contender is contender and need_name in ("", self.wait.need.name)
+
+    def is_left_to(self, contender: Contender) -> bool:
+        """Return whether the booking only orders the work of a user that is not the contender's."""
+        return self.state is State.OPEN and self.owner.owner != contender.owner
 
 
 # Whether a request may use the resources of a booking.

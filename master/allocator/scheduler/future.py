@@ -9,7 +9,7 @@ limit, and expects each to run as long again as it has. It never counts on a ser
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from operator import attrgetter
 from typing import Final, NamedTuple
@@ -28,7 +28,9 @@ from mesos_py.allocation import Tenant
 _SAMPLE_SIZE: Final = 64
 _MAX_SEARCHES: Final = 8
 # An estimated start is reviewed this many times within the horizon.
-_REVIEWS: Final = 8
+_REVIEWS: Final = 4
+# Work within its share counts on tasks of any age for this long after `--fair-share-wait`.
+_UNBOUNDED_S: Final = 24 * 3600.0
 
 
 class Booker:
@@ -64,18 +66,23 @@ class Booker:
 
     def _book_on(self, mask: Mask, wait: Wait, verdict: Verdict) -> None:
         model, policy = self._model, self._model.policy
-        # Work beyond its share must not keep resources idle for tasks that may never end. The
-        # horizon grows with the wait, so tasks of any finite length are waited for eventually.
-        horizon_s = max(policy.options.hold_horizon_s, (model.now_s - wait.since_s) / 2)
+        # A booking must not keep resources idle for tasks that may never end. The horizon grows
+        # with the wait, so tasks of any finite length are waited for eventually.
+        waited_s = model.now_s - wait.since_s
+        horizon_s = max(policy.options.hold_horizon_s, waited_s / 2)
+        counts_on_all = (
+            verdict.is_entitled and waited_s < policy.options.fair_share_wait_s + _UNBOUNDED_S
+        )
         size = max(_SAMPLE_SIZE, 2 * wait.together)
         sites = model.sites_for(wait, self._vacancies.sample(policy.reach, mask, wait.agents, size))
-        search = _Search(model, wait, sites, math.inf if verdict.is_entitled else horizon_s)
+        releases = _releases(model, wait, sites, horizon_s, counts_on_all=counts_on_all)
+        search = _Search(model, wait, sites, releases)
         bookings = search.run()
-        if not bookings or (not bookings[0].is_certain and any(b.kept for b in bookings)):
+        if not bookings or (not bookings[0].is_certain and any(b.charged for b in bookings)):
             self.wake_s = min(self.wake_s, model.now_s + max(horizon_s, CHEAP_S) / _REVIEWS)
         if not bookings:
             return
-        verdict.future = bookings[0]
+        verdict.future, verdict.turn = bookings[0], self._searches
         if not search.is_for_rule:
             self._by_agents.append((mask, bookings[0]))
         elif search.may_be_overtaken():
@@ -86,10 +93,15 @@ class Booker:
         model.book(bookings)
 
 
-class _Release(NamedTuple):
-    """The end of a task, which is a guess if the task has no time limit."""
+# How a task's end is known, in the order in which a booking counts on it. Guesses change with every
+# pass, so a booking prefers its own agents. It would otherwise give up what it has collected.
+_CERTAIN, _GUESS_ON_OWN_AGENT, _GUESS = range(3)
 
-    when: tuple[bool, float]
+
+class _Release(NamedTuple):
+    """The end of a task. `when` holds one of the three kinds above, and the time."""
+
+    when: tuple[int, float]
     task: Tenant
     site: Site
 
@@ -101,10 +113,12 @@ class _Search:
         is_for_rule: Whether the resources are free, and only a limit or guarantee denies them.
     """
 
-    def __init__(self, model: Model, wait: Wait, sites: Sequence[Site], horizon_s: float) -> None:
+    def __init__(
+        self, model: Model, wait: Wait, sites: Sequence[Site], releases: Iterable[_Release]
+    ) -> None:
         self._model = model
         self._wait = wait
-        self._releases = sorted(_releases(model, sites, horizon_s), key=attrgetter("when"))
+        self._releases = sorted(releases, key=attrgetter("when"))
         # For each agent: its room at the time reached, and the part of it that ending tasks supply.
         self._rooms = {site: dict(model.room(wait, site, coming=True)) for site in sites}
         self._freed: dict[Site, dict[str, int]] = {site: {} for site in sites}
@@ -127,7 +141,7 @@ class _Search:
             add(self._rooms[site], task.reusable.scalars)
             count = self._fitting(site, self._rooms[site])
             total, fitting[site] = total + count - fitting[site], count
-            is_guess, start_s = when[0], max(start_s, when[1])
+            is_guess, start_s = when[0] != _CERTAIN, max(start_s, when[1])
             is_last = number + 1 == len(releases)
             # Tasks that end together are counted together, so that others can use their surplus.
             is_tied = not (is_guess or is_last) and releases[number + 1].when == when
@@ -190,7 +204,9 @@ class _Search:
         return booking
 
 
-def _releases(model: Model, sites: Sequence[Site], horizon_s: float) -> Iterator[_Release]:
+def _releases(
+    model: Model, wait: Wait, sites: Sequence[Site], horizon_s: float, *, counts_on_all: bool
+) -> Iterator[_Release]:
     """Yield the ends that a booking counts on. Tasks without a limit count up to an age."""
     now_s = model.now_s
     for site in sites:
@@ -200,13 +216,15 @@ def _releases(model: Model, sites: Sequence[Site], horizon_s: float) -> Iterator
                 continue
             age_s = now_s - task.since_s
             if task.until_s < math.inf:
-                yield _Release((False, task.until_s), task, site)
-            elif age_s <= horizon_s:
+                yield _Release((_CERTAIN, task.until_s), task, site)
+            elif age_s <= horizon_s or counts_on_all:
+                is_own = age_s <= horizon_s and wait.keeps_booking and agent_id in wait.agents
                 # An agent of an old release may not report when a task started.
-                yield _Release((True, now_s + (age_s if age_s < math.inf else 0.0)), task, site)
+                end_s = now_s + (age_s if age_s < math.inf else 0.0)
+                yield _Release((_GUESS_ON_OWN_AGENT if is_own else _GUESS, end_s), task, site)
         for unit in model.units.killed_on(agent_id):
             if unit not in model.stopped:
-                yield _Release((False, now_s), unit.first, site)
+                yield _Release((_CERTAIN, now_s), unit.first, site)
 
 
 def _placed(model: Model, site: Site) -> Iterator[Tenant]:

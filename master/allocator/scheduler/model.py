@@ -172,7 +172,8 @@ class Model:
             outlasts = self.ends_s(wait) > future.start_s
             if outlasts and not covers(future.slack, size.scalars):
                 return "held"
-        return self.refusal(wait, site, self._unreserved_part(wait, site), coming=coming)
+        refusal = self.refusal(wait, site, self._unreserved_part(wait, site), coming=coming)
+        return refusal if refusal or coming or wait.paid else self._refusal_before_exit(wait, site)
 
     def refusal(self, wait: Wait, site: Site, amounts: Quantities, *, coming: bool = False) -> str:
         """Return the skip code of the hard rule that denies resources to a need, or ""."""
@@ -218,7 +219,9 @@ class Model:
         is_backfill = bool(borrowed)
         if not borrowed and self.rules.has_rules and self._passed(wait):
             is_backfill = bool(self.rules.refusal(contender, site.agent, amounts))
-        is_freeing = later or (self.stopped and (coming or self._awaits_exit(wait, site)))
+        is_freeing = later or (
+            self.stopped and (coming or (wait.paid and self._refusal_before_exit(wait, site)))
+        )
         self._add(site.coming, later, -1)
         self._add(site.spare, subtract(kept, borrowed), -1)
         if future is not None and borrowed:
@@ -238,17 +241,17 @@ class Model:
             self._undo.append(bookings.pop)
         return booking
 
-    def _awaits_exit(self, wait: Wait, site: Site) -> bool:
-        """Return whether a limit or guarantee denies a paid task until its victims have exited."""
-        if not (wait.paid and self.rules.has_rules):
-            return False
+    def _refusal_before_exit(self, wait: Wait, site: Site) -> str:
+        """Return the code of a rule that denies a task until the stopped tasks have exited."""
+        if not (self.stopped and self.rules.has_rules):
+            return ""
         mark = self.mark()
         for task in (task for unit in self.stopped for task in unit.tasks):
             pair, amounts = (task.framework_id, task.role), task.resources.scalars
             self._charge(pair, self.site(task.agent_id), amounts, 1, task.short)
         refusal = self.refusal(wait, site, self._unreserved_part(wait, site))
         self.undo(mark)
-        return bool(refusal)
+        return refusal
 
     def stop(self, unit: Unit) -> None:
         """Count a task, or all members of a gang, as ended."""

@@ -67,12 +67,12 @@ class Pass:
     def run(self) -> None:
         """Serve earlier preemptions, guarantees and earlier bookings, then everyone in order."""
         waits = self._policy.waits
-        for wait in (each for each in waits if each.paid):
+        # A need whose victims exit first must get their room before another need sees it.
+        for wait in sorted((each for each in waits if each.paid), key=attrgetter("preempted_s")):
             self._confirm(wait)
         self._serve_guarantees()
-        for wait in sorted(
-            (each for each in waits if each.keeps_booking), key=lambda w: w.booked_s
-        ):
+        holders = (each for each in waits if each.keeps_booking)
+        for wait in sorted(holders, key=attrgetter("booked_s", "turn")):
             if self._serve_out_of_order(wait):
                 self.verdicts[wait].keeps_booking = True  # It comes next afterwards.
         for wait in self._starving():
@@ -84,6 +84,8 @@ class Pass:
         others = [each for each in idle if not (each.needs and each.declined)]
         beyond_share = self._serve_in_order([*self._unserved(), *others], defers=True)
         self._serve_in_order(beyond_share, defers=False)
+        if self.model.rules.has_rules:
+            self.unbound = set(filter(self._is_allowed_unbound, self.unbound))
 
     def _unserved(self) -> list[Wait]:
         return [wait for wait, each in self.verdicts.items() if each.left and not each.obstacle]
@@ -265,6 +267,15 @@ class Pass:
         is_wanted = any(self._would_take(other, site) for other in self._earlier[:_MAX_EARLIER])
         model.undo(mark)
         return is_wanted
+
+    def _is_allowed_unbound(self, booking: Booking) -> bool:
+        """Return whether later bookings have left enough of the limits for a placement."""
+        model = self.model
+        site, mark = model.site(booking.agent_id), model.mark()
+        model.charge(booking.wait, site, scaled(booking.kept, -1))
+        is_refused = model.rules.refusal(booking.owner, site.agent, booking.kept)
+        model.undo(mark)
+        return booking.wait.is_guess or not is_refused
 
     def _would_take(self, other: Contender, site: Site) -> bool:
         model = self.model

@@ -211,8 +211,11 @@ class Policy:
         """Return when tasks may be preempted for a need that has had a claim since `since_s`."""
         return since_s + self.options.revocation_patience_s
 
-    def may_take_share(self, pool: Pool, wait: Wait, victim: Node) -> bool:
-        """Return whether a need within its share may preempt the tasks below a rival node."""
+    def may_take_share(self, pool: Pool, wait: Wait, victim: Node, *, rounds_up: bool) -> bool:
+        """Return whether a need may preempt the tasks below a rival node for its share.
+
+        If it `rounds_up`, its share covers only a part of a task, and the rival keeps its own.
+        """
         return True
 
     def terms(self, pool: Pool, role: str) -> Terms:

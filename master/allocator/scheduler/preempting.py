@@ -10,7 +10,7 @@ from master.allocator.needs import ORDINARY
 from master.allocator.scheduler.model import Model
 from master.allocator.scheduler.policy import Pool
 from master.allocator.scheduler.reach import Mask
-from master.allocator.scheduler.rights import Claim, units_within_guarantee
+from master.allocator.scheduler.rights import Claim, may_round_up, units_within_guarantee
 from master.allocator.scheduler.units import CHEAP_S, Survey
 from master.allocator.scheduler.vacancies import Vacancies
 from master.allocator.scheduler.verdicts import Verdict
@@ -116,7 +116,7 @@ class Preemptor:
         ):
             return survey.agent_ids
         if not verdict.is_entitled:
-            return ()
+            return survey.with_cheap_work if survey.yielding and may_round_up(policy, wait) else ()
         ripe_s = min(wait.entitled_s, model.now_s) + policy.options.fair_share_wait_s
         takes_any_age = ripe_s <= model.now_s or policy.is_hurried or self.settings.is_thorough
         if takes_any_age or units_within_guarantee(policy, wait):

@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Iterator
 from dataclasses import replace
 
+from master.allocator.needs import Rank
 from master.allocator.quantities import add, covers, least, subtract
 from master.allocator.scheduler.calendar import Booking, Calendar, State
 from master.allocator.scheduler.notices import Notice
@@ -16,11 +17,7 @@ from mesos_py.allocation import Outlook
 
 def calendar_of(done: Pass) -> Calendar:
     """Merge the bookings of single tasks by need and agent, and find those that can be offered."""
-    bookings = [
-        each
-        for each in done.model.bookings
-        if each not in done.unbound or done.verdicts[each.wait].victims
-    ]
+    bookings = list(_bookings_of(done))
     # A gang starts whole. So does a guess on one agent, since the real task size may be larger.
     late = {_together(each) for each in bookings if each.state is State.FREEING}
     merged: dict[tuple[Wait, str, State, bool], Booking] = {}
@@ -45,6 +42,18 @@ def calendar_of(done: Pass) -> Calendar:
     return calendar
 
 
+def _bookings_of(done: Pass) -> Iterator[Booking]:
+    """Yield the bookings, less those left to the offers whose user has no lower-ranked need."""
+    lowest: dict[tuple[str, str], Rank] = {}
+    for wait in done.verdicts if done.unbound else ():
+        lowest[wait.contender.owner] = min(wait.rank, lowest.get(wait.contender.owner, wait.rank))
+    for each in done.model.bookings:
+        if each not in done.unbound or done.verdicts[each.wait].victims:
+            yield each
+        elif each.wait.rank > lowest[each.owner.owner] and not each.wait.is_guess:
+            yield replace(each, state=State.OPEN)
+
+
 def _together(booking: Booking) -> tuple[Wait, str]:
     return booking.wait, "" if booking.wait.need.gang else booking.agent_id
 
@@ -55,7 +64,7 @@ def _account_for_offers(done: Pass, calendar: Calendar, agent_id: str) -> None:
     for offer in done.model.site(agent_id).offers:
         add(offered.setdefault((offer.framework_id, offer.role), {}), offer.resources.scalars)
     free = done.model.policy.view.free(agent_id).unreserved.scalars
-    for booking in calendar.on(agent_id):
+    for booking in (each for each in calendar.on(agent_id) if each.state is not State.OPEN):
         if own := offered.get(booking.owner.pair):
             offered[booking.owner.pair] = subtract(own, booking.kept)
             booking.kept = subtract(booking.kept, own)

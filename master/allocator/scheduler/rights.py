@@ -3,7 +3,8 @@
 No victim can take its resources straight back, so kills stop while demand stays the same:
 
 - For a guarantee, the victim is above its own guarantee, and the claimant stays within its own.
-- For a share, the victim is above its share, and the claimant stays within its own.
+- For a share, the victim is above its share, and the claimant stays within its own. If the victim
+  keeps its whole share, the claimant may exceed its own by a part of a task.
 - For priority and for a user's own work, the claimant ranks strictly higher.
 """
 
@@ -11,17 +12,15 @@ from __future__ import annotations
 
 import math
 from collections.abc import Collection, Iterable, Sequence
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 from master.allocator.needs import ORDINARY
 from master.allocator.quantities import add, least
 from master.allocator.scheduler.model import Model
 from master.allocator.scheduler.policy import Cause, Policy, Pool
-from master.allocator.scheduler.shares import Node
+from master.allocator.scheduler.shares import SHARE_TOLERANCE, Node
 from master.allocator.scheduler.units import CHEAP_S, Unit, rank_of
 from master.allocator.scheduler.waits import Wait
-
-_SHARE_TOLERANCE: Final = 1.0001
 
 
 def units_within_share(policy: Policy, wait: Wait) -> int:
@@ -52,6 +51,12 @@ def _is_rounded_up(nodes: Sequence[Node], wait: Wait) -> bool:
 def _has_room(nodes: Sequence[Node], wait: Wait) -> bool:
     """Return whether one more task is within the share at each level, from the top down."""
     return all(_is_rounded_up(nodes[: level + 1], wait) for level in range(len(nodes)))
+
+
+def may_round_up(policy: Policy, wait: Wait) -> bool:
+    """Return whether a user's share covers a part of a need's next task."""
+    users = (pool.shares.path(*wait.contender.pair)[-2] for pool in _pools(policy, wait))
+    return not wait.need.gang and any(user.is_short_of_share(wait.size) for user in users)
 
 
 def could_preempt_at_once(model: Model, claimant: Wait, holder: Wait) -> bool:
@@ -130,6 +135,8 @@ class Claim:
         self._is_entitled = is_entitled
         # Whether another framework of the same user has more than its part.
         self._has_own_rival = False
+        # Whether a victim was allowed for a task that its user's share covers only in part.
+        self._rounds_up = False
         self.wake_s = math.inf
         self.obstacles: set[str] = set()
 
@@ -147,6 +154,8 @@ class Claim:
             paths = (pool.shares.path(*wait.contender.pair) for pool in policy.pools)
             if any(path[-1].units_within_share(wait.size) for path in paths):
                 return True
+        if self._rounds_up and may_round_up(policy, wait):
+            return True
         return bool(units_within_share(policy, wait) or units_within_guarantee(policy, wait))
 
     def right(self, unit: Unit, pool: Pool, lacking: Collection[str]) -> Right | None:
@@ -177,27 +186,39 @@ class Claim:
             return None
         if is_above and policy.options.preempt and policy.ranking.outranks(wait.contender, task):
             return Right(Cause.PRIORITY) if self._is_due(unit, pool, wait.since_s) else None
-        is_fair = (
+        has_room = is_above and (self._is_entitled or is_same_user) and _has_room(mine, wait)
+        rounds_up = (
             is_above
-            and (self._is_entitled or is_same_user)
-            and _has_room(mine, wait)
-            and (
-                policy.terms(pool, task.role).is_prompt
-                or policy.may_take_share(pool, wait, theirs[0])
-            )
+            and not (has_room or is_same_user)
+            and self._can_round_up(unit, mine)
+            and self._is_above(unit, rivals, lacking, is_exact=True)
+        )
+        is_fair = (has_room or rounds_up) and (
+            policy.terms(pool, task.role).is_prompt
+            or policy.may_take_share(pool, wait, theirs[0], rounds_up=rounds_up)
         )
         if is_same_user:
             return self._own_work(unit, pool, is_fair, is_same_framework=not theirs)
         if not (is_fair and self._spares_service(unit) and self._is_ripe(unit, pool)):
             return None
+        self._rounds_up |= rounds_up
         is_next = self._is_next_of_owner(unit, lacking)
         # The lower-ranked work may be of no use, so it must not shield batch work forever.
         is_allowed = (
             is_next or self._has_notice(unit) or (not task.unit.service and self._has_waited())
         )
-        if is_allowed and self._is_due(unit, pool, self._entitled_s):
+        if is_allowed and self._is_due(unit, pool, wait.since_s if rounds_up else self._entitled_s):
             return Right(Cause.SHARE, is_last_resort=not is_next)
         return None
+
+    def _can_round_up(self, unit: Unit, mine: Sequence[Node]) -> bool:
+        """Return whether a task that exceeds its share only in part may displace a unit.
+
+        Otherwise an owner of endless preemptible tasks would keep everyone's remainders.
+        """
+        wait = self._wait
+        is_suitable = unit.is_preemptible and not wait.need.gang
+        return is_suitable and all(node.is_short_of_share(wait.size) for node in mine)
 
     def _own_work(
         self, unit: Unit, pool: Pool, is_fair: bool, *, is_same_framework: bool
@@ -219,10 +240,13 @@ class Claim:
         is_allowed = right and self._spares_service(unit) and self._is_due(unit, pool, wait.since_s)
         return right if is_allowed else None
 
-    def _is_above(self, unit: Unit, rivals: slice, lacking: Collection[str]) -> bool:
+    def _is_above(
+        self, unit: Unit, rivals: slice, lacking: Collection[str], *, is_exact: bool = False
+    ) -> bool:
         """Return whether the unit's owner keeps its share of a lacking resource without the unit.
 
-        `rivals` selects the levels of the owner's path that compete with the claimant.
+        `rivals` selects the levels of the owner's path that compete with the claimant. Unless
+        `is_exact`, the owner may fall below its share by rounding.
         """
         task, by_pool = unit.first, dict[str, tuple[Pool, dict[str, int]]]()
         for each in unit.tasks:
@@ -235,8 +259,10 @@ class Claim:
                 for node in path[rivals]:
                     # A running task is not killed on account of one that has yet to start.
                     left = node.held.get(name, 0) - node.placed.get(name, 0) - amounts.get(name, 0)
-                    # Shares are rounded, and include the idle guarantees of subroles.
-                    share = node.share.get(name, 0) * _SHARE_TOLERANCE - node.unused_below(name)
+                    # Shares include the idle guarantees of subroles.
+                    share = node.share.get(name, 0) * SHARE_TOLERANCE - node.unused_below(name)
+                    if is_exact and left + node.unused_below(name) < node.share.get(name, 0):
+                        return False
                     if left + self._rounding(unit, name, left) <= share:
                         return False
             return True

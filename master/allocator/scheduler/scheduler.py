@@ -41,6 +41,7 @@ _MANY_AGENTS: Final = 100
 # With more waiting tasks, checking for plenty of room would cost as much as a pass.
 _MAX_ROOMY_TASKS: Final = 500
 _RANK: Final = attrgetter("rank")
+_PLACED: Final = (State.READY, State.FREEING)
 
 
 def victim_policy_of(options: AllocatorOptions) -> VictimPolicy | None:
@@ -253,7 +254,7 @@ class Scheduler:
                 self.notices.new += revocations_for(results.offers_in_the_way(done, self.calendar))
         self._remember(done, now_s)
         wake_s = max(done.wake_s, self._round_s)
-        has_started = any(each.state is not State.FUTURE for each in self.calendar)
+        has_started = any(each.state in _PLACED for each in self.calendar)
         if has_started or self.notices or done.preemptor.budget.is_exceeded or wake_s <= now_s:
             # No event reports that a framework has used a whole offer.
             wake_s = min(wake_s if wake_s > now_s else math.inf, now_s + self.interval_s)
@@ -272,10 +273,12 @@ class Scheduler:
         for wait, verdict in done.verdicts.items():
             wait.served_s = now_s if wait.contender.owner in served else wait.served_s
             bookings = by_wait.get(wait, [])
-            placed = [each for each in bookings if each.state is not State.FUTURE]
+            placed = [each for each in bookings if each.state in _PLACED]
             freeing = sum(each.count for each in placed if each.state is State.FREEING)
             if freeing and not wait.paid:
                 wait.deficit = done.model.deficit
+            if any(each.is_new for each in verdict.victims):
+                wait.preempted_s = now_s
             wait.freeing = freeing
             wait.paid = max(freeing, min(wait.paid, sum(each.count for each in placed)))
             is_owed = verdict.is_entitled or (freeing and wait.entitled_s < math.inf)
@@ -283,6 +286,7 @@ class Scheduler:
             is_booked = verdict.keeps_booking or (wait.keeps_booking and placed)
             wait.booked_s = min(wait.booked_s, now_s) if is_booked else math.inf
             if verdict.future is not None:
+                wait.turn = verdict.turn
                 wait.start_s = verdict.future.start_s if verdict.future.is_certain else -math.inf
             victims = (each.unit.first.agent_id for each in verdict.victims)
             wait.agents = dict.fromkeys(chain((each.agent_id for each in bookings), victims))

@@ -9,13 +9,16 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, field
-from typing import Literal, NamedTuple
+from typing import Final, Literal, NamedTuple
 
 from master.allocator.plan.division import divide
 from master.allocator.plan.tree import RATIO_SCALE
 from master.allocator.quantities import Quantities, add, covers, dominant, times_in
 from master.allocator.roles import Roster
 from mesos_py.policy import DEFAULT_POLICY, ancestors, is_under
+
+# Shares are rounded, so comparisons allow for this factor.
+SHARE_TOLERANCE: Final = 1.0001
 
 
 class Key(NamedTuple):
@@ -53,6 +56,14 @@ class Node:
     def units_within_share(self, size: Quantities) -> int:
         """Return how many more tasks of a size the share covers."""
         return times_in({n: self.share.get(n, 0) - self.held.get(n, 0) for n in size}, size)
+
+    def is_short_of_share(self, size: Quantities) -> bool:
+        """Return whether the share covers at least a part of another task, in each resource."""
+        return all(
+            self.held.get(name, 0) * SHARE_TOLERANCE + self.unused_below(name)
+            < self.share.get(name, 0)
+            for name in size
+        )
 
     def units_within_guarantee(self, size: Quantities) -> int:
         """Return how many more tasks the guarantee covers, judged by the resources it names.

@@ -22,6 +22,7 @@ class Verdict:
         has_searched: Whether a search for victims has found all that it can.
         refusals: Why tasks were not preempted. See `Claim.obstacles`.
         future: One part of the need's future booking, if it has one.
+        turn: The position of that booking among those of the pass.
         ahead: The future booking of another need, on agents that this need could use.
     """
 
@@ -34,6 +35,7 @@ class Verdict:
     refusals: set[str] = field(default_factory=set)
     victims: list[Choice] = field(default_factory=list)
     future: Booking | None = None
+    turn: int = 0
     keeps_booking: bool = False
     ahead: Booking | None = None
 

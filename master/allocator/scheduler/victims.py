@@ -10,7 +10,7 @@ from itertools import islice
 from operator import attrgetter
 from typing import Final, NamedTuple, TypeAlias
 
-from master.allocator.quantities import dominant, subtract
+from master.allocator.quantities import Quantities, dominant, subtract
 from master.allocator.scheduler.model import Model, Site
 from master.allocator.scheduler.policy import Cause, Spent
 from master.allocator.scheduler.rights import Claim, units_within_guarantee
@@ -54,6 +54,11 @@ class Choice(NamedTuple):
     unit: Unit
     cause: Cause | None
     price: Price
+
+    @property
+    def is_new(self) -> bool:
+        """Whether the unit has yet to get notice."""
+        return self.cause is not None and not self.unit.noticed_for
 
 
 class _Attempt(NamedTuple):
@@ -191,7 +196,7 @@ class Search:
     def _is_paced(self, spent: Spent, victims: Sequence[Choice], *, is_first: bool) -> bool:
         """Return whether new notices must wait for a later round. A gang is never split."""
         policy, wait = self._model.policy, self._wait
-        if not any(map(_is_new, victims)) or (wait.need.gang and not is_first):
+        if not any(each.is_new for each in victims) or (wait.need.gang and not is_first):
             return False
         is_guaranteed = units_within_guarantee(policy, wait) > 0
         is_paced = policy.is_enough(spent, is_guaranteed=is_guaranteed)
@@ -202,7 +207,7 @@ class Search:
         for each in victims:
             capacity = self._model.policy.pool_of(each.unit.first.agent_id).shares.capacity
             fraction = sum(dominant(task.resources.scalars, capacity) for task in each.unit.tasks)
-            if _is_new(each):
+            if each.is_new:
                 spent.new_tasks += len(each.unit.tasks)
                 spent.new_fraction += fraction
             if each.cause is Cause.SHARE:
@@ -220,13 +225,32 @@ class Search:
             return None
         if model.seats(wait, site) < 1:
             return None
-        # If the task would fit, a limit or a port is in the way, and any of its resources may help.
-        lacking = subtract(wait.size, model.room(wait, site, coming=True))
-        near = [site] if lacking else self._sharing_rules(site)
-        lacking = lacking or dict(wait.size)
+        if lacking := subtract(wait.size, model.room(wait, site, coming=True)):
+            options = self._options(site, [site], lacking)
+            best = self._cheapest_of(site, options, lacking)
+            if best is not None or not self._is_left_to_rules(site, options):
+                return best
+        lacking = self._lacking(site)
+        options = self._options(site, self._sharing_rules(site), lacking)
+        return self._cheapest_of(site, options, lacking)
+
+    def _lacking(self, site: Site) -> Quantities:
+        """Return what an agent lacks for a task or a rule denies, or else all of the task."""
+        model, wait = self._model, self._wait
+        most = model.rules.maxima(wait.contender, site.agent) if model.rules.has_rules else {}
+        denied = {name: milli for name, milli in wait.size.items() if milli > most.get(name, milli)}
+        return denied | subtract(wait.size, model.room(wait, site, coming=True)) or wait.size
+
+    def _options(self, site: Site, near: Iterable[Site], lacking: Collection[str]) -> list[Choice]:
+        """Return the units on some agents that may be preempted for a task on `site`."""
+        model = self._model
         units = dict.fromkeys(u for each in near for u in model.units.on(each.agent.agent_id))
         running = (each for each in units if each not in model.stopped)
-        options = [found for each in running if (found := self._choice(each, site, lacking))]
+        return [found for each in running if (found := self._choice(each, site, lacking))]
+
+    def _cheapest_of(
+        self, site: Site, options: list[Choice], lacking: Collection[str]
+    ) -> list[Choice] | None:
         if not options:
             return None
         self._budget.searches -= 1
@@ -235,7 +259,7 @@ class Search:
         for each in options:
             if each.cause is not None and self._frees_several(each.unit):
                 self._large.setdefault(each.unit, each)
-        best = self._enough(site, options, lacking)
+        best = self._enough(site, options)
         if best is not None and len(best) == 1 and best[0].unit is options[0].unit:
             return best
         # Cheap small units may add up to more than a large one. And a large unit that goes first
@@ -248,11 +272,8 @@ class Search:
             sorted(options, key=lambda each: (each.price.tier, -supply[each.unit])),
             sorted(options, key=lambda each: supply[each.unit]),
         )
-        sets = [best, *(self._enough(site, order, lacking) for order in orders if order != options)]
-        best = min((each for each in sets if each is not None), key=_total, default=None)
-        if best is None and site.future is not None and site.future.is_certain:
-            self._note_booking(site, options)
-        return best
+        sets = [best, *(self._enough(site, order) for order in orders if order != options)]
+        return min((each for each in sets if each is not None), key=_total, default=None)
 
     def _sharing_rules(self, site: Site) -> list[Site]:
         """Return the agents whose tasks count against the same limits and guarantees as a site.
@@ -264,25 +285,28 @@ class Search:
         self._roomy = site
         return [site, *islice((s for s in self._sites if s.pool is site.pool), _MAX_REMOTE)]
 
-    def _note_booking(self, site: Site, options: Sequence[Choice]) -> None:
-        """Record if victims would make room, but the task would then delay a booked start."""
-        model, mark = self._model, self._model.mark()
-        for each in options:
+    def _is_left_to_rules(self, site: Site, options: Sequence[Choice]) -> bool:
+        """Return whether victims would make room, but a rule would still deny the task.
+
+        Also record if the task would delay a booked start.
+        """
+        model, mark, obstacle = self._model, self._model.mark(), "nothing-free"
+        for each in options if site.future is not None or model.rules.has_rules else ():
             model.stop(each.unit)
-            if model.obstacle(self._wait, site, coming=True) == "held":
-                self._claim.obstacles.add("held")
+            if (obstacle := model.obstacle(self._wait, site, coming=True)) != "nothing-free":
                 break
         model.undo(mark)
+        if obstacle == "held":
+            self._claim.obstacles.add("held")
+        return obstacle not in ("", "nothing-free", "held")
 
-    def _enough(
-        self, site: Site, options: Sequence[Choice], lacking: Collection[str]
-    ) -> list[Choice] | None:
+    def _enough(self, site: Site, options: Sequence[Choice]) -> list[Choice] | None:
         """Take victims in order until the task fits, then spare those that were not needed."""
         model, mark, picked = self._model, self._model.mark(), list[Choice]()
         fits = False
         for option in options:
             # Each victim brings its owner closer to its share, so the right is checked again.
-            choice = self._choice(option.unit, site, lacking) if picked else option
+            choice = self._choice(option.unit, site, self._lacking(site)) if picked else option
             if choice is not None:
                 model.stop(choice.unit)
                 picked.append(choice)
@@ -364,10 +388,6 @@ class Search:
         """Return whether a unit may make room for more than one task of the need."""
         held, size = unit.first.resources.scalars, self._wait.size
         return len(unit.tasks) > 1 or any(held.get(name, 0) > size[name] for name in size)
-
-
-def _is_new(choice: Choice) -> bool:
-    return choice.cause is not None and not choice.unit.noticed_for
 
 
 def _total(victims: Sequence[Choice]) -> Price:

@@ -45,9 +45,11 @@ class Wait:
         served_s: When a pass last found room for any work of its user, if it has since then.
         entitled_s: Since when the need has been blocked although it is within its share.
         paid: The units for which tasks were preempted, and which have not started yet.
+        preempted_s: When the last of those tasks got notice.
         freeing: Those of the paid units whose victims have not exited yet.
         deficit: What guarantees lacked before that preemption. The paid units need not repay it.
         booked_s: When the need booked a start, which it keeps until a unit starts.
+        turn: The position of that booking in the last pass, which orders equal `booked_s`.
         start_s: That start, if time limits make it certain.
         ready_s: Since when booked resources have been ready for the framework to use.
         lapsed_until_s: Until when the need is ignored, because a ready booking went unused.
@@ -66,9 +68,11 @@ class Wait:
     served_s: float = -math.inf
     entitled_s: float = math.inf
     paid: int = 0
+    preempted_s: float = -math.inf
     freeing: int = 0
     deficit: Quantities = field(default_factory=dict)
     booked_s: float = math.inf
+    turn: int = 0
     start_s: float = -math.inf
     ready_s: float = math.inf
     lapsed_until_s: float = -math.inf

@@ -64,7 +64,8 @@ class Shares:
         self._refresh()
         if ("high", node) not in self._cache:
             demand = self._demand(node, others=self.low)
-            share = _bound(sizes.most, (self._share(node, demand, r) for r in self._readings))
+            parts = (self._share(node, demand, r, is_usable=False) for r in self._readings)
+            share = _bound(sizes.most, parts)
             share = sizes.plus(share, self._loans())
             self._cache["high", node] = self._rounded(share, math.ceil)
         return self._cache["high", node]
@@ -127,14 +128,16 @@ class Shares:
                 confined = sizes.most(confined, _bound(sizes.least, parts))
         return sizes.plus(anywhere, confined)
 
-    def _share(self, node, demand, reading, capacity=None):
+    def _share(self, node, demand, reading, capacity=None, *, is_usable=True):
         capacity = capacity or sizes.total(self._state.agents.values())
         return tuple(
-            self._share_of_kind(node, demand, reading, capacity[k], k) if capacity[k] else 0
+            self._share_of_kind(node, demand, reading, capacity[k], k, is_usable)
+            if capacity[k]
+            else 0
             for k in KINDS
         )
 
-    def _share_of_kind(self, node, demand, reading, capacity, kind):
+    def _share_of_kind(self, node, demand, reading, capacity, kind, is_usable):
         state = self._state
         wanted, floors, first = {}, {}, 0
         for owner, amount in demand.items():
@@ -148,12 +151,13 @@ class Shares:
         for role in sorted(state.limits, key=len, reverse=True):
             if role in wanted:
                 add(wanted, role, min(0, state.limits[role][kind] - wanted[role]))
-        served = {}
+        served, idle = {}, {}
         for role, guarantee in state.guarantees.items() if reading else ():
             used = min(guarantee[kind], wanted.get(role, 0))
             if reading == _FLOOR:
                 add(wanted, role, guarantee[kind] - used)
                 add(floors, role, guarantee[kind])
+                add(idle, role[:-1], guarantee[kind] - used)
             elif reading == _FLOOR_IN_USE:
                 capacity -= guarantee[kind] - used
                 add(floors, role, used)
@@ -175,7 +179,8 @@ class Shares:
             first = served.get(node[:depth], 0)
             if node[:depth] in state.guarantees:
                 share, first = share + first, 0
-        return share + first
+        # Nobody in a role can use the idle guarantee of a subrole.
+        return max(0, share + first - idle.get(node, 0) * is_usable)
 
     def _loans(self):
         """Return all that may be lent. A borrower that takes it leaves more to everyone else."""

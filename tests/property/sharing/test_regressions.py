@@ -131,6 +131,126 @@ SCENARIOS = {
         (Job("bob", 2, MEDIUM, role="b", gang=True, scheduler="jobs"),),
         (Role("a", guarantee=SMALL),),
     ),
+    "users-remainders-do-not-add-up-for-one-engine": Scenario(
+        (LARGE, LARGE, LARGE, LARGE),
+        (
+            Job("ann", 6, role="b", preemptible=True),
+            Job("ann", 11, role="c", preemptible=True),
+            Job("bob", 3, role="b", start_s=92, preemptible=True),
+        ),
+        (Role("c", weight=2),),
+        steady=True,
+    ),
+    "user-with-less-than-a-task-of-share-starts": Scenario(
+        (LARGE, LARGE),
+        (
+            Job("bob", 2, role="c", preemptible=True),
+            Job("cy", 5, role="b", preemptible=True),
+            Job("ann", 1, role="c", start_s=219, preemptible=True),
+        ),
+        (
+            Role("a", guarantee=MEDIUM),
+            Role("b", weight=3),
+        ),
+        steady=True,
+    ),
+    "users-of-a-role-are-within-one-task": Scenario(
+        (LARGE, LARGE, LARGE),
+        (
+            Job("cy", 5, preemptible=True),
+            Job("cy", 5, role="b", start_s=44, preemptible=True),
+            Job("bob", 4, start_s=44, preemptible=True),
+        ),
+        (
+            Role("a", weight=3),
+            Role("b", weight=2),
+        ),
+        steady=True,
+    ),
+    "idle-guarantee-of-a-subrole-counts-for-its-parent": Scenario(
+        (LARGE, LARGE),
+        (
+            Job("cy", 4, preemptible=True),
+            Job("cy", 2, role="b/y", preemptible=True),
+        ),
+        (Role("b/x", guarantee=LARGE),),
+        steady=True,
+    ),
+    "bookings-of-one-pass-keep-their-order": Scenario(
+        (LARGE, MEDIUM),
+        (
+            Job("ann", 3, MEDIUM, run_s=(10660, 9867, 10302), repeats=True),
+            Job("bob", 3, MEDIUM, run_s=(9592, 9526, 8852), scheduler="jobs", repeats=True),
+            Job("eve", 1, LARGE, start_s=10798, run_s=(5842,)),
+        ),
+        length_s=3600,
+    ),
+    "booking-gives-up-on-endless-tasks": Scenario(
+        ((4, 16, 0), LARGE),
+        (
+            Job("bob", 2, MEDIUM),
+            Job("bob", 2, LARGE, role="c", run_s=(32983,)),
+            Job("bob", 1, role="b", start_s=5225),
+            Job("bob", 1, run_s=(66361,)),
+        ),
+        (Role("c", weight=3),),
+    ),
+    "framework-without-needs-outlasts-a-hopeless-booking": Scenario(
+        (LARGE, LARGE),
+        (
+            Job("ann", 2, LARGE, role="b/x"),
+            Job("bob", 1, start_s=2556, run_s=(731,), scheduler="no-needs"),
+            Job("bob", 2, MEDIUM, role="b/x", start_s=7654, run_s=(4509,)),
+            Job("bob", 3, start_s=15622),
+        ),
+    ),
+    "hopeless-booking-releases-its-guarantee-headroom": Scenario(
+        (LARGE, LARGE),
+        (
+            Job("cy", 1, run_s=(10936,)),
+            Job("bob", 2, MEDIUM, role="b", run_s=(5721,), preemptible=True),
+            Job("ann", 1, MEDIUM, start_s=7251),
+            Job("ann", 1, LARGE, role="b", start_s=81),
+        ),
+        (Role("b/x", guarantee=LARGE),),
+    ),
+    "placement-stays-usable-after-a-later-booking": Scenario(
+        ((4, 16, 0), LARGE),
+        (
+            Job("cy", 1, MEDIUM, role="c", run_s=(11700,)),
+            Job("ann", 1, (3, 6, 0), role="c", scheduler="no-needs"),
+            Job("bob", 2, (2, 1, 0), role="c"),
+            Job("bob", 1, role="c"),
+            Job("cy", 2, role="c", start_s=10294, run_s=(2691,), limit_s=5382, scheduler="jobs"),
+        ),
+        (Role("a", guarantee=(3, 6, 0)),),
+    ),
+    "room-left-to-the-offers-follows-the-users-priorities": Scenario(
+        (LARGE,),
+        (
+            Job("ann", 2, MEDIUM, run_s=(7914,), scheduler="no-needs"),
+            Job("bob", 3, role="c", start_s=3627),
+            Job("bob", 2, role="c", scheduler="transactions", priority=-1),
+            Job("bob", 1, LARGE),
+        ),
+    ),
+    "booking-yields-to-a-users-first-task": Scenario(
+        (LARGE,),
+        (
+            Job("bob", 2, MEDIUM, start_s=72, run_s=(13924,), limit_s=13925),
+            Job("bob", 1),
+            Job("cy", 1, MEDIUM, role="b", start_s=1192),
+            Job("ann", 1, MEDIUM, role="b", start_s=1322),
+        ),
+    ),
+    "batch-task-without-a-gpu-shields-no-gpu-service": Scenario(
+        (LARGE, MEDIUM, (4, 8, 2)),
+        (
+            Job("bob", 2, (1, 2, 1), min_ready=1),
+            Job("bob", 1),
+            Job("ann", 1, (1, 2, 1), start_s=9985),
+        ),
+    ),
 }
 
 
@@ -155,6 +275,14 @@ SEEDS = {
     "backfill-is-not-left-to-the-offers": 3031,
     "victim-on-another-agent-makes-headroom": 3034,
     "idle-guarantee-of-a-subrole-counts-as-held": 3144,
+    "placement-under-a-limit-stays-usable": 204772,
+    "booking-stays-on-the-agent-where-it-has-collected": 301814,
+    "gang-does-not-take-the-room-of-an-earlier-preemption": 300843,
+    "room-under-a-limit-is-not-ready-before-the-victims-exit": 301344,
+    "victims-on-two-agents-make-room-and-headroom": 301884,
+    "users-engines-do-not-undo-another-users-preemption": 301935,
+    "consumers-are-within-one-task-of-their-targets": 301170,
+    "second-victim-is-judged-by-what-is-still-lacking": 301599,
 }
 
 

@@ -162,7 +162,7 @@ class KillsAreJustified(Check):
             node, protected = victims.guarantee_of(state, victim)
             if any(sizes.excess(state.usage(node), protected)):
                 return _GUARANTEE
-        if claimant.job.user == victim.job.user and claimant is not victim:
+        if claimant.owner == victim.owner and claimant is not victim:
             if claimant.job.priority > victim.job.priority or claimant.rank[1] > victim.rank[1]:
                 return _OWN_RANK
             if victim.job.preemptible:
@@ -175,17 +175,28 @@ class KillsAreJustified(Check):
             since_s = min(each.waiting_since_s for each in (claimant, *own))
             if state.now_s - since_s >= FAIR_SHARE_WAIT_S - 1:
                 return _WAITED
-        return ""
+        return _CHEAP if self._rounds_up(claimant, unit, gone) else ""
 
     def _units_within_share(self, claimant, victim, gone=()):
-        """Return how many units a fair share lets the claimant start at the victim's cost."""
-        counts = [
-            victims.units_within(self.state, claimant, node, self.shares.high(node), gone)
-            for node in victims.branch(claimant.owner, victim.owner)
-        ]
-        # A role may have more users than tasks, so a user's first unit may use the role's share.
-        is_first = self.state.usage(claimant.owner, gone) == NOTHING
-        return max(counts[-1], is_first and any(counts)) if counts else 0
+        return victims.units_claimed(self.state, self.shares, claimant, victim, gone)
+
+    def _rounds_up(self, claimant, unit, gone):
+        """Return whether the claimant is short of its share, and the victim keeps its own."""
+        state, shares, victim = self.state, self.shares, unit[0].work
+        kinds = [k for k in KINDS if claimant.size[k]]
+        # A plan compares its leaves, which are the last three levels of a path.
+        levels = slice(-3 if state.scenario.plan else 0, None)
+        is_short = all(
+            state.usage(node, gone)[k] < shares.high(node)[k] - EPSILON
+            for node in victims.branch(claimant.owner, victim.owner)[levels]
+            for k in kinds
+        )
+        keeps_share = all(
+            any(state.usage(node, set(unit))[k] >= shares.low(node)[k] - EPSILON for k in kinds)
+            for node in victims.branch(victim.owner, claimant.owner)[levels]
+        )
+        is_suitable = victim.job.preemptible and not claimant.job.gang
+        return claimant.owner != victim.owner and is_suitable and is_short and keeps_share
 
     def _check_victim_keeps_share(self, claimants, unit, gone):
         """Require that the victim's owner falls below its share by less than one unit."""
@@ -213,11 +224,14 @@ class KillsAreJustified(Check):
             left = len(set(victim.tasks) - gone)
             message = f"{claimants} leaves {victim} {left} instances"
             self.require("service-keeps-min-ready", left >= victim.job.min_ready, message)
+        # A task without a GPU is no substitute for a victim whose GPU is wanted.
+        needs_gpu = victim.size[2] and all(each.size[2] for each in claimants)
         batch = [
             task
             for task in self.state.tasks.values()
             if task.work.owner == victim.owner and task.work.rank < victim.rank
             if not task.work.job.min_ready and task not in gone
+            if task.work.size[2] or not needs_gpu
         ]
         self.require("batch-goes-first", not batch, f"{unit} is preempted before {batch}")
 
@@ -226,7 +240,8 @@ class KillsAreJustified(Check):
         state, causes = self.state, {self._causes[unit[0]] for unit in units}
         count = min(state.room(claimant, ending | tasks_of(units)), claimant.waiting_units)
         if causes <= {_CHEAP, _WAITED}:
-            count = min(count, max(self._units_within_share(claimant, x[0].work) for x in units))
+            within = max(self._units_within_share(claimant, x[0].work) for x in units)
+            count = min(count, within + any(self._rounds_up(claimant, x, ()) for x in units))
         if not count:
             return
         rivals = [each for each in state.waiting() if each is not claimant]

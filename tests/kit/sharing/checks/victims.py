@@ -31,6 +31,15 @@ def units_within(state, work, node, amount, without=()):
     return sizes.fitting(sizes.minus(amount, state.usage(node, without)), work.unit_size)
 
 
+def units_claimed(state, shares, claimant, victim, without=()):
+    """Return how many units a fair share lets the claimant start at the victim's cost."""
+    nodes = branch(claimant.owner, victim.owner)
+    counts = [units_within(state, claimant, node, shares.high(node), without) for node in nodes]
+    # A role may have more users than tasks, so a user's first unit may use the role's share.
+    is_first = state.usage(claimant.owner, without) == NOTHING
+    return max(counts[-1], is_first and any(counts)) if counts else 0
+
+
 def guarantee_of(state, work):
     """Return the node and the amount of the guarantee that applies to the work."""
     role = work.owner[:-2]

@@ -255,8 +255,7 @@ class BookingsAreKept(QuietCheck):
             return False
         usage = sizes.plus(state.usage(booked.owner), sizes.least(work.unit_size, booked.unit_size))
         is_above = max(sizes.minus(usage, shares.low(booked.owner))) > sizes.EPSILON
-        share = shares.high(work.owner)
-        return is_above and victims.units_within(state, work, work.owner, share, without)
+        return is_above and victims.units_claimed(state, shares, work, booked, without)
 
     def on_fault(self):
         self._starts = {}

@@ -177,6 +177,22 @@ def test_small_need_takes_an_owners_only_large_task_only_if_it_is_declared_cheap
     assert len(victims(h.round())) == preempted
 
 
+@pytest.mark.parametrize(("cost", "preempted"), [(0.0, 3), (None, 2)])
+def test_remainder_of_a_share_preempts_only_preemptible_work(cost, preempted):
+    h = cluster("cpus:8", fair_share_wait_s=0.0)
+    hog(h, "a0", "cpus:1", 8, cost=cost)
+    h.framework("whole", "w", needs=(need("cpus:8", 1, "w"),))
+    h.framework("f", needs=(need("cpus:1", 8),))
+    assert len(victims(h.round())) == preempted
+
+
+def test_remainder_of_a_share_does_not_take_a_victim_below_its_share():
+    h = cluster("cpus:5")
+    hog(h, "a0", "cpus:1", 5, cost=0.0)
+    h.framework("f", needs=(need("cpus:1", 5),))
+    assert len(victims(h.round())) == 2
+
+
 def test_task_with_a_precedence_is_not_preempted_for_a_fair_share():
     h = full()
     for name in list(h.tasks):
@@ -526,12 +542,12 @@ def high_wants(h, count):
 
 @pytest.mark.parametrize(
     ("options", "preempted"),
-    [({}, 5), ({"preempt": False}, 2), ({"priority": 0}, 2), ({"make": DrfAllocator}, 2)],
+    [({}, 5), ({"preempt": False}, 3), ({"priority": 0}, 3), ({"make": DrfAllocator}, 3)],
     ids=["higher priority", "no preemption", "equal priority", "drf"],
 )
 def test_only_priority_preemption_takes_a_framework_beyond_its_own_share(options, preempted):
     h = prioritized(cost=0.0, **options)
-    # Three roles want the agent, so each has a share of 2.667 CPUs.
+    # Three roles want the agent, so each has a share of 2.667 CPUs, which rounds up to 3 tasks.
     h.framework("third", "third", needs=(need("cpus:8", 1, "third"),))
     high_wants(h, 5)
     assert len(victims(h.round())) == preempted
