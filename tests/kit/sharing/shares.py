@@ -56,6 +56,8 @@ class Shares:
             # Dominant resource fairness gives no more of a resource than the node can use.
             wanted = sizes.total(each for key, each in demand.items() if key[: len(node)] == node)
             usable = min((share[k] / wanted[k] for k in KINDS if wanted[k]), default=0)
+            if self._state.scenario.plan and not self._state.scenario.plan.slots:
+                usable = min(usable, self._by_dominant_share(node, demand, wanted))
             self._cache["low", node] = self._rounded(sizes.times(wanted, usable), math.floor)
         return self._cache["low", node]
 
@@ -69,6 +71,17 @@ class Shares:
             share = sizes.plus(share, self._loans())
             self._cache["high", node] = self._rounded(share, math.ceil)
         return self._cache["high", node]
+
+    def _by_dominant_share(self, node, demand, wanted):
+        """Return the least part of its demand that a node gets if dominant shares are equalized.
+
+        Work whose shape differs from the cluster's then gets less of its other resources.
+        """
+        total = sizes.total(self._state.agents.values())
+        share = self._share(node, demand, _FIRST)
+        fractions = {k: wanted[k] / total[k] for k in KINDS if wanted[k] and total[k]}
+        least = min((share[k] / total[k] for k in fractions), default=0)
+        return least / max(fractions.values(), default=1)
 
     def _part_of_consumer(self, owner, demand):
         """Return a user's part of its consumer's target, which may go by dominant shares."""

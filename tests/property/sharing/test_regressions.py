@@ -283,6 +283,8 @@ SEEDS = {
     "users-engines-do-not-undo-another-users-preemption": 301935,
     "consumers-are-within-one-task-of-their-targets": 301170,
     "second-victim-is-judged-by-what-is-still-lacking": 301599,
+    "plan-in-resources-equalizes-dominant-shares": 303595,
+    "room-taken-from-a-service-goes-to-a-service": 304173,
 }
 
 

@@ -277,8 +277,12 @@ class OwnWorkIsOrdered(Check):
 
     def on_launch(self, task):
         state, work = self.state, task.work
+        # By rule 8, only a service may have room that leaves another service below its minimum.
+        is_short = any(x.launches and len(x.tasks) < x.job.min_ready for x in state.works)
         for other in state.waiting():
             if other.owner != work.owner or other.rank == work.rank:
+                continue
+            if is_short and work.job.min_ready and not other.job.min_ready:
                 continue
             is_comparable = (
                 other.declares_needs
