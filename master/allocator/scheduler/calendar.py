@@ -6,7 +6,7 @@ Offers, transactions and backfilling all go through `Calendar.available`.
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from enum import Enum, auto
 from typing import TypeAlias
@@ -27,7 +27,7 @@ class State(Enum):
     FREEING = auto()
     # Running tasks that are left to end by themselves.
     FUTURE = auto()
-    # The offers, which may go to another user first. Only its user's other needs are kept away.
+    # The offers, which may first go to a framework that has no waiting need.
     OPEN = auto()
 
 
@@ -44,6 +44,7 @@ class Booking:
         is_firm: Whether tasks were preempted or resources were collected for the booking.
         is_backfill: Whether it uses resources of a future booking, so its time limit is binding.
         is_offerable: Whether the booking is ready, and no other framework has offers in its way.
+        closed_to: For an open booking, the frameworks whose needs the pass has put in order.
     """
 
     wait: Wait
@@ -58,6 +59,7 @@ class Booking:
     is_firm: bool = False
     is_backfill: bool = False
     is_offerable: bool = False
+    closed_to: Collection[Contender] = ()
 
     @property
     def owner(self) -> Contender:
@@ -68,8 +70,8 @@ class Booking:
         return self.wait.contender is contender and need_name in ("", self.wait.need.name)
 
     def is_left_to(self, contender: Contender) -> bool:
-        """Return whether the booking only orders the work of a user that is not the contender's."""
-        return self.state is State.OPEN and self.owner.owner != contender.owner
+        """Return whether the booking is open, and the contender took no part in the pass."""
+        return self.state is State.OPEN and contender not in self.closed_to
 
 
 # Whether a request may use the resources of a booking.

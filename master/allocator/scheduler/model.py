@@ -267,6 +267,7 @@ class Model:
             self.release(task, site)
             for node in self.path(site.pool, task.framework_id, task.role):
                 self._add(node.held, task.resources.scalars, -1)
+                self._add(node.placed, task.resources.scalars, -1)
 
     def release(self, task: Tenant, site: Site) -> None:
         """Count a task as ended for the hard rules only."""

@@ -179,11 +179,6 @@ class Pass:
     def _is_beyond_share(self, wait: Wait) -> bool:
         return units_within_share(self._policy, wait) < wait.together
 
-    def _is_entitled(self, wait: Wait) -> bool:
-        if not self._is_beyond_share(wait):
-            return True
-        return units_within_guarantee(self._policy, wait) >= wait.together
-
     # --- One need --------------------------------------------------------------------------------
 
     def _confirm(self, wait: Wait) -> None:
@@ -217,7 +212,8 @@ class Pass:
         """
         model, verdict, is_gang = self.model, self.verdicts[wait], wait.need.gang
         mark, first = model.mark(), len(model.bookings)
-        is_entitled = self._is_entitled(wait)
+        verdict.is_guaranteed = units_within_guarantee(self._policy, wait) >= wait.together
+        is_entitled = verdict.is_guaranteed or not self._is_beyond_share(wait)
         try:
             if wait.together > 1 and not pools and not self._placer.may_fit(wait):
                 verdict.is_entitled = is_entitled

@@ -10,7 +10,7 @@ from master.allocator.needs import ORDINARY
 from master.allocator.scheduler.model import Model
 from master.allocator.scheduler.policy import Pool
 from master.allocator.scheduler.reach import Mask
-from master.allocator.scheduler.rights import Claim, may_round_up, units_within_guarantee
+from master.allocator.scheduler.rights import Claim, may_round_up
 from master.allocator.scheduler.units import CHEAP_S, Survey
 from master.allocator.scheduler.vacancies import Vacancies
 from master.allocator.scheduler.verdicts import Verdict
@@ -57,7 +57,7 @@ class Preemptor:
 
     def confirm(self, wait: Wait, verdict: Verdict, count: int) -> int:
         """Choose the victims that have a notice for a need again. Return how many tasks fit."""
-        claim = Claim(self._model, wait, is_round=False, is_entitled=True, is_confirming=True)
+        claim = Claim(self._model, wait, None, is_round=False)
         return self._search(wait, verdict, claim, list(wait.agents), count)
 
     def preempt(self, wait: Wait, verdict: Verdict, count: int, pools: Sequence[Pool]) -> int:
@@ -75,7 +75,7 @@ class Preemptor:
                 agent_ids.append(verdict.obstacle_at.agent.agent_id)
         elif not model.policy.is_paused:
             self.wake_s = model.now_s
-        claim = Claim(model, wait, is_round=self.is_round, is_entitled=verdict.is_entitled)
+        claim = Claim(model, wait, verdict, is_round=self.is_round)
         placed = self._search(wait, verdict, claim, agent_ids, count)
         verdict.has_searched = placed < count and not pools
         verdict.refusals |= claim.obstacles
@@ -119,7 +119,7 @@ class Preemptor:
             return survey.with_cheap_work if survey.yielding and may_round_up(policy, wait) else ()
         ripe_s = min(wait.entitled_s, model.now_s) + policy.options.fair_share_wait_s
         takes_any_age = ripe_s <= model.now_s or policy.is_hurried or self.settings.is_thorough
-        if takes_any_age or units_within_guarantee(policy, wait):
+        if takes_any_age or verdict.is_guaranteed:
             return survey.agent_ids
         self.wake_s = min(self.wake_s, ripe_s)
         freed = (task.agent_id for unit in model.stopped for task in unit.tasks)

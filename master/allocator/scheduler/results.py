@@ -6,7 +6,6 @@ from collections import Counter
 from collections.abc import Iterator
 from dataclasses import replace
 
-from master.allocator.needs import Rank
 from master.allocator.quantities import add, covers, least, subtract
 from master.allocator.scheduler.calendar import Booking, Calendar, State
 from master.allocator.scheduler.notices import Notice
@@ -43,15 +42,13 @@ def calendar_of(done: Pass) -> Calendar:
 
 
 def _bookings_of(done: Pass) -> Iterator[Booking]:
-    """Yield the bookings, less those left to the offers whose user has no lower-ranked need."""
-    lowest: dict[tuple[str, str], Rank] = {}
-    for wait in done.verdicts if done.unbound else ():
-        lowest[wait.contender.owner] = min(wait.rank, lowest.get(wait.contender.owner, wait.rank))
+    """Yield the bookings. Those that are left to the offers keep only later needs away."""
+    waiting = {wait.contender for wait in done.verdicts if not wait.is_guess}
     for each in done.model.bookings:
         if each not in done.unbound or done.verdicts[each.wait].victims:
             yield each
-        elif each.wait.rank > lowest[each.owner.owner] and not each.wait.is_guess:
-            yield replace(each, state=State.OPEN)
+        elif not (each.wait.is_guess or done.model.policy.ranking.by_chance):
+            yield replace(each, state=State.OPEN, closed_to=waiting)
 
 
 def _together(booking: Booking) -> tuple[Wait, str]:
@@ -121,7 +118,7 @@ def outlooks_of(done: Pass, calendar: Calendar) -> dict[str, Outlook]:
     """Summarize the pass for the frameworks that place their own tasks."""
     ready: dict[str, dict[str, Counter[str]]] = {}
     for each in calendar:
-        if each.state is State.READY and each.owner.watching:
+        if each.state in (State.READY, State.OPEN) and each.owner.watching:
             needs = ready.setdefault(each.owner.framework_id, {})
             needs.setdefault(each.wait.need.name, Counter())[each.agent_id] += each.count
     freeing = {each.wait for each in calendar if each.state is State.FREEING}

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Collection, Iterable, Sequence
-from typing import NamedTuple
+from typing import NamedTuple, Protocol
 
 from master.allocator.needs import ORDINARY
 from master.allocator.quantities import add, least
@@ -105,6 +105,13 @@ class Right(NamedTuple):
     is_last_resort: bool = False
 
 
+class Standing(Protocol):
+    """Whether a need's next unit is within its share or guarantee, and whether it is guaranteed."""
+
+    is_entitled: bool
+    is_guaranteed: bool
+
+
 class Claim:
     """The rights of one need in one pass.
 
@@ -114,25 +121,20 @@ class Claim:
     """
 
     def __init__(
-        self,
-        model: Model,
-        wait: Wait,
-        *,
-        is_round: bool,
-        is_entitled: bool,
-        is_confirming: bool = False,
+        self, model: Model, wait: Wait, standing: Standing | None, *, is_round: bool
     ) -> None:
         """Create a claim. Outside of a round, it may only keep the notices that it has.
 
-        `is_confirming` is for the units for which an earlier pass has already chosen victims.
+        `standing` is None for the units for which an earlier pass has already chosen victims.
         """
         self._model = model
         self._policy = model.policy
         self._wait = wait
         self._entitled_s = min(wait.entitled_s, model.now_s)
         self._is_round = is_round
-        self._is_confirming = is_confirming
-        self._is_entitled = is_entitled
+        self._is_confirming = standing is None
+        self._is_entitled = standing is None or standing.is_entitled
+        self._is_guaranteed = standing is None or standing.is_guaranteed
         # Whether another framework of the same user has more than its part.
         self._has_own_rival = False
         # Whether a victim was allowed for a task that its user's share covers only in part.
@@ -176,7 +178,7 @@ class Claim:
             self.obstacles.add("guaranteed")
             return None
         is_above = bool(theirs) and self._is_above(unit, rivals, lacking)
-        guarantees = (node for node in mine if node.guarantee and self._is_entitled)
+        guarantees = (node for node in mine if node.guarantee and self._is_guaranteed)
         if any(node.units_within_guarantee(wait.size) for node in guarantees):
             is_due = self._is_due(unit, pool, self._entitled_s, is_guaranteed=True)
             return Right(Cause.GUARANTEE, not is_above) if is_due else None
@@ -257,8 +259,10 @@ class Claim:
             for pool, amounts in by_pool.values():
                 path = self._model.path(pool, task.framework_id, task.role)
                 for node in path[rivals]:
-                    # A running task is not killed on account of one that has yet to start.
-                    left = node.held.get(name, 0) - node.placed.get(name, 0) - amounts.get(name, 0)
+                    # A running task is not killed on account of one that has yet to start,
+                    # unless that one has preempted other tasks before.
+                    new = 0 if self._is_confirming else max(0, node.placed.get(name, 0))
+                    left = node.held.get(name, 0) - new - amounts.get(name, 0)
                     # Shares include the idle guarantees of subroles.
                     share = node.share.get(name, 0) * SHARE_TOLERANCE - node.unused_below(name)
                     if is_exact and left + node.unused_below(name) < node.share.get(name, 0):

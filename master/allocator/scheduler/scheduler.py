@@ -279,6 +279,8 @@ class Scheduler:
                 wait.deficit = done.model.deficit
             if any(each.is_new for each in verdict.victims):
                 wait.preempted_s = now_s
+            elif not wait.paid:
+                wait.preempted_s = math.inf
             wait.freeing = freeing
             wait.paid = max(freeing, min(wait.paid, sum(each.count for each in placed)))
             is_owed = verdict.is_entitled or (freeing and wait.entitled_s < math.inf)

@@ -38,7 +38,7 @@ class Key(NamedTuple):
 class Node:
     """A consumer, role, user or framework, with the totals of everything below it.
 
-    `held` excludes offers. It includes `placed`, the tasks for which a pass has just found room.
+    `held` excludes offers. `placed` is what a pass has added to it, less what the pass has stopped.
     `want` includes `held`.
     """
 

@@ -19,6 +19,7 @@ class Verdict:
         obstacle_at: An agent with room, on which a rule, a booking or a decline was the obstacle.
         declined: By agent, how many tasks would fit into room that the framework has declined.
         is_entitled: Whether the blocked unit is within its share or guarantee.
+        is_guaranteed: Whether a guarantee covers all of that unit.
         has_searched: Whether a search for victims has found all that it can.
         refusals: Why tasks were not preempted. See `Claim.obstacles`.
         future: One part of the need's future booking, if it has one.
@@ -31,6 +32,7 @@ class Verdict:
     obstacle_at: Site | None = None
     declined: dict[Site, int] = field(default_factory=dict)
     is_entitled: bool = False
+    is_guaranteed: bool = False
     has_searched: bool = False
     refusals: set[str] = field(default_factory=set)
     victims: list[Choice] = field(default_factory=list)

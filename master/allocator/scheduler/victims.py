@@ -128,7 +128,7 @@ class Search:
             best = self._attempt(sites, count, [])
             self._spared = self._spared if best.placed else set()
         # Choosing one task at a time overlooks that a large victim makes room for several.
-        large = [each for each in best.victims if self._frees_several(each.unit)]
+        large = [each for each in best.victims if self._is_worth_starting_with(each.unit)]
         starts = [large] if 0 < len(large) < len(best.victims) else []
         if len({(len(each.unit.tasks), each.unit.first.resources) for each in large}) > 1:
             starts.append(large[-1:])
@@ -257,7 +257,7 @@ class Search:
         options.sort(key=attrgetter("price"))
         self._seen.update(each.cause for each in options)
         for each in options:
-            if each.cause is not None and self._frees_several(each.unit):
+            if each.cause is not None and self._is_worth_starting_with(each.unit):
                 self._large.setdefault(each.unit, each)
         best = self._enough(site, options)
         if best is not None and len(best) == 1 and best[0].unit is options[0].unit:
@@ -384,8 +384,10 @@ class Search:
             min(1.0, sum(t.reusable.scalars.get(n, 0) for t in tasks) / size[n]) for n in lacking
         )
 
-    def _frees_several(self, unit: Unit) -> bool:
-        """Return whether a unit may make room for more than one task of the need."""
+    def _is_worth_starting_with(self, unit: Unit) -> bool:
+        """Return whether a unit may make room for several tasks, and may be the first victim."""
+        if unit.first.unit.service:
+            return False  # It may be permitted only after its owner's batch work.
         held, size = unit.first.resources.scalars, self._wait.size
         return len(unit.tasks) > 1 or any(held.get(name, 0) > size[name] for name in size)
 

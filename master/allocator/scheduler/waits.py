@@ -45,7 +45,7 @@ class Wait:
         served_s: When a pass last found room for any work of its user, if it has since then.
         entitled_s: Since when the need has been blocked although it is within its share.
         paid: The units for which tasks were preempted, and which have not started yet.
-        preempted_s: When the last of those tasks got notice.
+        preempted_s: When the last of those tasks got notice. Infinite if they only left room.
         freeing: Those of the paid units whose victims have not exited yet.
         deficit: What guarantees lacked before that preemption. The paid units need not repay it.
         booked_s: When the need booked a start, which it keeps until a unit starts.
@@ -68,7 +68,7 @@ class Wait:
     served_s: float = -math.inf
     entitled_s: float = math.inf
     paid: int = 0
-    preempted_s: float = -math.inf
+    preempted_s: float = math.inf
     freeing: int = 0
     deficit: Quantities = field(default_factory=dict)
     booked_s: float = math.inf

@@ -105,7 +105,8 @@ class Shares:
         if work.wanted > len(work.tasks) and work.declares_needs:
             may_not_run = work.job.gang or self._state.guarantees or self._state.limits
             if not may_not_run or self._state.could_run(work, headroom=True):
-                return work.wanted
+                limits = (x for node, x in self._state.limits.items() if work.is_under(node))
+                return min([work.wanted, *(sizes.fitting(each, work.size) for each in limits)])
         return len(work.tasks)
 
     def _demand(self, node, own=None, others=None):
@@ -178,6 +179,8 @@ class Shares:
                 capacity -= guarantee[kind]
                 add(wanted, role, -used)
                 add(served, role, used)
+        if capacity < 0 and is_usable:
+            served = {}  # The rules do not say whose guarantee a shrunken cluster breaks.
         share = max(0, capacity)
         for depth in range(1, len(node) + 1):
             if node[:depth] not in wanted:

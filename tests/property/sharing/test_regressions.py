@@ -285,6 +285,11 @@ SEEDS = {
     "second-victim-is-judged-by-what-is-still-lacking": 301599,
     "plan-in-resources-equalizes-dominant-shares": 303595,
     "room-taken-from-a-service-goes-to-a-service": 304173,
+    "large-service-instance-does-not-go-before-batch-work": 400030,
+    "preemption-within-a-role-does-not-shield-the-role": 400287,
+    "guarantee-smaller-than-a-gang-preempts-nothing": 402757,
+    "victim-does-not-take-the-headroom-that-it-leaves": 401598,
+    "transaction-waits-for-its-users-offer": 401488,
 }
 
 

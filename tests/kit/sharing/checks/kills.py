@@ -247,7 +247,9 @@ class KillsAreJustified(Check):
         rivals = [each for each in state.waiting() if each is not claimant]
         is_needed = state.room(claimant, ending, rivals=rivals) < count
         self.require("limits-come-first", is_needed, f"the limits of {ending} make room as soon")
-        for unit in units:
+        # By rule 8, an owner that loses an instance of a service loses its batch work too.
+        serving = {x[0].work.owner for x in units if x[0].work.job.min_ready}
+        for unit in (x for x in units if x[0].work.job.min_ready or x[0].work.owner not in serving):
             rest = ending | tasks_of(each for each in units if each is not unit)
             is_needed = state.room(claimant, rest, rivals=rivals) < count
             self.require("victim-is-needed", is_needed, f"{count} of {claimant} fit beside {unit}")
