@@ -48,8 +48,8 @@ MUTATIONS: Final = (
     Mutation(
         "victims may be exactly at their share",
         "scheduler/rights.py",
-        "_SHARE_TOLERANCE: Final = 1.0001",
-        "_SHARE_TOLERANCE: Final = 0.9999",
+        "node.share.get(name, 0) * SHARE_TOLERANCE",
+        "node.share.get(name, 0) * 0.9999",
     ),
     Mutation(
         "claimants may be beyond their share",

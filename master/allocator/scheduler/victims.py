@@ -230,9 +230,9 @@ class Search:
             best = self._cheapest_of(site, options, lacking)
             if best is not None or not self._is_left_to_rules(site, options):
                 return best
-        lacking = self._lacking(site)
-        options = self._options(site, self._sharing_rules(site), lacking)
-        return self._cheapest_of(site, options, lacking)
+        denied = self._lacking(site)
+        options = self._options(site, self._sharing_rules(site), denied)
+        return self._cheapest_of(site, options, denied)
 
     def _lacking(self, site: Site) -> Quantities:
         """Return what an agent lacks for a task or a rule denies, or else all of the task."""
