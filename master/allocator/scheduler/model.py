@@ -233,7 +233,7 @@ class Model:
         self._charge(contender.pair, site, amounts, 1)
         for node in site.pool.shares.path(*contender.pair):
             self._add(node.held, wait.size, 1)
-            self._add(node.placed, wait.size, 1)
+            self._add(node.placed, {} if wait.paid else wait.size, 1)
         state = State.FREEING if is_freeing else State.READY
         booking = Booking(wait, site.agent.agent_id, state, 1, kept, is_backfill=is_backfill)
         for bookings in (self.bookings, site.placed):
@@ -267,7 +267,6 @@ class Model:
             self.release(task, site)
             for node in self.path(site.pool, task.framework_id, task.role):
                 self._add(node.held, task.resources.scalars, -1)
-                self._add(node.placed, task.resources.scalars, -1)
 
     def release(self, task: Tenant, site: Site) -> None:
         """Count a task as ended for the hard rules only."""

@@ -113,10 +113,16 @@ class Pass:
         verdict = self.verdicts[wait]
         if verdict.left < wait.count or verdict.obstacle:
             return False
-        is_passed = any(self._passes_booking(other, wait) for other in self._policy.waits)
-        if not is_passed:
+        passing = [other for other in self._policy.waits if self._passes_booking(other, wait)]
+        if not passing:
             self._serve(wait, 1, verdict.left, is_firm=True)
-        return is_passed
+            return False
+        # Only these needs may go first. The order alone could give their turn to any other.
+        unblocked = (each for each in passing if not self.verdicts[each].obstacle)
+        first = Order(self._policy, unblocked).first()
+        if isinstance(first, Wait):
+            self._serve(first, 1, self.verdicts[first].left)
+        return True
 
     def _starving(self) -> list[Wait]:
         """Return the first need of each user that has started nothing for long, the oldest first.

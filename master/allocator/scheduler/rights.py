@@ -15,7 +15,7 @@ from collections.abc import Collection, Iterable, Sequence
 from typing import NamedTuple, Protocol
 
 from master.allocator.needs import ORDINARY
-from master.allocator.quantities import add, least
+from master.allocator.quantities import add, dominant, least
 from master.allocator.scheduler.model import Model
 from master.allocator.scheduler.policy import Cause, Policy, Pool
 from master.allocator.scheduler.shares import SHARE_TOLERANCE, Node
@@ -53,6 +53,13 @@ def _has_room(nodes: Sequence[Node], wait: Wait) -> bool:
     return all(_is_rounded_up(nodes[: level + 1], wait) for level in range(len(nodes)))
 
 
+def _rivals(mine: Sequence[Node], theirs: Sequence[Node]) -> slice:
+    """Select the levels of two frameworks' paths that compete: those below where they part."""
+    pairs = enumerate(zip(mine, theirs, strict=False))
+    split = next((level for level, (one, other) in pairs if one is not other), len(mine))
+    return slice(split, None if mine[-2] is theirs[-2] else -1)
+
+
 def may_round_up(policy: Policy, wait: Wait) -> bool:
     """Return whether a user's share covers a part of a need's next task."""
     users = (pool.shares.path(*wait.contender.pair)[-2] for pool in _pools(policy, wait))
@@ -75,6 +82,12 @@ def could_preempt_at_once(model: Model, claimant: Wait, holder: Wait) -> bool:
         )
 
     if not has_share() or units_within_share(model.policy, claimant) < claimant.together:
+        return False
+    paths = (
+        (pool.shares.path(*claimant.contender.pair), pool.shares.path(*holder.contender.pair))
+        for pool in model.policy.pools
+    )
+    if not any(_has_room(mine[_rivals(mine, theirs)], claimant) for mine, theirs in paths):
         return False
     for framework_id in {each.key.name for user in users for each in user.children}:
         for task in model.units.of_framework(framework_id):
@@ -165,13 +178,7 @@ class Claim:
         wait, task, policy = self._wait, unit.first, self._policy
         mine = pool.shares.path(*wait.contender.pair)
         theirs = self._model.path(pool, task.framework_id, task.role)
-        # Only the nodes below the point where the two paths part are in competition.
-        split = next(
-            (n for n, pair in enumerate(zip(mine, theirs, strict=False)) if pair[0] is not pair[1]),
-            len(mine),
-        )
-        is_same_user = mine[-2] is theirs[-2]
-        rivals = slice(split, None if is_same_user else -1)
+        is_same_user, rivals = mine[-2] is theirs[-2], _rivals(mine, theirs)
         mine, theirs = mine[rivals], theirs[rivals]
         held = task.resources.scalars
         if any(node.is_within_guarantee(held) for node in theirs if node.guarantee):
@@ -237,10 +244,30 @@ class Claim:
             is_twin = is_same_framework and unit.first.unit.need in ("", need.name)
             right = None if is_twin else Right(Cause.OWN_WORK)
         else:
-            right = Right(Cause.SHARE) if is_cheap and is_fair else None
+            evens_out = is_cheap and not is_fair and self._evens_out(unit, pool)
+            right = Right(Cause.SHARE, evens_out) if is_cheap and (is_fair or evens_out) else None
             self._has_own_rival |= right is not None
-        is_allowed = right and self._spares_service(unit) and self._is_due(unit, pool, wait.since_s)
+        # A last resort must not be due before the tasks of other users are.
+        since_s = self._entitled_s if right and right.is_last_resort else wait.since_s
+        is_allowed = right and self._spares_service(unit) and self._is_due(unit, pool, since_s)
         return right if is_allowed else None
+
+    def _evens_out(self, unit: Unit, pool: Pool) -> bool:
+        """Return whether the unit's framework would keep as much as the claimant then holds.
+
+        A user that cannot reach its share, for example because the work of others is protected,
+        would otherwise leave all that it has to its first framework.
+        """
+        wait, task, capacity = self._wait, unit.first, pool.shares.capacity
+        if not self._is_entitled or wait.need.gang:
+            return False
+        node = pool.shares.path(*wait.contender.pair)[-1]
+        mine = dict(node.held)
+        theirs = dict(self._model.path(pool, task.framework_id, task.role)[-1].held)
+        add(mine, wait.size)
+        add(theirs, task.resources.scalars, -len(unit.tasks))
+        is_enough = dominant(theirs, capacity) >= dominant(mine, capacity)
+        return is_enough and node.units_within_share(wait.size) > 0
 
     def _is_above(
         self, unit: Unit, rivals: slice, lacking: Collection[str], *, is_exact: bool = False
@@ -259,10 +286,8 @@ class Claim:
             for pool, amounts in by_pool.values():
                 path = self._model.path(pool, task.framework_id, task.role)
                 for node in path[rivals]:
-                    # A running task is not killed on account of one that has yet to start,
-                    # unless that one has preempted other tasks before.
-                    new = 0 if self._is_confirming else max(0, node.placed.get(name, 0))
-                    left = node.held.get(name, 0) - new - amounts.get(name, 0)
+                    # A running task is not killed on account of one that may not start.
+                    left = node.held.get(name, 0) - node.placed.get(name, 0) - amounts.get(name, 0)
                     # Shares include the idle guarantees of subroles.
                     share = node.share.get(name, 0) * SHARE_TOLERANCE - node.unused_below(name)
                     if is_exact and left + node.unused_below(name) < node.share.get(name, 0):

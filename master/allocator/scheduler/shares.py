@@ -38,8 +38,8 @@ class Key(NamedTuple):
 class Node:
     """A consumer, role, user or framework, with the totals of everything below it.
 
-    `held` excludes offers. `placed` is what a pass has added to it, less what the pass has stopped.
-    `want` includes `held`.
+    `held` excludes offers. It includes the tasks for which a pass has just found room.
+    `placed` is the part of those for which nothing was preempted before. `want` includes `held`.
     """
 
     key: Key

@@ -100,9 +100,10 @@ class Search:
         # The permitted victims that would make room for several tasks.
         self._large: dict[Unit, Choice] = {}
         self._spared: set[Unit] = set()
-        # What was refused before any victim was taken. A gang comes up on each of its agents.
+        # What was decided before any victim was taken. A gang comes up on each of its agents.
         self._mark = model.mark()
         self._refused: set[Hashable] = set()
+        self._permitted: set[Unit] = set()
         # The causes of all permitted victims, and those that every attempt may rely on.
         self._seen: set[Cause | None] = set()
         self._causes: list[Cause | None] = []
@@ -344,6 +345,8 @@ class Search:
         right = self._claim.right(unit, site.pool, lacking)
         if right is None and is_unchanged:
             self._refused.add(key)
+        elif is_unchanged and not unit.noticed_for:
+            self._permitted.add(unit)
         if right is None or (costs := self._costs(unit, site)) is None:
             return None
         tier = (not unit.noticed_for, right.is_last_resort, bool(task.unit.service), *terms.order)
@@ -386,7 +389,7 @@ class Search:
 
     def _is_worth_starting_with(self, unit: Unit) -> bool:
         """Return whether a unit may make room for several tasks, and may be the first victim."""
-        if unit.first.unit.service:
+        if unit.first.unit.service and unit not in self._permitted:
             return False  # It may be permitted only after its owner's batch work.
         held, size = unit.first.resources.scalars, self._wait.size
         return len(unit.tasks) > 1 or any(held.get(name, 0) > size[name] for name in size)

@@ -290,6 +290,10 @@ SEEDS = {
     "guarantee-smaller-than-a-gang-preempts-nothing": 402757,
     "victim-does-not-take-the-headroom-that-it-leaves": 401598,
     "transaction-waits-for-its-users-offer": 401488,
+    "only-the-need-that-passes-a-booking-goes-first": 421823,
+    "first-task-on-the-roles-share-passes-no-booking-of-that-role": 424431,
+    "engines-share-while-their-user-is-below-its-share": 424812,
+    "large-service-instance-spares-a-small-one": 424870,
 }
 
 

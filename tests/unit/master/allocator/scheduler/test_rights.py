@@ -496,6 +496,16 @@ def test_users_frameworks_share_the_work_that_is_declared_cheap():
     assert len(victims(h.round())) == 2
 
 
+def test_users_frameworks_share_cheap_work_while_protected_work_keeps_the_user_below_its_share():
+    h = cluster("cpus:8")
+    hog(h, "a0", "cpus:1", 6, ran_s=HOUR_S, cost=None)
+    holder(h, "first", "*", user="ann", needs=(need("cpus:1", 8),))
+    h.fill("first", "a0", "cpus:1", 2, role="*", cost=0.0)
+    h.framework("second", user="ann", needs=(need("cpus:1", 8),))
+    [revocation] = h.round()
+    assert (revocation.framework_id, len(revocation.task_ids)) == ("first", 1)
+
+
 def test_priority_does_not_preempt_another_users_protected_work():
     h = own_work()
     h.change_framework("f", user="bob")
