@@ -233,7 +233,8 @@ class Model:
         self._charge(contender.pair, site, amounts, 1)
         for node in site.pool.shares.path(*contender.pair):
             self._add(node.held, wait.size, 1)
-            self._add(node.placed, {} if wait.paid else wait.size, 1)
+            if not wait.paid or node.key.kind == "user":
+                self._add(node.placed, wait.size, 1)
         state = State.FREEING if is_freeing else State.READY
         booking = Booking(wait, site.agent.agent_id, state, 1, kept, is_backfill=is_backfill)
         for bookings in (self.bookings, site.placed):

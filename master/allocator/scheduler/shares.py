@@ -39,7 +39,8 @@ class Node:
     """A consumer, role, user or framework, with the totals of everything below it.
 
     `held` excludes offers. It includes the tasks for which a pass has just found room.
-    `placed` is the part of those for which nothing was preempted before. `want` includes `held`.
+    `placed` is the part of those on whose account no running task may be preempted: all of a
+    user's, and otherwise those without earlier victims. `want` includes `held`.
     """
 
     key: Key

@@ -294,6 +294,7 @@ SEEDS = {
     "first-task-on-the-roles-share-passes-no-booking-of-that-role": 424431,
     "engines-share-while-their-user-is-below-its-share": 424812,
     "large-service-instance-spares-a-small-one": 424870,
+    "user-loses-no-task-for-one-that-has-yet-to-start": 431866,
 }
 
 
