@@ -70,7 +70,7 @@ class Preemptor:
         agent_ids = list(wait.agents) if wait.paid else []
         if self.is_round:
             allowed = sum(pool.agents for pool in pools) or model.policy.reach.everywhere
-            agent_ids += self._agents(wait, verdict, model.policy.agents_for(wait) & allowed)
+            agent_ids += self._promising(wait, verdict, model.policy.agents_for(wait) & allowed)
             if agent_ids and verdict.obstacle_at is not None:
                 agent_ids.append(verdict.obstacle_at.agent.agent_id)
         elif not model.policy.is_paused:
@@ -100,6 +100,25 @@ class Preemptor:
         placed, victims = search.run([s for s in sites if not model.is_declined(wait, s)], count)
         verdict.victims += victims
         return placed
+
+    def _promising(self, wait: Wait, verdict: Verdict, mask: Mask) -> Sequence[str]:
+        """Return `_agents`, or only those with ending tasks if no kind of task may be preempted.
+
+        On a full cluster that is the usual case, and asking about every task would be slow.
+        """
+        model, agent_ids = self._model, self._agents(wait, verdict, mask)
+        survey = self._survey(mask, max(_SAMPLE_SIZE, 2 * wait.together)) if agent_ids else None
+        if survey is None or self.settings.is_thorough:
+            return agent_ids
+        claim = Claim(model, wait, verdict, is_round=True)
+        for task in (each for each in survey.examples.values() if not each.short):
+            unit, pool = model.units.unit_of(task), model.policy.pool_of(task.agent_id)
+            if any(claim.right(unit, pool, (name,)) for name in wait.size):
+                return agent_ids
+        self.wake_s = min(self.wake_s, claim.wake_s)
+        verdict.refusals |= claim.obstacles
+        freed = (task.agent_id for unit in model.stopped for task in unit.tasks)
+        return [*survey.with_ending_work, *freed]
 
     def _agents(self, wait: Wait, verdict: Verdict, mask: Mask) -> Sequence[str]:
         """Return the agents on which a need may have the right to preempt something."""
@@ -134,5 +153,7 @@ class Preemptor:
                 return None
             agent_ids = self._vacancies.sample(model.policy.reach, mask, (), size)
             roster, ends_s = model.policy.roster, model.now_s + CHEAP_S
-            self._surveys[mask, size] = model.units.survey(agent_ids, ends_s, roster)
+            self._surveys[mask, size] = model.units.survey(
+                agent_ids, ends_s, roster, lambda a: model.policy.pool_of(a).name
+            )
         return self._surveys[mask, size]

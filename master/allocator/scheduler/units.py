@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Hashable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import Final, NamedTuple
@@ -59,11 +59,16 @@ class Survey(NamedTuple):
 
     Attributes:
         yielding: The roles and users with tasks that are preemptible or below priority 0.
+        with_ending_work: The agents with tasks that have been killed or are about to end.
+        examples: The oldest task of each kind. A need that may preempt none of these may preempt
+            nothing on the agents.
     """
 
     agent_ids: Sequence[str]
     with_cheap_work: list[str]
     yielding: set[tuple[str, str]]
+    with_ending_work: list[str]
+    examples: dict[Hashable, Tenant]
 
 
 def rank_of(task: Tenant) -> Rank:
@@ -126,7 +131,7 @@ class Units:
         found = self._by_agent.get(agent_id)
         if found is None:
             tasks = (t for t in self.tasks_on(agent_id) if t.resources.scalars and not t.short)
-            found = list(dict.fromkeys(map(self._unit_of, tasks)))
+            found = list(dict.fromkeys(map(self.unit_of, tasks)))
             found = self._by_agent[agent_id] = found + self.killed_on(agent_id)
         return found
 
@@ -148,21 +153,37 @@ class Units:
     def agents_read(self) -> int:
         return len(self._tasks)
 
-    def survey(self, agent_ids: Sequence[str], ends_s: float, roster: Roster) -> Survey:
-        """Find the agents with work that a fair share or a user's other work may stop at once."""
-        found, young_s = Survey(agent_ids, [], set()), self._now_s - CHEAP_S
+    def survey(
+        self,
+        agent_ids: Sequence[str],
+        ends_s: float,
+        roster: Roster,
+        pool_of: Callable[[str], object],
+    ) -> Survey:
+        """Sort the tasks on some agents into kinds, and find the agents with cheap work."""
+        found, young_s = Survey(agent_ids, [], set(), [], {}), self._now_s - CHEAP_S
         for agent_id in agent_ids:
-            is_cheap = bool(self.killed_on(agent_id))
+            is_ending, is_cheap, pool = bool(self.killed_on(agent_id)), False, pool_of(agent_id)
             for task in self.tasks_on(agent_id):
                 is_preemptible = task.cost is not None and task.cost < CHEAP_S
-                if is_preemptible or task.unit.priority < 0:
-                    row = roster.row(task.framework_id)
-                    found.yielding.add((task.role, (row and row.user) or task.framework_id))
-                is_cheap = (
-                    is_cheap or is_preemptible or task.since_s > young_s or task.until_s <= ends_s
+                is_young = task.since_s > young_s
+                is_cheap = is_cheap or is_preemptible or is_young
+                is_ending = is_ending or task.until_s <= ends_s
+                notice = self._noticed.get((task.framework_id, task.task_id))
+                kind = (
+                    *(pool, task.framework_id, task.role, task.resources, task.unit, task.short),
+                    *(task.precedence, task.ready, is_preemptible, is_young, notice),
                 )
-            if is_cheap:
+                if task.since_s <= found.examples.setdefault(kind, task).since_s:
+                    found.examples[kind] = task
+            if is_ending:
+                found.with_ending_work.append(agent_id)
+            if is_cheap or is_ending:
                 found.with_cheap_work.append(agent_id)
+        for task in found.examples.values():
+            if (task.cost is not None and task.cost < CHEAP_S) or task.unit.priority < 0:
+                row = roster.row(task.framework_id)
+                found.yielding.add((task.role, (row and row.user) or task.framework_id))
         return found
 
     def next_overdue_s(self) -> float | None:
@@ -186,7 +207,7 @@ class Units:
             for task in self.tasks_on(agent_id)
         )
 
-    def _unit_of(self, task: Tenant) -> Unit:
+    def unit_of(self, task: Tenant) -> Unit:
         if not task.unit.gang:
             return self._new_unit([task])
         key = task.framework_id, task.role, task.unit.gang
