@@ -6,6 +6,7 @@ import pytest
 
 from master.allocator.drf import DrfAllocator
 from master.allocator.priority import PriorityAllocator
+from master.allocator.scheduler.rights import Claim
 from mesos_py.policy import RolePolicy
 from mesos_py.testing.allocator_harness import only_hosts
 from tests.kit.master.revocable import (
@@ -191,6 +192,17 @@ def test_remainder_of_a_share_does_not_take_a_victim_below_its_share():
     hog(h, "a0", "cpus:1", 5, cost=0.0)
     h.framework("f", needs=(need("cpus:1", 5),))
     assert len(victims(h.round())) == 2
+
+
+def test_pass_does_not_ask_about_every_task_when_none_may_be_preempted(monkeypatch):
+    h = cluster("cpus:100")
+    h.framework("engine", needs=(need("cpus:1", 200, preemptible=True),))
+    h.fill("engine", "a0", "cpus:1", 50, role="*", cost=0.0)
+    hog(h, "a0", "cpus:1", 50, cost=0.0)
+    asked, right = [], Claim.right
+    monkeypatch.setattr(Claim, "right", lambda *args: asked.append(args) or right(*args))
+    assert h.round() == []
+    assert 0 < len(asked) < 50
 
 
 def test_task_with_a_precedence_is_not_preempted_for_a_fair_share():
