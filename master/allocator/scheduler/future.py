@@ -27,8 +27,8 @@ from mesos_py.allocation import Tenant
 # In a large cluster, a search reads this many agents. One pass makes this many searches.
 _SAMPLE_SIZE: Final = 64
 _MAX_SEARCHES: Final = 8
-# An estimated start is reviewed this many times within the horizon.
-_REVIEWS: Final = 4
+# An estimated start is reviewed this many times while the wait doubles.
+_REVIEWS: Final = 8
 # Work within its share counts on tasks of any age for this long after `--fair-share-wait`.
 _UNBOUNDED_S: Final = 24 * 3600.0
 
@@ -79,7 +79,7 @@ class Booker:
         search = _Search(model, wait, sites, releases)
         bookings = search.run()
         if not bookings or (not bookings[0].is_certain and any(b.charged for b in bookings)):
-            self.wake_s = min(self.wake_s, model.now_s + max(horizon_s, CHEAP_S) / _REVIEWS)
+            self.wake_s = min(self.wake_s, model.now_s + max(waited_s, CHEAP_S) / _REVIEWS)
         if not bookings:
             return
         verdict.future, verdict.turn = bookings[0], self._searches
