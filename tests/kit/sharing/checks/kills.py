@@ -224,7 +224,7 @@ class KillsAreJustified(Check):
             left = len(set(victim.tasks) - gone)
             message = f"{claimants} leaves {victim} {left} instances"
             self.require("service-keeps-min-ready", left >= victim.job.min_ready, message)
-        # A task without a GPU is no substitute for a victim whose GPU is wanted.
+        # If the claimant needs a GPU, killing a batch task without one would not help.
         needs_gpu = victim.size[2] and all(each.size[2] for each in claimants)
         batch = [
             task
