@@ -15,6 +15,7 @@ The master calls it as follows:
   cancel revocations.
   The master notifies the framework, waits and kills tasks. The allocator holds the freed resources
   for the beneficiary.
+- `pauses()` after each cycle, to pause and resume tasks.
 - `claim_gate(...)` for each transaction of a shared-state scheduler, between cycles.
 - `explain`, `standings`, `guarantees` and `waiting` for operator queries. These may be slow, but
   must not change state.
@@ -42,6 +43,29 @@ from mesos_py.resources.vector import EMPTY
 
 
 @dataclass(frozen=True, slots=True)
+class Window:
+    """A period for which an operator has booked an agent: an advance reservation or maintenance.
+
+    A task whose time limit reaches into the period cannot use what is booked, unless the task
+    belongs to `role` or to a role below it. Times are on the monotonic clock.
+
+    Attributes:
+        name: The name of the reservation. Empty for maintenance.
+        role: Whom the resources are booked for. Empty for maintenance.
+        end_s: The end of the period, which may be infinite.
+        resources: The booked scalars, or EMPTY for all unreserved resources of the agent.
+        closed_s: From when tasks without a time limit are kept away too. Infinite for maintenance.
+    """
+
+    name: str
+    role: str
+    start_s: float
+    end_s: float
+    resources: Resources = EMPTY
+    closed_s: float = math.inf
+
+
+@dataclass(frozen=True, slots=True)
 class AgentRow:
     """The allocator's view of an agent.
 
@@ -51,6 +75,7 @@ class AgentRow:
         active: Whether the agent's resources may be offered.
         why_inactive: Human-readable reason when `active` is false.
         reachable: Whether the agent responds to the master.
+        windows: The agent's advance reservations and maintenance. Some may have ended.
     """
 
     agent_id: str
@@ -59,6 +84,7 @@ class AgentRow:
     active: bool = True
     why_inactive: str = ""
     reachable: bool = True
+    windows: tuple[Window, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,6 +108,8 @@ class Need:
         service: Whether the units are instances of a service.
         preemptible: Whether the tasks will have a low revocation cost.
         surge: Whether the tasks replace instances of a service that still run.
+        same: An attribute for which all agents of a gang must have the same value, or "".
+        same_is_preferred: Whether the gang would rather start on any agents than wait for that.
     """
 
     role: str
@@ -98,6 +126,8 @@ class Need:
     service: bool = False
     preemptible: bool = False
     surge: bool = False
+    same: str = ""
+    same_is_preferred: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -122,6 +152,8 @@ class FrameworkRow:
             through transactions, even in suppressed roles.
         user: The principal or, without logins, the Unix user. The frameworks of a user have one
             share of a role between them. If it is empty, the framework is a user of its own.
+        uses_gpu_surplus: Whether a framework that is not `gpu_capable` may use the CPUs and memory
+            of an agent with GPUs, beyond the part that each free GPU keeps.
     """
 
     framework_id: str
@@ -138,6 +170,7 @@ class FrameworkRow:
     refines: bool = False
     watching: bool = False
     user: str = ""
+    uses_gpu_surplus: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -222,6 +255,18 @@ class RevocationEnded:
     freed: bool
 
 
+@dataclass(frozen=True, slots=True)
+class PastUsage:
+    """What each user has held lately. It is sent periodically, and only with `--usage-half-life`.
+
+    Attributes:
+        by_owner: By role and `FrameworkRow.user`, the exponentially weighted mean of the scalars
+            that tasks held, in thousandths. It replaces the previous event.
+    """
+
+    by_owner: Mapping[tuple[str, str], Mapping[str, int]]
+
+
 Event: TypeAlias = (
     AgentChanged
     | AgentRemoved
@@ -232,6 +277,7 @@ Event: TypeAlias = (
     | Revived
     | PolicyChanged
     | RevocationEnded
+    | PastUsage
 )
 
 # --- Cluster view and results --------------------------------------------------------------------
@@ -253,6 +299,10 @@ class Tenant:
         missing: The part of `resources` that consists of missing devices.
         unit: The task's gang, service and priority.
         ready: Whether an instance of a service is running and healthy. True for other tasks.
+        can_pause: Whether the task runs, allows pausing, and is on an agent that can pause it.
+        paused_s: The total length of the task's pauses that have ended. `until_s` includes them.
+        paused_since_s: When the current pause began, or None if the task is not paused.
+        resumes_s: When the agent ends the current pause at the latest.
     """
 
     framework_id: str
@@ -269,6 +319,10 @@ class Tenant:
     missing: Resources = EMPTY
     unit: UnitLabels = UnitLabels()  # noqa: RUF009 (immutable)
     ready: bool = True
+    can_pause: bool = False
+    paused_s: float = 0.0
+    paused_since_s: float | None = None
+    resumes_s: float = math.inf
 
     @property
     def reusable(self) -> Resources:
@@ -322,6 +376,14 @@ class ClusterView(Protocol):
         """Return the tasks on an agent that were killed and should exit soon. O(tasks)."""
         return ()
 
+    def paused(self) -> Sequence[Tenant]:
+        """Return the paused tasks of all agents. O(paused tasks).
+
+        A paused task still counts as holding all of its resources. Its unreserved CPUs are also
+        part of `free` until other tasks use them.
+        """
+        return ()
+
     def offers_to(self, framework_id: str) -> Sequence[Tenant]:
         """Return a framework's outstanding offers, with their agents. O(its offers)."""
         return ()
@@ -371,6 +433,21 @@ class Revocation:
     beneficiary: str
     reason: str
     grace_s: float | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Pause:
+    """A decision to pause a task, to prolong its pause, or to resume it.
+
+    Attributes:
+        until_s: When the agent must resume the task at the latest, or None to resume it now.
+    """
+
+    framework_id: str
+    agent_id: str
+    task_id: str
+    until_s: float | None
+    reason: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -436,6 +513,7 @@ SKIP_CODES: Final = frozenset(
         "not-admitted",  # the framework's mandatory needs cannot be met
         "unreachable",  # the agent is not responding
         "silent",  # the framework is in backoff after leaving offers unanswered
+        "booked",  # an advance reservation or maintenance needs the free resources
         "plan",  # the resource plan withholds the free resources
         "error",  # evaluating the framework raised an exception
     }
@@ -615,6 +693,13 @@ class Allocator(ABC):
 
         The master calls this after each `revocations`. Return each revocation once; the master
         still sends its `RevocationEnded`.
+        """
+        return []
+
+    def pauses(self) -> list[Pause]:
+        """Return the pauses to begin, prolong and end, each of them once (default: none).
+
+        The master applies them to the ledger at once, and sends `Freed` for their agents.
         """
         return []
 

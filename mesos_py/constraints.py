@@ -46,6 +46,11 @@ class Host:
     # Not compared, so that a Host built without this field still equals the agent's.
     numbers: Mapping[str, float] = field(default_factory=dict, compare=False)
 
+    def value_of(self, attribute: str) -> str | None:
+        """Return the value of a text or scalar attribute as text, or None if there is none."""
+        number = self.numbers.get(attribute)
+        return self.texts.get(attribute) if number is None else f"{number:.15g}"
+
 
 @dataclass(frozen=True, slots=True)
 class Term:

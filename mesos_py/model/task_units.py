@@ -17,8 +17,18 @@ GANG_LABEL: Final = "mesos_py.gang"
 SERVICE_LABEL: Final = "mesos_py.service"
 MIN_READY_LABEL: Final = "mesos_py.min_ready"
 PRIORITY_LABEL: Final = "mesos_py.priority"
+PAUSABLE_LABEL: Final = "mesos_py.pausable"
 # In the order of the fields of `UnitLabels`.
-LABELS: Final = (NEED_LABEL, GANG_LABEL, SERVICE_LABEL, MIN_READY_LABEL, PRIORITY_LABEL)
+LABELS: Final = (
+    NEED_LABEL,
+    GANG_LABEL,
+    SERVICE_LABEL,
+    MIN_READY_LABEL,
+    PRIORITY_LABEL,
+    PAUSABLE_LABEL,
+)
+# Work with a time limit of at most this may pause other tasks.
+MAX_PAUSING_LIMIT_S: Final = 600.0
 MAX_PRIORITY: Final = 1000
 _MAX_READY: Final = 2**31 - 1
 
@@ -33,6 +43,8 @@ class UnitLabels(NamedTuple):
         service: The name of the service that the task is an instance of.
         min_ready: The ready instances that batch work must leave the service. One is always left.
         priority: The rank among the user's own work, highest first.
+        pausable: Whether the master may pause the task to lend its CPUs to short work. A gang is
+            paused whole, and only if all members allow it. Services are never paused.
     """
 
     need: str = ""
@@ -40,12 +52,13 @@ class UnitLabels(NamedTuple):
     service: str = ""
     min_ready: int = 0
     priority: int = 0
+    pausable: bool = False
 
     def add_to(self, task: TaskInfo) -> None:
         """Add the labels that differ from the default to a task that has none of them."""
         for key, value in zip(LABELS, self, strict=True):
             if value:
-                task.labels.labels.add(key=key, value=str(value))
+                task.labels.labels.add(key=key, value="true" if value is True else str(value))
 
 
 def check_priority(field: str, value: object) -> int:
@@ -65,6 +78,7 @@ def unit_labels(labels: Labels) -> UnitLabels:
         found.get(SERVICE_LABEL, ""),
         _integer(found.get(MIN_READY_LABEL), 0, _MAX_READY) or 0,
         _integer(found.get(PRIORITY_LABEL), -MAX_PRIORITY, MAX_PRIORITY) or 0,
+        found.get(PAUSABLE_LABEL) == "true",
     )
 
 
@@ -74,12 +88,14 @@ def loses_work(status: TaskStatus, labels: Labels) -> bool:
 
 
 def check_unit_labels(labels: Labels) -> None:
-    """Raise InvalidValue for a number that `unit_labels` would not understand."""
+    """Raise InvalidValue for a value that `unit_labels` would not understand."""
     ranges = {MIN_READY_LABEL: (0, _MAX_READY), PRIORITY_LABEL: (-MAX_PRIORITY, MAX_PRIORITY)}
     for label in labels.labels:
         if label.key in ranges and _integer(label.value, *ranges[label.key]) is None:
             reason = "must be an integer from {} to {}".format(*ranges[label.key])
             raise InvalidValue(f"labels.{label.key}", label.value, reason)
+        if label.key == PAUSABLE_LABEL and label.value not in ("true", "false"):
+            raise InvalidValue(f"labels.{label.key}", label.value, "must be true or false")
 
 
 def _integer(text: str | None, least: int, most: int) -> int | None:

@@ -48,6 +48,8 @@ class Need:
             user's other frameworks instead of being served by age.
         surge: Whether the units replace instances of a service that still run. Of the user's batch
             work of equal priority, they preempt only what is cheap.
+        same: An attribute, such as "rack", for which all agents of a gang must have one value.
+        same_is_preferred: Whether the gang would rather start on any agents than wait for that.
     """
 
     name: str
@@ -66,6 +68,8 @@ class Need:
     service: bool = False
     preemptible: bool = False
     surge: bool = False
+    same: str = ""
+    same_is_preferred: bool = False
 
 
 def _unpickle(need: Need, state: list[Any]) -> None:
@@ -139,6 +143,14 @@ def _add_placement(request: Request, need: Need) -> None:
         raise InvalidValue("per_agent", need.per_agent, "must be an integer of 0 or more")
     if need.per_agent and not need.gang:
         raise InvalidValue("per_agent", need.per_agent, "applies only to a gang")
+    if not isinstance(need.same, str) or (need.same and not need.gang):
+        raise InvalidValue("same", need.same, "must name an attribute, and applies only to a gang")
+    if need.same_is_preferred and not need.same:
+        raise InvalidValue("same_is_preferred", need.same_is_preferred, "requires `same`")
+    if need.same:
+        request.same = need.same
+    if need.same_is_preferred:
+        request.same_is_preferred = True
     if need.gang:
         request.gang = True
     if need.per_agent:

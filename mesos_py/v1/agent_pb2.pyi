@@ -89,6 +89,7 @@ class Call(_message.Message):
         UPDATE_SECURITY_POLICY: Call._Type.ValueType  # 9
         UPDATE_HEALTH: Call._Type.ValueType  # 10
         UPDATE_DEVICES: Call._Type.ValueType  # 11
+        UPDATE_PAUSE: Call._Type.ValueType  # 12
 
     class Type(_Type, metaclass=_TypeEnumTypeWrapper): ...
     UNKNOWN: Call.Type.ValueType  # 0
@@ -103,6 +104,7 @@ class Call(_message.Message):
     UPDATE_SECURITY_POLICY: Call.Type.ValueType  # 9
     UPDATE_HEALTH: Call.Type.ValueType  # 10
     UPDATE_DEVICES: Call.Type.ValueType  # 11
+    UPDATE_PAUSE: Call.Type.ValueType  # 12
 
     @_typing.final
     class Register(_message.Message):
@@ -135,6 +137,7 @@ class Call(_message.Message):
         MOVED_FIELD_NUMBER: _builtins.int
         HAS_HISTORY_FIELD_NUMBER: _builtins.int
         EXECUTOR_LAUNCHES_FIELD_NUMBER: _builtins.int
+        CAN_PAUSE_FIELD_NUMBER: _builtins.int
         version: _builtins.str
         protocol_version: _builtins.int
         instance: _builtins.str
@@ -155,6 +158,8 @@ class Call(_message.Message):
         """Whether the agent ID was last registered from another origin."""
         has_history: _builtins.bool
         """Whether ReadHistory may have anything to report. Unset if the agent does not serve it."""
+        can_pause: _builtins.bool
+        """Whether the agent handles PAUSE_TASK. It reports the pauses in `tasks`."""
         @_builtins.property
         def agent_info(self) -> _types_pb2.AgentInfo: ...
         @_builtins.property
@@ -223,10 +228,11 @@ class Call(_message.Message):
             moved: _builtins.bool = ...,
             has_history: _builtins.bool | None = ...,
             executor_launches: _abc.Iterable[Global___Call.ExecutorLaunch] | None = ...,
+            can_pause: _builtins.bool = ...,
         ) -> None: ...
         _HasFieldArgType: _TypeAlias = _typing.Literal["_has_history", b"_has_history", "agent_info", b"agent_info", "has_history", b"has_history", "security_policy", b"security_policy"]  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["_has_history", b"_has_history", "access_token", b"access_token", "agent_info", b"agent_info", "attempt", b"attempt", "capabilities", b"capabilities", "devices", b"devices", "draining", b"draining", "epoch", b"epoch", "executor_launches", b"executor_launches", "executors", b"executors", "frameworks", b"frameworks", "has_history", b"has_history", "instance", b"instance", "moved", b"moved", "not_done", b"not_done", "operations", b"operations", "origin", b"origin", "owners", b"owners", "problems", b"problems", "protocol_version", b"protocol_version", "reserved", b"reserved", "security_policy", b"security_policy", "tasks", b"tasks", "version", b"version"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["_has_history", b"_has_history", "access_token", b"access_token", "agent_info", b"agent_info", "attempt", b"attempt", "can_pause", b"can_pause", "capabilities", b"capabilities", "devices", b"devices", "draining", b"draining", "epoch", b"epoch", "executor_launches", b"executor_launches", "executors", b"executors", "frameworks", b"frameworks", "has_history", b"has_history", "instance", b"instance", "moved", b"moved", "not_done", b"not_done", "operations", b"operations", "origin", b"origin", "owners", b"owners", "problems", b"problems", "protocol_version", b"protocol_version", "reserved", b"reserved", "security_policy", b"security_policy", "tasks", b"tasks", "version", b"version"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         _WhichOneofReturnType__has_history: _TypeAlias = _typing.Literal["has_history"]  # noqa: Y015
         _WhichOneofArgType__has_history: _TypeAlias = _typing.Literal["_has_history", b"_has_history"]  # noqa: Y015
@@ -501,6 +507,44 @@ class Call(_message.Message):
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
     @_typing.final
+    class UpdatePause(_message.Message):
+        """Sent only for a task that PAUSE_TASK has named: once the agent has carried that event out or
+        has failed to, and when it resumes the task by itself.
+        """
+
+        DESCRIPTOR: _descriptor.Descriptor
+
+        FRAMEWORK_ID_FIELD_NUMBER: _builtins.int
+        TASK_ID_FIELD_NUMBER: _builtins.int
+        PAUSE_FIELD_NUMBER: _builtins.int
+        SEQUENCE_FIELD_NUMBER: _builtins.int
+        FAILED_FIELD_NUMBER: _builtins.int
+        sequence: _builtins.int
+        """That of the task's latest PAUSE_TASK on this stream, or 0 if there was none."""
+        failed: _builtins.bool
+        """Whether the task could not be paused. `pause.message` says why."""
+        @_builtins.property
+        def framework_id(self) -> _types_pb2.FrameworkID: ...
+        @_builtins.property
+        def task_id(self) -> _types_pb2.TaskID: ...
+        @_builtins.property
+        def pause(self) -> _types_pb2.TaskPause: ...
+        def __init__(
+            self,
+            *,
+            framework_id: _types_pb2.FrameworkID | None = ...,
+            task_id: _types_pb2.TaskID | None = ...,
+            pause: _types_pb2.TaskPause | None = ...,
+            sequence: _builtins.int = ...,
+            failed: _builtins.bool = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _typing.Literal["framework_id", b"framework_id", "pause", b"pause", "task_id", b"task_id"]  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["failed", b"failed", "framework_id", b"framework_id", "pause", b"pause", "sequence", b"sequence", "task_id", b"task_id"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    @_typing.final
     class Unregister(_message.Message):
         DESCRIPTOR: _descriptor.Descriptor
 
@@ -529,6 +573,7 @@ class Call(_message.Message):
     UPDATE_SECURITY_POLICY_FIELD_NUMBER: _builtins.int
     UPDATE_HEALTH_FIELD_NUMBER: _builtins.int
     UPDATE_DEVICES_FIELD_NUMBER: _builtins.int
+    UPDATE_PAUSE_FIELD_NUMBER: _builtins.int
     type: Global___Call.Type.ValueType
     @_builtins.property
     def register(self) -> Global___Call.Register: ...
@@ -554,6 +599,8 @@ class Call(_message.Message):
     def update_health(self) -> Global___Call.UpdateHealth: ...
     @_builtins.property
     def update_devices(self) -> Global___Call.UpdateDevices: ...
+    @_builtins.property
+    def update_pause(self) -> Global___Call.UpdatePause: ...
     def __init__(
         self,
         *,
@@ -569,10 +616,11 @@ class Call(_message.Message):
         update_security_policy: _security_pb2.Status | None = ...,
         update_health: Global___Call.UpdateHealth | None = ...,
         update_devices: Global___Call.UpdateDevices | None = ...,
+        update_pause: Global___Call.UpdatePause | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["executor_exited", b"executor_exited", "executor_message", b"executor_message", "pong", b"pong", "register", b"register", "unregister", b"unregister", "update", b"update", "update_devices", b"update_devices", "update_health", b"update_health", "update_network", b"update_network", "update_operation", b"update_operation", "update_security_policy", b"update_security_policy"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["executor_exited", b"executor_exited", "executor_message", b"executor_message", "pong", b"pong", "register", b"register", "unregister", b"unregister", "update", b"update", "update_devices", b"update_devices", "update_health", b"update_health", "update_network", b"update_network", "update_operation", b"update_operation", "update_pause", b"update_pause", "update_security_policy", b"update_security_policy"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["executor_exited", b"executor_exited", "executor_message", b"executor_message", "pong", b"pong", "register", b"register", "type", b"type", "unregister", b"unregister", "update", b"update", "update_devices", b"update_devices", "update_health", b"update_health", "update_network", b"update_network", "update_operation", b"update_operation", "update_security_policy", b"update_security_policy"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["executor_exited", b"executor_exited", "executor_message", b"executor_message", "pong", b"pong", "register", b"register", "type", b"type", "unregister", b"unregister", "update", b"update", "update_devices", b"update_devices", "update_health", b"update_health", "update_network", b"update_network", "update_operation", b"update_operation", "update_pause", b"update_pause", "update_security_policy", b"update_security_policy"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -606,6 +654,7 @@ class Event(_message.Message):
         APPLY_OPERATION: Event._Type.ValueType  # 15
         ACKNOWLEDGE_OPERATION: Event._Type.ValueType  # 16
         SECURITY_POLICY: Event._Type.ValueType  # 17
+        PAUSE_TASK: Event._Type.ValueType  # 18
 
     class Type(_Type, metaclass=_TypeEnumTypeWrapper): ...
     UNKNOWN: Event.Type.ValueType  # 0
@@ -626,6 +675,7 @@ class Event(_message.Message):
     APPLY_OPERATION: Event.Type.ValueType  # 15
     ACKNOWLEDGE_OPERATION: Event.Type.ValueType  # 16
     SECURITY_POLICY: Event.Type.ValueType  # 17
+    PAUSE_TASK: Event.Type.ValueType  # 18
 
     @_typing.final
     class Registered(_message.Message):
@@ -639,6 +689,7 @@ class Event(_message.Message):
         ACCEPTS_SECURITY_STATUS_FIELD_NUMBER: _builtins.int
         ACCEPTS_HEALTH_FIELD_NUMBER: _builtins.int
         ACCEPTS_DEVICES_FIELD_NUMBER: _builtins.int
+        ACCEPTS_PAUSES_FIELD_NUMBER: _builtins.int
         ping_timeout_seconds: _builtins.float
         """The agent reconnects if it receives no ping within this time."""
         protocol_version: _builtins.int
@@ -650,6 +701,8 @@ class Event(_message.Message):
         """Whether the master handles UPDATE_HEALTH."""
         accepts_devices: _builtins.bool
         """Whether the master handles UPDATE_DEVICES."""
+        accepts_pauses: _builtins.bool
+        """Whether the master handles UPDATE_PAUSE. If not, the agent resumes all tasks."""
         @_builtins.property
         def agent_id(self) -> _types_pb2.AgentID: ...
         @_builtins.property
@@ -665,10 +718,11 @@ class Event(_message.Message):
             accepts_security_status: _builtins.bool = ...,
             accepts_health: _builtins.bool = ...,
             accepts_devices: _builtins.bool = ...,
+            accepts_pauses: _builtins.bool = ...,
         ) -> None: ...
         _HasFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "master_info", b"master_info"]  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["accepts_devices", b"accepts_devices", "accepts_health", b"accepts_health", "accepts_network_usage", b"accepts_network_usage", "accepts_security_status", b"accepts_security_status", "agent_id", b"agent_id", "master_info", b"master_info", "ping_timeout_seconds", b"ping_timeout_seconds", "protocol_version", b"protocol_version"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["accepts_devices", b"accepts_devices", "accepts_health", b"accepts_health", "accepts_network_usage", b"accepts_network_usage", "accepts_pauses", b"accepts_pauses", "accepts_security_status", b"accepts_security_status", "agent_id", b"agent_id", "master_info", b"master_info", "ping_timeout_seconds", b"ping_timeout_seconds", "protocol_version", b"protocol_version"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -783,6 +837,43 @@ class Event(_message.Message):
         def WhichOneof(self, oneof_group: _WhichOneofArgType__message) -> _WhichOneofReturnType__message | None: ...
         @_typing.overload
         def WhichOneof(self, oneof_group: _WhichOneofArgType__reason) -> _WhichOneofReturnType__reason | None: ...
+
+    @_typing.final
+    class PauseTask(_message.Message):
+        """Freezes a running command task, prolongs its pause, or resumes it. Requires
+        `Register.can_pause`. Later launches may use the CPUs of a paused task.
+        """
+
+        DESCRIPTOR: _descriptor.Descriptor
+
+        FRAMEWORK_ID_FIELD_NUMBER: _builtins.int
+        TASK_ID_FIELD_NUMBER: _builtins.int
+        SECONDS_FIELD_NUMBER: _builtins.int
+        MESSAGE_FIELD_NUMBER: _builtins.int
+        SEQUENCE_FIELD_NUMBER: _builtins.int
+        seconds: _builtins.float
+        """The agent resumes the task after this long, even without a master. 0 resumes it now."""
+        message: _builtins.str
+        sequence: _builtins.int
+        """Increases with each event, so that the master can ignore an outdated UPDATE_PAUSE."""
+        @_builtins.property
+        def framework_id(self) -> _types_pb2.FrameworkID: ...
+        @_builtins.property
+        def task_id(self) -> _types_pb2.TaskID: ...
+        def __init__(
+            self,
+            *,
+            framework_id: _types_pb2.FrameworkID | None = ...,
+            task_id: _types_pb2.TaskID | None = ...,
+            seconds: _builtins.float = ...,
+            message: _builtins.str = ...,
+            sequence: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _typing.Literal["framework_id", b"framework_id", "task_id", b"task_id"]  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["framework_id", b"framework_id", "message", b"message", "seconds", b"seconds", "sequence", b"sequence", "task_id", b"task_id"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
 
     @_typing.final
     class Acknowledge(_message.Message):
@@ -1087,6 +1178,7 @@ class Event(_message.Message):
     APPLY_OPERATION_FIELD_NUMBER: _builtins.int
     ACKNOWLEDGE_OPERATION_FIELD_NUMBER: _builtins.int
     SECURITY_POLICY_FIELD_NUMBER: _builtins.int
+    PAUSE_TASK_FIELD_NUMBER: _builtins.int
     type: Global___Event.Type.ValueType
     @_builtins.property
     def registered(self) -> Global___Event.Registered: ...
@@ -1124,6 +1216,8 @@ class Event(_message.Message):
     def security_policy(self) -> _security_pb2.Revision:
         """The policy to enforce from now on. Sent again if the agent registers with another one."""
 
+    @_builtins.property
+    def pause_task(self) -> Global___Event.PauseTask: ...
     def __init__(
         self,
         *,
@@ -1145,10 +1239,11 @@ class Event(_message.Message):
         apply_operation: Global___Event.ApplyOperation | None = ...,
         acknowledge_operation: Global___Event.AcknowledgeOperation | None = ...,
         security_policy: _security_pb2.Revision | None = ...,
+        pause_task: Global___Event.PauseTask | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["acknowledge", b"acknowledge", "acknowledge_operation", b"acknowledge_operation", "apply_operation", b"apply_operation", "drain", b"drain", "executor_message", b"executor_message", "kill_task", b"kill_task", "ping", b"ping", "reconcile", b"reconcile", "refused", b"refused", "registered", b"registered", "repeat_updates", b"repeat_updates", "run_tasks", b"run_tasks", "security_policy", b"security_policy", "shutdown", b"shutdown", "shutdown_executor", b"shutdown_executor", "shutdown_framework", b"shutdown_framework", "update_framework", b"update_framework"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["acknowledge", b"acknowledge", "acknowledge_operation", b"acknowledge_operation", "apply_operation", b"apply_operation", "drain", b"drain", "executor_message", b"executor_message", "kill_task", b"kill_task", "pause_task", b"pause_task", "ping", b"ping", "reconcile", b"reconcile", "refused", b"refused", "registered", b"registered", "repeat_updates", b"repeat_updates", "run_tasks", b"run_tasks", "security_policy", b"security_policy", "shutdown", b"shutdown", "shutdown_executor", b"shutdown_executor", "shutdown_framework", b"shutdown_framework", "update_framework", b"update_framework"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["acknowledge", b"acknowledge", "acknowledge_operation", b"acknowledge_operation", "apply_operation", b"apply_operation", "drain", b"drain", "executor_message", b"executor_message", "kill_task", b"kill_task", "ping", b"ping", "reconcile", b"reconcile", "refused", b"refused", "registered", b"registered", "repeat_updates", b"repeat_updates", "run_tasks", b"run_tasks", "security_policy", b"security_policy", "shutdown", b"shutdown", "shutdown_executor", b"shutdown_executor", "shutdown_framework", b"shutdown_framework", "type", b"type", "update_framework", b"update_framework"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["acknowledge", b"acknowledge", "acknowledge_operation", b"acknowledge_operation", "apply_operation", b"apply_operation", "drain", b"drain", "executor_message", b"executor_message", "kill_task", b"kill_task", "pause_task", b"pause_task", "ping", b"ping", "reconcile", b"reconcile", "refused", b"refused", "registered", b"registered", "repeat_updates", b"repeat_updates", "run_tasks", b"run_tasks", "security_policy", b"security_policy", "shutdown", b"shutdown", "shutdown_executor", b"shutdown_executor", "shutdown_framework", b"shutdown_framework", "type", b"type", "update_framework", b"update_framework"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

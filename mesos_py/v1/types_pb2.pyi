@@ -1227,6 +1227,7 @@ class FrameworkInfo(_message.Message):
     ROLES_FIELD_NUMBER: _builtins.int
     OFFER_FILTERS_FIELD_NUMBER: _builtins.int
     PRIORITY_FIELD_NUMBER: _builtins.int
+    USES_GPU_SURPLUS_FIELD_NUMBER: _builtins.int
     user: _builtins.str
     name: _builtins.str
     failover_timeout: _builtins.float
@@ -1237,6 +1238,10 @@ class FrameworkInfo(_message.Message):
     webui_url: _builtins.str
     priority: _builtins.int
     """Priority within a role, highest first, if the allocator supports priorities. Default: 0."""
+    uses_gpu_surplus: _builtins.bool
+    """Without GPU_RESOURCES: the framework may still use agents that have GPUs, as long as each free
+    GPU keeps its part of the agent's CPUs and memory.
+    """
     @_builtins.property
     def id(self) -> Global___FrameworkID: ...
     @_builtins.property
@@ -1264,10 +1269,11 @@ class FrameworkInfo(_message.Message):
         roles: _abc.Iterable[_builtins.str] | None = ...,
         offer_filters: _abc.Mapping[_builtins.str, Global___OfferFilters] | None = ...,
         priority: _builtins.int | None = ...,
+        uses_gpu_surplus: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_checkpoint", b"_checkpoint", "_failover_timeout", b"_failover_timeout", "_hostname", b"_hostname", "_principal", b"_principal", "_priority", b"_priority", "_role", b"_role", "_webui_url", b"_webui_url", "checkpoint", b"checkpoint", "failover_timeout", b"failover_timeout", "hostname", b"hostname", "id", b"id", "labels", b"labels", "principal", b"principal", "priority", b"priority", "role", b"role", "webui_url", b"webui_url"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_checkpoint", b"_checkpoint", "_failover_timeout", b"_failover_timeout", "_hostname", b"_hostname", "_principal", b"_principal", "_priority", b"_priority", "_role", b"_role", "_uses_gpu_surplus", b"_uses_gpu_surplus", "_webui_url", b"_webui_url", "checkpoint", b"checkpoint", "failover_timeout", b"failover_timeout", "hostname", b"hostname", "id", b"id", "labels", b"labels", "principal", b"principal", "priority", b"priority", "role", b"role", "uses_gpu_surplus", b"uses_gpu_surplus", "webui_url", b"webui_url"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_checkpoint", b"_checkpoint", "_failover_timeout", b"_failover_timeout", "_hostname", b"_hostname", "_principal", b"_principal", "_priority", b"_priority", "_role", b"_role", "_webui_url", b"_webui_url", "capabilities", b"capabilities", "checkpoint", b"checkpoint", "failover_timeout", b"failover_timeout", "hostname", b"hostname", "id", b"id", "labels", b"labels", "name", b"name", "offer_filters", b"offer_filters", "principal", b"principal", "priority", b"priority", "role", b"role", "roles", b"roles", "user", b"user", "webui_url", b"webui_url"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_checkpoint", b"_checkpoint", "_failover_timeout", b"_failover_timeout", "_hostname", b"_hostname", "_principal", b"_principal", "_priority", b"_priority", "_role", b"_role", "_uses_gpu_surplus", b"_uses_gpu_surplus", "_webui_url", b"_webui_url", "capabilities", b"capabilities", "checkpoint", b"checkpoint", "failover_timeout", b"failover_timeout", "hostname", b"hostname", "id", b"id", "labels", b"labels", "name", b"name", "offer_filters", b"offer_filters", "principal", b"principal", "priority", b"priority", "role", b"role", "roles", b"roles", "user", b"user", "uses_gpu_surplus", b"uses_gpu_surplus", "webui_url", b"webui_url"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__checkpoint: _TypeAlias = _typing.Literal["checkpoint"]  # noqa: Y015
     _WhichOneofArgType__checkpoint: _TypeAlias = _typing.Literal["_checkpoint", b"_checkpoint"]  # noqa: Y015
@@ -1281,6 +1287,8 @@ class FrameworkInfo(_message.Message):
     _WhichOneofArgType__priority: _TypeAlias = _typing.Literal["_priority", b"_priority"]  # noqa: Y015
     _WhichOneofReturnType__role: _TypeAlias = _typing.Literal["role"]  # noqa: Y015
     _WhichOneofArgType__role: _TypeAlias = _typing.Literal["_role", b"_role"]  # noqa: Y015
+    _WhichOneofReturnType__uses_gpu_surplus: _TypeAlias = _typing.Literal["uses_gpu_surplus"]  # noqa: Y015
+    _WhichOneofArgType__uses_gpu_surplus: _TypeAlias = _typing.Literal["_uses_gpu_surplus", b"_uses_gpu_surplus"]  # noqa: Y015
     _WhichOneofReturnType__webui_url: _TypeAlias = _typing.Literal["webui_url"]  # noqa: Y015
     _WhichOneofArgType__webui_url: _TypeAlias = _typing.Literal["_webui_url", b"_webui_url"]  # noqa: Y015
     @_typing.overload
@@ -1295,6 +1303,8 @@ class FrameworkInfo(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__priority) -> _WhichOneofReturnType__priority | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__role) -> _WhichOneofReturnType__role | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__uses_gpu_surplus) -> _WhichOneofReturnType__uses_gpu_surplus | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__webui_url) -> _WhichOneofReturnType__webui_url | None: ...
 
@@ -2466,6 +2476,7 @@ class Task(_message.Message):
     REVOCATION_COST_FIELD_NUMBER: _builtins.int
     MAX_COMPLETION_TIME_FIELD_NUMBER: _builtins.int
     DEFAULT_EXECUTOR_FIELD_NUMBER: _builtins.int
+    PAUSE_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     state: Global___TaskState.ValueType
     status_update_state: Global___TaskState.ValueType
@@ -2507,6 +2518,10 @@ class Task(_message.Message):
     def limits(self) -> _containers.MessageMap[_builtins.str, Global___Value.Scalar]: ...
     @_builtins.property
     def max_completion_time(self) -> Global___DurationInfo: ...
+    @_builtins.property
+    def pause(self) -> Global___TaskPause:
+        """Unset if the task has never been paused."""
+
     def __init__(
         self,
         *,
@@ -2534,10 +2549,11 @@ class Task(_message.Message):
         revocation_cost: _builtins.float | None = ...,
         max_completion_time: Global___DurationInfo | None = ...,
         default_executor: _builtins.bool | None = ...,
+        pause: Global___TaskPause | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_allocation_role", b"_allocation_role", "_default_executor", b"_default_executor", "_ended_time", b"_ended_time", "_launched_time", b"_launched_time", "_revocation_cost", b"_revocation_cost", "_short", b"_short", "_status_update_state", b"_status_update_state", "_status_update_uuid", b"_status_update_uuid", "_user", b"_user", "agent_id", b"agent_id", "allocation_role", b"allocation_role", "container", b"container", "default_executor", b"default_executor", "discovery", b"discovery", "ended_time", b"ended_time", "executor_id", b"executor_id", "framework_id", b"framework_id", "health_check", b"health_check", "kill_policy", b"kill_policy", "labels", b"labels", "launched_time", b"launched_time", "max_completion_time", b"max_completion_time", "revocation_cost", b"revocation_cost", "short", b"short", "status_update_state", b"status_update_state", "status_update_uuid", b"status_update_uuid", "task_id", b"task_id", "user", b"user"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_allocation_role", b"_allocation_role", "_default_executor", b"_default_executor", "_ended_time", b"_ended_time", "_launched_time", b"_launched_time", "_revocation_cost", b"_revocation_cost", "_short", b"_short", "_status_update_state", b"_status_update_state", "_status_update_uuid", b"_status_update_uuid", "_user", b"_user", "agent_id", b"agent_id", "allocation_role", b"allocation_role", "container", b"container", "default_executor", b"default_executor", "discovery", b"discovery", "ended_time", b"ended_time", "executor_id", b"executor_id", "framework_id", b"framework_id", "health_check", b"health_check", "kill_policy", b"kill_policy", "labels", b"labels", "launched_time", b"launched_time", "max_completion_time", b"max_completion_time", "pause", b"pause", "revocation_cost", b"revocation_cost", "short", b"short", "status_update_state", b"status_update_state", "status_update_uuid", b"status_update_uuid", "task_id", b"task_id", "user", b"user"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_allocation_role", b"_allocation_role", "_default_executor", b"_default_executor", "_ended_time", b"_ended_time", "_launched_time", b"_launched_time", "_revocation_cost", b"_revocation_cost", "_short", b"_short", "_status_update_state", b"_status_update_state", "_status_update_uuid", b"_status_update_uuid", "_user", b"_user", "agent_id", b"agent_id", "allocation_role", b"allocation_role", "container", b"container", "default_executor", b"default_executor", "discovery", b"discovery", "ended_time", b"ended_time", "executor_id", b"executor_id", "framework_id", b"framework_id", "health_check", b"health_check", "kill_policy", b"kill_policy", "labels", b"labels", "launched_time", b"launched_time", "limits", b"limits", "max_completion_time", b"max_completion_time", "name", b"name", "resources", b"resources", "revocation_cost", b"revocation_cost", "short", b"short", "state", b"state", "status_update_state", b"status_update_state", "status_update_uuid", b"status_update_uuid", "statuses", b"statuses", "task_id", b"task_id", "user", b"user"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_allocation_role", b"_allocation_role", "_default_executor", b"_default_executor", "_ended_time", b"_ended_time", "_launched_time", b"_launched_time", "_revocation_cost", b"_revocation_cost", "_short", b"_short", "_status_update_state", b"_status_update_state", "_status_update_uuid", b"_status_update_uuid", "_user", b"_user", "agent_id", b"agent_id", "allocation_role", b"allocation_role", "container", b"container", "default_executor", b"default_executor", "discovery", b"discovery", "ended_time", b"ended_time", "executor_id", b"executor_id", "framework_id", b"framework_id", "health_check", b"health_check", "kill_policy", b"kill_policy", "labels", b"labels", "launched_time", b"launched_time", "limits", b"limits", "max_completion_time", b"max_completion_time", "name", b"name", "pause", b"pause", "resources", b"resources", "revocation_cost", b"revocation_cost", "short", b"short", "state", b"state", "status_update_state", b"status_update_state", "status_update_uuid", b"status_update_uuid", "statuses", b"statuses", "task_id", b"task_id", "user", b"user"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__allocation_role: _TypeAlias = _typing.Literal["allocation_role"]  # noqa: Y015
     _WhichOneofArgType__allocation_role: _TypeAlias = _typing.Literal["_allocation_role", b"_allocation_role"]  # noqa: Y015
@@ -2577,6 +2593,63 @@ class Task(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__user) -> _WhichOneofReturnType__user | None: ...
 
 Global___Task: _TypeAlias = Task  # noqa: Y015
+
+@_typing.final
+class TaskPause(_message.Message):
+    """mesos-py extension: whether a task is paused to lend its CPUs to short work, and for how long it
+    has been. A paused task stays TASK_RUNNING.
+    """
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PAUSED_FIELD_NUMBER: _builtins.int
+    TOTAL_SECONDS_FIELD_NUMBER: _builtins.int
+    CURRENT_SECONDS_FIELD_NUMBER: _builtins.int
+    LEFT_SECONDS_FIELD_NUMBER: _builtins.int
+    MESSAGE_FIELD_NUMBER: _builtins.int
+    paused: _builtins.bool
+    total_seconds: _builtins.float
+    """The length of all pauses so far, including the current one."""
+    current_seconds: _builtins.float
+    """While paused: the length of this pause so far, and when the agent ends it at the latest."""
+    left_seconds: _builtins.float
+    message: _builtins.str
+    """While paused: for whom. Otherwise, why the last attempt to pause failed, if it did."""
+    def __init__(
+        self,
+        *,
+        paused: _builtins.bool | None = ...,
+        total_seconds: _builtins.float | None = ...,
+        current_seconds: _builtins.float | None = ...,
+        left_seconds: _builtins.float | None = ...,
+        message: _builtins.str | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_current_seconds", b"_current_seconds", "_left_seconds", b"_left_seconds", "_message", b"_message", "_paused", b"_paused", "_total_seconds", b"_total_seconds", "current_seconds", b"current_seconds", "left_seconds", b"left_seconds", "message", b"message", "paused", b"paused", "total_seconds", b"total_seconds"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_current_seconds", b"_current_seconds", "_left_seconds", b"_left_seconds", "_message", b"_message", "_paused", b"_paused", "_total_seconds", b"_total_seconds", "current_seconds", b"current_seconds", "left_seconds", b"left_seconds", "message", b"message", "paused", b"paused", "total_seconds", b"total_seconds"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__current_seconds: _TypeAlias = _typing.Literal["current_seconds"]  # noqa: Y015
+    _WhichOneofArgType__current_seconds: _TypeAlias = _typing.Literal["_current_seconds", b"_current_seconds"]  # noqa: Y015
+    _WhichOneofReturnType__left_seconds: _TypeAlias = _typing.Literal["left_seconds"]  # noqa: Y015
+    _WhichOneofArgType__left_seconds: _TypeAlias = _typing.Literal["_left_seconds", b"_left_seconds"]  # noqa: Y015
+    _WhichOneofReturnType__message: _TypeAlias = _typing.Literal["message"]  # noqa: Y015
+    _WhichOneofArgType__message: _TypeAlias = _typing.Literal["_message", b"_message"]  # noqa: Y015
+    _WhichOneofReturnType__paused: _TypeAlias = _typing.Literal["paused"]  # noqa: Y015
+    _WhichOneofArgType__paused: _TypeAlias = _typing.Literal["_paused", b"_paused"]  # noqa: Y015
+    _WhichOneofReturnType__total_seconds: _TypeAlias = _typing.Literal["total_seconds"]  # noqa: Y015
+    _WhichOneofArgType__total_seconds: _TypeAlias = _typing.Literal["_total_seconds", b"_total_seconds"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__current_seconds) -> _WhichOneofReturnType__current_seconds | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__left_seconds) -> _WhichOneofReturnType__left_seconds | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__message) -> _WhichOneofReturnType__message | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__paused) -> _WhichOneofReturnType__paused | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__total_seconds) -> _WhichOneofReturnType__total_seconds | None: ...
+
+Global___TaskPause: _TypeAlias = TaskPause  # noqa: Y015
 
 @_typing.final
 class CheckStatusInfo(_message.Message):
@@ -2813,6 +2886,7 @@ class TaskStatus(_message.Message):
     LIMITATION_FIELD_NUMBER: _builtins.int
     EXIT_STATUS_FIELD_NUMBER: _builtins.int
     NOT_ON_AGENT_FIELD_NUMBER: _builtins.int
+    PAUSE_FIELD_NUMBER: _builtins.int
     state: Global___TaskState.ValueType
     data: _builtins.bytes
     message: _builtins.str
@@ -2845,6 +2919,10 @@ class TaskStatus(_message.Message):
     def limitation(self) -> Global___TaskResourceLimitation: ...
     @_builtins.property
     def exit_status(self) -> Global___TaskStatus.ExitStatus: ...
+    @_builtins.property
+    def pause(self) -> Global___TaskPause:
+        """Set by the master on the TASK_RUNNING updates of a task that is or has been paused."""
+
     def __init__(
         self,
         *,
@@ -2866,10 +2944,11 @@ class TaskStatus(_message.Message):
         limitation: Global___TaskResourceLimitation | None = ...,
         exit_status: Global___TaskStatus.ExitStatus | None = ...,
         not_on_agent: _builtins.bool | None = ...,
+        pause: Global___TaskPause | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_data", b"_data", "_healthy", b"_healthy", "_message", b"_message", "_not_on_agent", b"_not_on_agent", "_reason", b"_reason", "_source", b"_source", "_timestamp", b"_timestamp", "_uuid", b"_uuid", "agent_id", b"agent_id", "check_status", b"check_status", "container_status", b"container_status", "data", b"data", "executor_id", b"executor_id", "exit_status", b"exit_status", "healthy", b"healthy", "labels", b"labels", "limitation", b"limitation", "message", b"message", "not_on_agent", b"not_on_agent", "reason", b"reason", "source", b"source", "task_id", b"task_id", "timestamp", b"timestamp", "unreachable_time", b"unreachable_time", "uuid", b"uuid"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_data", b"_data", "_healthy", b"_healthy", "_message", b"_message", "_not_on_agent", b"_not_on_agent", "_reason", b"_reason", "_source", b"_source", "_timestamp", b"_timestamp", "_uuid", b"_uuid", "agent_id", b"agent_id", "check_status", b"check_status", "container_status", b"container_status", "data", b"data", "executor_id", b"executor_id", "exit_status", b"exit_status", "healthy", b"healthy", "labels", b"labels", "limitation", b"limitation", "message", b"message", "not_on_agent", b"not_on_agent", "pause", b"pause", "reason", b"reason", "source", b"source", "task_id", b"task_id", "timestamp", b"timestamp", "unreachable_time", b"unreachable_time", "uuid", b"uuid"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_data", b"_data", "_healthy", b"_healthy", "_message", b"_message", "_not_on_agent", b"_not_on_agent", "_reason", b"_reason", "_source", b"_source", "_timestamp", b"_timestamp", "_uuid", b"_uuid", "agent_id", b"agent_id", "check_status", b"check_status", "container_status", b"container_status", "data", b"data", "executor_id", b"executor_id", "exit_status", b"exit_status", "healthy", b"healthy", "labels", b"labels", "limitation", b"limitation", "message", b"message", "not_on_agent", b"not_on_agent", "reason", b"reason", "source", b"source", "state", b"state", "task_id", b"task_id", "timestamp", b"timestamp", "unreachable_time", b"unreachable_time", "uuid", b"uuid"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_data", b"_data", "_healthy", b"_healthy", "_message", b"_message", "_not_on_agent", b"_not_on_agent", "_reason", b"_reason", "_source", b"_source", "_timestamp", b"_timestamp", "_uuid", b"_uuid", "agent_id", b"agent_id", "check_status", b"check_status", "container_status", b"container_status", "data", b"data", "executor_id", b"executor_id", "exit_status", b"exit_status", "healthy", b"healthy", "labels", b"labels", "limitation", b"limitation", "message", b"message", "not_on_agent", b"not_on_agent", "pause", b"pause", "reason", b"reason", "source", b"source", "state", b"state", "task_id", b"task_id", "timestamp", b"timestamp", "unreachable_time", b"unreachable_time", "uuid", b"uuid"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__data: _TypeAlias = _typing.Literal["data"]  # noqa: Y015
     _WhichOneofArgType__data: _TypeAlias = _typing.Literal["_data", b"_data"]  # noqa: Y015
@@ -4229,6 +4308,8 @@ class Request(_message.Message):
     SERVICE_FIELD_NUMBER: _builtins.int
     PREEMPTIBLE_FIELD_NUMBER: _builtins.int
     SURGE_FIELD_NUMBER: _builtins.int
+    SAME_FIELD_NUMBER: _builtins.int
+    SAME_IS_PREFERRED_FIELD_NUMBER: _builtins.int
     count: _builtins.int
     """Number of units of `resources` requested (default: 1), and a description of their purpose."""
     name: _builtins.str
@@ -4257,6 +4338,12 @@ class Request(_message.Message):
     """The units replace instances of a service that still run, as in a rolling update. Of the user's
     batch work of equal priority, they preempt only what is cheap.
     """
+    same: _builtins.str
+    """The name of an attribute, such as "rack". All units of the gang must run on agents that have
+    the same value for it.
+    """
+    same_is_preferred: _builtins.bool
+    """With `same`: the gang starts on any agents if no single value has room for it now."""
     @_builtins.property
     def agent_id(self) -> Global___AgentID: ...
     @_builtins.property
@@ -4297,10 +4384,12 @@ class Request(_message.Message):
         service: _builtins.bool | None = ...,
         preemptible: _builtins.bool | None = ...,
         surge: _builtins.bool | None = ...,
+        same: _builtins.str | None = ...,
+        same_is_preferred: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_count", b"_count", "_gang", b"_gang", "_mandatory", b"_mandatory", "_name", b"_name", "_per_agent", b"_per_agent", "_preemptible", b"_preemptible", "_priority", b"_priority", "_role", b"_role", "_service", b"_service", "_surge", b"_surge", "_waiting", b"_waiting", "agent_id", b"agent_id", "count", b"count", "gang", b"gang", "mandatory", b"mandatory", "max_task_duration", b"max_task_duration", "name", b"name", "per_agent", b"per_agent", "preemptible", b"preemptible", "priority", b"priority", "role", b"role", "service", b"service", "surge", b"surge", "waiting", b"waiting"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_count", b"_count", "_gang", b"_gang", "_mandatory", b"_mandatory", "_name", b"_name", "_per_agent", b"_per_agent", "_preemptible", b"_preemptible", "_priority", b"_priority", "_role", b"_role", "_same", b"_same", "_same_is_preferred", b"_same_is_preferred", "_service", b"_service", "_surge", b"_surge", "_waiting", b"_waiting", "agent_id", b"agent_id", "count", b"count", "gang", b"gang", "mandatory", b"mandatory", "max_task_duration", b"max_task_duration", "name", b"name", "per_agent", b"per_agent", "preemptible", b"preemptible", "priority", b"priority", "role", b"role", "same", b"same", "same_is_preferred", b"same_is_preferred", "service", b"service", "surge", b"surge", "waiting", b"waiting"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_count", b"_count", "_gang", b"_gang", "_mandatory", b"_mandatory", "_name", b"_name", "_per_agent", b"_per_agent", "_preemptible", b"_preemptible", "_priority", b"_priority", "_role", b"_role", "_service", b"_service", "_surge", b"_surge", "_waiting", b"_waiting", "agent_id", b"agent_id", "attributes", b"attributes", "avoid", b"avoid", "count", b"count", "gang", b"gang", "hosts", b"hosts", "mandatory", b"mandatory", "max_task_duration", b"max_task_duration", "name", b"name", "per_agent", b"per_agent", "preemptible", b"preemptible", "priority", b"priority", "resources", b"resources", "role", b"role", "service", b"service", "surge", b"surge", "waiting", b"waiting"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_count", b"_count", "_gang", b"_gang", "_mandatory", b"_mandatory", "_name", b"_name", "_per_agent", b"_per_agent", "_preemptible", b"_preemptible", "_priority", b"_priority", "_role", b"_role", "_same", b"_same", "_same_is_preferred", b"_same_is_preferred", "_service", b"_service", "_surge", b"_surge", "_waiting", b"_waiting", "agent_id", b"agent_id", "attributes", b"attributes", "avoid", b"avoid", "count", b"count", "gang", b"gang", "hosts", b"hosts", "mandatory", b"mandatory", "max_task_duration", b"max_task_duration", "name", b"name", "per_agent", b"per_agent", "preemptible", b"preemptible", "priority", b"priority", "resources", b"resources", "role", b"role", "same", b"same", "same_is_preferred", b"same_is_preferred", "service", b"service", "surge", b"surge", "waiting", b"waiting"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__count: _TypeAlias = _typing.Literal["count"]  # noqa: Y015
     _WhichOneofArgType__count: _TypeAlias = _typing.Literal["_count", b"_count"]  # noqa: Y015
@@ -4318,6 +4407,10 @@ class Request(_message.Message):
     _WhichOneofArgType__priority: _TypeAlias = _typing.Literal["_priority", b"_priority"]  # noqa: Y015
     _WhichOneofReturnType__role: _TypeAlias = _typing.Literal["role"]  # noqa: Y015
     _WhichOneofArgType__role: _TypeAlias = _typing.Literal["_role", b"_role"]  # noqa: Y015
+    _WhichOneofReturnType__same: _TypeAlias = _typing.Literal["same"]  # noqa: Y015
+    _WhichOneofArgType__same: _TypeAlias = _typing.Literal["_same", b"_same"]  # noqa: Y015
+    _WhichOneofReturnType__same_is_preferred: _TypeAlias = _typing.Literal["same_is_preferred"]  # noqa: Y015
+    _WhichOneofArgType__same_is_preferred: _TypeAlias = _typing.Literal["_same_is_preferred", b"_same_is_preferred"]  # noqa: Y015
     _WhichOneofReturnType__service: _TypeAlias = _typing.Literal["service"]  # noqa: Y015
     _WhichOneofArgType__service: _TypeAlias = _typing.Literal["_service", b"_service"]  # noqa: Y015
     _WhichOneofReturnType__surge: _TypeAlias = _typing.Literal["surge"]  # noqa: Y015
@@ -4340,6 +4433,10 @@ class Request(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__priority) -> _WhichOneofReturnType__priority | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__role) -> _WhichOneofReturnType__role | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__same) -> _WhichOneofReturnType__same | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__same_is_preferred) -> _WhichOneofReturnType__same_is_preferred | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__service) -> _WhichOneofReturnType__service | None: ...
     @_typing.overload

@@ -86,6 +86,10 @@ def _check_placement(item: pb.Request) -> None:
         raise InvalidValue("requests.attributes", "", "must not contain an empty name")
     if item.per_agent and not item.gang:
         raise InvalidValue("requests.per_agent", item.per_agent, "applies only to a gang")
+    if item.same and not item.gang:
+        raise InvalidValue("requests.same", item.same, "applies only to a gang")
+    if item.same_is_preferred and not item.same:
+        raise InvalidValue("requests.same_is_preferred", True, "requires requests.same")
     limit_ns = item.max_task_duration.nanoseconds
     if item.HasField("max_task_duration") and limit_ns <= 0:
         raise InvalidValue("requests.max_task_duration", limit_ns, "must be positive")
@@ -109,6 +113,8 @@ def need_of(item: pb.Request, role: str) -> alloc.Need:
         item.service,
         item.preemptible,
         item.surge,
+        item.same,
+        item.same_is_preferred,
     )
 
 

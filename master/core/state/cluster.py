@@ -380,6 +380,7 @@ class Cluster:
             active=framework.connected and not framework.silent and is_owned,
             silent=framework.silent,
             gpu_capable=gpu_capable or not self.options.filter_gpu_resources,
+            uses_gpu_surplus=framework.info.uses_gpu_surplus,
             min_free=framework.min_free,
             constraints=framework.constraints,
             priority=framework.info.priority,
