@@ -47,7 +47,12 @@ class Host:
     numbers: Mapping[str, float] = field(default_factory=dict, compare=False)
 
     def value_of(self, attribute: str) -> str | None:
-        """Return the value of a text or scalar attribute as text, or None if there is none."""
+        """Return the value of a text or scalar attribute as text, or None if there is none.
+
+        As in a job file, the host name and the fault domain's region and zone count as attributes.
+        """
+        if own := {HOSTNAME: self.hostname, REGION: self.region, ZONE: self.zone}.get(attribute):
+            return own
         number = self.numbers.get(attribute)
         return self.texts.get(attribute) if number is None else f"{number:.15g}"
 

@@ -27,8 +27,9 @@ LABELS: Final = (
     PRIORITY_LABEL,
     PAUSABLE_LABEL,
 )
-# Work with a time limit of at most this may pause other tasks.
-MAX_PAUSING_LIMIT_S: Final = 600.0
+# Work with a time limit of at most this may pause other tasks. It is ten minutes plus the default
+# `kill_grace`, which is part of the limit of a job's tasks.
+MAX_PAUSING_LIMIT_S: Final = 610.0
 MAX_PRIORITY: Final = 1000
 _MAX_READY: Final = 2**31 - 1
 
@@ -59,6 +60,11 @@ class UnitLabels(NamedTuple):
         for key, value in zip(LABELS, self, strict=True):
             if value:
                 task.labels.labels.add(key=key, value="true" if value is True else str(value))
+
+
+def is_short(limit_s: float | None) -> bool:
+    """Return whether a task with this time limit, or with none, may pause other tasks."""
+    return limit_s is not None and limit_s <= MAX_PAUSING_LIMIT_S
 
 
 def check_priority(field: str, value: object) -> int:

@@ -104,6 +104,7 @@ def requests_of(needs: Iterable[NeedLike], *, waiting: bool = False) -> list[Req
             request.waiting = True
         _add_class(request, need)
         _add_placement(request, need)
+        _add_topology(request, need)
         requests.append(request)
     if len(requests) > MAX_NEEDS:
         raise InvalidValue("needs", len(requests), f"must be at most {MAX_NEEDS}")
@@ -143,14 +144,6 @@ def _add_placement(request: Request, need: Need) -> None:
         raise InvalidValue("per_agent", need.per_agent, "must be an integer of 0 or more")
     if need.per_agent and not need.gang:
         raise InvalidValue("per_agent", need.per_agent, "applies only to a gang")
-    if not isinstance(need.same, str) or (need.same and not need.gang):
-        raise InvalidValue("same", need.same, "must name an attribute, and applies only to a gang")
-    if need.same_is_preferred and not need.same:
-        raise InvalidValue("same_is_preferred", need.same_is_preferred, "requires `same`")
-    if need.same:
-        request.same = need.same
-    if need.same_is_preferred:
-        request.same_is_preferred = True
     if need.gang:
         request.gang = True
     if need.per_agent:
@@ -159,6 +152,17 @@ def _add_placement(request: Request, need: Need) -> None:
         if not 1e-9 <= need.max_task_s < 2**63 / 1e9:
             raise InvalidValue("max_task_s", need.max_task_s, "must be positive and finite")
         request.max_task_duration.nanoseconds = int(need.max_task_s * 1e9)
+
+
+def _add_topology(request: Request, need: Need) -> None:
+    if not isinstance(need.same, str) or (need.same and not need.gang):
+        raise InvalidValue("same", need.same, "must name an attribute, and applies only to a gang")
+    if need.same_is_preferred and not need.same:
+        raise InvalidValue("same_is_preferred", need.same_is_preferred, "requires `same`")
+    if need.same:
+        request.same = need.same
+    if need.same_is_preferred:
+        request.same_is_preferred = True
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 import re
 import secrets
+from dataclasses import asdict
 from typing import TYPE_CHECKING, Any, Final
 
 import click
@@ -13,7 +14,6 @@ from frameworks.common.job_fields import AMOUNTS
 from frameworks.jobs.cli.connection import Json, connect
 from frameworks.jobs.cli.job_file import defaults
 from frameworks.jobs.core.spec import parse_job
-from frameworks.jobs.core.spec.gang import Gang
 from mesos_py.base.ids import check_role
 from mesos_py.cli.output import printable
 from mesos_py.cli.running import local_files, stdio_options
@@ -192,7 +192,7 @@ def _command_of(spec: Spec) -> str | list[str]:
 def _gang_of(spec: Spec) -> Json | bool:
     if spec.together is None:
         return False
-    return {key: value for key in Gang._fields if (value := getattr(spec.together, key))} or True
+    return {key: value for key, value in asdict(spec.together).items() if value} or True
 
 
 def _docker_of(spec: Spec, *, pull: bool) -> Json:

@@ -97,6 +97,8 @@ def _detail(job: Row) -> str:
     if run := job["last_run"]:
         outcome = run_progress(run) if run["state"] == "running" else run["state"]
         parts.append(f"run {run['run']}: {outcome}")
+    if paused := job.get("paused_instances"):
+        parts.append(f"{counted(paused, 'instance')} paused")
     if job["next_run_time"] is not None:
         parts.append(f"next at {_moment(job['next_run_time'])}")
     return "; ".join(parts)
@@ -193,7 +195,9 @@ def show_jobs(reply: Json) -> None:
 def show_job(job: Json) -> None:
     """Print a job's state, why its instances wait, and its tasks."""
     is_batch, stable = job["type"] == "batch", job["stable_version"]
-    counts = f"{job['running']} running, {job['waiting']} waiting"
+    # The job scheduler of release 0.3.0 does not report this key.
+    paused = f" ({job['paused_instances']} paused)" if job.get("paused_instances") else ""
+    counts = f"{job['running']} running{paused}, {job['waiting']} waiting"
     facts = [
         ("Job", f"{job['name']} ({job['type']})"),
         ("State", job["state"]),

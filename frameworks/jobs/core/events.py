@@ -94,7 +94,10 @@ def _on_progress(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> No
         attempt.dying |= status.state == states.TASK_KILLING
         if status.HasField("healthy"):
             attempt.healthy = status.healthy
-    if status.reason != TaskStatus.REASON_RECONCILIATION or attempt.ready:
+    _track_pause(s, job, attempt, status)
+    if attempt.paused:
+        attempt.message = shortened(status.pause.message, MAX_MESSAGE)
+    elif status.reason != TaskStatus.REASON_RECONCILIATION or attempt.ready:
         attempt.message = "" if attempt.ready else shortened(status.message, MAX_MESSAGE)
     attempt.ready_since_s = min(attempt.ready_since_s, s.now_s) if attempt.ready else math.inf
     attempt.was_ready |= attempt.ready
@@ -110,6 +113,18 @@ def _on_progress(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> No
     attempt.confirmed, attempt.reported = True, status.state
 
 
+def _track_pause(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> None:
+    """Stop the clock of the attempt's `timeout` during a pause, and start it again afterwards."""
+    paused = status.state == states.TASK_RUNNING and status.pause.paused
+    total_s = max(attempt.paused_s, status.pause.total_seconds)
+    if attempt.paused and not status.HasField("pause"):
+        # Such as TASK_KILLING or TASK_UNREACHABLE. The pause may have lasted until now.
+        total_s += s.now_s - attempt.pause_reported_s
+    if (paused, total_s) != (attempt.paused, attempt.paused_s):
+        s.wake(job)
+    attempt.paused, attempt.paused_s, attempt.pause_reported_s = paused, total_s, s.now_s
+
+
 def _with_cause(s: State, attempt: Attempt, status: TaskStatus) -> TaskStatus:
     """Replace a terminal status whose reason does not say why the task was killed."""
     if outcomes.is_overdue(status):
@@ -119,7 +134,7 @@ def _with_cause(s: State, attempt: Attempt, status: TaskStatus) -> TaskStatus:
         return TaskStatus(state=states.TASK_KILLED, reason=reason, message=text)
     if status.state != states.TASK_KILLED or attempt.stopping or not outcomes.is_fault(status):
         return status
-    if attempt.deadline_s is not None and attempt.deadline_s <= s.now.wall_s:
+    if attempt.overdue_s <= s.now.wall_s:
         return _TIMED_OUT
     if status.reason == TaskStatus.REASON_RECONCILIATION and not outcomes.is_unhealthy(status):
         return _INTERRUPTED

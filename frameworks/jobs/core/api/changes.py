@@ -119,6 +119,7 @@ def starts_run(job: Job, new: Version) -> bool:
         delete_after_s=spec.delete_after_s,
         priority=spec.priority,
         preemptible=spec.preemptible,
+        pausable=spec.pausable,
     )
 
 

@@ -36,11 +36,13 @@ def restarts(job: Job, version: Version) -> int:
 
 
 def unknown_attributes(s: State, version: Version) -> list[str]:
-    """Return warnings about `avoid` and `spread` keys that no agent has."""
+    """Return warnings about attributes in `avoid`, `spread` and `gang` that no agent has."""
     if (room := s.watch(version, None)) is None or not room.view.agents:
         return []
     known = {key for agent in room.view for key in room.attributes(agent)}
     used = {"avoid": tuple(version.spec.task.rules.avoid), "spread": version.spec.spread}
+    if (gang := version.spec.task.gang) and gang.attribute:
+        used["gang.same" if gang.same else "gang.prefer_same"] = (gang.attribute,)
     return [
         f"{field}: no agent has the attribute {key!r}"
         for field, keys in used.items()

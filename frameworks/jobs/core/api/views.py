@@ -30,11 +30,13 @@ def summary(s: State, job: Job) -> Json:
         "labels": spec.labels,
         "priority": spec.priority,
         "preemptible": spec.preemptible,
+        "pausable": job.is_pausable(version),
         "version": version.number,
         "stable_version": stable and stable.number,
         "state": _state(job, ready, last_run, next_s),
         "instances": job.instances,
         "running": sum(each.ran and not each.lost_s for each in live),
+        "paused_instances": sum(each.paused for each in live),
         "ready": ready,
         "waiting": waits.count(s, job),
         "update": job.update and _update(job, job.update),
@@ -57,7 +59,7 @@ def status(s: State, job: Job, limit: int) -> Json:
     if job.wants and (own := s.find_framework(job.current)) is not None:
         frameworks.add(own.id)
     return summary(s, job) | {
-        "tasks": [_task(job, each) for each in first],
+        "tasks": [_task(s, job, each) for each in first],
         "task_count": len(live),
         "ended": job.ended[::-1],
         "runs": [_run(each) for each in reversed(job.runs.values())],
@@ -140,11 +142,13 @@ def _run(run: Run) -> Json:
     }
 
 
-def _task(job: Job, attempt: Attempt) -> Json:
+def _task(s: State, job: Job, attempt: Attempt) -> Json:
     if attempt.lost_s:
         state = "unreachable"
     elif attempt.stopping or attempt.dying:
         state = "stopping"
+    elif attempt.paused:
+        state = "paused"
     elif attempt.healthy is False:
         state = "unhealthy"
     else:
@@ -152,7 +156,9 @@ def _task(job: Job, attempt: Attempt) -> Json:
     version, update = job.version_of(attempt), job.update
     trying = update is not None and not update.promoted and not attempt.stopping
     names = (port.name for port in version.spec.task.ports)
+    paused_s = attempt.paused_s + (s.now_s - attempt.pause_reported_s if attempt.paused else 0.0)
     return attempts.describe(attempt, state) | {
+        "paused_seconds": round(paused_s, 3),
         "version": version.number,
         "ready": attempt.ready,
         "canary": trying and version is job.current,

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 from collections import Counter
 from typing import Final
 
@@ -93,7 +92,7 @@ def _kill_overdue(s: State, job: Job) -> None:
     for each in job.attempts.values():
         if each.kill_sent or each.lost_s or not each.confirmed:
             continue
-        if attempts.is_due(s, job, each.deadline_s or math.inf):
+        if attempts.is_due(s, job, each.overdue_s):
             each.kill_sent = True
             attempts.kill(s.frameworks[each.framework_id], each.task_id, each.agent_id)
 

@@ -53,7 +53,7 @@ def template_for(job: Job, want: Want) -> TaskInfo:
     These facts come from the job's newest definition, whichever version the tasks run.
     """
     info, spec, run = template_of(want.version), job.spec, want.run
-    labels = UnitLabels(need=job.name, priority=spec.priority)
+    labels = UnitLabels(job.name, priority=spec.priority, pausable=job.is_pausable(want.version))
     if job.type != BATCH:
         min_ready = max(1, job.instances - spec.update.unavailable)
         labels = labels._replace(service=job.name, min_ready=min_ready)

@@ -19,7 +19,7 @@ import math
 from collections.abc import Iterator, Mapping
 from typing import Final, TypeAlias
 
-from frameworks.jobs.core.control import rights, runs, tasks
+from frameworks.jobs.core.control import attempts, rights, runs, tasks
 from frameworks.jobs.core.placement import demand, gangs
 from frameworks.jobs.core.placement.placer import Placer
 from frameworks.jobs.core.spec.job import BATCH
@@ -70,9 +70,18 @@ def place(s: State, job: Job) -> None:
         if scopes and _may_commit(s, job, want, framework):
             commit = _commit_gang if want.version.spec.task.gang else _commit
             commit(s, job, want, framework, scopes)
+        if want:
+            _wake_after_maintenance(s, job, want, room)
     job.wants = [want for want in job.wants if want]
     if job.wants and job.pace.refusals and may_retry:
         s.wake(job, max(s.now_s + AGAIN_S, job.pace.not_before_s))
+
+
+def _wake_after_maintenance(s: State, job: Job, want: Want, room: Room) -> None:
+    """Try again when maintenance that excludes the want ends. The cell state does not change."""
+    now_s, limit_s = s.now.wall_s, want.version.spec.hard_limit_s
+    ends = (each.end_s for each in room.maintenance if each.excludes(now_s, limit_s))
+    attempts.is_due(s, job, min(ends, default=math.inf))
 
 
 def _scopes(s: State, job: Job, framework: Framework) -> list[_Scope]:

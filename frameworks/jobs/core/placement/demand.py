@@ -101,8 +101,9 @@ def declare(s: State, framework: Framework) -> None:
 def _need_of(job: Job, version: Version, count: int = 1) -> Need:
     """Describe instances of a version, without the limits on their agents."""
     spec, task = version.spec, version.spec.task
-    per_agent = 0
+    per_agent, same, same_is_preferred = 0, "", False
     if task.gang:
+        same, same_is_preferred = task.gang.attribute, bool(task.gang.prefer_same)
         limits = task.gang.per_agent, task.rules.max_per.get(HOSTNAME)
         per_agent = min(filter(None, limits), default=0)
     return Need(
@@ -116,6 +117,8 @@ def _need_of(job: Job, version: Version, count: int = 1) -> Need:
         service=job.type != BATCH,
         preemptible=job.spec.preemptible,
         surge=job.type == SERVICE and 0 < job.instances <= len(_ready_indices(job)),
+        same=same,
+        same_is_preferred=same_is_preferred,
     )
 
 

@@ -7,10 +7,13 @@ from collections.abc import Collection, Mapping
 from typing import NamedTuple
 
 from frameworks.jobs.core.placement.placer import Claim, Placer
+from frameworks.jobs.core.spec import JobSpec
 from frameworks.jobs.core.state.records import Attempt, Job, Slot, Version
 from frameworks.jobs.core.state.room import Room
 from frameworks.jobs.core.state.state import State
 from mesos_py.cell.view import CellAgent
+from mesos_py.constraints import host_of
+from mesos_py.scheduler.placement import most_in_one_group, tightest_groups
 
 
 class Plan(NamedTuple):
@@ -35,20 +38,51 @@ def plan(
 ) -> Plan:
     """Place a gang without changing `room`, as if the attempts in `ended` did not exist.
 
-    With `booked`, use only those agents, each for at most its number of members.
+    With `booked`, use only those agents, each for at most its number of members. With `same` or
+    `prefer_same`, try the values of the attribute one by one, from the tightest fit.
     """
-    spec, gang = version.spec, version.spec.task.gang
+    gang, size = version.spec.task.gang, version.spec.instances
     assert gang is not None
-    placer = Placer(s, job, version, room.copy(), ended)
-    placer.confine(booked)
-    fills = gang.per_agent and not spec.task.volume and "spread" not in version.document
+
+    def placer_for(scope: Mapping[str, int] | None) -> Placer:
+        placer = Placer(s, job, version, room.copy(), ended)
+        placer.confine(scope)
+        return placer
+
+    seed, anywhere = f"{job.id} {s.now.wall_s}", placer_for(booked)
+    if not gang.attribute:
+        return _fill(anywhere, version.spec, seed)
+    rows = [
+        (agent, host_of(agent.info).value_of(gang.attribute), anywhere.slots(agent))
+        for agent in anywhere.open_agents()
+    ]
+    groups = tightest_groups(rows, size)
+    groups.sort(
+        key=lambda group: sum(anywhere.slots(a) for a in group if anywhere.is_safe(a)) < size
+    )
+    for group in groups:
+        found = _fill(placer_for({a.id: anywhere.slots(a) for a in group}), version.spec, seed)
+        if found.members:
+            return found
+    if gang.prefer_same:
+        return _fill(anywhere, version.spec, seed)
+    if room.view.agents and all(host_of(a.info).value_of(gang.same) is None for a in room.view):
+        return Plan([], f"no agent has the attribute {gang.same!r}, which gang.same needs")
+    if not (unrestricted := _fill(anywhere, version.spec, seed)).members:
+        return unrestricted
+    most = min(size - 1, most_in_one_group(rows))
+    return Plan([], f"at most {most} of the gang's {size} instances fit with one {gang.same!r}")
+
+
+def _fill(placer: Placer, spec: JobSpec, seed: str) -> Plan:
+    fills = not (spec.task.volume or spec.spread)
     members: list[tuple[CellAgent, Claim]] = []
     for slot in map(Slot, range(spec.instances)):
         same = placer.choose(Slot(slot.instance, members[-1][0].id)) if fills and members else None
         if (agent := same or placer.choose(slot)) is None:
             fitting = f"{len(members)} of the gang's {spec.instances} instances fit"
             return Plan([], f"{fitting}; {placer.explain(slot)}")
-        members.append((agent, placer.take(agent, slot, f"{job.id} {s.now.wall_s}")))
+        members.append((agent, placer.take(agent, slot, seed)))
     if not spec.task.volume:
         # Give each agent consecutive ranks. The leader stays first.
         order = {agent_id: position for position, agent_id in enumerate(Plan(members).counts)}

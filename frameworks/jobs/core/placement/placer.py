@@ -19,6 +19,8 @@ from mesos_py.builders.volumes import volume_at, volumes_in
 from mesos_py.cell.view import CellAgent
 from mesos_py.resources import Resources, ranges
 from mesos_py.resources.usable import take_any, usable
+from mesos_py.scheduler.maintenance import maintenance_of
+from mesos_py.scheduler.placement import best_fit
 
 # How long a service prefers other agents after an instance failed there before it was stable.
 SUSPECT_S: Final = 600.0
@@ -41,6 +43,9 @@ class Placer:
     ) -> None:
         self._s, self._job, self._room = s, job, room
         self._task, self._spread = version.spec.task, version.spec.spread
+        self._limit_s = version.spec.hard_limit_s
+        # The members of a gang that have no agent yet.
+        self._missing = version.spec.instances
         self._fixed = ranges.normalised((port, port) for port in self._task.fixed_ports)
         self._dynamic = sum(not port.host for port in self._task.ports)
         framework = s.framework_for(version)
@@ -100,6 +105,17 @@ class Placer:
         is_allowed = self._allowed is None or self._allowed[agent.id] > 0
         return is_allowed and not self._obstacle(agent, slot)
 
+    def slots(self, agent: CellAgent) -> int:
+        """Return how many more instances fit on an agent, without regard to ports and rules."""
+        slots = self._room.slots(agent, self._task.size)
+        if (gang := self._task.gang) and gang.per_agent:
+            slots = min(slots, gang.per_agent - self._placed[agent.id])
+        return slots if self._allowed is None else min(slots, self._allowed[agent.id])
+
+    def open_agents(self) -> list[CellAgent]:
+        """Return the agents that can take a member of a gang, other than its leader."""
+        return [agent for agent in self._candidates() if self._can_take(agent, Slot(1))]
+
     def take(self, agent: CellAgent, slot: Slot, seed: str) -> Claim:
         """Deduct an instance from the chosen agent. `seed` selects its ports."""
         task, free = self._task, self._room.free(agent)
@@ -120,6 +136,7 @@ class Placer:
         self._room.take(agent, taken)
         self._count(agent, 1, True)
         self._placed[agent.id] += 1
+        self._missing -= 1
         if self._allowed is not None:
             self._allowed[agent.id] -= 1
         return Claim(taken, resources, ports)
@@ -174,6 +191,8 @@ class Placer:
     def _obstacle(self, agent: CellAgent, slot: Slot) -> str:
         if reason := self.unsuitable(agent, slot):
             return reason
+        if maintenance_of(agent.unavailability).excludes(self._s.now.wall_s, self._limit_s):
+            return "the job's timeout reaches into scheduled maintenance"
         size, free = self._task.size, usable(self._room.free(agent))
         if not free.contains(size):
             too_small = usable(self._room.total(agent)).shortfalls(size)
@@ -210,10 +229,21 @@ class Placer:
     def rank(self, agent: CellAgent) -> tuple[float, ...]:
         """Return a key that sorts the preferred agents first."""
         attributes, free = self._room.attributes(agent), self._room.free(agent)
-        suspect = self._s.now_s < self._job.suspects.get(agent.id, -math.inf) + SUSPECT_S
         counts = [self._staying[key, attributes.get(key)] for key in self._spread]
-        cpus = free.plain.scalars.get("cpus", 0)
-        return -down_s(agent), suspect, *counts, not free.has_reserved, -cpus if counts else cpus
+        fit: tuple[int, ...] = best_fit(free)
+        if not counts and self._task.gang:
+            # As few agents as possible, and the best fit among those that hold the rest.
+            fit = -min(self.slots(agent), self._missing), *fit
+        elif counts and "gpus" not in self._task.size.scalars:
+            fit = (-fit[-1],)
+        return -down_s(agent), self._is_suspect(agent), *counts, not free.has_reserved, *fit
+
+    def is_safe(self, agent: CellAgent) -> bool:
+        """Return whether an agent has no announced maintenance and no recent failure of the job."""
+        return agent.unavailability is None and not self._is_suspect(agent)
+
+    def _is_suspect(self, agent: CellAgent) -> bool:
+        return self._s.now_s < self._job.suspects.get(agent.id, -math.inf) + SUSPECT_S
 
     def _count(self, agent: CellAgent, count: int, stays: bool) -> None:
         attributes = self._room.attributes(agent)

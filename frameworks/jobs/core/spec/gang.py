@@ -12,11 +12,22 @@ MAX_MEMBERS: Final = 1024
 
 
 class Gang(NamedTuple):
-    """The options of a gang. `per_agent` is 0 for no limit."""
+    """The options of a gang. `per_agent` is 0 for no limit.
+
+    `same` and `prefer_same` name an attribute for which the members' agents must or should have
+    one value. At most one of the two is set.
+    """
 
     per_agent: int
     torch: bool
     until_leader_exits: bool
+    same: str
+    prefer_same: str
+
+    @property
+    def attribute(self) -> str:
+        """The attribute of `same` or `prefer_same`, or an empty string."""
+        return self.same or self.prefer_same
 
 
 def parse_gang(value: object, network: str) -> Gang | None:
@@ -33,7 +44,11 @@ def parse_gang(value: object, network: str) -> Gang | None:
         per_agent,
         fields.boolean("gang.torch", given.get("torch", False)),
         fields.boolean("gang.until_leader_exits", given.get("until_leader_exits", False)),
+        fields.name("gang.same", given["same"]) if "same" in given else "",
+        fields.name("gang.prefer_same", given["prefer_same"]) if "prefer_same" in given else "",
     )
+    if gang.same:
+        fields.refuse(given, ("prefer_same",), "cannot be combined with gang.same", "gang.")
     if gang.torch and network != "host":
         raise InvalidValue("network", network, "must be host, because PyTorch uses random ports")
     return gang

@@ -16,7 +16,7 @@ from frameworks.jobs.core.spec.task import INDEX, TaskSpec, parse_task
 from mesos_py.base.ids import check_role
 from mesos_py.config import fields
 from mesos_py.errors import InvalidValue
-from mesos_py.model.task_units import check_priority
+from mesos_py.model.task_units import check_priority, is_short
 from mesos_py.scheduler.needs import MIN_TIME_LIMIT_S
 from mesos_py.scheduler.retry import RetryPolicy
 
@@ -33,7 +33,7 @@ _NAME_PART: Final = re.compile(r"[A-Za-z0-9_][A-Za-z0-9._-]*")
 _SERVICE_FIELDS: Final = ("ports", "health", "drain", "update")
 _BATCH_FIELDS: Final = (
     *("parallel", "retries", "timeout", "schedule", "paused", "delete_after"),
-    *("gang", "preemptible"),
+    *("gang", "preemptible", "pausable"),
 )
 _COUNTED_FIELDS: Final = ("instances", "max_per", "spread", "replace_after")
 _FIELDS: Final = (
@@ -69,7 +69,7 @@ class UpdatePolicy:
 
 @dataclass(frozen=True, slots=True)
 class JobSpec:
-    """A valid job. `replace_after_s` is infinite for "never"."""
+    """A valid job. `replace_after_s` is infinite for "never", and `pausable` None if unset."""
 
     name: str
     type: str
@@ -91,6 +91,12 @@ class JobSpec:
     delete_after_s: float | None
     priority: int
     preemptible: bool
+    pausable: bool | None
+
+    @property
+    def pausable_by_default(self) -> bool:
+        """Whether the tasks may be paused unless `pausable` is set. Short work must not wait."""
+        return self.type == BATCH and self.task.gang is None and not is_short(self.hard_limit_s)
 
     @property
     def hard_limit_s(self) -> float | None:
@@ -105,12 +111,16 @@ class JobSpec:
 
 def parse_job(document: object) -> JobSpec:
     """Validate a decoded job file. Raises InvalidValue naming the field."""
+    if isinstance(document, dict):
+        reason = 'applies only to a gang; put it in that table, as in gang = { same = "rack" }'
+        fields.refuse(document, ("same", "prefer_same"), reason)
     job = fields.table("job", document, _FIELDS, prefix="")
     name = check_name("name", job.get("name"))
     kind = fields.choice("type", job.get("type"), SERVICE, SYSTEM, BATCH)
     fields.refuse(job, _INAPPLICABLE[kind], f"does not apply to a {kind} job")
     task = parse_task(job)
     low, high = (1, MAX_BATCH_INSTANCES) if kind == BATCH else (0, MAX_SERVICE_INSTANCES)
+    spread = job.get("spread", [] if kind == BATCH else "hostname")
     spec = JobSpec(
         name=name,
         type=kind,
@@ -121,9 +131,7 @@ def parse_job(document: object) -> JobSpec:
         kill_grace_s=job_fields.duration("kill_grace", job.get("kill_grace", "10s")),
         after=fields.items("after", _listed(job.get("after", [])), MAX_PARENTS, check_name),
         replace_after_s=_replace_after(job, task),
-        spread=fields.items(
-            "spread", _listed(job.get("spread", "hostname")), MAX_RULES, fields.name
-        ),
+        spread=fields.items("spread", _listed(spread), MAX_RULES, fields.name),
         drain_s=job_fields.duration("drain", job.get("drain", "5s" if task.ports else "0s")),
         update=_update(job.get("update", {}), kind, task),
         parallel=fields.integer("parallel", job.get("parallel", high), 1, high),
@@ -134,6 +142,7 @@ def parse_job(document: object) -> JobSpec:
         delete_after_s=_optional_duration(job, "delete_after", 1),
         priority=check_priority("priority", job.get("priority", 0)),
         preemptible=fields.boolean("preemptible", job.get("preemptible", False)),
+        pausable=fields.boolean("pausable", job["pausable"]) if "pausable" in job else None,
     )
     _check_combinations(job, spec)
     check_label_size(spec, spec.instances)

@@ -109,8 +109,13 @@ class Attempt:
     lost_s: float = 0.0
     # The service for which release 0.3.0 was killing this batch task at the time of an upgrade.
     evicted: str = ""
-    # When its `timeout` ends.
+    # When its `timeout` would end without pauses.
     deadline_s: float | None = None
+    # Whether the master has paused it, the length of its pauses, and when that length was
+    # reported. Reconciliation restores these fields.
+    paused: bool = field(default=False, init=False)
+    paused_s: float = field(default=0.0, init=False)
+    pause_reported_s: float = field(default=0.0, init=False)
     message: str = field(default="", init=False)
     # Whether the master has reported it, or it was launched, on the current stream.
     confirmed: bool = field(default=False, init=False)
@@ -126,6 +131,11 @@ class Attempt:
     def ready(self) -> bool:
         """Whether discovery lists it."""
         return self.ran and bool(self.healthy) and not (self.stopping or self.dying or self.lost_s)
+
+    @property
+    def overdue_s(self) -> float:
+        """When its `timeout` ends. That is infinite without a timeout and during a pause."""
+        return math.inf if self.paused or not self.deadline_s else self.deadline_s + self.paused_s
 
     @property
     def counts(self) -> bool:
@@ -325,6 +335,11 @@ class Job:
     def task_prefix(self) -> str:
         """The start of the job's task IDs."""
         return f"{self.name.replace('/', '_')}.{self.id}."
+
+    def is_pausable(self, version: Version) -> bool:
+        """Return whether the master may pause a new task of a version."""
+        given = self.spec.pausable
+        return version.spec.pausable_by_default if given is None else given
 
     def version_of(self, attempt: Attempt) -> Version:
         """Return the newest version that describes an attempt."""

@@ -13,14 +13,13 @@ from mesos_py.cell.view import CellAgent, CellView
 from mesos_py.resources import Resources
 from mesos_py.resources.overlap import without
 from mesos_py.resources.usable import for_role, usable
+from mesos_py.scheduler.maintenance import Maintenance, maintenance_of
 from mesos_py.v1.types_pb2 import AgentInfo
 
 
 def down_s(agent: CellAgent | None) -> float:
     """Return the start of an agent's scheduled maintenance, or infinity."""
-    if agent is None or agent.unavailability is None:
-        return math.inf
-    return agent.unavailability.start.nanoseconds / 1e9
+    return math.inf if agent is None else maintenance_of(agent.unavailability).start_s
 
 
 class Room:
@@ -96,9 +95,17 @@ class Room:
 
     def capacity(self, size: Resources) -> int:
         """Return how many tasks of a size fit on the usable agents, whatever their rules."""
-        frees = (usable(self.free(agent)).scalars for agent in self.fitting(size))
-        wanted = size.scalars.items()
-        return sum(min(free.get(name, 0) // milli for name, milli in wanted) for free in frees)
+        return sum(self.slots(agent, size) for agent in self.fitting(size))
+
+    def slots(self, agent: CellAgent, size: Resources) -> int:
+        """Return how many tasks of a size fit on one agent."""
+        free = usable(self.free(agent)).scalars
+        return min(free.get(name, 0) // milli for name, milli in size.scalars.items())
+
+    @cached_property
+    def maintenance(self) -> set[Maintenance]:
+        """The distinct periods of the agents' announced maintenance."""
+        return {maintenance_of(a.unavailability) for a in self.view if a.unavailability is not None}
 
     @cached_property
     def volumes(self) -> Mapping[str, list[CellAgent]]:

@@ -14,7 +14,8 @@ from mesos_py.errors import InvalidValue
 
 FORMAT: Final = 4
 # Format 4 adds these fields of job files. Until a job has one, release 0.3.0 can read the records.
-_FORMAT_4_FIELDS: Final = ("priority", "preemptible")
+_FORMAT_4_FIELDS: Final = ("priority", "preemptible", "pausable")
+_FORMAT_4_GANG_FIELDS: Final = ("same", "prefer_same")
 _LOWEST_WRITTEN_FORMAT: Final = 3
 FORMAT_KEY: Final = "jobs/format"
 JOB: Final = "jobs/job/"
@@ -105,7 +106,12 @@ def _add_part(job: Job, kind: str, values: dict[str, Any]) -> None:
 
 
 def _format_of(record: object) -> int:
-    is_new = isinstance(record, Version) and any(key in record.document for key in _FORMAT_4_FIELDS)
+    if not isinstance(record, Version):
+        return _LOWEST_WRITTEN_FORMAT
+    gang = record.document.get("gang")
+    is_new = any(key in record.document for key in _FORMAT_4_FIELDS) or (
+        isinstance(gang, dict) and any(key in gang for key in _FORMAT_4_GANG_FIELDS)
+    )
     return FORMAT if is_new else _LOWEST_WRITTEN_FORMAT
 
 

@@ -26,7 +26,7 @@ def members(world, attempt=0, count=3):
 
 def started(**fields):
     world = World()
-    world.apply(gang(**fields))
+    world.apply(gang(spread="hostname", **fields))
     return world, members(world)
 
 
@@ -194,7 +194,7 @@ def test_running_gang_survives_a_scheduler_crash_and_a_failover():
 def test_partial_start_during_a_failover_relaunches_the_whole_gang(wait):
     world = World()
     world.hosts["h2"].receive = lambda event: None
-    world.apply(gang(replace_after=wait))
+    world.apply(gang(replace_after=wait, spread="hostname"))
     members(world, count=2)
     del world.hosts["h2"].receive
     world.fail_over()

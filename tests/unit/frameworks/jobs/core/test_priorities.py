@@ -46,7 +46,7 @@ def test_invalid_scheduling_field_or_forged_label_is_refused(job, field):
 @pytest.mark.parametrize(
     ("job", "expected"),
     [
-        (batch("a", priority=-3), UnitLabels("a", priority=-3)),
+        (batch("a", priority=-3), UnitLabels("a", priority=-3, pausable=True)),
         (service("a", instances=3), UnitLabels("a", service="a", min_ready=3)),
         (
             service("a", instances=3, update={"unavailable": 1}, priority=7),
@@ -116,7 +116,10 @@ def test_new_priority_does_not_repeat_a_failed_run():
     assert len(world.runs()) == 1
 
 
-@pytest.mark.parametrize("field", [{"priority": 1}, {"preemptible": True}])
+@pytest.mark.parametrize(
+    "field",
+    [{"priority": 1}, {"preemptible": True}, {"pausable": False}, {"gang": {"same": "rack"}}],
+)
 def test_records_keep_format_3_until_a_job_has_a_new_field(field):
     world = World()
     apply_in_turn(world, batch())

@@ -1,0 +1,39 @@
+"""Compare a task's time limit with an agent's announced maintenance. Times are Unix seconds."""
+
+from __future__ import annotations
+
+import math
+from typing import Final, NamedTuple
+
+from mesos_py.v1.types_pb2 import Unavailability
+
+
+class Maintenance(NamedTuple):
+    """The period of an agent's maintenance. Both times are infinite if none is announced."""
+
+    start_s: float = math.inf
+    end_s: float = math.inf
+
+    def is_pending(self, now_s: float) -> bool:
+        """Return whether maintenance is announced and has not ended."""
+        return self.start_s < math.inf and now_s < self.end_s
+
+    def excludes(self, now_s: float, limit_s: float | None) -> bool:
+        """Return whether the time limit of a task that starts now reaches into the period.
+
+        A task without a limit is never excluded, because it may end in time.
+        """
+        return limit_s is not None and now_s < self.end_s and self.start_s < now_s + limit_s
+
+
+NO_MAINTENANCE: Final = Maintenance()
+
+
+def maintenance_of(unavailability: Unavailability | None) -> Maintenance:
+    """Decode the `unavailability` of an offer or of an agent in the cell state."""
+    if unavailability is None or not unavailability.HasField("start"):
+        return NO_MAINTENANCE
+    start_s = unavailability.start.nanoseconds / 1e9
+    if not unavailability.HasField("duration"):
+        return Maintenance(start_s)
+    return Maintenance(start_s, start_s + unavailability.duration.nanoseconds / 1e9)

@@ -1,0 +1,48 @@
+"""Rank agents and attribute values, so that all bundled schedulers pack in the same way.
+
+Two agents have 4 GPUs each, and one of them runs a task with 1 GPU. A second such task goes to the
+same agent, so that the other agent stays whole for a task with 4 GPUs.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import TypeVar
+
+from mesos_py.resources import Resources
+
+T = TypeVar("T")
+
+
+def best_fit(free: Resources) -> tuple[int, int]:
+    """Return a key that sorts first the agent with the fewest free GPUs, and then CPUs."""
+    scalars = free.plain.scalars
+    return scalars.get("gpus", 0), scalars.get("cpus", 0)
+
+
+def tightest_groups(agents: Iterable[tuple[T, str | None, int]], members: int) -> list[list[T]]:
+    """Group agents by their value of an attribute, and return the groups that can hold a gang.
+
+    The group with the least spare room comes first, which keeps large groups for large gangs.
+
+    Args:
+        agents: Each agent with its value, or None if it has none, and the members that fit on it.
+        members: The size of the gang.
+    """
+    groups: dict[str, list[T]] = {}
+    room: dict[str, int] = {}
+    for agent, value, slots in agents:
+        if value is not None and slots:
+            groups.setdefault(value, []).append(agent)
+            room[value] = room.get(value, 0) + slots
+    ranked = sorted((slots, value) for value, slots in room.items() if slots >= members)
+    return [groups[value] for _, value in ranked]
+
+
+def most_in_one_group(agents: Iterable[tuple[object, str | None, int]]) -> int:
+    """Return the most members that fit on agents with one value. See `tightest_groups`."""
+    room: dict[str, int] = {}
+    for _, value, slots in agents:
+        if value is not None:
+            room[value] = room.get(value, 0) + slots
+    return max(room.values(), default=0)
