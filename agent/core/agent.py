@@ -32,6 +32,7 @@ from agent.core.tasks import (
     container_events,
     executors,
     launch,
+    pauses,
     returns,
 )
 from mesos_py.base.clock import Now
@@ -43,7 +44,7 @@ STALL_S = 1.0
 # Delay for timers that fire while the checkpoint is unwritable.
 BLOCKED_RETRY_S = 1.0
 # Timers that still fire while the checkpoint is unwritable.
-_KILLS = frozenset({"force", "completion", "overtime", "overtime end"})
+_URGENT = frozenset({"force", "completion", "overtime", "overtime end", "pause"})
 
 
 class AgentCore:
@@ -86,7 +87,7 @@ class AgentCore:
             check_results.restart_probes(s, now.monotonic_s - planned_s, now)
         for kind, container_id, *task_ids in s.timers.due(now.monotonic_s):
             executor = s.containers[container_id]  # removing a container cancels its timers
-            if s.blocked_since_s is not None and kind not in _KILLS:
+            if s.blocked_since_s is not None and kind not in _URGENT:
                 # Effects are on hold, so the peer has had no chance to respond.
                 retry_s = now.monotonic_s + BLOCKED_RETRY_S
                 s.timers.set((kind, container_id, *task_ids), retry_s)
@@ -98,6 +99,8 @@ class AgentCore:
                 executors.on_task_deadline(s, executor, task_ids[0], now)
             elif kind == "overtime end":
                 executors.on_kill_timeout(s, executor, task_ids[0], now)
+            elif kind == "pause":
+                pauses.review(s, executor, now)
             elif kind == "devices":
                 devices.on_timeout(s, executor, now)
             elif kind == "drain":
@@ -200,6 +203,8 @@ class AgentCore:
             launch.run_tasks(s, event.run_tasks, now)
         elif kind == agent_pb2.Event.KILL_TASK:
             self._kill(event.kill_task, now)
+        elif kind == agent_pb2.Event.PAUSE_TASK:
+            pauses.on_order(s, event.pause_task, now)
         elif kind == agent_pb2.Event.EXECUTOR_MESSAGE:
             message = event.executor_message
             executors.message(
@@ -366,6 +371,10 @@ class AgentCore:
 
     def on_kill_requested(self, container_id: str, signal: Signal, now: Now) -> None:
         container_events.kill_requested(self.state, container_id, signal, now)
+
+    def on_pause_applied(self, container_id: str, number: int, error: str, now: Now) -> None:
+        """Handle the result of PauseContainer, which can fail, or of ResumeContainer."""
+        pauses.applied(self.state, container_id, number, error, now)
 
     def on_probe_ended(
         self, container_id: str, check: str, number: int, outcome: Outcome, now: Now

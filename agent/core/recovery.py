@@ -18,6 +18,7 @@ from agent.core.state.agent_state import AgentState
 from agent.core.state.effects import TaskKey, sum_of
 from agent.core.state.history import record_completion, record_status
 from agent.core.state.journal import Kind, RecordKey
+from agent.core.state.pause_state import Pause
 from agent.core.state.records import (
     Cause,
     Executor,
@@ -29,7 +30,7 @@ from agent.core.state.records import (
     owned_by,
     role_of,
 )
-from agent.core.tasks import check_schedule, completion_deadline
+from agent.core.tasks import check_schedule, completion_deadline, pauses
 from mesos_py.base.clock import Now
 from mesos_py.base.local_hosts import agent_name
 from mesos_py.errors import InvalidValue, MesosPyError
@@ -303,6 +304,7 @@ class _Restorer:
             task.status = saved.status
             record_status(task, saved.status)
         task.kill = saved.kill if saved.HasField("kill") else None
+        task.pause = Pause.from_record(saved.pause) if saved.HasField("pause") else None
         if saved.HasField("kill_reason"):
             task.kill_cause = KillCause(saved.kill_reason, saved.kill_message)
         self.s.tasks[key] = task
@@ -417,8 +419,11 @@ class _Restorer:
             if executor.custom and task.delivered:
                 completion_deadline.watch(s, task, task.launched.monotonic_s, now)
             elif not executor.custom and limit_s is not None:
+                if task.pause is not None:
+                    limit_s += task.pause.ended_s + task.pause.current_s(now.monotonic_s)
                 until_s = max(now.monotonic_s, task.launched.monotonic_s + limit_s)
                 s.timers.set(("completion", executor.container_id), until_s)
+            pauses.recover(s, task, now)
 
 
 def _wait_for(s: AgentState, executor: Executor, now: Now) -> None:
@@ -478,6 +483,10 @@ def rebooted(s: AgentState, now: Now) -> list[tuple[str, Exit]]:
     return [(container_id, Exit(None, REBOOTED)) for container_id in s.containers]
 
 
+def _cpus(info: pb.AgentInfo) -> float:
+    return Resources.from_proto("resources", info.resources).unreserved.scalar("cpus")
+
+
 def require_compatible(
     old: pb.AgentInfo, new: pb.AgentInfo, saved: list[SavedContainer], reserved: Resources = EMPTY
 ) -> None:
@@ -497,6 +506,9 @@ def require_compatible(
     for container in saved:
         used = used + with_volumes_as(offered, container.resources)
     short = offered.shortfalls(used)
+    if _cpus(new) >= _cpus(old):
+        # Paused tasks lend their CPUs, so tasks can hold more than the agent has ever had.
+        short = [each for each in short if each[0] != "cpus"]
     if short:
         name, needed, available = short[0]
         text = f"running tasks hold {needed} of {name}, and {available} would be offered{hint}"

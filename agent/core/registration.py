@@ -8,6 +8,7 @@ from agent.core.resources import devices
 from agent.core.state.agent_state import AgentState
 from agent.core.state.effects import Stop
 from agent.core.state.records import task_message
+from agent.core.tasks import pauses
 from mesos_py.base.clock import Now
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import types_pb2 as pb
@@ -24,6 +25,7 @@ CAPABILITIES: Final = (
 def register_call(s: AgentState, version: str, protocol_version: int) -> agent_pb2.Call:
     """Build a REGISTER call with all the state that a newly elected master needs."""
     s.devices.reported = devices.report(s)
+    pauses.registering(s)
     register = agent_pb2.Call.Register(
         agent_info=s.info,
         tasks=[
@@ -47,6 +49,7 @@ def register_call(s: AgentState, version: str, protocol_version: int) -> agent_p
         operations=s.operations,
         not_done=s.operations.dropped(),
         devices=s.devices.reported,
+        can_pause=s.can_pause,
     )
     if s.archive is not None:
         register.has_history = s.archive.existed or bool(s.agent_id)
@@ -101,6 +104,7 @@ def registered(s: AgentState, event: agent_pb2.Event.Registered, now: Now) -> No
     s.master = event.master_info
     if not event.accepts_devices:
         s.devices.reported = None
+    pauses.registered(s, now, accepted=event.accepts_pauses)
     s.updates.resume(now)
     s.operations.resume(now)
 

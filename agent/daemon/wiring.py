@@ -190,6 +190,7 @@ def _restore_core(
     store = VolumeStore(core_settings.work_dir)
     core = AgentCore(core_settings, info, base.signer or RandomIds(), store)
     core.state.archive = base.history
+    core.state.can_pause = False
     core.on_devices(base.devices.scan())
     recovered = recovery.restore(core, base.checkpoint, store, info, base.work_dir)
     base.history.start(recovered=bool(recovered.agent_id))

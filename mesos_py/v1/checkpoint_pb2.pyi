@@ -335,6 +335,7 @@ class Task(_message.Message):
     ENDS_WITH_GROUP_FIELD_NUMBER: _builtins.int
     OWNER_FIELD_NUMBER: _builtins.int
     ROLE_FIELD_NUMBER: _builtins.int
+    PAUSE_FIELD_NUMBER: _builtins.int
     container_id: _builtins.str
     launched: _builtins.float
     """Launch time as Unix time, on the master's clock if it sent one."""
@@ -365,6 +366,10 @@ class Task(_message.Message):
     def owner(self) -> Global___Owner:
         """As in Container, whose record may be deleted first."""
 
+    @_builtins.property
+    def pause(self) -> Global___Pause:
+        """Unset if the task has never been paused, and in records of 0.3.0 and earlier."""
+
     def __init__(
         self,
         *,
@@ -384,10 +389,11 @@ class Task(_message.Message):
         ends_with_group: _builtins.bool = ...,
         owner: Global___Owner | None = ...,
         role: _builtins.str = ...,
+        pause: Global___Pause | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_kill_reason", b"_kill_reason", "_launched_monotonic", b"_launched_monotonic", "framework_id", b"framework_id", "info", b"info", "kill", b"kill", "kill_reason", b"kill_reason", "launched_monotonic", b"launched_monotonic", "owner", b"owner", "status", b"status"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_kill_reason", b"_kill_reason", "_launched_monotonic", b"_launched_monotonic", "framework_id", b"framework_id", "info", b"info", "kill", b"kill", "kill_reason", b"kill_reason", "launched_monotonic", b"launched_monotonic", "owner", b"owner", "pause", b"pause", "status", b"status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_kill_reason", b"_kill_reason", "_launched_monotonic", b"_launched_monotonic", "container_id", b"container_id", "delivered", b"delivered", "ends_with_group", b"ends_with_group", "framework_id", b"framework_id", "group", b"group", "info", b"info", "kill", b"kill", "kill_message", b"kill_message", "kill_reason", b"kill_reason", "launched", b"launched", "launched_monotonic", b"launched_monotonic", "owner", b"owner", "role", b"role", "state", b"state", "status", b"status", "unhealthy", b"unhealthy"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_kill_reason", b"_kill_reason", "_launched_monotonic", b"_launched_monotonic", "container_id", b"container_id", "delivered", b"delivered", "ends_with_group", b"ends_with_group", "framework_id", b"framework_id", "group", b"group", "info", b"info", "kill", b"kill", "kill_message", b"kill_message", "kill_reason", b"kill_reason", "launched", b"launched", "launched_monotonic", b"launched_monotonic", "owner", b"owner", "pause", b"pause", "role", b"role", "state", b"state", "status", b"status", "unhealthy", b"unhealthy"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__kill_reason: _TypeAlias = _typing.Literal["kill_reason"]  # noqa: Y015
     _WhichOneofArgType__kill_reason: _TypeAlias = _typing.Literal["_kill_reason", b"_kill_reason"]  # noqa: Y015
@@ -399,6 +405,40 @@ class Task(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__launched_monotonic) -> _WhichOneofReturnType__launched_monotonic | None: ...
 
 Global___Task: _TypeAlias = Task  # noqa: Y015
+
+@_typing.final
+class Pause(_message.Message):
+    """The pauses of a task. A pause is written before the task is frozen."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ENDED_SECONDS_FIELD_NUMBER: _builtins.int
+    SINCE_MONOTONIC_FIELD_NUMBER: _builtins.int
+    UNTIL_MONOTONIC_FIELD_NUMBER: _builtins.int
+    MESSAGE_FIELD_NUMBER: _builtins.int
+    ended_seconds: _builtins.float
+    """The length of the pauses that have ended."""
+    since_monotonic: _builtins.float
+    """When the current pause began, if there is one, and when its lease ends."""
+    until_monotonic: _builtins.float
+    message: _builtins.str
+    def __init__(
+        self,
+        *,
+        ended_seconds: _builtins.float = ...,
+        since_monotonic: _builtins.float | None = ...,
+        until_monotonic: _builtins.float = ...,
+        message: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_since_monotonic", b"_since_monotonic", "since_monotonic", b"since_monotonic"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_since_monotonic", b"_since_monotonic", "ended_seconds", b"ended_seconds", "message", b"message", "since_monotonic", b"since_monotonic", "until_monotonic", b"until_monotonic"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__since_monotonic: _TypeAlias = _typing.Literal["since_monotonic"]  # noqa: Y015
+    _WhichOneofArgType__since_monotonic: _TypeAlias = _typing.Literal["_since_monotonic", b"_since_monotonic"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__since_monotonic) -> _WhichOneofReturnType__since_monotonic | None: ...
+
+Global___Pause: _TypeAlias = Pause  # noqa: Y015
 
 @_typing.final
 class Update(_message.Message):

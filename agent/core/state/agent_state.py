@@ -14,6 +14,7 @@ from agent.core.state.effects import (
     ForgetContainer,
     KillContainer,
     MasterShutdown,
+    ResumeContainer,
     SendMaster,
     Signal,
     Stop,
@@ -25,6 +26,7 @@ from agent.core.state.effects import (
 from agent.core.state.history import CompletedExecutors, Counters, record_completion, record_status
 from agent.core.state.journal import AGENT_KEY, Journal, Kind
 from agent.core.state.operation_updates import OperationUpdates
+from agent.core.state.pause_state import Pause
 from agent.core.state.records import (
     Cause,
     Executor,
@@ -112,6 +114,9 @@ class AgentState:
         self.unhealthy = ""
         # Whether the agent id was last registered from another origin.
         self.moved = False
+        # Whether this agent can pause tasks, and whether its master handles UPDATE_PAUSE.
+        self.can_pause = True
+        self.master_accepts_pauses = False
         self.effects: list[Effect] = []
         self.timers: Timers[tuple[str, ...]] = Timers()
         self.journal = Journal()
@@ -187,7 +192,8 @@ class AgentState:
     ) -> None:
         """Terminate the container within `grace_s`. Later calls can only shorten the deadline.
 
-        SIGTERM is sent first unless `send_term` is false, as after a SHUTDOWN event.
+        SIGTERM is sent first unless `send_term` is false, as after a SHUTDOWN event. A paused task
+        is resumed, so that it can handle the signal.
         """
         deadline_s = now.monotonic_s + max(0.0, grace_s)
         first = executor.deadline_s is None
@@ -197,6 +203,9 @@ class AgentState:
         self.journal.container(executor)
         for task in executor.tasks.values():
             self.stop_checks(task)
+            self.resume(task, now)
+            if first and task.pause is not None and task.pause.checks_stopped_s is not None:
+                task.pause.killed_s = now.monotonic_s
         if deadline_s <= now.monotonic_s:
             self.force_kill(executor)
             return
@@ -220,7 +229,7 @@ class AgentState:
         self.devices.waiting.pop(executor.container_id, None)
         self.journal.remove(Kind.CONTAINER, (executor.container_id,))
         self.effects.append(ForgetContainer(executor.container_id))
-        for kind in ("force", "completion", "registration", "drain", "devices"):
+        for kind in ("force", "completion", "registration", "drain", "devices", "pause"):
             self.timers.cancel((kind, executor.container_id))
         self.counters.executors_ended += 1
         self.completed_executors.add(executor)
@@ -238,6 +247,24 @@ class AgentState:
             if check.in_flight:
                 check.in_flight = False
                 self.effects.append(StopProbe(container_id, check.name))
+
+    def resume(self, task: Task, now: Now) -> bool:
+        """End the task's pause and restart its time limit. Return whether it was paused."""
+        pause, container_id = task.pause, task.executor.container_id
+        if pause is None or not pause.active:
+            return False
+        pause.end(now.monotonic_s)
+        self.journal.task(task)
+        self.timers.cancel(("pause", container_id))
+        if pause.limit_left_s is not None:
+            self.timers.set(("completion", container_id), now.monotonic_s + pause.limit_left_s)
+        self.thaw(task.executor, pause)
+        return True
+
+    def thaw(self, executor: Executor, pause: Pause) -> None:
+        """Let the container's processes run again, whether or not they are frozen."""
+        pause.number += 1
+        self.effects.append(ResumeContainer(executor.container_id, pause.number))
 
     def report(
         self,
@@ -404,6 +431,8 @@ class AgentState:
         self.updates.add(key, status, state, now)
 
     def record_completion(self, task: Task, now: Now) -> None:
+        if task.pause is not None:
+            task.pause.end(now.monotonic_s)
         if self.archive is not None:
             self.archive.add(task_record(task, self.agent_id, now))
         self.history.add(task.key, task.location)

@@ -130,6 +130,27 @@ class KillContainer:
 
 
 @dataclass(slots=True)
+class PauseContainer:
+    """Effect that freezes all processes of a container, or moves the end of its pause.
+
+    The processes must run again at `until_s` on the monotonic clock, even if the agent has died.
+    One `on_pause_applied` with the same `number` follows, unless a later effect supersedes it.
+    """
+
+    container_id: str
+    number: int
+    until_s: float
+
+
+@dataclass(slots=True)
+class ResumeContainer:
+    """Effect that thaws a container, if it is frozen. It is answered like PauseContainer."""
+
+    container_id: str
+    number: int
+
+
+@dataclass(slots=True)
 class ForgetContainer:
     """Effect that lets the containerizer discard an exit status that is now checkpointed."""
 
@@ -213,6 +234,8 @@ Effect: TypeAlias = (
     | CloseExecutor
     | LaunchContainer
     | KillContainer
+    | PauseContainer
+    | ResumeContainer
     | ForgetContainer
     | UpdateContainer
     | EraseVolumes

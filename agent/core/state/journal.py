@@ -202,6 +202,8 @@ def _task(task: Task) -> bytes:
     record.info.CopyFrom(task.info)
     if task.status is not None:
         record.status.CopyFrom(task.status)
+    if task.pause is not None:
+        record.pause.CopyFrom(task.pause.to_record())
     if task.kill is not None:
         record.kill.CopyFrom(task.kill)
     if task.kill_cause is not None:

@@ -10,6 +10,7 @@ from typing import Final, NamedTuple, TypeAlias
 
 from agent.core.state.check_state import Check, fill
 from agent.core.state.effects import ExecutorKey, TaskKey
+from agent.core.state.pause_state import Pause
 from agent.core.state.usage_series import UsageSeries
 from mesos_py.base.clock import Now
 from mesos_py.model.task_output import FOLLOWED_LABEL
@@ -179,6 +180,8 @@ class Task:
     unhealthy: str = ""
     # Status history for the operator API.
     statuses: list[pb.TaskStatus] = field(default_factory=list)
+    # None until the master first asks to pause the task.
+    pause: Pause | None = None
 
     @property
     def user(self) -> str:
@@ -200,6 +203,10 @@ class Task:
     def is_killed(self) -> bool:
         """Whether a kill has been requested."""
         return self.executor.killed or self.kill is not None
+
+    @property
+    def is_paused(self) -> bool:
+        return self.pause is not None and self.pause.active
 
     def fill(self, status: pb.TaskStatus) -> None:
         """Copy the results of agent-run checks into a status."""
@@ -377,6 +384,7 @@ def task_message(task: Task, agent_id: str, head: pb.TaskStatus | None) -> pb.Ta
         resources=info.resources,
         launched_time=task.launched.wall_s,
         allocation_role=task.role or role_of(info, task.executor.framework),
+        pause=task.pause.to_proto() if task.pause is not None else None,
     )
     if task.executor.custom:
         message.executor_id.value = task.executor.key[1]

@@ -17,14 +17,14 @@ from agent.isolation.cgroups.layout import SHARED, Hierarchy
 from agent.isolation.cgroups.options import Options
 from agent.isolation.cgroups.stat_parsing import cpu_list, cpu_text
 from mesos_py.errors import InsufficientResources, InvalidValue
+from mesos_py.model.whole_cores import WHOLE_CORES_LABEL, YES
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import MILLI, milli_text
 from mesos_py.telemetry import logs
 
 log = logs.get("agent.isolation.cgroups")
 
-LABEL: Final = "mesos_py.whole_cores"
-_YES: Final = frozenset({"true", "1", "yes"})
+LABEL: Final = WHOLE_CORES_LABEL
 _NO: Final = frozenset({"false", "0", "no", ""})
 
 
@@ -33,7 +33,7 @@ def requested_cores(labels: Mapping[str, str], resources: Resources) -> int:
     value = labels.get(LABEL, "").strip().lower()
     if value in _NO:
         return 0
-    if value not in _YES:
+    if value not in YES:
         raise InvalidValue(f"labels.{LABEL}", labels[LABEL], "must be true or false")
     milli = resources.scalars.get("cpus", 0)
     if not milli or milli % MILLI:

@@ -25,6 +25,8 @@ from agent.core.state.effects import (
     Effect,
     KillContainer,
     LaunchContainer,
+    PauseContainer,
+    ResumeContainer,
     SendExecutor,
     SendMaster,
     StartProbe,
@@ -134,8 +136,10 @@ class AgentWorld:
         self.effects.extend(new)
         return new
 
-    def register(self, agent_id: str = "A1") -> None:
-        registered = Event.Registered(agent_id=pb.AgentID(value=agent_id), accepts_devices=True)
+    def register(self, agent_id: str = "A1", *, accepts_pauses: bool = True) -> None:
+        registered = Event.Registered(
+            agent_id=pb.AgentID(value=agent_id), accepts_devices=True, accepts_pauses=accepts_pauses
+        )
         self.master(Event(type=Event.REGISTERED, registered=registered))
 
     def master(self, event: Event) -> list[Effect]:
@@ -159,6 +163,18 @@ class AgentWorld:
         if grace_s is not None:
             payload.kill_policy.grace_period.nanoseconds = int(grace_s * 1e9)
         return self.master(Event(type=Event.KILL_TASK, kill_task=payload))
+
+    def pause(self, task_id: str, seconds: float, sequence: int = 1) -> list[Effect]:
+        """Send PAUSE_TASK. `pause_applied` reports the result of the effect."""
+        payload = Event.PauseTask(seconds=seconds, sequence=sequence, message="for bob")
+        payload.framework_id.value, payload.task_id.value = FRAMEWORK, task_id
+        return self.master(Event(type=Event.PAUSE_TASK, pause_task=payload))
+
+    def pause_applied(self, executor_id: str, error: str = "") -> list[Effect]:
+        """Answer the container's latest PauseContainer or ResumeContainer effect."""
+        effect = self.pause_effects(executor_id)[-1]
+        self.core.on_pause_applied(effect.container_id, effect.number, error, self.clock.now())
+        return self.collect()
 
     def acknowledge(self, task_id: str, uuid: bytes | None = None) -> list[Effect]:
         """Acknowledge the update with this `uuid`, by default the task's latest."""
@@ -268,6 +284,10 @@ class AgentWorld:
 
     def kills(self) -> list[tuple[str, str]]:
         return [(each.container_id, each.signal.name) for each in self.of(KillContainer)]
+
+    def pause_effects(self, executor_id: str) -> list[PauseContainer | ResumeContainer]:
+        found = [e for e in self.effects if isinstance(e, PauseContainer | ResumeContainer)]
+        return [each for each in found if each.container_id == self.container(executor_id)]
 
     def calls(self, kind: int) -> list[Call]:
         return [each.call for each in self.of(SendMaster) if each.call.type == kind]

@@ -1,0 +1,82 @@
+"""The record of a task's pauses."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+
+from mesos_py.v1 import checkpoint_pb2
+from mesos_py.v1 import types_pb2 as pb
+
+
+@dataclass(slots=True)
+class Pause:
+    """The current and past pauses of a task. Times are on the monotonic clock."""
+
+    # The length of the pauses that have ended.
+    ended_s: float = 0.0
+    # When the current pause began, or None if the task is not paused, and when its lease ends.
+    since_s: float | None = None
+    until_s: float = 0.0
+    # While paused: for whom. Otherwise, why the last attempt failed, if it did.
+    message: str = ""
+
+    # The remaining fields are not checkpointed.
+
+    # The time for which `to_proto` gives the figures. It advances every second while paused.
+    as_of_s: float = 0.0
+    # Identifies the latest PauseContainer or ResumeContainer effect.
+    number: int = 0
+    # That of the latest PAUSE_TASK on the current stream.
+    sequence: int = 0
+    # Whether the state changed after REGISTER was built, but before the master's reply.
+    unreported: bool = False
+    # Since when the agent has had no master, or None if it has one.
+    alone_since_s: float | None = None
+    # What was left of the time limit when the current pause began.
+    limit_left_s: float | None = None
+    # When the checks stopped, and the time that each had left until its next probe. They stay
+    # stopped until the processes run again, which is a little after the end of the pause.
+    checks_stopped_s: float | None = None
+    probes_due_in_s: dict[str, float] = field(default_factory=dict)
+    # When the task was told to terminate, if it could not handle SIGTERM then.
+    killed_s: float | None = None
+
+    @property
+    def active(self) -> bool:
+        return self.since_s is not None
+
+    def current_s(self, now_s: float) -> float:
+        """Return the length of the current pause, which never outlasts its lease."""
+        if self.since_s is None:
+            return 0.0
+        # After a reboot, `since_s` can lie in the future.
+        return max(0.0, min(now_s, self.until_s) - self.since_s)
+
+    def end(self, now_s: float) -> None:
+        """Add the current pause, if there is one, to the past ones."""
+        if self.active:
+            self.ended_s += self.current_s(now_s)
+            self.since_s, self.alone_since_s, self.message = None, None, ""
+
+    def to_proto(self) -> pb.TaskPause:
+        current_s = self.current_s(self.as_of_s)
+        found = pb.TaskPause(
+            paused=self.active, total_seconds=self.ended_s + current_s, message=self.message or None
+        )
+        if self.active:
+            found.current_seconds = current_s
+            found.left_seconds = max(0.0, self.until_s - self.as_of_s)
+        return found
+
+    def to_record(self) -> checkpoint_pb2.Pause:
+        return checkpoint_pb2.Pause(
+            ended_seconds=self.ended_s,
+            since_monotonic=self.since_s,
+            until_monotonic=self.until_s,
+            message=self.message,
+        )
+
+    @classmethod
+    def from_record(cls, saved: checkpoint_pb2.Pause) -> Pause:
+        since_s = saved.since_monotonic if saved.HasField("since_monotonic") else None
+        return cls(saved.ended_seconds, since_s, saved.until_monotonic, saved.message)
