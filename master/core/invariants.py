@@ -13,6 +13,7 @@ def check(c: Cluster) -> None:
     _check_offers(c)
     _check_tasks(c)
     _check_holders(c)
+    _check_pauses(c)
     for link, framework_id in c.framework_of_link.items():
         _require(c.frameworks[framework_id].link == link, "framework link", framework_id)
     count = sum(framework.connected for framework in c.frameworks.values())
@@ -148,6 +149,20 @@ def _check_tasks(c: Cluster) -> None:
         for framework_id, executor_id in agent.executors:
             known = (agent.agent_id, executor_id) in c.frameworks[framework_id].executors
             _require(known, "agent's executor", executor_id)
+
+
+def _check_pauses(c: Cluster) -> None:
+    """Check that exactly the paused tasks lend CPUs, that each has a lease, and none is killed."""
+    lenders = {(each, holder) for each, loans in c.ledger.loans().items() for holder in loans}
+    tasks = [task for each in c.frameworks.values() for task in each.tasks.values()]
+    paused = [task for task in tasks if task.is_paused]
+    _require(lenders == {(task.agent_id, task.holder) for task in paused}, "loans", str(lenders))
+    for task in paused:
+        has_lease = ("pause", f"{task.framework_id}/{task.task_id}") in c.timers
+        _require(has_lease and not task.kill_pending, "paused task", task.task_id)
+    for offer in c.offers.values():
+        lends = "cpus" in offer.resources.scalars and c.ledger.overdrawn(offer.agent_id)
+        _require(not lends, "CPUs on offer from an overdrawn agent", offer.offer_id)
 
 
 def _check_holders(c: Cluster) -> None:

@@ -41,6 +41,7 @@ from master.core.offers import (
     inverse_offers,
     offer_lifecycle,
     operation_status,
+    pauses,
     resource_operations,
     revocation,
 )
@@ -170,6 +171,8 @@ class Master:
                 health.on_update(c, agent, call.update_health.problems, now)
             case agent_pb2.Call.UPDATE_DEVICES:
                 devices.on_update(c, agent, call.update_devices.devices, now)
+            case agent_pb2.Call.UPDATE_PAUSE:
+                pauses.on_update(c, agent, call.update_pause, now)
             case agent_pb2.Call.UPDATE_NETWORK:
                 network_usage.on_update(c, agent, call.update_network)
             case agent_pb2.Call.UPDATE_SECURITY_POLICY:
@@ -247,8 +250,9 @@ class Master:
         """Apply an operator's reservation or volume operation, or raise without changing state."""
         resource_operations.apply_for_operator(self.cluster, agent_id, operation, now, caller)
 
-    def kill_task(self, task: Task, policy: pb.KillPolicy | None) -> None:
+    def kill_task(self, task: Task, policy: pb.KillPolicy | None, now: Now) -> None:
         """Ask the agent to kill a non-terminal task."""
+        pauses.resume(self.cluster, task, now)
         kills.send_kill(self.cluster, task, policy)
 
     # --- Time ------------------------------------------------------------------------------------
@@ -287,6 +291,7 @@ class Master:
         earliest = c.timers.next_s()
         if earliest is not None and now.monotonic_s - earliest > STALL_S:
             self._compensate_stall(now.monotonic_s - earliest, now)
+        c.follow_wall_clock(now)
         if behind:
             c.allocation.behind_s = now.monotonic_s
         strained = now.monotonic_s - c.allocation.behind_s < STRAINED_S
@@ -387,6 +392,7 @@ class Master:
         if c.plans.allocator is not None:
             plans.update_pause(c, now)
         revocation.apply_plans(c, now)
+        pauses.apply_plans(c, now)
         self._log_failures()
         took = seconds_of() - started if seconds_of is not None else 0.0
         c.counters["allocation_cycles"] += 1
@@ -413,6 +419,7 @@ _TIMERS: Final[dict[str, Callable[[Cluster, str, Now], object]]] = {
     "offer": offer_lifecycle.expire,
     "silent": offer_lifecycle.pause_expired,
     "revoke": revocation.on_deadline,
+    "pause": pauses.on_timer,
     "earmarks": earmarks.advance,
     "guarantees": guarantees.push,
     "plan": plans.on_clock,

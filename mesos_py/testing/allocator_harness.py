@@ -7,6 +7,7 @@ offer. It validates against independent models of decline filters and of role po
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
@@ -22,6 +23,7 @@ from mesos_py.allocation import (
     FrameworkRow,
     Freed,
     Grant,
+    Pause,
     PolicyChanged,
     Refusal,
     Revived,
@@ -50,13 +52,23 @@ class BookedCluster:
         self._under: dict[str, dict[str, int]] = {}
         self._long: dict[str, dict[str, int]] = {}
         self._on_agent: dict[str, dict[tuple[str, str], dict[str, int]]] = {}
+        # The agents that have had a paused task, and the CPUs held there beyond the total.
+        self._ever_lent: set[str] = set()
+        self._borrowed: dict[str, int] = {}
         # Revocable tasks and offers by agent. Revocation tests maintain these themselves.
         self.tasks: dict[str, list[Tenant]] = {}
         self.offers: dict[str, list[Tenant]] = {}
 
     def free(self, agent_id: str) -> Resources:
-        """Return the agent's resources that no grant holds."""
-        return self._free.get(agent_id, EMPTY)
+        """Return the agent's resources that no grant holds, and the CPUs of its paused tasks."""
+        free = self._free.get(agent_id, EMPTY)
+        if agent_id not in self._ever_lent:
+            return free
+        paused = (each for each in self.tenants(agent_id) if each.paused_since_s is not None)
+        lent = sum(each.resources.scalars.get("cpus", 0) for each in paused)
+        milli = free.scalars.get("cpus", 0) + lent - self._borrowed.get(agent_id, 0)
+        rest = free.only(lambda name: name != "cpus")
+        return rest + Resources({"cpus": milli}) if milli > 0 else rest
 
     def held(self, framework_id: str, role: str) -> Mapping[str, int]:
         """Return the scalars that a framework holds in one role, in thousandths."""
@@ -95,6 +107,38 @@ class BookedCluster:
         """Return nothing, because killed tasks end at once."""
         return ()
 
+    def paused(self) -> Sequence[Tenant]:
+        """Return the paused entries of `tasks`."""
+        return [
+            replace(each, agent_id=agent_id)
+            for agent_id, entries in self.tasks.items()
+            for each in entries
+            if each.paused_since_s is not None
+        ]
+
+    def apply_pause(self, pause: Pause, now_s: float) -> None:
+        """Pause or resume an entry of `tasks`, as the master does."""
+        entries = self.tasks[pause.agent_id]
+        key = pause.framework_id, pause.task_id
+        at = [(each.framework_id, each.task_id) for each in entries].index(key)
+        task, since_s = entries[at], entries[at].paused_since_s
+        self._ever_lent.add(pause.agent_id)
+        if pause.until_s is not None:
+            assert task.can_pause, f"the task cannot be paused: {pause}"
+            assert pause.until_s > now_s, f"the lease has already ended: {pause}"
+            since_s = now_s if since_s is None else since_s
+            entries[at] = replace(task, paused_since_s=since_s, resumes_s=pause.until_s)
+            return
+        assert since_s is not None, f"the task is not paused: {pause}"
+        length_s = min(now_s, task.resumes_s) - since_s
+        entries[at] = replace(
+            task,
+            until_s=task.until_s + length_s,
+            paused_s=task.paused_s + length_s,
+            paused_since_s=None,
+            resumes_s=math.inf,
+        )
+
     def offers_to(self, framework_id: str) -> Sequence[Tenant]:
         """Return a framework's entries in `offers`."""
         return _of_framework(self.offers, framework_id)
@@ -126,12 +170,23 @@ class BookedCluster:
 
     def hold(self, grant: Grant) -> None:
         """Charge a grant to its framework and subtract it from the agent's free resources."""
-        self._free[grant.agent_id] = self.free(grant.agent_id) - grant.resources
+        agent_id, taken = grant.agent_id, grant.resources
+        own = self._free.get(agent_id, EMPTY)
+        if agent_id in self._ever_lent:
+            assert self.free(agent_id).contains(taken), f"not free: {grant}"
+            if (milli := taken.scalars.get("cpus", 0) - own.scalars.get("cpus", 0)) > 0:
+                self._borrowed[agent_id] = self._borrowed.get(agent_id, 0) + milli
+                taken = taken - Resources({"cpus": milli})
+        self._free[agent_id] = own - taken
         self._count(grant, 1)
 
     def release(self, grant: Grant) -> None:
         """Return a held grant to the agent's free resources."""
-        self._free[grant.agent_id] = self.free(grant.agent_id) + grant.resources
+        agent_id, returned = grant.agent_id, grant.resources
+        if milli := min(self._borrowed.get(agent_id, 0), returned.scalars.get("cpus", 0)):
+            self._borrowed[agent_id] -= milli
+            returned = returned - Resources({"cpus": milli})
+        self._free[agent_id] = self._free.get(agent_id, EMPTY) + returned
         self._count(grant, -1)
 
     def _count(self, grant: Grant, sign: int) -> None:
@@ -329,6 +384,22 @@ class AllocatorHarness:
         for grant in grants:
             self._just_granted.add((grant.framework_id, grant.agent_id, grant.max_task_s))
         return grants
+
+    def apply_pauses(self) -> list[Pause]:
+        """Apply and return the allocator's `pauses`, and end the leases that have run out.
+
+        Call it after `cycle`. It acts on the entries that the test put in `cluster.tasks`.
+        """
+        pauses = self.allocator.pauses()
+        for pause in pauses:
+            self.cluster.apply_pause(pause, self.now_s)
+            self.allocator.tell(Freed(pause.agent_id))
+        for task in self.cluster.paused():
+            if task.resumes_s <= self.now_s:
+                expiry = Pause(task.framework_id, task.agent_id, task.task_id, None)
+                self.cluster.apply_pause(expiry, self.now_s)
+                self.allocator.tell(Freed(task.agent_id))
+        return pauses
 
     def _book(self, grants: list[Grant]) -> None:
         """Book the grants in an order in which each is valid; raise if none is found.

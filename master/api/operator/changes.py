@@ -49,7 +49,7 @@ class Changes:
         if policy is not None and policy.grace_period.nanoseconds < 0:
             given = policy.grace_period.nanoseconds
             raise InvalidValue("kill_policy.grace_period", given, "must not be negative")
-        self._shell.core.kill_task(task, policy)
+        self._shell.core.kill_task(task, policy, self._shell.now())
         return op.Response(type=op.Response.DONE)
 
     def reserve_resources(self, call: op.Call, caller: Caller) -> op.Response:

@@ -1,6 +1,8 @@
 """The maintenance schedule, and operator requests to take machines down and up.
 
-A window does not start automatically; it is only announced to frameworks through inverse offers.
+A window does not start automatically. It is announced to frameworks through inverse offers, and to
+the allocator, which starts no task whose time limit reaches into it.
+
 Requests take effect once durable, and are validated against the latest schedule including pending
 writes.
 """
@@ -108,8 +110,8 @@ def _apply(c: Cluster, record: reg.Maintenance, now: Now) -> None:
         why = "the maintenance schedule has changed"
         offer_lifecycle.drop_all(c, agent.offers, why, now, notify=True)
         inverse_offers.forget_agent(c, agent.agent_id)
-        for watcher in c.transactions.watchers.values():
-            watcher.describe((agent.agent_id,))
+        if c.ledger.has(agent.agent_id):
+            c.publish_agent(agent, now)
     c.request_allocation(now)
 
 

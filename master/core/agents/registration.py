@@ -67,6 +67,7 @@ class _Validated:
     amount: Resources
     report: Report
     charged: dict[Holder, Resources]
+    max_overdraft: int
 
 
 def register(c: Cluster, link: int, call: agent_pb2.Call.Register, now: Now) -> None:
@@ -202,8 +203,9 @@ def _validate(c: Cluster, info: pb.AgentInfo, call: agent_pb2.Call.Register) -> 
         amount = with_reserved(configured, Resources.from_proto("reserved", call.reserved))
     report = parse_report(call, amount)
     charged = reregistration.charges(c, agent_id, report, amount)
-    require_fit(agent_id, amount, charged)
-    return _Validated(amount, report, charged)
+    max_overdraft = reregistration.max_overdraft(c, agent_id, report, charged)
+    require_fit(agent_id, amount, charged, max_overdraft)
+    return _Validated(amount, report, charged, max_overdraft)
 
 
 def _check_identity(c: Cluster, info: pb.AgentInfo) -> None:
@@ -351,14 +353,14 @@ def _complete(c: Cluster, admission: Admission, checked: _Validated, now: Now) -
     c.addresses.put(agent_id, info)
     c.unreachable.pop(agent_id, None)
     c.removals.discard(agent_id)
-    c.ledger.put_agent(agent_id, amount, checked.charged)
+    c.ledger.put_agent(agent_id, amount, checked.charged, checked.max_overdraft)
     agent.capabilities = tuple(each.type for each in call.capabilities[:])
     agent.link, agent.disconnected, agent.unreachable = admission.link, None, None
     agent.leaving, agent.access_token = False, call.access_token
     c.caller(admission.link).record("register_agent", agent=agent_id, hostname=info.hostname)
     c.agent_of_link[admission.link] = agent_id
     agent.stream_attempt = admission.stream_attempt
-    agent.pings_unanswered = 0
+    agent.pings_unanswered, agent.can_pause = 0, call.can_pause
     # The agent may have restarted with sampling turned off.
     agent.network = None
     agent.origin, agent.problems = call.origin, health.parse(call.problems)
@@ -390,7 +392,7 @@ def _send_registered(c: Cluster, agent: Agent) -> None:
     registered.master_info.CopyFrom(c.info)
     registered.protocol_version = c.options.protocol_version
     registered.accepts_network_usage = registered.accepts_security_status = True
-    registered.accepts_health = registered.accepts_devices = True
+    registered.accepts_health = registered.accepts_devices = registered.accepts_pauses = True
     c.to_agent(agent, event)
 
 

@@ -11,7 +11,7 @@ import math
 from master.core.agents import ownership
 from master.core.agents.report import Report, container_of
 from master.core.frameworks.framework_lifecycle import failover_s, send_shutdown
-from master.core.offers import operation_status
+from master.core.offers import operation_status, pauses
 from master.core.state.cluster import Cluster
 from master.core.state.ledger import Holder
 from master.core.state.records import Agent, Executor, Framework, Task, cost_of, extras_of
@@ -28,6 +28,7 @@ from mesos_py.model.task_states import (
     is_terminal,
     may_follow,
 )
+from mesos_py.model.task_units import unit_labels
 from mesos_py.resources import Resources
 from mesos_py.resources.conversions import reserved_part, with_volumes_as
 from mesos_py.resources.vector import total
@@ -83,6 +84,30 @@ def charges(
             continue
         charged[holder] = resources
     return charged
+
+
+def max_overdraft(
+    c: Cluster, agent_id: str, report: Report, charged: dict[Holder, Resources]
+) -> int:
+    """Return the thousandths of CPUs that the agent's tasks may have lent to other tasks.
+
+    Every pausable task counts, because its pause may have ended or failed while a borrower runs.
+    """
+    milli = 0
+    for holder, resources in charged.items():
+        key = holder.framework_id, holder.name
+        if holder.kind != "task":
+            continue
+        if key in report.tasks:
+            item = report.tasks[key][0]
+            lends = item.HasField("pause") or (
+                item.HasField("labels") and unit_labels(item.labels).pausable
+            )
+        else:
+            known = _known_task(c, agent_id, *key)
+            lends = known is not None and known.unit.pausable
+        milli += resources.scalars.get("cpus", 0) if lends else 0
+    return milli
 
 
 def _known_task(c: Cluster, agent_id: str, framework_id: str, task_id: str) -> Task | None:
@@ -271,6 +296,9 @@ def _merge_task(
     if task.update_state is None and item.HasField("status_update_state"):
         task.update_state = item.status_update_state
         task.update_uuid = item.status_update_uuid
+    if task_id in framework.early_kills and not is_terminal(task.state):
+        task.kill_pending, task.pending_kill = True, framework.early_kills.pop(task_id)
+    pauses.on_reported(c, task, item, now)
     if is_terminal(task.state):
         task.released_wall_s = task.released_wall_s or now.wall_s
         return
@@ -287,10 +315,9 @@ def _merge_task(
         if task.statuses and task.statuses[-1].state in (TASK_UNREACHABLE, TASK_LOST):
             # Listings show the latest status.
             master_updates.add_to_history(c, task, item.statuses[-1] if item.statuses else status)
+        master_updates.add_pause(status, task, now)
         master_updates.send(c, framework, status)
-    if task_id in framework.early_kills:
-        kills.send_kill(c, task, framework.early_kills.pop(task_id))
-    elif task.kill_pending:
+    if task.kill_pending:
         kills.send_kill(c, task, task.pending_kill)
 
 
@@ -300,6 +327,7 @@ def _drop_undelivered(c: Cluster, framework: Framework, task: Task, now: Now) ->
     One such case is an agent that still reports the end of an older task with the same ID: the
     acknowledgement was lost with the stream, and so was the launch that followed it.
     """
+    pauses.end_loan(c, task, now)
     task.state = master_updates.for_framework(framework, TASK_DROPPED)
     status = master_updates.master_status(
         task.task_id,
@@ -393,6 +421,7 @@ def _reconcile_missing(c: Cluster, agent: Agent, report: Report, now: Now) -> No
     for framework_id, task_id in sorted(agent.tasks - report.tasks.keys()):
         framework = c.frameworks[framework_id]
         task = framework.tasks[task_id]
+        pauses.end_loan(c, task, now)
         if is_terminal(task.state):
             resend_terminal_state(c, framework, task, now)
             c.complete(framework, task, now)

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from functools import partial
 
 from master.core.frameworks import rights, standbys
-from master.core.offers import inverse_offers, offer_lifecycle, operation_status, revocation
+from master.core.offers import inverse_offers, offer_lifecycle, operation_status, pauses, revocation
 from master.core.roles import guarantees, needs, plans
 from master.core.state.cluster import Cluster
 from master.core.state.records import Agent, Framework, StreamAttempt
@@ -478,6 +478,8 @@ def remove(c: Cluster, framework: Framework, why: str, now: Now) -> None:
     for agent_id in sorted(agents_of(framework)):
         send_shutdown(c, c.agents[agent_id], framework_id)
     for task in [*framework.tasks.values(), *framework.unreachable_tasks.values()]:
+        # The agent resumes a paused task in order to kill it.
+        pauses.end_loan(c, task, now)
         if c.ledger.allocation(task.agent_id, task.holder) is not None:
             c.linger(task.agent_id, task.holder)
         if not is_terminal(task.state):

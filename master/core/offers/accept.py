@@ -206,7 +206,7 @@ def apply(c: Cluster, plan: LaunchPlan, operation: pb.Offer.Operation, now: Now)
         _apply_group(c, plan, operation.launch_group, now)
     else:
         try:
-            plan.add_operation(operation)
+            plan.add_operation(c, operation)
         except MesosPyError as error:
             operation_status.fail(c, plan.framework, operation, error, now)
 

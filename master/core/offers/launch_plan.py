@@ -127,7 +127,7 @@ class LaunchPlan:
                 raise InvalidValue("task_group", info.task_id.value, error.message) from error
         self.commands.append(command)
 
-    def add_operation(self, operation: pb.Offer.Operation) -> None:
+    def add_operation(self, c: Cluster, operation: pb.Offer.Operation) -> None:
         """Add a reservation or volume operation, or raise MesosPyError if it is invalid."""
         self._resource_count += resource_operations.check_resource_count(operation)
         if self._resource_count > resource_operations.MAX_RESOURCES_PER_CALL:
@@ -149,6 +149,7 @@ class LaunchPlan:
         conversion = resource_operations.validate_for_framework(
             self.framework, self.agent, self.role, operation, self.total, self.remaining
         )
+        c.ledger.require_convertible(self.agent.agent_id, conversion)
         left, after = conversion.apply(self.remaining), conversion.apply(self.total)
         self._reservation_size = self._reservation_size or resource_operations.reservation_size(
             self.total

@@ -180,6 +180,7 @@ def apply_for_operator(
     if not agent.connected:
         raise Conflict("the agent is disconnected", agent=agent_id)
     _require_unused(c, agent, operation, conversion)
+    c.ledger.require_convertible(agent_id, conversion)
     after = conversion.apply(agent.total)
     require_bounds(reservation_size(agent.total), conversion, agent.total, after)
     _rescind_blocking_offers(c, agent, conversion.consumed, now)

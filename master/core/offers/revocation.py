@@ -17,7 +17,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Final
 
-from master.core.offers import offer_lifecycle
+from master.core.offers import offer_lifecycle, pauses
 from master.core.state.cluster import Cluster
 from master.core.state.disclosure import Disclosure
 from master.core.state.records import MAX_GRACE_S, Framework, Task
@@ -222,7 +222,7 @@ def _advance(c: Cluster, key: AccountKey, now: Now) -> None:
         wanted = revocation.wanted
         if all(freed.get(name, 0) >= milli for name, milli in wanted.items()):
             _finish(c, account, revocation, wanted, True, now)
-        elif revocation.overdue and not _enforce(c, revocation, pool):
+        elif revocation.overdue and not _enforce(c, revocation, pool, now):
             released = {
                 name: min(milli, max(0, freed.get(name, 0))) for name, milli in wanted.items()
             }
@@ -232,7 +232,7 @@ def _advance(c: Cluster, key: AccountKey, now: Now) -> None:
             pool[name] = max(0, pool.get(name, 0) - milli)
 
 
-def _enforce(c: Cluster, revocation: ActiveRevocation, pool: dict[str, int]) -> bool:
+def _enforce(c: Cluster, revocation: ActiveRevocation, pool: dict[str, int], now: Now) -> bool:
     """Kill planned victims until enough will be free. Return whether any release is pending."""
     plan = revocation.plan
     framework = c.frameworks.get(plan.framework_id)
@@ -244,6 +244,7 @@ def _enforce(c: Cluster, revocation: ActiveRevocation, pool: dict[str, int]) -> 
             continue
         if task.is_terminating or not missing & task.resources.scalars.keys():
             continue
+        pauses.resume(c, task, now)
         _kill(c, revocation, task)
         pending = True
         for name, milli in task.resources.scalars.items():

@@ -36,6 +36,7 @@ from master.core.state.registry import AGENT, Registry
 from master.core.state.removal_limiter import RemovalLimiter
 from master.core.state.revocations import Revocations
 from master.core.state.transactions import TransactionLimits, Transactions
+from master.core.state.windows import Windows
 from mesos_py import allocation as alloc
 from mesos_py.allocation import AgentRow, Allocator, FrameworkRow
 from mesos_py.base.clock import Now
@@ -192,6 +193,7 @@ class Cluster:
         self._lingering_on: dict[str, set[tuple[str, str, str, str]]] = {}
         # The durable maintenance schedule, and the latest one including pending writes.
         self.machines = self.latest_machines = Machines()
+        self.windows = Windows()
         self.inverse = InverseOfferState()
         self.needs, self.guarantees = NeedsState(), GuaranteeThrottle()
         self.revocations = Revocations()
@@ -201,6 +203,8 @@ class Cluster:
         # Pending registry writes for operator requests, by agent ID.
         self.pending_agent_changes: Counter[str] = Counter()
         self.counters: Counter[str] = Counter()
+        # The total length of the pauses that have ended in this term.
+        self.paused_seconds = 0.0
         # By role, including offers to removed frameworks.
         self.offer_stats: dict[str, OfferStats] = {}
         self.allocation = AllocationClock()
@@ -348,7 +352,9 @@ class Cluster:
         """Publish the agent's current state to the allocator and the observer."""
         why = agent.why_inactive
         reachable = agent.connected and not agent.leaving
-        row = AgentRow(agent.agent_id, agent.host, self.capacity(agent), not why, why, reachable)
+        windows = self.windows.of(agent, now)
+        capacity = self.capacity(agent)
+        row = AgentRow(agent.agent_id, agent.host, capacity, not why, why, reachable, windows)
         self.allocator.tell(alloc.AgentChanged(row, attributes_changed))
         if agent.agent_id in self.revocations.agents:
             self.revocations.touched.add(agent.agent_id)
@@ -360,6 +366,13 @@ class Cluster:
             watcher.describe((agent.agent_id,))
         self.recheck_earmarks(agent.agent_id, now)
         self.request_allocation(now)
+
+    def follow_wall_clock(self, now: Now) -> None:
+        """Publish all windows again if the wall clock has jumped."""
+        if self.windows.synchronize(now):
+            for agent in self.agents.values():
+                if self.windows.covers(agent) and self.ledger.has(agent.agent_id):
+                    self.publish_agent(agent, now)
 
     def user_of(self, framework: Framework) -> str:
         """Return the user whose share a framework uses: the principal, or else the Unix user."""
@@ -396,7 +409,8 @@ class Cluster:
         self.allocator.tell(alloc.FrameworkChanged(row))
         watcher = self.transactions.watchers.get(framework.framework_id)
         if watcher is not None:
-            watcher.restart_unless((row.roles, row.gpu_capable, dict(row.constraints)))
+            gpus = row.gpu_capable, row.uses_gpu_surplus
+            watcher.restart_unless((row.roles, gpus, dict(row.constraints)))
         if self.machines:
             self.inverse.agents.update(self.agents)
         if self.observer is not None:

@@ -3,14 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from typing import Final
 
 from master.core.state.ledger import Ledger
 from master.core.state.records import Agent, Framework, Offer, Task
+from master.core.state.task_pause import PauseState
 from mesos_py.allocation import Tenant
 from mesos_py.model.task_devices import devices_of
 from mesos_py.model.task_states import TASK_RUNNING, is_terminal
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import EMPTY, MILLI
+
+_NEVER_PAUSED: Final = PauseState()
 
 
 class TenantLedger(Ledger):
@@ -62,7 +66,9 @@ class TenantLedger(Ledger):
             each.name: each.resource for each in devices if each.problem and not each.withheld
         }
         return [
-            _tenant(task, held, _take_missing(missing, task, held.unreserved) if missing else EMPTY)
+            self._tenant(
+                task, held, _take_missing(missing, task, held.unreserved) if missing else EMPTY
+            )
             for task, held in self._tasks_on(agent_id)
             if not task.kill_pending
         ]
@@ -70,7 +76,7 @@ class TenantLedger(Ledger):
     def tenants_of(self, framework_id: str) -> list[Tenant]:
         framework = self._frameworks.get(framework_id)
         return [
-            _tenant(task, held)
+            self._tenant(task, held)
             for task in (framework.tasks.values() if framework is not None else ())
             if not (task.kill_pending or is_terminal(task.state))
             and (held := self.allocation(task.agent_id, task.holder)) is not None
@@ -78,7 +84,19 @@ class TenantLedger(Ledger):
 
     def leaving(self, agent_id: str) -> list[Tenant]:
         return [
-            _tenant(task, held) for task, held in self._tasks_on(agent_id) if task.is_terminating
+            self._tenant(task, held)
+            for task, held in self._tasks_on(agent_id)
+            if task.is_terminating
+        ]
+
+    def paused(self) -> list[Tenant]:
+        return [
+            self._tenant(
+                self._frameworks[holder.framework_id].tasks[holder.name],
+                self._rows[agent_id].allocated[holder],
+            )
+            for agent_id, loans in self.loans().items()
+            for holder in loans
         ]
 
     def _tasks_on(self, agent_id: str) -> Iterator[tuple[Task, Resources]]:
@@ -105,31 +123,43 @@ class TenantLedger(Ledger):
             for one in self.offers(agent_id)
         ]
 
+    def _tenant(self, task: Task, held: Resources, missing: Resources = EMPTY) -> Tenant:
+        """Describe a task. Every pass of the scheduler reads it, so the last result is reused.
 
-def _tenant(task: Task, held: Resources, missing: Resources = EMPTY) -> Tenant:
-    """Describe a task. Every pass of the scheduler reads it, so the last result is reused."""
-    unit, known = task.unit, task.tenant
-    is_constant = missing is EMPTY and not unit.service
-    is_known = known is not None and (known.role, known.short) == (task.role, task.short)
-    if known is not None and is_known and is_constant and known.resources is held:
-        return known
-    found = Tenant(
-        task.framework_id,
-        task.role,
-        task.task_id,
-        held.unreserved,
-        task.launched_s,
-        task.revocation_cost,
-        task.short,
-        task.precedence,
-        task.agent_id,
-        task.until_s,
-        missing=missing,
-        unit=unit,
-        ready=not unit.service or _is_ready(task),
-    )
-    task.tenant = found if is_constant else None
-    return found
+        Whoever changes the task's pause must clear `task.tenant`.
+        """
+        unit, known, pause = task.unit, task.tenant, task.pause or _NEVER_PAUSED
+        can_pause = unit.pausable and task.can_pause_on(self._agents[task.agent_id])
+        is_constant = missing is EMPTY and not unit.service
+        if (
+            known is not None
+            and is_constant
+            and known.resources is held
+            and known.can_pause is can_pause
+            and (known.role, known.short) == (task.role, task.short)
+        ):
+            return known
+        found = Tenant(
+            task.framework_id,
+            task.role,
+            task.task_id,
+            held.unreserved,
+            task.launched_s,
+            task.revocation_cost,
+            task.short,
+            task.precedence,
+            task.agent_id,
+            task.until_s,
+            missing=missing,
+            unit=unit,
+            ready=not unit.service or _is_ready(task),
+            can_pause=can_pause,
+            paused_s=pause.ended_s,
+            paused_since_s=pause.since_s,
+            resumes_s=pause.resumes_s,
+        )
+        task.tenant = found if is_constant else None
+        return found
 
 
 def _is_ready(task: Task) -> bool:

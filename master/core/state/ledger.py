@@ -2,9 +2,13 @@
 
 Every method preserves this invariant for each agent, and `check` verifies it:
 
-    free + offered + allocated == total
+    free + offered + allocated == total + lent + overdrawn
 
 The total excludes what is withheld because the agent's devices are unavailable.
+
+A paused task stays allocated, and its unreserved CPUs are `lent`: they are free a second time. If
+it resumes while a borrower still has them, the agent is `overdrawn` by those CPUs. CPUs that
+become free repay the overdraft first, so `free` is never negative.
 
 Resources are allocated through `claim`, either from offers or from the free pool. Each claim
 increments the agent's version, so that a claim based on a stale view can be rejected.
@@ -63,6 +67,13 @@ class Row:
     # The scalars to keep out of `total`, if any, and the resources taken for them so far.
     unavailable: Mapping[str, int] | None = None
     withheld: Resources = EMPTY
+    # Thousandths of CPUs that are in use beyond the total and the loans.
+    overdrawn: int = 0
+
+    def repay(self) -> None:
+        """Reduce the overdraft by the CPUs that are free."""
+        if self.overdrawn and (milli := min(self.overdrawn, self.free.scalars.get("cpus", 0))):
+            self.free, self.overdrawn = self.free - _cpus(milli), self.overdrawn - milli
 
     def sum_long(self) -> dict[str, int]:
         """Compute `long` from the offers and allocations."""
@@ -88,6 +99,8 @@ class Ledger:
         # (framework, role) -> its non-empty entries of the three tables above.
         self._accounts: dict[tuple[str, str], tuple[dict[str, int], ...]] = {}
         self._cluster: dict[str, int] = {}
+        # Agent ID -> paused task -> the thousandths of CPUs that it lends.
+        self._loans: dict[str, dict[Holder, int]] = {}
         # Initial version of new rows. A returning agent must not reuse an earlier version.
         self._first_version = 0
         # Agents whose total or allocations changed; None while nobody watches the cell state.
@@ -146,6 +159,15 @@ class Ledger:
         row = self._rows[agent_id]
         return row.free + self.offered(agent_id) if row.offered else row.free
 
+    def loans(self) -> Mapping[str, Mapping[Holder, int]]:
+        """Return the thousandths of CPUs that each paused task lends, by agent."""
+        return self._loans
+
+    def overdrawn(self, agent_id: str) -> int:
+        """Return the thousandths of CPUs that must be released before any become free."""
+        row = self._rows.get(agent_id)
+        return row.overdrawn if row is not None else 0
+
     def offers(self, agent_id: str) -> list[Offered]:
         """Return the agent's outstanding offers."""
         row = self._rows.get(agent_id)
@@ -203,20 +225,29 @@ class Ledger:
     # --- Agents ----------------------------------------------------------------------------------
 
     def put_agent(
-        self, agent_id: str, amount: Resources, allocated: Mapping[Holder, Resources]
+        self,
+        agent_id: str,
+        amount: Resources,
+        allocated: Mapping[Holder, Resources],
+        max_overdraft: int = 0,
     ) -> None:
         """Add or replace an agent's account with its total resources and allocations.
 
-        Raises Conflict, without changing state, if the agent has offers or is overallocated.
+        The new account has no loans. Raises Conflict, without changing state, if the agent has
+        offers or is overallocated by more than `max_overdraft` thousandths of CPUs.
         """
-        used = require_fit(agent_id, amount, allocated)
+        used, overdrawn = require_fit(agent_id, amount, allocated, max_overdraft)
         old = self._rows.get(agent_id)
         if old is not None:
             if old.offered:
                 raise Conflict("the agent has outstanding offers", agent=agent_id)
             self.remove_agent(agent_id)
         row = self._rows[agent_id] = Row(
-            amount, amount - used, self._first_version, allocated=dict(allocated)
+            amount,
+            amount - used,
+            self._first_version,
+            allocated=dict(allocated),
+            overdrawn=overdrawn,
         )
         _add(self._cluster, amount.plain)
         self.touch(agent_id)
@@ -232,6 +263,7 @@ class Ledger:
             self._unhold(row, holder, resources)
         _subtract(self._cluster, row.total.plain)
         del self._rows[agent_id]
+        self._loans.pop(agent_id, None)
         self.touch(agent_id)
         self._first_version = max(self._first_version, row.version + 1)
 
@@ -257,6 +289,7 @@ class Ledger:
         _subtract(self._cluster, withheld.plain)
         row.total = row.total + row.withheld - withheld
         row.free, row.withheld = pool - withheld, withheld
+        row.repay()
         row.version += 1
         self.touch(agent_id)
         return True
@@ -301,6 +334,7 @@ class Ledger:
         if offered is None:
             raise NotFound("offer", offer_id)
         row.free = row.free + offered.resources
+        row.repay()
         self._unhold(row, offered, offered.resources)
         return offered.resources
 
@@ -364,6 +398,7 @@ class Ledger:
             for holder, resources in claims:
                 self._hold(row, holder, resources)
         row.free = row.free + rest if offers else rest
+        row.repay()
         row.version += 1
         self.touch(agent_id)
         return rest
@@ -375,9 +410,46 @@ class Ledger:
         if row is None or resources is None:
             return EMPTY
         row.free = row.free + resources
+        if self._loans:
+            self.recall(agent_id, holder)
+        row.repay()
         self._unhold(row, holder, resources)
         self.touch(agent_id)
         return resources
+
+    # --- Loans -----------------------------------------------------------------------------------
+
+    def lend(self, agent_id: str, holder: Holder) -> None:
+        """Add the unreserved CPUs of a paused task to the free pool. Idempotent."""
+        row = self._row(agent_id)
+        milli = row.allocated[holder].scalars.get("cpus", 0)
+        loans = self._loans.setdefault(agent_id, {})
+        if holder not in loans:
+            loans[holder] = milli
+            row.free = row.free + _cpus(milli)
+            row.repay()
+            self.touch(agent_id)
+
+    def recall(self, agent_id: str, holder: Holder) -> bool:
+        """End a task's loan, overdrawing the agent by what is not free. Return False if none."""
+        loans = self._loans.get(agent_id)
+        if loans is None or holder not in loans:
+            return False
+        row = self._rows[agent_id]
+        row.overdrawn += loans.pop(holder)
+        if not loans:
+            del self._loans[agent_id]
+        row.repay()
+        self.touch(agent_id)
+        return True
+
+    def require_convertible(self, agent_id: str, conversion: Conversion) -> None:
+        """Raise Conflict if a reservation could take CPUs that a paused task needs back."""
+        if agent_id in self._loans and "cpus" in conversion.consumed.scalars:
+            text = "cpus cannot be reserved while a task on the agent is paused; try again later"
+            raise Conflict(text, agent=agent_id, field="cpus")
+
+    # --- Changes ---------------------------------------------------------------------------------
 
     def touch(self, agent_id: str) -> None:
         """Mark an agent as changed for the watchers of the cell state."""
@@ -392,10 +464,7 @@ class Ledger:
         cluster: dict[str, int] = {}
         for agent_id, row in self._rows.items():
             _add(cluster, row.total.plain)
-            parts = [row.free, *(o.resources for o in row.offered.values())]
-            parts.extend(row.allocated.values())
-            if total(parts) != row.total:
-                raise InternalError("free + offered + allocated differs from total", agent=agent_id)
+            self._check_balance(agent_id, row)
             for offered in row.offered.values():
                 _add(held.setdefault(offered[:2], {}), offered.resources.plain)
             for holder, resources in row.allocated.items():
@@ -422,6 +491,17 @@ class Ledger:
             raise InternalError(
                 "role subtree totals are inconsistent", kept=self._held_under, true=under
             )
+
+    def _check_balance(self, agent_id: str, row: Row) -> None:
+        parts = [row.free, *(o.resources for o in row.offered.values())]
+        parts.extend(row.allocated.values())
+        loans = self._loans.get(agent_id, {})
+        if total(parts) != row.total + _cpus(sum(loans.values()) + row.overdrawn):
+            raise InternalError("free + offered + allocated differs from total", agent=agent_id)
+        if row.overdrawn < 0 or (row.overdrawn and "cpus" in row.free.scalars):
+            raise InternalError("CPUs are free on an overdrawn agent", agent=agent_id)
+        if not loans.keys() <= row.allocated.keys():
+            raise InternalError("a loan has no allocation", agent=agent_id)
 
     # --- Helpers ---------------------------------------------------------------------------------
 
@@ -487,10 +567,16 @@ def _same_account(one: Offered, offers: Mapping[str, Offered], holders: Iterable
 
 
 def require_fit(
-    agent_id: str, amount: Resources, allocated: Mapping[Holder, Resources]
-) -> Resources:
-    """Sum the allocations. Raises Conflict if they exceed `amount`."""
+    agent_id: str, amount: Resources, allocated: Mapping[Holder, Resources], max_overdraft: int = 0
+) -> tuple[Resources, int]:
+    """Return the part of `amount` that is allocated, and the thousandths of CPUs beyond it.
+
+    Raises Conflict if the allocations exceed `amount` by more than `max_overdraft`.
+    """
     used = total(allocated.values())
+    overdrawn = used.scalars.get("cpus", 0) - amount.scalars.get("cpus", 0)
+    if 0 < overdrawn <= max_overdraft:
+        used = used - _cpus(overdrawn)
     if not amount.contains(used):
         name, wanted, available = amount.shortfalls(used)[0]
         raise Conflict(
@@ -499,7 +585,11 @@ def require_fit(
             field=f"agent_info.resources.{name}",
             value=available,
         )
-    return used
+    return used, max(0, overdrawn)
+
+
+def _cpus(milli: int) -> Resources:
+    return Resources({"cpus": milli}) if milli else EMPTY
 
 
 def _add(amounts: dict[str, int], resources: Resources) -> None:

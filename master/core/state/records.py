@@ -16,12 +16,13 @@ from master.core.state import encoded_events
 from master.core.state.ledger import Holder
 from master.core.state.offer_timeout import OfferTimeout
 from master.core.state.status_history import StatusHistory
+from master.core.state.task_pause import PauseState
 from mesos_py.allocation import Need, Tenant
 from mesos_py.base.clock import Now
 from mesos_py.constraints import Constraint, Host
 from mesos_py.model.job_requests import JOB_LABEL
 from mesos_py.model.precedence import precedence_of
-from mesos_py.model.task_states import TASK_STAGING, TaskState, is_terminal
+from mesos_py.model.task_states import TASK_RUNNING, TASK_STAGING, TaskState, is_terminal
 from mesos_py.model.task_units import UnitLabels, unit_labels
 from mesos_py.resources import Resources
 from mesos_py.security.authorization.launches import effective_user
@@ -83,6 +84,8 @@ class Task:
     kill_cause: KillCause | None = None
     # When it ended or became unreachable. Unlike `ended_wall_s`, it is on the master's clock.
     released_wall_s: float | None = None
+    # None if the task has never been paused.
+    pause: PauseState | None = None
     # The result of `unit`, because the scheduler reads it for every candidate.
     _unit: UnitLabels | None = field(default=None, repr=False, compare=False)
     # The allocator's last view of the task.
@@ -121,10 +124,32 @@ class Task:
 
     @property
     def until_s(self) -> float:
-        """The monotonic time at which the task reaches its time limit, or infinity."""
+        """The monotonic time at which the task reaches its time limit, or infinity.
+
+        Pauses that have ended postpone it. The current pause does not count yet.
+        """
         if self.extras is None or self.launched_s == -math.inf:
             return math.inf
-        return self.launched_s + time_limit_s(self.extras)
+        paused_s = 0.0 if self.pause is None else self.pause.ended_s
+        return self.launched_s + paused_s + time_limit_s(self.extras)
+
+    @property
+    def is_paused(self) -> bool:
+        return self.pause is not None and self.pause.since_s is not None
+
+    def can_pause_on(self, agent: Agent) -> bool:
+        """Return whether the task allows pausing, and `agent`, its own, can pause it now."""
+        return (
+            self.unit.pausable
+            and not self.unit.service
+            and self.state == TASK_RUNNING
+            and self.executor_id is None
+            and not self.kill_pending
+            and (self.pause is None or not self.pause.has_failed)
+            and agent.can_pause
+            and agent.link is not None
+            and not agent.leaving
+        )
 
     @property
     def reported_state(self) -> TaskState.ValueType:
@@ -539,6 +564,9 @@ class Agent:
     # Its failing health checks: name -> message.
     problems: dict[str, str] = field(default_factory=dict)
     devices: tuple[Device, ...] = ()
+    # Whether it handles PAUSE_TASK, and the number of the last one.
+    can_pause: bool = False
+    pause_sequence: int = 0
     # The cores and MB that its containers used at its last ping reply.
     usage: tuple[float, float] | None = None
     # Both are set by `set_info`. A message object would take ten times the memory.

@@ -10,7 +10,7 @@ from master.core.state import encoded_events
 from master.core.state.cluster import Cluster
 from master.core.state.records import Agent, Framework, Task
 from mesos_py.base.clock import Now
-from mesos_py.model.task_states import TASK_LOST, TERMINAL, TaskState
+from mesos_py.model.task_states import TASK_LOST, TASK_RUNNING, TERMINAL, TaskState
 from mesos_py.v1 import types_pb2 as pb
 
 
@@ -44,6 +44,12 @@ def set_unreachable_time(status: pb.TaskStatus, agent: Agent) -> None:
     """Set the status's `unreachable_time` if the agent is unreachable."""
     if agent.unreachable is not None:
         status.unreachable_time.nanoseconds = int(agent.unreachable.wall_s * 1e9)
+
+
+def add_pause(status: pb.TaskStatus, task: Task, now: Now) -> None:
+    """Set the `pause` of a TASK_RUNNING status if the task is or has been paused."""
+    if task.pause is not None and status.state == TASK_RUNNING:
+        status.pause.CopyFrom(task.pause.describe(now.monotonic_s))
 
 
 def send(c: Cluster, framework: Framework, status: pb.TaskStatus) -> bool:

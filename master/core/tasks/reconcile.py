@@ -13,6 +13,7 @@ from mesos_py.model.task_states import (
     NOT_ON_AGENT,
     TASK_GONE,
     TASK_GONE_BY_OPERATOR,
+    TASK_RUNNING,
     TASK_STAGING,
     TASK_UNKNOWN,
     TASK_UNREACHABLE,
@@ -82,6 +83,32 @@ def send_current_state(c: Cluster, framework: Framework, task: Task, now: Now) -
     _send_known(c, framework, task, task.reported_state, now)
 
 
+def send_pause(c: Cluster, framework: Framework, task: Task, now: Now) -> None:
+    """Tell a scheduler that its task has been paused or resumed.
+
+    The update repeats the latest health and container status. It never overtakes the agent's own
+    TASK_RUNNING, which carries the pause too.
+    """
+    if task.pause is None or not task.state == task.reported_state == TASK_RUNNING:
+        return
+    status = pb.TaskStatus(
+        task_id=pb.TaskID(value=task.task_id),
+        agent_id=pb.AgentID(value=task.agent_id),
+        state=TASK_RUNNING,
+        source=pb.TaskStatus.SOURCE_MASTER,
+        message=f"Paused: {task.pause.message}".removesuffix(": ") if task.is_paused else "Resumed",
+        timestamp=now.wall_s,
+    )
+    for earlier in task.statuses:
+        if earlier.HasField("healthy"):
+            status.healthy = earlier.healthy
+        for name in ("check_status", "container_status", "executor_id", "labels"):
+            if earlier.HasField(name):
+                getattr(status, name).CopyFrom(getattr(earlier, name))
+    master_updates.add_pause(status, task, now)
+    master_updates.send(c, framework, status)
+
+
 def resend_terminal_state(c: Cluster, framework: Framework, task: Task, now: Now) -> None:
     """Resend a task's terminal state when its agent will no longer retry the update."""
     sent = _send_known(c, framework, task, task.state, now)
@@ -114,6 +141,7 @@ def _send_known(
             status.check_status.CopyFrom(latest.check_status)
         if latest.HasField("container_status"):
             status.container_status.CopyFrom(latest.container_status)
+    master_updates.add_pause(status, task, now)
     return master_updates.send(c, framework, status)
 
 

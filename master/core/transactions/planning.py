@@ -198,6 +198,8 @@ class Planner:
             if tenant.precedence < self._call.precedence
             and tenant.resources.scalars
             and not tenant.short
+            # The CPUs of a paused task are free already, or in use by short work.
+            and tenant.paused_since_s is None
             and (tenant.framework_id, tenant.task_id) not in taken
         ]
         candidates.sort(key=lambda tenant: (tenant.precedence, -tenant.since_s, tenant.task_id))

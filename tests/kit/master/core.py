@@ -240,6 +240,7 @@ class FakeAgent:
             pb.AgentInfo.Capability.RESIZE_VOLUME,
         ]
         self.draining = False
+        self.can_pause = True
 
     @property
     def id(self) -> str:
@@ -261,6 +262,7 @@ class FakeAgent:
                 protocol_version=1,
                 capabilities=[pb.AgentInfo.Capability(type=each) for each in self.capabilities],
                 draining=self.draining,
+                can_pause=self.can_pause,
                 **fields,
             ),
         )
@@ -289,6 +291,26 @@ class FakeAgent:
         """Take the pending events and return their type names, without pings."""
         events = [event for event in self.take() if event.type != agent_pb2.Event.PING]
         return [agent_pb2.Event.Type.Name(event.type) for event in events]
+
+    def pauses(self) -> list[agent_pb2.Event.PauseTask]:
+        """Take the pending events and return the PAUSE_TASK commands among them."""
+        return [event.pause_task for event in self.take(agent_pb2.Event.PAUSE_TASK)]
+
+    def report_pause(
+        self, command: agent_pb2.Event.PauseTask, failed: bool = False, **pause: Any
+    ) -> None:
+        """Send UPDATE_PAUSE for a command. `pause` has fields of TaskPause.
+
+        By default, it confirms the command. The master does not wait for that confirmation.
+        """
+        update = ACall.UpdatePause(
+            framework_id=command.framework_id,
+            task_id=command.task_id,
+            pause=pb.TaskPause(**{"paused": command.seconds > 0 and not failed, **pause}),
+            sequence=command.sequence,
+            failed=failed,
+        )
+        self.call(type=ACall.UPDATE_PAUSE, update_pause=update)
 
     def pong(self) -> None:
         self.call(type=ACall.PONG)

@@ -10,6 +10,7 @@ from mesos_py.allocation import (
     ClusterView,
     Event,
     Grant,
+    Pause,
     Refusal,
     Revocation,
     RevocationEnded,
@@ -27,6 +28,7 @@ class Scripted(Allocator):
         self.grants: list[Grant] = []
         self.plans: list[Revocation] = []
         self.cancelled: list[Revocation] = []
+        self.pause_plans: list[Pause] = []
         self.smaller: list[tuple[Revocation, Revocation]] = []
         self.guaranteed: dict[str, dict[str, int]] = {}
         self.waiting_reasons: dict[str, str] = {}
@@ -51,6 +53,10 @@ class Scripted(Allocator):
 
     def called_off(self) -> list[Revocation]:
         plans, self.cancelled = self.cancelled, []
+        return plans
+
+    def pauses(self) -> list[Pause]:
+        plans, self.pause_plans = self.pause_plans, []
         return plans
 
     def guarantees(self, view: ClusterView) -> Mapping[str, Mapping[str, int]]:
@@ -107,5 +113,17 @@ class ScriptedWorld(World):
 
     def cancel_revocation(self, plan: Revocation) -> None:
         self.script.cancelled.append(plan)
+        self.core.cluster.request_allocation(self.clock.now())
+        self.settle()
+
+    def pause(
+        self, framework: FakeFramework, agent: FakeAgent, task_id: str, seconds: float | None
+    ) -> None:
+        """Pause a task for `seconds` from the next cycle, or resume it if that is None."""
+        start_s = self.clock.monotonic_s + self.cluster.options.allocation_window_s
+        until_s = None if seconds is None else start_s + seconds
+        self.script.pause_plans.append(
+            Pause(framework.id, agent.id, task_id, until_s, "for a test")
+        )
         self.core.cluster.request_allocation(self.clock.now())
         self.settle()

@@ -300,7 +300,7 @@ class Run(AgentSteps):
             weights = {rng.choice(ROLES): rng.choice((0.5, 1.0, 3.0))}
             self.core.update_roles(weight_changes(weights), now, lambda: None)
         elif tasks:
-            self.core.kill_task(rng.choice(tasks), None)
+            self.core.kill_task(rng.choice(tasks), None, now)
 
     # ---- The end ---------------------------------------------------------------------------
 

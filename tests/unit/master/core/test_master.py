@@ -165,7 +165,7 @@ def test_operator_kill_is_sent_to_the_agent_with_its_policy(world):
     agent.take()
     task = world.cluster.frameworks[framework.id].tasks["t1"]
     policy = pb.KillPolicy(grace_period=pb.DurationInfo(nanoseconds=5))
-    world.core.kill_task(task, policy)
+    world.core.kill_task(task, policy, world.clock.now())
     (event,) = agent.take()
     assert event.kill_task.task_id.value == "t1"
     assert event.kill_task.kill_policy == policy

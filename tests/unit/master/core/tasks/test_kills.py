@@ -161,5 +161,5 @@ def test_kill_is_not_sent_if_the_task_finished_while_disconnected(scene):
 def test_operator_kill_of_a_task_on_an_unregistered_agent_is_ignored(scene):
     task = scene.task
     scene.agent.call(type=agent_pb2.Call.UNREGISTER)
-    scene.world.core.kill_task(task, None)
+    scene.world.core.kill_task(task, None, scene.world.clock.now())
     assert kills(scene.agent) == []
