@@ -349,11 +349,14 @@ class Snapshot(_message.Message):
     MAX_CLAIMS_FIELD_NUMBER: _builtins.int
     MAX_PRECEDENCE_FIELD_NUMBER: _builtins.int
     TASKS_FIELD_NUMBER: _builtins.int
+    GPU_SURPLUS_ONLY_FIELD_NUMBER: _builtins.int
     epoch: _builtins.str
     """Identifies the leader term. Versions of different epochs are not comparable."""
     max_claims: _builtins.int
     tasks: _builtins.bool
     """As in Watch."""
+    gpu_surplus_only: _builtins.bool
+    """On agents with GPUs, the framework may claim only what the free GPUs do not keep."""
     @_builtins.property
     def max_precedence(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
         """The highest precedence allowed in each of the framework's roles."""
@@ -365,10 +368,11 @@ class Snapshot(_message.Message):
         max_claims: _builtins.int = ...,
         max_precedence: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
         tasks: _builtins.bool = ...,
+        gpu_surplus_only: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["epoch", b"epoch", "max_claims", b"max_claims", "max_precedence", b"max_precedence", "tasks", b"tasks"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["epoch", b"epoch", "gpu_surplus_only", b"gpu_surplus_only", "max_claims", b"max_claims", "max_precedence", b"max_precedence", "tasks", b"tasks"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -4732,7 +4732,10 @@ class Offer(_message.Message):
     DOMAIN_FIELD_NUMBER: _builtins.int
     MAX_TASK_DURATION_FIELD_NUMBER: _builtins.int
     PLAN_FIELD_NUMBER: _builtins.int
+    GPU_SURPLUS_FIELD_NUMBER: _builtins.int
     hostname: _builtins.str
+    gpu_surplus: _builtins.bool
+    """The agent has GPUs, and the offer is for what they do not keep. Prefer other agents."""
     @_builtins.property
     def id(self) -> Global___OfferID: ...
     @_builtins.property
@@ -4779,12 +4782,15 @@ class Offer(_message.Message):
         domain: Global___DomainInfo | None = ...,
         max_task_duration: Global___DurationInfo | None = ...,
         plan: Global___PlanInfo | None = ...,
+        gpu_surplus: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "allocation_info", b"allocation_info", "domain", b"domain", "framework_id", b"framework_id", "id", b"id", "max_task_duration", b"max_task_duration", "plan", b"plan", "unavailability", b"unavailability", "url", b"url"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_gpu_surplus", b"_gpu_surplus", "agent_id", b"agent_id", "allocation_info", b"allocation_info", "domain", b"domain", "framework_id", b"framework_id", "gpu_surplus", b"gpu_surplus", "id", b"id", "max_task_duration", b"max_task_duration", "plan", b"plan", "unavailability", b"unavailability", "url", b"url"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "allocation_info", b"allocation_info", "attributes", b"attributes", "domain", b"domain", "executor_ids", b"executor_ids", "framework_id", b"framework_id", "hostname", b"hostname", "id", b"id", "max_task_duration", b"max_task_duration", "plan", b"plan", "resources", b"resources", "unavailability", b"unavailability", "url", b"url"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_gpu_surplus", b"_gpu_surplus", "agent_id", b"agent_id", "allocation_info", b"allocation_info", "attributes", b"attributes", "domain", b"domain", "executor_ids", b"executor_ids", "framework_id", b"framework_id", "gpu_surplus", b"gpu_surplus", "hostname", b"hostname", "id", b"id", "max_task_duration", b"max_task_duration", "plan", b"plan", "resources", b"resources", "unavailability", b"unavailability", "url", b"url"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__gpu_surplus: _TypeAlias = _typing.Literal["gpu_surplus"]  # noqa: Y015
+    _WhichOneofArgType__gpu_surplus: _TypeAlias = _typing.Literal["_gpu_surplus", b"_gpu_surplus"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__gpu_surplus) -> _WhichOneofReturnType__gpu_surplus | None: ...
 
 Global___Offer: _TypeAlias = Offer  # noqa: Y015
 

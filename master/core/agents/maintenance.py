@@ -111,7 +111,8 @@ def _apply(c: Cluster, record: reg.Maintenance, now: Now) -> None:
         offer_lifecycle.drop_all(c, agent.offers, why, now, notify=True)
         inverse_offers.forget_agent(c, agent.agent_id)
         if c.ledger.has(agent.agent_id):
-            c.publish_agent(agent, now)
+            # As in Mesos, clear the filters: a framework may have declined because of the window.
+            c.publish_agent(agent, now, attributes_changed=True)
     c.request_allocation(now)
 
 

@@ -133,12 +133,13 @@ def _encode(c: Cluster, framework: Framework, agent: Agent, offer: Offer) -> byt
         or agent.unavailability is not None
         or offer.max_task_s is not None
         or c.plans.allocator is not None
+        or framework.wants_gpu_surplus
     ):
-        encoded += _optional_fields(c, agent, offer).SerializeToString()
+        encoded += _optional_fields(c, framework, agent, offer).SerializeToString()
     return encoded
 
 
-def _optional_fields(c: Cluster, agent: Agent, offer: Offer) -> pb.Offer:
+def _optional_fields(c: Cluster, framework: Framework, agent: Agent, offer: Offer) -> pb.Offer:
     message = pb.Offer()
     for framework_id, executor_id in sorted(agent.executors):
         if framework_id == offer.framework_id:
@@ -149,6 +150,8 @@ def _optional_fields(c: Cluster, agent: Agent, offer: Offer) -> pb.Offer:
         message.max_task_duration.nanoseconds = int(offer.max_task_s * 1e9)
     if c.plans.allocator is not None:
         _add_plan_terms(c.plans.allocator, offer, message.plan)
+    if c.is_kept_to_gpu_surplus(framework) and "gpus" in c.capacity(agent).plain.scalars:
+        message.gpu_surplus = True
     return message
 
 

@@ -379,6 +379,10 @@ class Cluster:
         info = framework.info
         return (info.principal if self.options.authenticate_jobs else "") or info.user
 
+    def is_kept_to_gpu_surplus(self, framework: Framework) -> bool:
+        """Return whether a framework may use agents with GPUs, but only for their surplus."""
+        return framework.wants_gpu_surplus and self.options.filter_gpu_resources
+
     def framework_row(self, framework: Framework) -> FrameworkRow:
         """Describe a framework for the allocator."""
         gpu = pb.FrameworkInfo.Capability.GPU_RESOURCES

@@ -24,6 +24,7 @@ from mesos_py.model.job_requests import JOB_LABEL
 from mesos_py.model.precedence import precedence_of
 from mesos_py.model.task_states import TASK_RUNNING, TASK_STAGING, TaskState, is_terminal
 from mesos_py.model.task_units import UnitLabels, unit_labels
+from mesos_py.model.whole_cores import has_whole_cores
 from mesos_py.resources import Resources
 from mesos_py.security.authorization.launches import effective_user
 from mesos_py.security.caller import UNRESTRICTED, Caller
@@ -162,6 +163,9 @@ class Task:
 
 def _unit_of(extras: pb.Task) -> UnitLabels:
     unit = unit_labels(extras.labels)
+    if unit.pausable and has_whole_cores(extras.labels):
+        # No other task could use its exclusive cores.
+        unit = unit._replace(pausable=False)
     job = next((label.value for label in extras.labels.labels if label.key == JOB_LABEL), "")
     # The job scheduler of 0.3.0 did not mark services, so any of its tasks may be a database.
     return unit._replace(service=job) if job and not unit.need else unit
@@ -424,6 +428,8 @@ class Framework:
     encoded_info: bytes = field(init=False, repr=False)
     multi_role: bool = field(init=False)
     refines: bool = field(init=False)
+    # Whether it sets `uses_gpu_surplus` and lacks the GPU_RESOURCES capability.
+    wants_gpu_surplus: bool = field(init=False)
 
     def __post_init__(self) -> None:
         self.set_info(self.info)
@@ -434,6 +440,8 @@ class Framework:
         self.info, self.encoded_info = info, info.SerializeToString()
         self.multi_role = pb.FrameworkInfo.Capability.MULTI_ROLE in capabilities
         self.refines = pb.FrameworkInfo.Capability.RESERVATION_REFINEMENT in capabilities
+        is_capable = pb.FrameworkInfo.Capability.GPU_RESOURCES in capabilities
+        self.wants_gpu_surplus = info.uses_gpu_surplus and not is_capable
 
     @property
     def connected(self) -> bool:

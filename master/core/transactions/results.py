@@ -26,6 +26,7 @@ _SKIP_REASONS: Final = {
     # Not LIMIT: an agent of another group, or one with reclaimed units, may accept the claim.
     "plan": Rejection.GUARANTEE,
     "held": Rejection.GUARANTEE,
+    "booked": Rejection.GUARANTEE,
     "short-only": Rejection.GUARANTEE,
 }
 

@@ -213,7 +213,7 @@ def _begin_snapshot(
     for role in framework.roles:
         allowed = framework.caller.may(Action.USE_PRECEDENCE, role)
         snapshot.max_precedence[role] = limits.precedence_for(role) if allowed else 0
-    snapshot.tasks = watcher.tasks
+    snapshot.tasks, snapshot.gpu_surplus_only = watcher.tasks, c.is_kept_to_gpu_surplus(framework)
     watcher.restart, watcher.known = False, set()
     watcher.outlook_due = watcher.outlook != _NO_OUTLOOK
     watcher.backlog = dict.fromkeys(c.agents, True)

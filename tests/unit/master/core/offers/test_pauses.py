@@ -10,6 +10,7 @@ from mesos_py.allocation import Freed
 from mesos_py.errors import Conflict
 from mesos_py.model.task_states import TASK_FINISHED, TASK_KILLED, TASK_RUNNING, TASK_STARTING
 from mesos_py.model.task_units import UnitLabels
+from mesos_py.model.whole_cores import WHOLE_CORES_LABEL
 from mesos_py.resources import Resources
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import scheduler_pb2 as sched
@@ -19,12 +20,13 @@ from tests.kit.master.scripted import ScriptedWorld
 LONG = "cpus:4;mem:1024"
 SHORT = "cpus:3;mem:32"
 LIMIT_S = 7200.0
+PAUSABLE = UnitLabels(pausable=True)
 
 
 class Scene:
     """An agent whose four CPUs are held by the pausable task "long", and a waiting framework."""
 
-    def __init__(self, labels=UnitLabels(pausable=True), can_pause=True, state=TASK_RUNNING):  # noqa: B008
+    def __init__(self, labels=PAUSABLE, can_pause=True, state=TASK_RUNNING, extra_label=""):
         self.world = world = ScriptedWorld(Options(agent_ping_s=1e6, offer_timeout_s=0))
         self.agent = world.agent()
         if not can_pause:
@@ -35,6 +37,8 @@ class Scene:
         self.info = world.task("long", text=LONG)
         self.info.max_completion_time.nanoseconds = int(LIMIT_S * 1e9)
         labels.add_to(self.info)
+        if extra_label:
+            self.info.labels.labels.add(key=extra_label, value="true")
         self.owner.launch(world.grant(self.owner, self.agent, LONG), self.info)
         self.agent.report("long", state, self.owner, healthy=True)
         self.owner.take()
@@ -134,6 +138,11 @@ def test_task_that_cannot_pause_is_left_alone(settings):
     scene = Scene(**settings)
     assert not scene.tenant.can_pause
     assert (scene.pause(), scene.free_cpus) == ([], 0)
+
+
+def test_task_with_exclusive_cores_cannot_pause():
+    scene = Scene(extra_label=WHOLE_CORES_LABEL)
+    assert not scene.tenant.can_pause
 
 
 def test_can_pause_follows_the_task_state_and_the_connection():
