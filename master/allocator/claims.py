@@ -4,15 +4,19 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Collection, Mapping
+from typing import Final
 
 from master.allocator.headroom import Headroom
 from master.allocator.headroom_reasons import refusal_reason
 from master.allocator.placement import exclusion
 from master.allocator.quantities import Quantities
 from master.allocator.roles import Contender
+from master.allocator.scheduler import windows
 from master.allocator.scheduler.calendar import Booking, State
 from mesos_py.allocation import AgentRow, Grant, Skip, Tenant
 from mesos_py.resources import Resources
+
+_KEPT: Final = ("held", "booked", "gpu-only")
 
 
 class Gate:
@@ -54,7 +58,7 @@ class Gate:
     def excludes(self, agent_id: str) -> Skip | None:
         contender, agent = self.contender, self._agents[agent_id]
         reservations = self._headroom.reservations
-        match code := exclusion(contender, agent, reservations):
+        match code := exclusion(contender, agent, reservations, with_surplus=True):
             case "":
                 return None
             case "reserved":
@@ -73,7 +77,10 @@ class Gate:
 
     def is_open(self, booking: Booking) -> bool:
         """Return whether the tasks at hand may use a booking's resources."""
-        if booking.is_for(self.contender, self._need_name) or booking.agent_id in self._preempting:
+        if booking.is_for(self.contender, self._need_name):
+            limit_s = booking.wait.need.max_task_s if booking.is_backfill else None
+            return limit_s is None or self._ends_s <= self._now_s + limit_s
+        if booking.agent_id in self._preempting and not booking.is_borrowing:
             return True
         if booking.state is State.FUTURE:
             return self._ends_s <= booking.start_s
@@ -85,9 +92,10 @@ class Gate:
         return any(each.is_for(self.contender, self._need_name) for each in bookings)
 
     def check(self, agent_id: str, resources: Resources, available: Resources) -> Skip | None:
-        if not self._is_restricted and not available.has_reserved:
-            return None
         headroom, agent = self._headroom, self._agents[agent_id]
+        if not (self._is_restricted or available.has_reserved or headroom.holds.may_apply(agent)):
+            return None
+        headroom.claim_ends_s = self._ends_s
         if headroom.calendar and self._opened != (self._need_name, self._ends_s):
             self._opened, headroom.may_claim = (self._need_name, self._ends_s), self.is_open
             opened = list(filter(self.is_open, headroom.calendar))
@@ -103,14 +111,20 @@ class Gate:
             if part.resources is available or part.resources.contains(resources):
                 return None
             code = headroom.refusal(self.contender, agent, resources.unreserved.scalars)
-            code = code if code and part.code != "held" else part.code or "reserved"
+            code = code if code and part.code not in _KEPT else part.code or "reserved"
+            if code == "booked":
+                in_the_way = headroom.in_the_way(self.contender, agent, "claim")
+                return Skip(code, windows.describe(in_the_way, self._now_s), agent_id)
             text = refusal_reason(headroom, code, self.contender, agent, resources)
             return Skip(code, text, agent_id)
 
     def charge(self, agent_id: str, resources: Resources) -> None:
         self._charged.setdefault(agent_id, []).append((self._need_name, resources))
+        amounts = resources.unreserved.scalars
+        self._headroom.holds.take(
+            self.contender.role, self._agents[agent_id], amounts, self._ends_s
+        )
         if self._is_restricted:
-            amounts = resources.unreserved.scalars
             self._headroom.calendar.use(agent_id, amounts, self.is_open)
             self._headroom.assume(self.contender.pair, self._agents[agent_id], amounts)
 
@@ -119,7 +133,9 @@ class Gate:
         self._headroom.assume(pair, self._agents[agent_id], amounts, -sign, short=tenant.short)
 
     def protects(self, tenant: Tenant) -> bool:
-        quota = self._headroom.quota
+        quota, agent = self._headroom.quota, self._agents.get(tenant.agent_id)
+        if agent is not None and self._headroom.has_reservation(tenant.role, agent):
+            return not self._headroom.has_reservation(self.contender.role, agent)
         return quota.breaks_guarantee(tenant.role, tenant.resources.scalars, self.contender.role)
 
     def claimed(self, agent_id: str, resources: Resources) -> None:

@@ -38,7 +38,10 @@ def skip_code(
 ) -> str:
     """Return the skip code that prevents offering `part` to the contender, or "" if none."""
     if not contender.gpu_capable and "gpus" in agent.total.plain.scalars:
-        return "gpu-only"
+        # `Headroom` has cut the part down to the surplus, unless the part still has the GPUs.
+        is_surplus = contender.uses_gpu_surplus and "gpus" not in part.whole.plain.scalars
+        if not is_surplus:
+            return "gpu-only"
     if not part.resources:
         return part.code or "too-small"
     offered = part.whole
@@ -103,6 +106,7 @@ class Cycle:
         """
         unrestricted, whole = self._headroom.is_unrestricted(), NOTHING
         calendar, by_targets = self._headroom.calendar, self._headroom.follows_only_targets()
+        holds = self._headroom.holds
         for agent, contenders in agents:
             if contenders is None:
                 self._headroom.clear_constrained(agent.agent_id)
@@ -114,7 +118,8 @@ class Cycle:
                 yield Outcome(agent, EMPTY, failed=error)
                 continue
             is_whole = unrestricted and not (calendar and calendar.on(agent.agent_id))
-            if (is_whole or by_targets) and free.scalars and not free.has_reserved:
+            is_plain = not (free.has_reserved or holds.may_apply(agent))
+            if (is_whole or by_targets) and free.scalars and is_plain:
                 if whole.resources is not free:
                     whole = Part(free, "", None, free)
                 if is_whole:

@@ -25,6 +25,7 @@ from master.allocator.failures import Failures
 from master.allocator.filters import Filters
 from master.allocator.headroom import Headroom
 from master.allocator.interest import at_limit, can_use, showed_no_interest
+from master.allocator.past_usage import Past
 from master.allocator.quantities import add, subtract, whole
 from master.allocator.roles import Contender, Roster, RosterChange
 from master.allocator.scheduler import reasons
@@ -58,6 +59,8 @@ from mesos_py.allocation import (
     Grant,
     Outlook,
     PassedOver,
+    PastUsage,
+    Pause,
     PolicyChanged,
     Refusal,
     Revived,
@@ -66,6 +69,7 @@ from mesos_py.allocation import (
     Skip,
     Standing,
 )
+from mesos_py.policy import RolePolicy
 
 # Agent ID -> contenders to consider on that agent (None means all).
 Candidates: TypeAlias = dict[str, Collection[Contender] | None]
@@ -146,7 +150,7 @@ class Engine(Allocator):
     ) -> Policy:
         """Compute the shares for a pass over some waits."""
         reach = self.scheduler.reach_index.at(now_s)
-        return Policy(self.options, self.roster, view, reach, self._ranking, waits)
+        return Policy(self.options, self.roster, view, reach, self._ranking, waits, now_s)
 
     def _least_shares(self, view: ClusterView) -> ShareTree:
         return least_shares(
@@ -199,14 +203,19 @@ class Engine(Allocator):
             case Revived(framework_id, roles):
                 self._revived(framework_id, roles)
             case PolicyChanged(role, policy):
-                self.roster.set_policy(role, policy)
-                self.scheduler.reach_index.stale = True
-                if not self._policies_changed:
-                    # Resources that nobody could use may be usable now.
-                    self._dirty.update(self._open)
-                self._policies_changed = True
+                self._policy_changed(role, policy)
             case RevocationEnded(revocation):
                 self.scheduler.notices.ended(revocation)
+            case PastUsage(by_owner):
+                self.roster.past = Past(by_owner)
+
+    def _policy_changed(self, role: str, policy: RolePolicy) -> None:
+        self.roster.set_policy(role, policy)
+        self.scheduler.reach_index.stale = True
+        if not self._policies_changed:
+            # Resources that nobody could use may be usable now.
+            self._dirty.update(self._open)
+        self._policies_changed = True
 
     def _refused(self, refusal: Refusal) -> None:
         contender = self.roster.contender(refusal.framework_id, refusal.role)
@@ -231,6 +240,8 @@ class Engine(Allocator):
         if known is None or replace(known, why_inactive=agent.why_inactive) != agent:
             self._headroom.admission.touch()
             self.scheduler.reach_index.stale = True
+        if agent.windows or (known is not None and known.windows):
+            self.scheduler.timeline.put(agent)
         if attributes_changed:
             self._forget_refusals(agent.agent_id)
         self._dirty[agent.agent_id] = None
@@ -337,6 +348,10 @@ class Engine(Allocator):
     def _begin(self, view: ClusterView, now_s: float, *, is_cycle: bool) -> None:
         """Bring the accounts and the calendar up to date for a cycle or a transaction."""
         headroom, self._now_s = self._headroom, now_s
+        headroom.now_s = now_s
+        if changed := self.scheduler.timeline.advance(now_s):
+            self._dirty.update(dict.fromkeys(changed))
+            self.scheduler.is_stale = self._has_freed = True
         headroom.begin(view, self._dirty)
         self.scheduler.vacancies.changed(self._dirty)
         for framework_id in headroom.admission.refresh() if is_cycle else ():
@@ -358,6 +373,10 @@ class Engine(Allocator):
 
     def revocations(self, view: ClusterView, now_s: float) -> list[Revocation]:
         found, self.scheduler.notices.new = self.scheduler.notices.new, []
+        return found
+
+    def pauses(self) -> list[Pause]:
+        found, self.scheduler.pauses = self.scheduler.pauses, []
         return found
 
     def reduced(self) -> list[tuple[Revocation, Revocation]]:
@@ -406,6 +425,7 @@ class Engine(Allocator):
             self._filters.next_end_s(),
             self._failures.retry_s(),
             self._next_part_s,
+            self.scheduler.timeline.next_change_s,
             self.scheduler.wake_s if self.scheduler.wake_s < math.inf else None,
         )
         earliest = None
@@ -426,6 +446,7 @@ class Engine(Allocator):
         ]
 
     def explain(self, framework_id: str, view: ClusterView, now_s: float) -> list[Skip]:
+        self._headroom.now_s = now_s
         return Explainer(
             roster=self.roster,
             agents=self._agents,
@@ -460,6 +481,7 @@ class Engine(Allocator):
     def dry_pass(self, view: ClusterView, now_s: float) -> Pass:
         """Run a pass on a copy of the accounts, to explain its verdicts."""
         rules = self._dry_run_rules(view)
+        rules.now_s = now_s
         policy = self.make_policy(view, rules, self.scheduler.current(rules, now_s), now_s)
         return self.scheduler.run_pass(policy, rules, now_s, is_thorough=True)
 
@@ -583,7 +605,7 @@ class Engine(Allocator):
         return items[start:] + items[:start]
 
     def shares_now(self, view: ClusterView) -> Shares:
-        return Shares(view.cluster_total(), self.options.unfair)
+        return Shares(view.cluster_total(), self.options.unfair, self.roster.past)
 
     def _granted(
         self,

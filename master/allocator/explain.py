@@ -11,12 +11,14 @@ from master.allocator.failures import Failures
 from master.allocator.filters import blocked_until
 from master.allocator.headroom import Headroom, Part
 from master.allocator.headroom_reasons import (
+    GPU_SURPLUS,
     booking_reason,
     cap_reason,
     short_task_reason,
     size_reason,
 )
 from master.allocator.roles import Contender, Roster
+from master.allocator.scheduler import windows
 from master.allocator.sorter import OnFailure, Shares, Sorter
 from mesos_py.allocation import AgentRow, ClusterView, FrameworkRow, Skip
 from mesos_py.resources import Resources
@@ -163,7 +165,7 @@ class Explainer:
         if not code:
             return "outranked", "higher-ranked frameworks take all available resources"
         text = self._describe_skip(code, contender, agent, free, part, headroom)
-        if code == "filtered" and part.code in ("limit", "quota", "held", "plan"):
+        if code == "filtered" and part.code in ("limit", "quota", "held", "booked", "plan"):
             # It may have declined because the offer was cut.
             why = self._describe_skip(part.code, contender, agent, free, part, headroom)
             text += f"; only {part.whole} can be offered: {why} ({part.code})" if why else ""
@@ -206,9 +208,13 @@ class Explainer:
             return "; ".join(filter(None, (text, booking_reason(charged, contender))))
         if code == "held":
             kept = (each for each in headroom.calendar.on(agent.agent_id) if each.kept)
-            return booking_reason(kept, contender)
+            return booking_reason(kept, contender) or "the free CPUs belong to paused tasks"
+        if code == "booked":
+            return windows.describe(headroom.in_the_way(contender, agent, "long"), self.now_s)
         if code == "short-only":
             return short_task_reason(headroom, agent, free)
+        if contender.uses_gpu_surplus:
+            return GPU_SURPLUS
         return "has gpus, so it is offered only to GPU-capable frameworks"
 
     def _holders(self, framework_id: str) -> str:
@@ -245,6 +251,7 @@ _PER_ROLE_CODES: Final = frozenset(
         "limit",
         "quota",
         "short-only",
+        "booked",
         "plan",
     }
 )

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from functools import partial
@@ -16,13 +17,15 @@ from master.allocator.free_totals import (
     ReservedTotals,
     reserved_scalars,
 )
+from master.allocator.holds import Holds
 from master.allocator.quantities import Quantities, add, cap_scalars, covers, scaled, subtract
 from master.allocator.quota import Cap, Quota
 from master.allocator.reservations import Reservations, may_use, shared_scalars
 from master.allocator.roles import Contender, Roster
+from master.allocator.scheduler import windows
 from master.allocator.scheduler.calendar import Booking, Calendar, IsOpen, State
 from master.allocator.sorter import Sorter
-from mesos_py.allocation import AgentRow, AllocatorOptions, ClusterView
+from mesos_py.allocation import AgentRow, AllocatorOptions, ClusterView, Window
 from mesos_py.resources import Resources
 from mesos_py.resources.reservation_keys import is_for, is_refined, is_reserved
 from mesos_py.resources.vector import EMPTY, MILLI, WHOLE_ONLY
@@ -71,7 +74,11 @@ class Headroom:
         calendar: A copy of the bookings, less what this cycle has delivered.
         unready: Its bookings that are not ready. A pass has checked the ready ones against them.
         may_claim: The bookings that the transaction at hand may use.
+        claim_ends_s: When the tasks of that transaction reach their time limit.
+        holds: What paused tasks, windows and free GPUs keep.
     """
+
+    now_s = -math.inf
 
     def __init__(
         self,
@@ -86,6 +93,7 @@ class Headroom:
         self.calendar = _NO_BOOKINGS
         self.unready: Sequence[Booking] = ()
         self.may_claim: IsOpen = _is_never_open
+        self.claim_ends_s = math.inf
         self._free_totals = FreeTotals()
         self._reserved = ReservedTotals()
         self._max_offer = dict(options.max_offer.scalars)
@@ -131,6 +139,7 @@ class Headroom:
     def begin(self, view: ClusterView, changed: Iterable[str]) -> None:
         """Forget tentative charges and bookings, and re-read the `changed` agents."""
         self._view = view
+        self.holds = Holds(view)
         self._long.clear()
         self._duration_split_cache = None
         self._reset_exhausted()
@@ -151,6 +160,7 @@ class Headroom:
     def dry_run_copy(self, view: ClusterView) -> Headroom:
         """Return an independent copy, on which `begin` has been called."""
         headroom = Headroom(self.options, self._roster, self._agents, self.admission.copy())
+        headroom.now_s = self.now_s
         headroom.begin(view, ())
         return headroom
 
@@ -174,6 +184,14 @@ class Headroom:
             add(self._long.setdefault(agent.agent_id, {}), amounts, sign)
         if self.quota:
             self.quota.charge(pair[1], scaled(amounts, sign), self._pool(agent))
+
+    def lend(self, agent: AgentRow, cpus: int) -> None:
+        """Count the CPUs of a task that a pass pauses as free, or undo that if they are negative.
+
+        The task's role still holds them, so that no limit keeps the task from resuming.
+        """
+        if self.quota and self._pool(agent) == SHARED:
+            self.quota.add_free("cpus", cpus)
 
     def forget_offers(self) -> None:
         """Count all outstanding offers as declined."""
@@ -209,6 +227,9 @@ class Headroom:
 
     def charge(self, contender: Contender, agent: AgentRow, part: Part, left: Resources) -> None:
         """Account for a grant; `left` is what remains free on the agent."""
+        if agent.windows:
+            until_s = self.now_s + (part.max_task_s or math.inf)
+            self.holds.take(contender.role, agent, part.resources.scalars, until_s)
         if part.booking is not None:
             self.discharge((part.booking,))
             part.booking.kept = {}
@@ -347,7 +368,7 @@ class Headroom:
         """
         if not self._exhausted or self.reservations.owners(agent) or agent.total.has_reserved:
             return ()
-        if self.calendar.on(agent.agent_id):
+        if self.calendar.on(agent.agent_id) or agent.windows:
             # The owner of a booking is already charged for it and may still take it.
             return ()
         self._constrained[agent.agent_id] = None
@@ -381,7 +402,14 @@ class Headroom:
         The offer also has the resources that the need does not mention, such as ports.
         """
         owner, wait = booking.owner, booking.wait
-        rest = self.calendar.available(agent.agent_id, free.unreserved, lambda b: b is booking)
+        held: Quantities = {}
+        if self.holds.may_apply(agent):
+            ends_s = self.now_s + (wait.need.max_task_s or math.inf)
+            in_the_way = windows.in_the_way(agent, owner.role, ends_s, self.now_s)
+            held, _ = self.holds.kept(owner, agent, in_the_way, self.now_s)
+        rest = self.calendar.available(
+            agent.agent_id, free.unreserved, lambda b: b is booking, held
+        )
         with self.relaxed([booking, *self.unready], wait.deficit if wait.paid else {}):
             if not covers(rest.scalars, booking.kept) or self.refusal(owner, agent, booking.kept):
                 return NOTHING
@@ -422,6 +450,8 @@ class Headroom:
         owners = self.reservations.owners(agent)
         if owners and not may_use(contender.role, owners):
             return Part(EMPTY, "reserved")
+        if agent.windows and any(not w.role for w in self.in_the_way(contender, agent, stage)):
+            return Part(EMPTY, "booked")  # Maintenance also ends the tasks on reserved resources.
         if not free.has_reserved:
             return self._part(contender, agent, free, stage, taken) if enough else _TOO_SMALL
         # A role's own reservations are exempt from all rules.
@@ -441,14 +471,19 @@ class Headroom:
         self, contender: Contender, agent: AgentRow, free: Resources, stage: Stage, taken: Resources
     ) -> Part:
         """Apply the rules to unreserved resources."""
-        rest, max_task_s = free, None
-        if self.calendar.on(agent.agent_id):
-            rest = self.calendar.available(
-                agent.agent_id, free, self._is_open(contender, agent, stage)
-            )
-            if not rest:
-                return Part(EMPTY, "held")
-        code = "held" if rest is not free else ""
+        rest, max_task_s, held, why = free, None, dict[str, int](), "held"
+        if self.holds.may_apply(agent):
+            in_the_way = self.in_the_way(contender, agent, stage)
+            held, why = self.holds.kept(contender, agent, in_the_way, self.now_s)
+        if held or self.calendar.on(agent.agent_id):
+            is_open = self._is_open(contender, agent, stage)
+            rest = self.calendar.available(agent.agent_id, free, is_open, held)
+            why = why if held else "held"
+            # The memory beside CPUs that are kept would be of no use.
+            is_useless = "cpus" in held and "cpus" not in rest.scalars and stage != "claim"
+            if not rest or is_useless:
+                return Part(EMPTY, why)
+        code = why if rest is not free else ""
         if self.options.short_share:
             # What is booked for others counts as taken by long tasks, not as free.
             long = self._split_by_duration(agent, rest if stage == "short" else free, stage, rest)
@@ -462,6 +497,29 @@ class Headroom:
         if not rest:
             return Part(EMPTY, code)
         return Part(rest, code, max_task_s, taken + rest if taken else rest)
+
+    def in_the_way(self, contender: Contender, agent: AgentRow, stage: Stage) -> list[Window]:
+        """Return the windows that keep resources from the tasks of an offer or a transaction.
+
+        An ordinary offer is for tasks of any length. It is also of no use to a framework if the
+        time limits of all its needs reach into a window.
+        """
+        ends = [self.now_s + (self.max_duration_s(stage) or math.inf)]
+        if stage == "claim":
+            ends = [self.claim_ends_s]
+        elif stage != "short" and contender.needs and all(n.max_task_s for n in contender.needs):
+            ends.append(self.now_s + min(need.max_task_s or 0.0 for need in contender.needs))
+        found = (w for e in ends for w in windows.in_the_way(agent, contender.role, e, self.now_s))
+        return list(dict.fromkeys(found))
+
+    def has_reservation(self, role: str, agent: AgentRow) -> bool:
+        """Return whether a role has an advance reservation on an agent that is due."""
+        notice_s = self.options.revocation_grace_s
+        return bool(agent.windows and windows.open_to(agent, role, self.now_s, notice_s))
+
+    def _is_own(self, role: str, agent: AgentRow) -> bool:
+        """Return whether the guarantees of other roles do not apply to a role on an agent."""
+        return bool(self.reservations.owners(agent)) or self.has_reservation(role, agent)
 
     def _is_open(self, contender: Contender, agent: AgentRow, stage: Stage) -> IsOpen:
         if stage == "claim":
@@ -484,7 +542,7 @@ class Headroom:
 
     def caps(self, role: str, agent: AgentRow) -> Mapping[str, Cap]:
         """Return the quota caps that apply to the role on the agent."""
-        return self.quota.caps(role, bool(self.reservations.owners(agent))) if self.quota else {}
+        return self.quota.caps(role, self._is_own(role, agent)) if self.quota else {}
 
     def eligible(self, contender: Contender, agent: AgentRow, resources: Resources) -> Resources:
         """Return the part of `resources` that admission and reservations allow the contender."""
@@ -530,7 +588,7 @@ class Headroom:
     def _within_caps(
         self, role: str, agent: AgentRow, rest: Resources, stage: Stage, code: str
     ) -> tuple[Resources, str]:
-        own = bool(self.reservations.owners(agent))
+        own = self._is_own(role, agent)
         owed = self.quota.owed(role) if stage == "owed" else {}
         caps = self.quota.caps(role, own)
         if stage == "owed" and not any(name in rest.scalars for name in owed):

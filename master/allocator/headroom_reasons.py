@@ -12,6 +12,7 @@ from mesos_py.resources import Resources
 from mesos_py.resources.vector import milli_text
 
 _MAX_ROLES = 3
+GPU_SURPLUS = "the free CPUs and memory are kept for the agent's free GPUs"
 
 
 def refusal_reason(
@@ -32,6 +33,8 @@ def refusal_reason(
             return headroom.admission.waiting[contender.framework_id]
         case "held":
             return "the resources are booked for other work"
+        case "gpu-only":
+            return GPU_SURPLUS
         case "short-only":
             return "the resources are set aside for short tasks"
         case "limit":
@@ -71,7 +74,7 @@ def size_reason(
 
 def cap_reason(headroom: Headroom, contender: Contender, agent: AgentRow, free: Resources) -> str:
     """Explain a "limit" or "quota" skip. Return "" if the resources are simply in use."""
-    caps = headroom.quota.caps(contender.role, bool(headroom.reservations.owners(agent)))
+    caps = headroom.caps(contender.role, agent)
     found = []
     for name, cap in caps.items():
         if cap.maximum >= free.scalars.get(name, 0) and cap.maximum:

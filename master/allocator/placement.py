@@ -11,12 +11,18 @@ from mesos_py.resources import Resources
 from mesos_py.resources.usable import for_role, usable
 
 
-def exclusion(contender: Contender, agent: AgentRow, reservations: Reservations) -> str:
-    """Return the skip code that keeps all of a framework's work off an agent, or ""."""
+def exclusion(
+    contender: Contender, agent: AgentRow, reservations: Reservations, *, with_surplus: bool = False
+) -> str:
+    """Return the skip code that keeps all of a framework's work off an agent, or "".
+
+    An agent with GPUs is open to CPU work only `with_surplus`, since an idle one has no surplus.
+    """
     owners = reservations.owners(agent)
     if owners and not may_use(contender.role, owners):
         return "reserved"
-    if not contender.gpu_capable and "gpus" in agent.total.plain.scalars:
+    may_use_gpu_agent = contender.gpu_capable or (with_surplus and contender.uses_gpu_surplus)
+    if not may_use_gpu_agent and "gpus" in agent.total.plain.scalars:
         return "gpu-only"
     try:
         return "" if contender.allows(agent.agent_id, agent.host) else "constraint"
@@ -29,13 +35,20 @@ def usable_by(contender: Contender, resources: Resources) -> Resources:
     return usable(for_role(resources, contender.role, refines=contender.refines))
 
 
-def can_host(contender: Contender, need: Need, agent: AgentRow, reservations: Reservations) -> bool:
+def can_host(
+    contender: Contender,
+    need: Need,
+    agent: AgentRow,
+    reservations: Reservations,
+    *,
+    with_surplus: bool = False,
+) -> bool:
     """Return whether the agent could run one unit of a need if it were empty."""
     return (
         agent.active
         and allows(need, agent)
         and usable_by(contender, agent.total).contains(need.resources)
-        and not exclusion(contender, agent, reservations)
+        and not exclusion(contender, agent, reservations, with_surplus=with_surplus)
         and meets_minimum(contender, agent.total.plain.scalars)
     )
 

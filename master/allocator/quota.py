@@ -177,6 +177,11 @@ class Quota:
         self._caps.clear()
         self._owed.clear()
 
+    def add_free(self, name: str, milli: int) -> None:
+        """Count more of a shared resource as free, without changing what any role holds."""
+        self._free[name] = self._free.get(name, 0) + milli
+        self._caps.clear()
+
     def charge_reserved(self, role: str, owner: str, granted: Mapping[str, int]) -> None:
         """Charge a grant of reserved resources, which already count towards `owner`."""
         owners = self.chain(owner)

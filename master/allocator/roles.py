@@ -8,6 +8,7 @@ from typing import Final
 
 from master.allocator.filters import FilterTable
 from master.allocator.needs import needs_in
+from master.allocator.past_usage import Past
 from mesos_py.allocation import AllocatorOptions, FrameworkRow, Need
 from mesos_py.constraints import Constraint, Host
 from mesos_py.policy import DEFAULT_POLICY, RolePolicy, ancestors
@@ -55,6 +56,7 @@ class Contender:
         "role",
         "skips",
         "user",
+        "uses_gpu_surplus",
         "watching",
     )
 
@@ -71,6 +73,7 @@ class Contender:
         self.contending = False
         self.watching = False
         self.gpu_capable = False
+        self.uses_gpu_surplus = False
         self.refines = False
         self.constraint: Constraint | None = None
         self.min_free: tuple[Resources, ...] = ()
@@ -98,6 +101,7 @@ class Contender:
             or constraint != self.constraint
             or min_free != self.min_free
             or row.gpu_capable != self.gpu_capable
+            or row.uses_gpu_surplus != self.uses_gpu_surplus
             or row.refines != self.refines
         )
         if constraint != self.constraint:
@@ -110,6 +114,7 @@ class Contender:
         self.contending = contending
         self.watching = row.watching
         self.gpu_capable = row.gpu_capable
+        self.uses_gpu_surplus = row.uses_gpu_surplus
         self.refines = row.refines
         self.constraint = constraint
         self.min_free, self._enough = min_free, None
@@ -266,6 +271,7 @@ class Roster:
         self._populated: dict[str, Role] = {}
         self.root = Role("")
         self.with_needs: dict[Contender, None] = {}
+        self.past = Past({})
         # Incremented when the active contenders or a policy change.
         self.version = 0
         for role, policy in options.policies.items():

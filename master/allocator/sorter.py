@@ -6,6 +6,8 @@ subtree divided by their weight, lowest first. The users of a role, and then the
 user, are ordered by their own dominant shares. A role's own frameworks compete with its subroles as
 one more sibling of weight 1 (the virtual leaf "." in Mesos, sorter/drf/sorter.cpp).
 
+With `--usage-half-life`, the past usage of a role or user is added to what it holds.
+
 On equal shares, contenders that declined their last grant in full come last. Remaining ties go to
 the least recent grant, then to the name. Roles are compared by their whole subtree.
 
@@ -20,6 +22,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from operator import attrgetter, itemgetter
 from typing import Final, Protocol, TypeAlias
 
+from master.allocator.past_usage import Past, with_past
 from master.allocator.quantities import add
 from master.allocator.roles import Contender, Role
 from mesos_py.allocation import ClusterView
@@ -43,7 +46,10 @@ _SPARSE: Final = 8
 class Shares:
     """A calculator of dominant shares against a snapshot of the cluster totals."""
 
-    def __init__(self, totals: Mapping[str, int], unfair: Collection[str]) -> None:
+    def __init__(
+        self, totals: Mapping[str, int], unfair: Collection[str], past: Past | None = None
+    ) -> None:
+        self.past = past or Past({})
         self._totals = {
             name: total for name, total in totals.items() if total > 0 and name not in unfair
         }
@@ -173,6 +179,7 @@ class DrfSorter:
     ) -> None:
         self._view = view
         self._shares = shares
+        self._past = shares.past
         self._totals = shares.scaled(1.0)
         self._on_failure = on_failure
         self._number = grants_made
@@ -248,6 +255,8 @@ class DrfSorter:
         else:
             return "its record is valid"
         text = f"usage {theirs.share:.1%} against {mine.share:.1%}"
+        if self._past:
+            text = f"current plus past {text}"
         if theirs.key[0] != mine.key[0]:
             text = self.level_text(theirs.key[0], mine.key[0])
         elif theirs.share == mine.share:
@@ -304,7 +313,8 @@ class DrfSorter:
                 active.setdefault(contender.user, []).append(contender)
         for user, members in active.items():
             tie = all(m.declined for m in members), max(m.granted_at for m in members), user
-            node = RoleNode(held[user], self._totals, min(map(self.level_of, members)), tie)
+            usage = with_past(held[user], self._past.of_owner.get((role.name, user)))
+            node = RoleNode(usage, self._totals, min(map(self.level_of, members)), tie)
             self._link(node, role, parent, siblings, own=True, branches=False)
             node.members, self._by_user[role.name, user] = members, node
         siblings.sort(key=_by_key)
@@ -326,14 +336,18 @@ class DrfSorter:
         try:
             if own:
                 leaf = RoleNode(
-                    self._view.held_by_role(role.name),
+                    with_past(
+                        self._view.held_by_role(role.name), self._past.in_role.get(role.name)
+                    ),
                     self._totals,
                     0,
                     (role.own_declined(), role.own_granted_at, role.name + "/."),
                 )
             else:
                 leaf = RoleNode(
-                    self._view.held_under(role.name),
+                    with_past(
+                        self._view.held_under(role.name), self._past.under_role.get(role.name)
+                    ),
                     self._shares.scaled(role.weight),
                     self.level_of_role(role),
                     (role.declined(), role.granted_at, role.name),
@@ -370,8 +384,12 @@ class DrfSorter:
             for contender in node.members or node.role.contending.values():
                 framework_id = contender.framework_id
                 try:
+                    held = self._view.held(framework_id, contender.role)
+                    if self._past.of_owner and len(node.role.users) > 1 and node.members is None:
+                        # Each user has one framework, which stands for the user.
+                        held = with_past(held, self._past.of_owner.get(contender.owner))
                     leaf = FrameworkNode(
-                        self._view.held(framework_id, contender.role),
+                        held,
                         self._totals,
                         self.level_of(contender),
                         (contender.declined, contender.granted_at, framework_id),

@@ -43,6 +43,8 @@ class Booking:
         slack: What the agent will have left over at `start_s`.
         is_firm: Whether tasks were preempted or resources were collected for the booking.
         is_backfill: Whether it uses resources of a future booking, so its time limit is binding.
+            The same holds for the resources of a window, and for borrowed CPUs.
+        is_borrowing: Whether it uses the CPUs of paused tasks.
         is_offerable: Whether the booking is ready, and no other framework has offers in its way.
         closed_to: For an open booking, the frameworks whose needs the pass has put in order.
     """
@@ -58,6 +60,7 @@ class Booking:
     slack: dict[str, int] = field(default_factory=dict)
     is_firm: bool = False
     is_backfill: bool = False
+    is_borrowing: bool = False
     is_offerable: bool = False
     closed_to: Collection[Contender] = ()
 
@@ -99,14 +102,25 @@ class Calendar:
         """Return a copy that one cycle or transaction can use up."""
         return Calendar(replace(b, kept=dict(b.kept), charged=dict(b.charged)) for b in self)
 
-    def available(self, agent_id: str, free: Resources, is_open: IsOpen) -> Resources:
-        """Return the part of `free` that a request may take, or EMPTY if no scalar remains."""
-        left, withheld = free.scalars, dict[str, int]()
+    def available(
+        self, agent_id: str, free: Resources, is_open: IsOpen, held: Quantities | None = None
+    ) -> Resources:
+        """Return the part of `free` that a request may take, or EMPTY if no scalar remains.
+
+        `held` is what `Holds` keep from the request. A pass has already applied them to the
+        request's ready bookings, so they are taken from the rest.
+        """
+        left, withheld, unplaced = free.scalars, dict[str, int](), dict[str, int]()
         for booking in self.on(agent_id):
             part = least(booking.kept, left)
             left = subtract(left, part)
             if not is_open(booking):
                 add(withheld, part)
+            elif held and booking.state is not State.READY:
+                add(unplaced, part)
+        if held:
+            add(unplaced, left)
+            add(withheld, least(held, unplaced))
         rest = withhold(free, withheld)
         return rest if rest is free or rest.scalars else EMPTY
 

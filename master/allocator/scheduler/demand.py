@@ -115,7 +115,7 @@ def _share_area(
     local = tree.empty_copy(capacity)
     for want in inside:
         local.add(want.contender.framework_id, want.contender.role, {}, want.amounts)
-    local.divide(local.root, capacity, keep_idle=False)
+    local.divide(local.root, capacity, keep_idle=False, with_past=False)
     reduced = set()
     for want in inside:
         node = local.path(want.contender.framework_id, want.contender.role)[-1]

@@ -9,12 +9,14 @@ limit, and expects each to run as long again as it has. It never counts on a ser
 from __future__ import annotations
 
 import math
+from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from operator import attrgetter
 from typing import Final, NamedTuple
 
 from master.allocator.quantities import Quantities, add, covers, least, scaled, subtract, times_in
+from master.allocator.scheduler import topology, windows
 from master.allocator.scheduler.calendar import Booking, State
 from master.allocator.scheduler.model import Model, Site
 from master.allocator.scheduler.reach import Mask
@@ -74,10 +76,17 @@ class Booker:
             verdict.is_entitled and waited_s < policy.options.fair_share_wait_s + _UNBOUNDED_S
         )
         size = max(_SAMPLE_SIZE, 2 * wait.together)
-        sites = model.sites_for(wait, self._vacancies.sample(policy.reach, mask, wait.agents, size))
-        releases = _releases(model, wait, sites, horizon_s, counts_on_all=counts_on_all)
-        search = _Search(model, wait, sites, releases)
-        bookings = search.run()
+        areas = [mask]
+        if wait.need.same and not wait.need.same_is_preferred:
+            areas = topology.areas_to_free(model, wait, Counter(), mask)
+        searches = []
+        for area in areas:
+            agent_ids = self._vacancies.sample(policy.reach, area, wait.agents, size)
+            sites = model.sites_for(wait, agent_ids)
+            releases = _releases(model, wait, sites, horizon_s, counts_on_all=counts_on_all)
+            search = _Search(model, wait, sites, releases)
+            searches.append((search, search.run()))
+        search, bookings = min(searches, key=lambda each: each[0].found)
         if not bookings or (not bookings[0].is_certain and any(b.charged for b in bookings)):
             self.wake_s = min(self.wake_s, model.now_s + max(waited_s, CHEAP_S) / _REVIEWS)
         if not bookings:
@@ -111,6 +120,7 @@ class _Search:
 
     Attributes:
         is_for_rule: Whether the resources are free, and only a limit or guarantee denies them.
+        found: When the booking starts, as in `_Release.when`, for comparing searches.
     """
 
     def __init__(
@@ -120,8 +130,15 @@ class _Search:
         self._wait = wait
         self._releases = sorted(releases, key=attrgetter("when"))
         # For each agent: its room at the time reached, and the part of it that ending tasks supply.
-        self._rooms = {site: dict(model.room(wait, site, coming=True)) for site in sites}
+        self._rooms = {site: dict(model.unbooked(wait, site, coming=True)) for site in sites}
         self._freed: dict[Site, dict[str, int]] = {site: {} for site in sites}
+        self.found: tuple[float, float] = math.inf, math.inf
+        for site in (each for each in sites if each.borrowed or each.agent.windows):
+            # The first resources to be freed go to paused units and to windows.
+            owed = windows.unused(site.agent, model.in_the_way(wait, site), (), model.now_s)
+            add(owed, {"cpus": site.borrowed})
+            add(self._rooms[site], owed, -1)
+            add(self._freed[site], {"cpus": site.borrowed}, -1)
         self._fitting_now = {site: self._fitting(site, room) for site, room in self._rooms.items()}
         self.is_for_rule = sum(self._fitting_now.values()) >= wait.together
 
@@ -150,6 +167,7 @@ class _Search:
             counts = self._assign(fitting, is_guess=is_guess)
             if self._is_allowed(counts):
                 found = [self._booking(*each, start_s, is_guess) for each in counts.items()]
+                self.found = when[0], start_s
                 break
             # Asking the rules is slow, so the steps grow with the number of tasks.
             next_try = number + 1 + number // 10

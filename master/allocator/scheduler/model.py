@@ -12,15 +12,17 @@ from functools import partial
 
 from master.allocator.filters import blocked_until
 from master.allocator.headroom import Headroom
+from master.allocator.holds import kept_from_cpu_work
 from master.allocator.placement import can_host, meets_minimum, usable_by
-from master.allocator.quantities import Quantities, add, covers, least, subtract
+from master.allocator.quantities import Quantities, add, covers, least, subtract, times_in
+from master.allocator.scheduler import windows
 from master.allocator.scheduler.calendar import Booking, State
 from master.allocator.scheduler.policy import Policy, Pool
 from master.allocator.scheduler.shares import Node
-from master.allocator.scheduler.units import Unit, Units
+from master.allocator.scheduler.units import Unit, Units, cpus_of
 from master.allocator.scheduler.waits import Wait
 from master.allocator.sorter import OnFailure
-from mesos_py.allocation import AgentRow, Tenant
+from mesos_py.allocation import AgentRow, Tenant, Window
 from mesos_py.resources import Resources
 from mesos_py.resources.usable import for_role, take_any
 from mesos_py.resources.vector import EMPTY, total
@@ -36,6 +38,9 @@ class Site:
         reserved: The reserved part of that which the pass has not used.
         coming: What the stopped tasks will free, as far as the pass has not used it.
         future: The future booking on the agent, if there is one.
+        has_holds: Whether the agent has windows or GPUs, which may keep resources from a need.
+        loan: The idle CPUs of paused units that short work may borrow.
+        borrowed: The CPUs of paused units that other tasks use.
     """
 
     agent: AgentRow
@@ -48,6 +53,9 @@ class Site:
     stopped: list[Tenant] = field(default_factory=list)
     placed: list[Booking] = field(default_factory=list)
     future: Booking | None = None
+    has_holds: bool = False
+    loan: int = 0
+    borrowed: int = 0
 
 
 class Model:
@@ -56,6 +64,7 @@ class Model:
     Attributes:
         bookings: One booking for each placed task, and the future bookings.
         stopped: The units that the pass counts as ended.
+        paused: The units that should be paused.
     """
 
     def __init__(
@@ -74,6 +83,7 @@ class Model:
         self.now_s = now_s
         self.bookings: list[Booking] = []
         self.stopped: dict[Unit, None] = {}
+        self.paused: dict[Unit, None] = {}
         self._agents = agents
         self._sites: dict[str, Site] = {}
         self._futures: list[Booking] = []
@@ -81,12 +91,15 @@ class Model:
         rules.forget_offers()
         self.deficit = rules.quota.deficit()
 
-    def sites_for(self, wait: Wait, agent_ids: Iterable[str]) -> list[Site]:
+    def sites_for(
+        self, wait: Wait, agent_ids: Iterable[str], *, with_surplus: bool = False
+    ) -> list[Site]:
         """Return those of some agents that could run a task of the need if they were empty."""
         found, reservations = [], self.rules.reservations
+        is_suitable = partial(can_host, wait.contender, wait.need, with_surplus=with_surplus)
         for agent_id in agent_ids:
             agent = self._agents.get(agent_id)
-            if agent is not None and can_host(wait.contender, wait.need, agent, reservations):
+            if agent is not None and is_suitable(agent, reservations):
                 try:
                     found.append(self.site(agent_id))
                 except Exception as error:
@@ -106,8 +119,14 @@ class Model:
             reserved = free - free.unreserved if free.has_reserved else EMPTY
             agent, pool = self._agents[agent_id], self.policy.pool_of(agent_id)
             site = Site(agent, pool, offers, free, dict(free.unreserved.scalars), reserved)
+            site.has_holds = bool(agent.windows) or "gpus" in agent.total.plain.scalars
             self._sites[agent_id] = site
         return site
+
+    def spare(self, agent_id: str) -> Quantities | None:
+        """Return what the pass has left of an agent, or None if it has not read the agent."""
+        site = self._sites.get(agent_id)
+        return site.spare if site is not None else None
 
     def path(self, pool: Pool, framework_id: str, role: str) -> list[Node]:
         """Return a framework's nodes. In a role that it has left, it has tasks but no share."""
@@ -124,6 +143,45 @@ class Model:
 
     def room(self, wait: Wait, site: Site, *, coming: bool = False) -> Quantities:
         """Return the resources on an agent that a need could take, whatever the rules say."""
+        room = self.unbooked(wait, site, coming=coming)
+        if not site.has_holds:
+            return room
+        gpus = max(room.get("gpus", 0), site.unallocated.plain.scalars.get("gpus", 0))
+        room = subtract(room, kept_from_cpu_work(wait.contender, site.agent, gpus))
+        if in_the_way := self.in_the_way(wait, site):
+            if not all(each.role for each in in_the_way):
+                return {}
+            return subtract(
+                room, windows.kept_by(site.agent, in_the_way, self.loads(site), self.now_s)
+            )
+        return room
+
+    def in_the_way(self, wait: Wait, site: Site) -> list[Window]:
+        """Return the windows of others that a task of the need would run into."""
+        if not site.agent.windows:
+            return []
+        return windows.in_the_way(site.agent, wait.contender.role, self.ends_s(wait), self.now_s)
+
+    def loads(self, site: Site) -> list[windows.Load]:
+        """Return the running and the placed tasks of an agent, without the stopped ones."""
+        running = (t for t in self.units.tasks_on(site.agent.agent_id) if t not in site.stopped)
+        return [
+            *(windows.Load(task.role, task.resources.scalars, task.until_s) for task in running),
+            *(windows.Load(b.owner.role, b.wait.size, self.ends_s(b.wait)) for b in site.placed),
+        ]
+
+    def reserved_seats(self, wait: Wait, site: Site) -> int:
+        """Return how many more tasks the advance reservations of the need's role cover here."""
+        notice_s = self.policy.options.revocation_grace_s
+        own = windows.open_to(site.agent, wait.contender.role, self.now_s, notice_s)
+        named = {n for each in own for n in windows.amounts_of(each, site.agent) if n in wait.size}
+        if not named:
+            return 0
+        left = windows.unused(site.agent, own, self.loads(site), -math.inf)
+        return times_in(left, {name: wait.size[name] for name in named})
+
+    def unbooked(self, wait: Wait, site: Site, *, coming: bool = False) -> Quantities:
+        """Return `room` as if windows and free GPUs kept nothing."""
         room, future = site.spare, site.future
         if coming and site.coming:
             add(room := dict(room), site.coming)
@@ -159,7 +217,11 @@ class Model:
         """Return the skip code of what keeps one more task off an agent, or "" if it fits."""
         size, future = wait.need.resources, site.future
         room = self.room(wait, site, coming=coming)
-        if not covers(room, size.scalars) or self.seats(wait, site) < 1:
+        if not covers(room, size.scalars):
+            is_booked = self.in_the_way(wait, site) and not coming
+            is_free = is_booked and covers(self.unbooked(wait, site), size.scalars)
+            return "booked" if is_free else "nothing-free"
+        if self.seats(wait, site) < 1:
             return "nothing-free"
         if not meets_minimum(wait.contender, room) and not any(b.wait is wait for b in site.placed):
             return "nothing-free"
@@ -203,15 +265,16 @@ class Model:
         while len(self._undo) > mark:
             self._undo.pop()()
 
-    def place(self, wait: Wait, site: Site, *, coming: bool = False) -> Booking:
+    def place(
+        self, wait: Wait, site: Site, *, coming: bool = False, is_borrowing: bool = False
+    ) -> Booking:
         """Book one task that fits. It takes reservations, then what is coming, then the spare."""
         contender, future = wait.contender, site.future
         amounts = self._unreserved_part(wait, site)
         if site.reserved:
             own = for_role(site.reserved, contender.role, refines=contender.refines)
             taken = take_any(own, Resources(subtract(wait.size, amounts))) or EMPTY
-            self._undo.append(partial(setattr, site, "reserved", site.reserved))
-            site.reserved -= taken
+            self._set(site, "reserved", site.reserved - taken)
         later = least(amounts, site.coming) if coming else {}
         kept = subtract(amounts, later)
         borrowed = subtract(kept, site.spare)
@@ -219,6 +282,10 @@ class Model:
         is_backfill = bool(borrowed)
         if not borrowed and self.rules.has_rules and self._passed(wait):
             is_backfill = bool(self.rules.refusal(contender, site.agent, amounts))
+        if site.agent.windows and wait.need.max_task_s:
+            is_backfill |= bool(
+                windows.in_the_way(site.agent, contender.role, math.inf, self.now_s)
+            )
         is_freeing = later or (
             self.stopped and (coming or (wait.paid and self._refusal_before_exit(wait, site)))
         )
@@ -236,7 +303,8 @@ class Model:
             if not wait.paid or node.key.kind == "user":
                 self._add(node.placed, wait.size, 1)
         state = State.FREEING if is_freeing else State.READY
-        booking = Booking(wait, site.agent.agent_id, state, 1, kept, is_backfill=is_backfill)
+        booking = Booking(wait, site.agent.agent_id, state, 1, kept)
+        booking.is_backfill, booking.is_borrowing = is_backfill or is_borrowing, is_borrowing
         for bookings in (self.bookings, site.placed):
             bookings.append(booking)
             self._undo.append(bookings.pop)
@@ -263,11 +331,50 @@ class Model:
             site.stopped.append(task)
             self._undo.append(site.stopped.pop)
             self._add(site.coming, task.reusable.scalars, 1)
+            if site.borrowed or site.loan:
+                self._repay(site, cpus_of([task]), is_lender=unit in self.paused)
             if site.future is not None and task.until_s > site.future.start_s:
                 self._add(site.future.slack, task.reusable.scalars, 1)
             self.release(task, site)
             for node in self.path(site.pool, task.framework_id, task.role):
                 self._add(node.held, task.resources.scalars, -1)
+                self._add(node.paused, {"cpus": cpus_of([task])} if unit in self.paused else {}, -1)
+
+    def _repay(self, site: Site, cpus: int, *, is_lender: bool) -> None:
+        """Give the CPUs of a stopped task to the paused units, as far as those have lent theirs."""
+        repaid = min(cpus, site.borrowed)
+        self._add(site.coming, {"cpus": repaid}, -1)
+        self._set(site, "borrowed", site.borrowed - repaid)
+        if is_lender:
+            self._set(site, "loan", max(0, site.loan - cpus + repaid))
+
+    def recall(self, site: Site, cpus: int) -> None:
+        """Count the paused tasks of an agent as running. Its spare CPUs may then be negative."""
+        add(site.spare, {"cpus": -cpus})
+        self.rules.lend(site.agent, -cpus)
+
+    def pause(self, unit: Unit, *, lends: bool) -> None:
+        """Count a unit as paused. Its CPUs make up for a lack of spare ones first.
+
+        Short work may borrow the rest if the unit `lends`.
+        """
+        self.paused[unit] = None
+        self._undo.append(partial(self.paused.pop, unit))
+        for task in unit.tasks:
+            site, cpus = self.site(task.agent_id), cpus_of([task])
+            owed = min(cpus, max(0, -site.spare.get("cpus", 0)))
+            self._set(site, "loan", site.loan + (cpus if lends else owed))
+            self.borrow(site, owed)
+            self.rules.lend(site.agent, cpus)
+            self._undo.append(partial(self.rules.lend, site.agent, -cpus))
+            for node in self.path(site.pool, task.framework_id, task.role):
+                self._add(node.paused, {"cpus": cpus}, 1)
+
+    def borrow(self, site: Site, cpus: int) -> None:
+        """Make some of an agent's loan spare, for the task that is placed next."""
+        self._set(site, "loan", site.loan - cpus)
+        self._set(site, "borrowed", site.borrowed + cpus)
+        self._add(site.spare, {"cpus": cpus}, 1)
 
     def release(self, task: Tenant, site: Site) -> None:
         """Count a task as ended for the hard rules only."""
@@ -295,6 +402,10 @@ class Model:
             assume = partial(self.rules.assume, pair, site.agent, amounts, short=short)
             assume(sign)
             self._undo.append(partial(assume, -sign))
+
+    def _set(self, site: Site, name: str, value: object) -> None:
+        self._undo.append(partial(setattr, site, name, getattr(site, name)))
+        setattr(site, name, value)
 
     def _add(self, amounts: dict[str, int], more: Quantities, sign: int) -> None:
         if more:

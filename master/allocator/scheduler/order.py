@@ -87,7 +87,7 @@ class Order:
         if (need is None or need.preemptible) and len(entry.user.children) > 1:
             # Above its equal part, such work would be preempted for the user's other frameworks.
             usage = self._shares.usage(entry.node)
-            if usage * len(entry.user.children) < self._shares.usage(entry.user):
+            if usage * len(entry.user.children) < self._shares.usage(entry.user, with_past=False):
                 usage = 0.0
         first = -entry.node.priority if self._policy.ranking.by_priority else 0
         if need is None:

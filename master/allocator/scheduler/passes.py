@@ -1,4 +1,4 @@
-"""One pass over the waiting work: place each unit, else preempt for it, else book its start.
+"""One pass over the waiting work: place each unit, else pause or preempt for it, else book it.
 
 A pass changes nothing. Its result is the bookings and victims that the cluster should have now, and
 the caller reconciles them with the previous ones.
@@ -6,6 +6,7 @@ the caller reconciles them with the previous ones.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Hashable, Iterable, Sequence
 from itertools import islice
 from operator import attrgetter
@@ -14,10 +15,12 @@ from typing import Final
 from master.allocator.cycle import diagnose_skip
 from master.allocator.quantities import scaled, withhold
 from master.allocator.roles import Contender
+from master.allocator.scheduler import topology
 from master.allocator.scheduler.calendar import Booking
 from master.allocator.scheduler.future import Booker
 from master.allocator.scheduler.model import Model, Site
 from master.allocator.scheduler.order import Item, Order
+from master.allocator.scheduler.pausing import Pauser, is_short
 from master.allocator.scheduler.placing import Placer
 from master.allocator.scheduler.policy import Pool
 from master.allocator.scheduler.preempting import Preemption, Preemptor
@@ -26,6 +29,7 @@ from master.allocator.scheduler.rights import (
     units_within_guarantee,
     units_within_share,
 )
+from master.allocator.scheduler.room import Request, RoomMaker
 from master.allocator.scheduler.vacancies import Vacancies
 from master.allocator.scheduler.verdicts import Verdict
 from master.allocator.scheduler.waits import Wait
@@ -53,6 +57,8 @@ class Pass:
         self.unbound: set[Booking] = set()
         self._policy = model.policy
         self._placer = Placer(model, vacancies)
+        self.pauser = Pauser(model, vacancies, is_enabled=preemption.victim_policy is not None)
+        self._room = RoomMaker(model, self._placer, self.pauser, self.preemptor)
         self._booker = Booker(model, vacancies)
         # The frameworks without needs that came earlier in the order.
         self._earlier: list[Contender] = []
@@ -65,11 +71,12 @@ class Pass:
         return min(self.preemptor.wake_s, self._booker.wake_s)
 
     def run(self) -> None:
-        """Serve earlier preemptions, guarantees and earlier bookings, then everyone in order."""
+        """Serve earlier preemptions, reservations, guarantees and bookings, then the rest."""
         waits = self._policy.waits
         # A need whose victims exit first must get their room before another need sees it.
         for wait in sorted((each for each in waits if each.paid), key=attrgetter("preempted_s")):
             self._confirm(wait)
+        self._serve_reservations()
         self._serve_guarantees()
         holders = (each for each in waits if each.keeps_booking)
         for wait in sorted(holders, key=attrgetter("booked_s", "turn")):
@@ -91,6 +98,26 @@ class Pass:
         return [wait for wait, each in self.verdicts.items() if each.left and not each.obstacle]
 
     # --- The order -------------------------------------------------------------------------------
+
+    def _serve_reservations(self) -> None:
+        """Serve the units that an advance reservation covers, on the agents of the reservation."""
+        model, policy, waits = self.model, self._policy, self._unserved()
+        agents = {
+            role: [a for a in policy.reach.with_windows if model.rules.has_reservation(role, a)]
+            for role in {wait.contender.role for wait in waits}
+        }
+        order = Order(policy, (wait for wait in waits if agents[wait.contender.role]))
+        while isinstance(wait := order.first(), Wait):
+            own, served = agents[wait.contender.role], 0
+            sites = model.sites_for(wait, (each.agent_id for each in own))
+            seats = {site.agent.agent_id: model.reserved_seats(wait, site) for site in sites}
+            count = min(sum(seats.values()), self.verdicts[wait].left)
+            mask = policy.reach.mask_of(each for each in own if seats.get(each.agent_id))
+            if count >= wait.together and (pools := topology.within(model, wait, (), mask)):
+                # Rivals take turns, in steps that keep a large reservation quick.
+                count = math.ceil(count / order.size**2)
+                served = self._serve(wait, count, count, pools, is_firm=True, is_reserved=True)
+            order.advance(is_done=not served)
 
     def _serve_guarantees(self) -> None:
         """Serve the units that a guarantee or ownership covers. No booking delays them."""
@@ -195,7 +222,8 @@ class Pass:
         # Room that has appeared elsewhere spares the victims, unless another unit has booked it.
         booked = {a for other in self._policy.waits if other.keeps_booking for a in other.agents}
         booked.difference_update(wait.agents)
-        placed = self._placer.place(wait, verdict, count, self._owned_pools(wait), booked)
+        pools = self._room.last_area(wait) or self._owned_pools(wait)
+        placed = self._placer.place(wait, verdict, count, pools, booked)
         if placed < count:
             placed += self.preemptor.confirm(wait, verdict, count - placed)
         if wait.need.gang and placed < count:
@@ -210,6 +238,7 @@ class Pass:
         pools: Sequence[Pool] = (),
         *,
         is_firm: bool = False,
+        is_reserved: bool = False,
     ) -> int:
         """Place up to `count` tasks or, if nothing is free, preempt for up to `preempt_count`.
 
@@ -223,15 +252,12 @@ class Pass:
         try:
             if wait.together > 1 and not pools and not self._placer.may_fit(wait):
                 verdict.is_entitled = is_entitled
-                if self.preemptor.is_hopeless(wait, verdict):
+                if not is_short(wait) and self.preemptor.is_hopeless(wait, verdict):
                     self._block(wait, verdict)
                     return 0
             count = verdict.left if is_gang else min(count, verdict.left)
-            placed = self._placer.place(wait, verdict, count, pools)
-            if placed < wait.together:
-                verdict.is_entitled = is_entitled
-                more = verdict.left - placed if is_gang else min(preempt_count, verdict.left)
-                placed += self.preemptor.preempt(wait, verdict, more, pools)
+            request = Request(count, min(preempt_count, verdict.left), is_entitled, is_reserved)
+            placed = self._room.make(wait, verdict, request, pools)
             if placed < wait.together:
                 model.undo(mark)
                 if not pools:
@@ -254,7 +280,8 @@ class Pass:
         verdict = self.verdicts[wait]
         verdict.left -= len(bookings)
         for booking in bookings:
-            booking.is_firm = is_firm or wait.need.gang or bool(verdict.victims)
+            has_cost = booking.is_borrowing or bool(verdict.victims)
+            booking.is_firm = is_firm or wait.need.gang or has_cost
             if not booking.is_firm and (is_chance or wait.is_guess or self._is_wanted(booking)):
                 self.unbound.add(booking)
 
@@ -298,5 +325,6 @@ class Pass:
             # If nothing is in the way on that agent, the framework has declined it.
             verdict.obstacle = self.model.obstacle(wait, site) or "filtered"
         self._blocked[wait.kind] = verdict
+        verdict.would_pause = self.preemptor.settings.is_thorough and self.pauser.would_lend(wait)
         if verdict.obstacle != "filtered" and not wait.is_guess:
             self._booker.book(wait, verdict)

@@ -1,11 +1,17 @@
-"""Place waiting tasks on resources that are free or on offer."""
+"""Place waiting tasks on resources that are free or on offer.
+
+Batch work is packed, so that whole agents stay free for large tasks. Services are spread.
+"""
 
 from __future__ import annotations
 
+from collections import Counter, deque
 from collections.abc import Collection, Iterable, Iterator, Sequence
-from itertools import chain
+from itertools import chain, islice
+from typing import Final
 
 from master.allocator.quantities import covers, times_in
+from master.allocator.scheduler import topology, windows
 from master.allocator.scheduler.model import Model, Site
 from master.allocator.scheduler.policy import Pool
 from master.allocator.scheduler.reach import Mask
@@ -14,9 +20,12 @@ from master.allocator.scheduler.verdicts import Verdict
 from master.allocator.scheduler.waits import Wait
 from mesos_py.resources import Resources
 
+# The agents with room are compared in batches of this size.
+_BATCH_SIZE: Final = 128
+
 
 class Placer:
-    """First-fit placement for one pass."""
+    """Best-fit placement for one pass."""
 
     def __init__(self, model: Model, vacancies: Vacancies) -> None:
         self._model = model
@@ -31,6 +40,8 @@ class Placer:
         """Return whether the need's next unit could be placed now."""
         if wait.together > 1 and not self.may_fit(wait):
             return False
+        if wait.need.same and not wait.need.same_is_preferred:
+            return bool(topology.areas_with_room(self._model, wait, self.seats_by_value(wait, ())))
         mark = self._model.mark()
         placed = self.place(wait, Verdict(0), wait.together)
         self._model.undo(mark)
@@ -46,6 +57,15 @@ class Placer:
             if left <= 0:
                 return True
         return False
+
+    def seats_by_value(self, wait: Wait, pools: Sequence[Pool]) -> Counter[str | None]:
+        """Count the tasks of a gang that have room, by the value of the gang's attribute."""
+        model, seats = self._model, Counter[str | None]()
+        for agent_id in filter(model.has_agent, self._agent_ids(wait, pools, set())):
+            site = model.site(agent_id)
+            fitting = min(times_in(model.room(wait, site), wait.size), model.seats(wait, site))
+            seats[site.agent.host.value_of(wait.need.same)] += int(max(0, fitting))
+        return seats
 
     def place(
         self,
@@ -69,6 +89,7 @@ class Placer:
             if not obstacle and not model.is_declined(wait, site):
                 model.place(wait, site)
                 placed += 1
+                site = None if wait.need.service else site
                 continue
             is_plain = site.future is None and not site.reserved
             # What this call has placed may be taken back.
@@ -87,23 +108,52 @@ class Placer:
         return placed
 
     def _sites(self, wait: Wait, pools: Sequence[Pool], seen: set[str]) -> Iterator[Site]:
-        for agent_id in self._agent_ids(wait, pools, seen):
-            yield from self._model.sites_for(wait, [agent_id])
+        """Yield the agents to try. A service comes back to those that have taken an instance."""
+        model, again = self._model, deque[Site]()
+        agent_ids = self._agent_ids(wait, pools, seen, is_sorted=True)
+        sites = (s for each in agent_ids for s in model.sites_for(wait, [each], with_surplus=True))
+        while (site := next(sites, None) or (again.popleft() if again else None)) is not None:
+            before = len(site.placed)
+            yield site
+            if wait.need.service and any(each.wait is wait for each in site.placed[before:]):
+                again.append(site)
 
-    def _agent_ids(self, wait: Wait, pools: Sequence[Pool], seen: set[str]) -> Iterator[str]:
+    def _agent_ids(
+        self, wait: Wait, pools: Sequence[Pool], seen: set[str], *, is_sorted: bool = False
+    ) -> Iterator[str]:
         """Yield the agents that may have room for a need, those of its last bookings first."""
         policy, size = self._model.policy, wait.need.resources
         full = self._full.setdefault(size, set())
-        for pool in pools or policy.pools_for(wait.contender):
-            agents = policy.agents_for(wait) & pool.agents
+        masks = policy.agents_for(wait), policy.reach.surplus_for(wait.contender, wait.need)
+        chosen = pools or policy.pools_for(wait.contender)
+        for agents in filter(None, (mask & pool.agents for mask in masks for pool in chosen)):
             known = (each for each in wait.agents if policy.reach.has(agents, each))
             others: Iterable[str] | None = self._vacant.get((size, agents))
             if others is None:
                 others = self._find_vacant(size, agents)
-            for agent_id in chain(known, others) if agents else ():
+            if is_sorted:
+                others = self._best_first(wait, (each for each in others if each not in full))
+            for agent_id in chain(known, others):
                 if agent_id not in seen and agent_id not in full:
                     seen.add(agent_id)
                     yield agent_id
+
+    def _best_first(self, wait: Wait, agent_ids: Iterator[str]) -> Iterator[str]:
+        model, role = self._model, wait.contender.role
+        # A task without a limit may still run when a window starts, however late that is.
+        windowed = () if wait.need.max_task_s else model.policy.reach.with_windows
+        risky = {a.agent_id for a in windowed if windows.lie_ahead(a, role, model.now_s)}
+
+        def fit(agent_id: str) -> tuple[int, ...]:
+            free = model.spare(agent_id) or self._vacancies.unallocated(model.policy.view, agent_id)
+            gpus, cpus = free.get("gpus", 0), free.get("cpus", 0)
+            if not wait.need.service:
+                return agent_id in risky, gpus, cpus
+            instances = model.units.members_on(agent_id, wait) if wait.covered else 0
+            return agent_id in risky, instances, gpus, -cpus
+
+        while batch := list(islice(agent_ids, _BATCH_SIZE)):
+            yield from sorted(batch, key=fit)
 
     def _find_vacant(self, size: Resources, agents: Mask) -> Iterator[str]:
         """Yield the agents that had room when the pass began, and remember a complete list."""

@@ -13,6 +13,7 @@ from typing import NamedTuple, Protocol
 from master.allocator.needs import allocated
 from master.allocator.quantities import Quantities, add, covers, whole
 from master.allocator.roles import Contender, Roster
+from master.allocator.scheduler import windows
 from master.allocator.scheduler.demand import Want, fill, waiting_wants
 from master.allocator.scheduler.reach import Mask, Reach
 from master.allocator.scheduler.shares import Node, ShareTree
@@ -40,6 +41,8 @@ class Cause(Enum):
     PRIORITY = auto()
     # The task is the same user's, and has a lower rank or is preemptible.
     OWN_WORK = auto()
+    # The task is on resources that an advance reservation has booked for the need's role.
+    RESERVATION = auto()
 
 
 _WHY = {
@@ -47,6 +50,7 @@ _WHY = {
     Cause.SHARE: "which has less than its share",
     Cause.PRIORITY: "which has a higher priority",
     Cause.OWN_WORK: "which runs more important work of the same user",
+    Cause.RESERVATION: "whose role has an advance reservation on the agent",
 }
 
 
@@ -118,7 +122,9 @@ class Policy:
         reach: Reach,
         ranking: Ranking,
         waits: Iterable[Wait],
+        now_s: float = -math.inf,
     ) -> None:
+        self._reserved = _reserved_by_role(options, reach, now_s)
         self.options = options
         self.roster = roster
         self.view = view
@@ -137,7 +143,11 @@ class Policy:
     def _make_pools(self) -> list[Pool]:
         agents, holdings = self.reach.everywhere, holdings_of(self.roster, self.view)
         waiting = self._waiting_wants(agents, holdings)
-        return [Pool("", agents, _divide(self.options, self.roster, self.reach, holdings, waiting))]
+        tree = _tree(self.options, self.roster, self.reach, holdings, waiting)
+        for role, amounts in self._reserved.items():
+            tree.role_path(role)[-1].reserved = amounts
+        _divide(self.options, tree, with_past=True)
+        return [Pool("", agents, tree)]
 
     def _waiting_wants(self, agents: Mask, holdings: Mapping[Contender, Quantities]) -> list[Want]:
         def allowed(contender: Contender) -> dict[str, int]:
@@ -148,7 +158,8 @@ class Policy:
 
     def could_start(self, wait: Wait) -> bool:
         """Return whether a need's next unit could start if the cluster were empty."""
-        if not self.reach.can_fit(wait.contender, wait.need, wait.together):
+        fits = self.reach.can_fit(wait.contender, wait.need, wait.together)
+        if not (fits or self.reach.surplus_for(wait.contender, wait.need)):
             return False
         role = wait.contender.role
         if role not in self._ceilings:
@@ -160,7 +171,8 @@ class Policy:
         """Return the most that a role's limits and other roles' guarantees ever allow it."""
         most: dict[str, int] = {}
         # Guarantees of others do not apply to a role's own agents and reservations.
-        if self._guaranteed and not (self.reach.reservations or self.reach.has_reserved):
+        has_own = self.reach.reservations or any(is_under(role, each) for each in self._reserved)
+        if self._guaranteed and not (has_own or self.reach.has_reserved):
             most = dict(self.view.cluster_total())
             others = {each.name: each for each in self._guaranteed if not is_under(role, each.name)}
             for name, each in others.items():
@@ -243,7 +255,19 @@ def holdings_of(roster: Roster, view: ClusterView) -> dict[Contender, Quantities
     return found
 
 
-def _divide(
+def _reserved_by_role(
+    options: AllocatorOptions, reach: Reach, now_s: float
+) -> dict[str, dict[str, int]]:
+    """Sum the advance reservations that are due."""
+    found: dict[str, dict[str, int]] = {}
+    for agent in reach.with_windows:
+        for each in agent.windows:
+            if each.role and each.start_s - options.revocation_grace_s <= now_s < each.end_s:
+                add(found.setdefault(each.role, {}), windows.amounts_of(each, agent))
+    return found
+
+
+def _tree(
     options: AllocatorOptions,
     roster: Roster,
     reach: Reach,
@@ -256,8 +280,12 @@ def _divide(
         tree.role_path(role.name)
         capacity.update((name, capacity.get(name, 0)) for name in role.policy.guarantee)
     fill(tree, holdings, waiting, reach, reach.everywhere)
-    tree.divide(tree.root, capacity if options.fair_guarantee else dict.fromkeys(capacity, 0))
     return tree
+
+
+def _divide(options: AllocatorOptions, tree: ShareTree, *, with_past: bool) -> None:
+    amounts = tree.capacity if options.fair_guarantee else dict.fromkeys(tree.capacity, 0)
+    tree.divide(tree.root, amounts, with_past=with_past)
 
 
 def least_shares(
@@ -279,7 +307,8 @@ def least_shares(
                 capacity = reach.capacity(mask).items()
                 amounts = {n: m for n, m in capacity if n in used or n not in options.unfair}
                 wants.append(Want(one, mask, amounts))
-    return _divide(options, roster, reach, {}, wants)
+    _divide(options, tree := _tree(options, roster, reach, {}, wants), with_past=False)
+    return tree
 
 
 def guarantees_by_framework(shares: ShareTree) -> dict[str, dict[str, int]]:

@@ -82,6 +82,18 @@ class Preemptor:
         self.wake_s = min(self.wake_s, claim.wake_s)
         return placed
 
+    def evict(self, wait: Wait, verdict: Verdict, count: int, pools: Sequence[Pool]) -> int:
+        """Choose victims on the agents of an advance reservation. Return how many tasks fit."""
+        policy = self._model.policy
+        mask = policy.agents_for(wait) & sum(pool.agents for pool in pools)
+        agent_ids = self._vacancies.sample(
+            policy.reach, mask, (), max(_SAMPLE_SIZE, 2 * wait.together)
+        )
+        claim = Claim(self._model, wait, verdict, is_round=self.is_round)
+        placed = self._search(wait, verdict, claim, agent_ids, count)
+        self.wake_s = min(self.wake_s, claim.wake_s)
+        return placed
+
     def is_hopeless(self, wait: Wait, verdict: Verdict) -> bool:
         """Return whether `preempt` would not even search, because the need has no such right."""
         if wait.paid or not self.is_round or self.settings.is_thorough:

@@ -46,21 +46,26 @@ class Reach:
         self._positions = {agent.agent_id: number for number, agent in enumerate(self._agents)}
         self._bits: dict[Mask, str] = {}
         self._rooms: dict[Hashable, int] = {}
+        self._areas: dict[str, dict[str, Mask]] = {}
+        self.with_windows = [agent for agent in self._agents if agent.windows]
         self._by_owner: dict[str, Mask] | None = None
         totals = {id(agent.total): agent.total for agent in self._agents}.values()
         self.has_reserved = any(total.has_reserved for total in totals)
+        self._has_gpus = any("gpus" in total.plain.scalars for total in totals)
         self._smallest = {
             name: min(total.scalars.get(name, 0) for total in totals)
             for name in next((total.scalars for total in totals), ())
         }
 
-    def of_contender(self, contender: Contender) -> Mask:
-        """Return the agents that the framework may use in its role."""
-        key = "framework", contender.gpu_capable, contender.constraint
+    def of_contender(self, contender: Contender, *, with_surplus: bool = False) -> Mask:
+        """Return the agents that the framework may use in its role. See `exclusion`."""
+        with_surplus &= contender.uses_gpu_surplus
+        key = "framework", contender.gpu_capable or with_surplus, contender.constraint
 
         def may_use(agent: AgentRow) -> bool:
             is_allowed = contender.allows(agent.agent_id, agent.host)
-            return is_allowed and not exclusion(contender, agent, _NO_RESERVATIONS)
+            code = exclusion(contender, agent, _NO_RESERVATIONS, with_surplus=with_surplus)
+            return is_allowed and not code
 
         try:
             mask = self.select(key, may_use)
@@ -69,9 +74,13 @@ class Reach:
             return 0
         return mask & self._of_role(contender.role) if self.reservations else mask
 
-    def of_need(self, contender: Contender, need: Need) -> Mask:
+    def of_need(self, contender: Contender, need: Need, *, with_surplus: bool = False) -> Mask:
         """Return the agents that pass `placement.can_host`."""
-        mask, size = self.of_contender(contender), need.resources
+        mask, size = self.of_contender(contender, with_surplus=with_surplus), need.resources
+        if need.same and not need.same_is_preferred:
+            mask &= self.select(
+                ("has", need.same), lambda a: a.host.value_of(need.same) is not None
+            )
         if need.agent_id:
             position = self._positions.get(need.agent_id)
             mask &= 0 if position is None else 1 << position
@@ -83,6 +92,25 @@ class Reach:
                 (size, owner), lambda a: usable_by(contender, a.total).contains(size)
             )
         return mask
+
+    def surplus_for(self, contender: Contender, need: Need) -> Mask:
+        """Return the agents with GPUs whose surplus a need without GPUs may use."""
+        if not (self._has_gpus and contender.uses_gpu_surplus) or "gpus" in need.resources.scalars:
+            return 0
+        return self.of_need(contender, need, with_surplus=True) & ~self.of_need(contender, need)
+
+    def areas(self, attribute: str) -> Mapping[str, Mask]:
+        """Return the agents that have each value of an attribute."""
+        found = self._areas.get(attribute)
+        if found is None:
+            found = _remember(self._areas, attribute, {})
+            for position, agent in enumerate(self._agents):
+                if (value := agent.host.value_of(attribute)) is not None:
+                    found[value] = found.get(value, 0) | 1 << position
+        return found
+
+    def mask_of(self, agents: Iterable[AgentRow]) -> Mask:
+        return sum(1 << self._positions[agent.agent_id] for agent in agents)
 
     def of_needs(self, contender: Contender) -> Mask:
         """Return the agents on which at least one of a framework's needs can run."""
@@ -96,6 +124,12 @@ class Reach:
     def can_fit(self, contender: Contender, need: Need, count: int, within: Mask = -1) -> bool:
         """Return whether `count` tasks would fit at once if the agents were empty."""
         mask = self.of_need(contender, need) & within
+        if need.same and not need.same_is_preferred:
+            areas = (mask & each for each in self.areas(need.same).values())
+            return any(self._can_fit(contender, need, count, each) for each in areas if each)
+        return self._can_fit(contender, need, count, mask)
+
+    def _can_fit(self, contender: Contender, need: Need, count: int, mask: Mask) -> bool:
         if mask.bit_count() >= count:
             return True
         key = (

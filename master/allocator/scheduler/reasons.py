@@ -6,11 +6,13 @@ from collections.abc import Iterator
 
 from master.allocator.headroom_reasons import refusal_reason
 from master.allocator.quantities import dominant
+from master.allocator.scheduler import windows
 from master.allocator.scheduler.calendar import Booking, State
 from master.allocator.scheduler.passes import Pass
 from master.allocator.scheduler.verdicts import Verdict
 from master.allocator.scheduler.waits import Wait
 from mesos_py.base.human_units import format_duration
+from mesos_py.model.task_units import MAX_PAUSING_LIMIT_S
 from mesos_py.policy import ancestors
 from mesos_py.resources.vector import milli_text
 
@@ -20,7 +22,8 @@ def subject(wait: Wait) -> str:
     need = wait.need
     named = f" (need {need.name!r})" if need.name else ""
     if need.gang and wait.count > 1:
-        return f"the gang of {wait.count} x {need.resources}{named}"
+        same = f" on one value of {need.same!r}" if need.same and not need.same_is_preferred else ""
+        return f"the gang of {wait.count} x {need.resources}{same}{named}"
     return f"its next task of {need.resources}{named}"
 
 
@@ -43,7 +46,13 @@ def describe(done: Pass, wait: Wait) -> str:
         agents = len({each.agent_id for each in bookings})
         where = "1 agent" if agents == 1 else f"{agents} agents"
         return f"it fits on {where}, and the framework has not used that room yet" if agents else ""
-    return "; ".join(filter(None, _blocked(done, wait, verdict)))
+    if not done.model.policy.reach.can_fit(wait.contender, wait.need, wait.together):
+        return "it can use only what busy GPUs leave of their agents' CPUs and memory (gpu-only)"
+    parts = list(filter(None, _blocked(done, wait, verdict)))
+    if verdict.would_pause and "early" not in verdict.refusals:
+        limit = f"--time-limit {MAX_PAUSING_LIMIT_S / 60:g}m"
+        parts.append(f"{limit} would start it now, by pausing other tasks")
+    return "; ".join(parts)
 
 
 def _never(done: Pass, wait: Wait) -> str:
@@ -66,7 +75,10 @@ def _blocked(done: Pass, wait: Wait, verdict: Verdict) -> Iterator[str]:
     booking = site.future if site is not None else None
     if booking is None and "held" in verdict.refusals:
         booking = verdict.ahead
-    if site is not None and verdict.obstacle != "nothing-free":
+    if site is not None and verdict.obstacle == "booked":
+        why = windows.describe(model.in_the_way(wait, site), model.now_s)
+        yield f"{site.agent.host.hostname} has room, but {why} (booked)"
+    elif site is not None and verdict.obstacle != "nothing-free":
         why = refusal_reason(
             model.rules, verdict.obstacle, wait.contender, site.agent, wait.need.resources
         )

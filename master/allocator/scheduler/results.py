@@ -10,6 +10,7 @@ from master.allocator.quantities import add, covers, least, subtract
 from master.allocator.scheduler.calendar import Booking, Calendar, State
 from master.allocator.scheduler.notices import Notice
 from master.allocator.scheduler.passes import Pass
+from master.allocator.scheduler.policy import Cause, Policy
 from master.allocator.scheduler.waits import Wait
 from mesos_py.allocation import Outlook
 
@@ -29,6 +30,7 @@ def calendar_of(done: Pass) -> Calendar:
         else:
             known.count += each.count
             known.is_firm |= each.is_firm
+            known.is_borrowing |= each.is_borrowing
             add(known.kept, each.kept)
     calendar = Calendar(merged.values())
     for agent_id in dict.fromkeys(each.agent_id for each in merged.values()):
@@ -81,6 +83,8 @@ def notices_of(done: Pass) -> Iterator[Notice]:
             pool, role = policy.pool_of(unit.first.agent_id), unit.first.role
             reason = policy.reason(pool, wait.contender, role, cause)
             grace_s = policy.terms(pool, role).grace_s
+            if cause is Cause.RESERVATION:
+                reason, grace_s = Policy.reason(policy, pool, wait.contender, role, cause), None
             for task in unit.tasks:
                 yield Notice(task, wait.contender.framework_id, reason, grace_s)
 

@@ -6,21 +6,26 @@ No victim can take its resources straight back, so kills stop while demand stays
 - For a share, the victim is above its share, and the claimant stays within its own. If the victim
   keeps its whole share, the claimant may exceed its own by a part of a task.
 - For priority and for a user's own work, the claimant ranks strictly higher.
+- For an advance reservation, the resources are closed to the victim.
 """
 
 from __future__ import annotations
 
 import math
 from collections.abc import Collection, Iterable, Sequence
-from typing import NamedTuple, Protocol
+from typing import Final, NamedTuple, Protocol
 
 from master.allocator.needs import ORDINARY
 from master.allocator.quantities import add, dominant, least
+from master.allocator.scheduler import windows
 from master.allocator.scheduler.model import Model
 from master.allocator.scheduler.policy import Cause, Policy, Pool
 from master.allocator.scheduler.shares import SHARE_TOLERANCE, Node
 from master.allocator.scheduler.units import CHEAP_S, Unit, rank_of
 from master.allocator.scheduler.waits import Wait
+
+# The causes that do not depend on the claimant's share.
+_BEYOND_SHARE: Final = (Cause.PRIORITY, Cause.OWN_WORK, Cause.RESERVATION)
 
 
 def units_within_share(policy: Policy, wait: Wait) -> int:
@@ -33,6 +38,38 @@ def units_within_share(policy: Policy, wait: Wait) -> int:
         top = next((n for n, each in enumerate(parents[:-1]) if len(each.children) > 1), -1)
         count += path[-1].units_within_share(wait.size) or _is_rounded_up(path[top:], wait)
     return count
+
+
+def is_entitled(policy: Policy, wait: Wait, count: int) -> bool:
+    """Return whether a share or a guarantee covers `count` more tasks of a need."""
+    return max(units_within_share(policy, wait), units_within_guarantee(policy, wait)) >= count
+
+
+def may_pause(model: Model, wait: Wait, unit: Unit, pool: Pool, *, is_within: bool) -> bool:
+    """Return whether a short need may pause a unit. `is_within` tells whether it is entitled.
+
+    A pause loses nothing and ends soon, so it may take the unit's owner below its share.
+    """
+    task = unit.first
+    mine = pool.shares.path(*wait.contender.pair)
+    theirs = model.path(pool, task.framework_id, task.role)
+    if task.precedence > 0:
+        return False
+    if mine[-2] is theirs[-2]:
+        return unit.rank < wait.rank
+    rivals = _rivals(mine, theirs)
+    mine, theirs = mine[rivals], theirs[rivals]
+    if not is_within or any(node.is_within_guarantee(task.resources.scalars) for node in theirs):
+        return False
+    is_above = all(
+        node.running("cpus") + node.unused_below("cpus")
+        > node.protected_share("cpus") * SHARE_TOLERANCE
+        for node in theirs
+    )
+    if is_above and any(node.units_within_guarantee(wait.size) for node in mine):
+        return True
+    is_fair = is_above and _has_room(mine, wait)
+    return is_fair and model.policy.may_take_share(pool, wait, theirs[0], rounds_up=False)
 
 
 def _is_rounded_up(nodes: Sequence[Node], wait: Wait) -> bool:
@@ -72,7 +109,7 @@ def could_preempt_at_once(model: Model, claimant: Wait, holder: Wait) -> bool:
     held, share = dict[str, int](), dict[str, int]()
     for user in users:
         add(held, user.held)
-        add(share, user.share)
+        add(share, {name: user.protected_share(name) for name in holder.size})
 
     def has_share() -> bool:
         return any(
@@ -161,7 +198,7 @@ class Claim:
         What is left over beyond the need's share goes to whoever is next in the order.
         """
         policy, wait = self._policy, self._wait
-        if self._is_confirming or any(each in (Cause.PRIORITY, Cause.OWN_WORK) for each in causes):
+        if self._is_confirming or any(each in _BEYOND_SHARE for each in causes):
             return True
         if wait.need.gang:
             return self._is_entitled
@@ -176,6 +213,10 @@ class Claim:
     def right(self, unit: Unit, pool: Pool, lacking: Collection[str]) -> Right | None:
         """Return the right to preempt a unit for the `lacking` resources, if there is one."""
         wait, task, policy = self._wait, unit.first, self._policy
+        if policy.reach.with_windows and self._is_in_reservation(unit):
+            is_due = self._is_round or self._has_notice(unit)
+            self.wake_s = self.wake_s if is_due else self._model.now_s
+            return Right(Cause.RESERVATION) if is_due else None
         mine = pool.shares.path(*wait.contender.pair)
         theirs = self._model.path(pool, task.framework_id, task.role)
         is_same_user, rivals = mine[-2] is theirs[-2], _rivals(mine, theirs)
@@ -219,6 +260,21 @@ class Claim:
         if is_allowed and self._is_due(unit, pool, wait.since_s if rounds_up else self._entitled_s):
             return Right(Cause.SHARE, is_last_resort=not is_next)
         return None
+
+    def _is_in_reservation(self, unit: Unit) -> bool:
+        """Return whether a unit is in the way of an advance reservation that covers the need."""
+        model, wait = self._model, self._wait
+        notice_s = self._policy.options.revocation_grace_s
+        for task in unit.tasks:
+            site = model.site(task.agent_id)
+            own = windows.open_to(site.agent, wait.contender.role, model.now_s, notice_s)
+            if not own or any(windows.is_for(each, task.role) for each in own):
+                continue
+            # A task that was admitted to end by the start may have been launched a little late.
+            is_ending = task.until_s <= min(each.start_s for each in own) + notice_s
+            if not is_ending and model.reserved_seats(wait, site):
+                return True
+        return False
 
     def _can_round_up(self, unit: Unit, mine: Sequence[Node]) -> bool:
         """Return whether a task that exceeds its share only in part may displace a unit.
@@ -287,10 +343,10 @@ class Claim:
                 path = self._model.path(pool, task.framework_id, task.role)
                 for node in path[rivals]:
                     # A running task is not killed on account of one that may not start.
-                    left = node.held.get(name, 0) - node.placed.get(name, 0) - amounts.get(name, 0)
+                    left = node.running(name) - amounts.get(name, 0)
                     # Shares include the idle guarantees of subroles.
-                    share = node.share.get(name, 0) * SHARE_TOLERANCE - node.unused_below(name)
-                    if is_exact and left + node.unused_below(name) < node.share.get(name, 0):
+                    share = node.protected_share(name) * SHARE_TOLERANCE - node.unused_below(name)
+                    if is_exact and left + node.unused_below(name) < node.protected_share(name):
                         return False
                     if left + self._rounding(unit, name, left) <= share:
                         return False

@@ -25,8 +25,9 @@ from master.allocator.scheduler.reach import ReachIndex
 from master.allocator.scheduler.units import TaskKey, Units
 from master.allocator.scheduler.vacancies import Vacancies
 from master.allocator.scheduler.waits import Guess, Wait, Waits
+from master.allocator.scheduler.windows import Timeline
 from master.allocator.sorter import OnFailure
-from mesos_py.allocation import AgentRow, AllocatorOptions, ClusterView, Grant, Outlook
+from mesos_py.allocation import AgentRow, AllocatorOptions, ClusterView, Grant, Outlook, Pause
 from mesos_py.errors import InvalidValue
 from mesos_py.victims import OFF, POLICIES, VictimPolicy
 
@@ -64,6 +65,7 @@ class Scheduler:
         is_stale: Whether the cluster has changed since the last pass.
         wake_s: When the next pass is due even if nothing changes.
         due: The bookings to offer despite earlier declines. The reader clears it.
+        pauses: The changes to paused tasks that the last pass wants. The reader clears it.
         lapses: How often a framework has left preempted resources unused.
     """
 
@@ -82,6 +84,8 @@ class Scheduler:
         self.waits = Waits(roster)
         self.calendar = Calendar()
         self.notices = Notices()
+        self.timeline = Timeline(options.revocation_grace_s)
+        self.pauses: list[Pause] = []
         self.outlooks: Mapping[str, Outlook] = {}
         self.guesses: Mapping[Contender, Guess] = {}
         self.preempting: dict[str, Collection[tuple[str, str]]] = {}
@@ -105,7 +109,7 @@ class Scheduler:
 
         `rules` must be at the start of a cycle, and is left so.
         """
-        is_due = now_s >= self.wake_s
+        is_due = now_s >= self.wake_s or bool(self.is_stale and rules.holds.lent)
         if not (self._roster.with_needs or self.calendar or self.notices or self.waits or is_due):
             return []
         self.refresh(view, now_s)
@@ -124,7 +128,7 @@ class Scheduler:
             rules.begin(view, ())
             self._apply(done, now_s, may_preempt=may_preempt)
         else:
-            self.calendar, self.outlooks = Calendar(), {}
+            self.calendar, self.outlooks, self.pauses = Calendar(), {}, []
         offerable = (b.agent_id for b in self.calendar if b.is_offerable and b.owner.contending)
         return [*before.differences(self.calendar), *offerable]
 
@@ -158,6 +162,7 @@ class Scheduler:
 
     def forget_agent(self, agent_id: str) -> None:
         self.reach_index.stale = True
+        self.timeline.agents.pop(agent_id, None)
         for revocation in self.notices:
             if revocation.agent_id == agent_id:
                 self.notices.ended(revocation)
@@ -178,6 +183,8 @@ class Scheduler:
         self, view: ClusterView, rules: Headroom, waits: Sequence[Wait], now_s: float
     ) -> bool:
         """Return whether nothing competes, so that frameworks may choose their agents freely."""
+        if rules.holds.lent or (waits and self.timeline.agents):
+            return False
         if not waits:
             return True
         if any(wait.need.gang or wait.paid or wait.is_guess for wait in waits):
@@ -226,21 +233,23 @@ class Scheduler:
         """Run a pass without applying it. It leaves tentative charges in `rules`."""
         units = self.units(policy.view, now_s, leaving)
         model = Model(self._agents, policy, rules, units, now_s, self._on_failure)
+        exempt = {pair for pairs in self.preempting.values() for pair in pairs}
+        preemption = Preemption(self.victim_policy, is_round, exempt, is_thorough)
+        done = Pass(model, self.vacancies, preemption)
+        done.pauser.begin()
         # What is on its way out no longer counts against its owner's share.
         agent_ids = [*(each.agent_id for each in self.notices), *(n.task.agent_id for n in leaving)]
         for agent_id in dict.fromkeys(agent_ids):
             for unit in units.on(agent_id) if agent_id not in self.preempting else ():
                 if unit.is_leaving and unit not in model.stopped:
                     model.stop(unit)
-        exempt = {pair for pairs in self.preempting.values() for pair in pairs}
-        preemption = Preemption(self.victim_policy, is_round, exempt, is_thorough)
-        done = Pass(model, self.vacancies, preemption)
         done.run()
         return done
 
     def _apply(self, done: Pass, now_s: float, *, may_preempt: bool) -> None:
         self.calendar = results.calendar_of(done)
         self.outlooks = results.outlooks_of(done, self.calendar)
+        self.pauses = list(done.pauser.changes())
         units = done.model.units
         self._killed_s = units.killed_s
         if may_preempt:

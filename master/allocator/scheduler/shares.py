@@ -2,18 +2,24 @@
 
 A *share* is what a role, user or framework is entitled to. Each resource is divided on its own by
 weighted max-min fairness: nobody gets more than it wants, and what one leaves goes to its siblings.
-A guarantee is a floor under a role's share. It is set aside even while the role is idle.
+A guarantee is a floor under a role's share. It is set aside even while the role is idle, and so is
+an advance reservation while it lasts.
+
+With `--usage-half-life`, resources are divided a second time, so that current plus past usage is
+fair. A node may claim the smaller of its two shares and is protected up to the larger. Past usage
+thus decides who gets the free resources in between, and never allows a preemption.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Final, Literal, NamedTuple
 
+from master.allocator import past_usage
 from master.allocator.plan.division import divide
 from master.allocator.plan.tree import RATIO_SCALE
-from master.allocator.quantities import Quantities, add, covers, dominant, times_in
+from master.allocator.quantities import Quantities, add, covers, dominant, least, times_in
 from master.allocator.roles import Roster
 from mesos_py.policy import DEFAULT_POLICY, ancestors, is_under
 
@@ -41,6 +47,8 @@ class Node:
     `held` excludes offers. It includes the tasks for which a pass has just found room.
     `placed` is the part of those on whose account no running task may be preempted: all of a
     user's, and otherwise those without earlier victims. `want` includes `held`.
+    `paused` is the part of the held CPUs that is lent. `reserved` is the sum of a role's advance
+    reservations that are due. `protected` is the larger share, if past usage gives it two.
     """
 
     key: Key
@@ -53,6 +61,18 @@ class Node:
     placed: dict[str, int] = field(default_factory=dict)
     want: dict[str, int] = field(default_factory=dict)
     share: dict[str, int] = field(default_factory=dict)
+    paused: dict[str, int] = field(default_factory=dict)
+    reserved: Quantities = field(default_factory=dict)
+    past: Quantities | None = None
+    protected: Quantities | None = None
+
+    def running(self, name: str) -> int:
+        """Return how much of a resource is held by tasks that have started and are not paused."""
+        return self.held.get(name, 0) - self.placed.get(name, 0) - self.paused.get(name, 0)
+
+    def protected_share(self, name: str) -> int:
+        """Return how much of a resource the node may hold without being above its share."""
+        return (self.share if self.protected is None else self.protected).get(name, 0)
 
     def units_within_share(self, size: Quantities) -> int:
         """Return how many more tasks of a size the share covers."""
@@ -108,7 +128,7 @@ class Node:
     def floor(self, name: str) -> int:
         """Return what is guaranteed to the node itself or, if that is more, to its subroles."""
         below = sum(child.floor(name) for child in self.children if child.key.kind == "role")
-        return max(self.guarantee.get(name, 0), below)
+        return max(self.guarantee.get(name, 0), self.reserved.get(name, 0), below)
 
 
 class ShareTree:
@@ -185,6 +205,10 @@ class ShareTree:
         if known is None:
             known = self.nodes[node.key] = node
             parent.children.append(node)
+            if past := self._roster.past:
+                kind, _, role, user = node.key
+                by_role = {"role": past.under_role, "members": past.in_role}.get(kind, {})
+                node.past = past.of_owner.get((role, user)) if kind == "user" else by_role.get(role)
         return known
 
     def add(self, framework_id: str, role: str, held: Quantities, want: Quantities) -> None:
@@ -193,32 +217,55 @@ class ShareTree:
             add(node.held, held)
             add(node.want, want)
 
-    def usage(self, node: Node) -> float:
+    def usage(self, node: Node, *, with_past: bool = True) -> float:
         """Return the largest fraction of a resource that a node holds, divided by its weight."""
-        return dominant(node.held, self._counted) / node.weight
+        held = past_usage.with_past(node.held, node.past) if with_past else node.held
+        return dominant(held, self._counted) / node.weight
 
-    def divide(self, node: Node, amounts: Quantities, *, keep_idle: bool = True) -> None:
+    def divide(
+        self, node: Node, amounts: Quantities, *, keep_idle: bool = True, with_past: bool = True
+    ) -> None:
         """Give a node its share and divide that among everything below it.
 
         Without `keep_idle`, a guarantee counts only as far as its role wants it.
         """
-        node.share = dict(amounts)
-        if len(node.children) == 1 and node.key.kind in ("members", "user"):
-            self.divide(node.children[0], amounts)
-            return
-        parts: list[dict[str, int]] = [{} for _ in node.children]
+        for each, share in _shares(node, amounts, keep_idle=keep_idle, with_past=False):
+            each.share = share
+        if with_past and self._roster.past:
+            for each, share in _shares(node, amounts, keep_idle=keep_idle, with_past=True):
+                plain = each.share
+                each.protected = plain | {n: max(m, plain.get(n, 0)) for n, m in share.items()}
+                each.share = dict.fromkeys(plain, 0) | least(plain, share)
+
+
+def _shares(
+    node: Node, amounts: Quantities, *, keep_idle: bool, with_past: bool
+) -> Iterator[tuple[Node, dict[str, int]]]:
+    """Yield a node and everything below it, each with its part of `amounts`."""
+    yield node, dict(amounts)
+    parts: list[dict[str, int]] = [{} for _ in node.children]
+    if len(parts) == 1 and node.key.kind in ("members", "user"):
+        parts[0].update(amounts)
+    elif parts:
         weights = [max(1, round(min(each.weight, 1e12) * RATIO_SCALE)) for each in node.children]
-        for name, amount in amounts.items() if parts else ():
+        for name, amount in amounts.items():
             wants = {n: c.demand(name, keep_idle=keep_idle) for n, c in enumerate(node.children)}
             floors = {
                 number: floor if keep_idle else min(floor, wants[number])
                 for number, each in enumerate(node.children)
                 if (floor := each.floor(name))
             }
-            for number, milli in _divide_above_floors(amount, wants, weights, floors).items():
-                parts[number][name] = milli
-        for child, part in zip(node.children, parts, strict=True):
-            self.divide(child, part, keep_idle=keep_idle)
+            # Past usage is divided along with the rest, but cannot be given back.
+            children = enumerate(node.children) if with_past else ()
+            past = {number: each.past.get(name, 0) for number, each in children if each.past}
+            for number, milli in past.items():
+                wants[number] += milli
+                floors[number] = floors.get(number, 0) + milli
+            divided = _divide_above_floors(amount + sum(past.values()), wants, weights, floors)
+            for number, milli in divided.items():
+                parts[number][name] = milli - past.get(number, 0)
+    for child, part in zip(node.children, parts, strict=True):
+        yield from _shares(child, part, keep_idle=keep_idle, with_past=with_past)
 
 
 def _divide_above_floors(

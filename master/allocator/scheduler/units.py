@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Hashable, Mapping, Sequence
+from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import Final, NamedTuple
 
+from master.allocator.holds import latest_end_s
 from master.allocator.needs import Rank
 from master.allocator.roles import Roster
 from master.allocator.scheduler.waits import Wait
@@ -53,6 +54,24 @@ class Unit:
         """Whether the framework has declared that killing the unit loses little."""
         return all(task.cost is not None and task.cost < CHEAP_S for task in self.tasks)
 
+    @property
+    def is_paused(self) -> bool:
+        return all(task.paused_since_s is not None for task in self.tasks)
+
+    @property
+    def has_paused_tasks(self) -> bool:
+        return any(task.paused_since_s is not None for task in self.tasks)
+
+    def paused_s(self, now_s: float) -> float:
+        """Return for how long the unit has been paused in all."""
+        return max(
+            task.paused_s + (0.0 if task.paused_since_s is None else now_s - task.paused_since_s)
+            for task in self.tasks
+        )
+
+    def on(self, agent_id: str) -> list[Tenant]:
+        return [task for task in self.tasks if task.agent_id == agent_id]
+
 
 class Survey(NamedTuple):
     """A first look at some agents, which spares most needs a search for victims.
@@ -73,6 +92,10 @@ class Survey(NamedTuple):
 
 def rank_of(task: Tenant) -> Rank:
     return task.unit.priority, bool(task.unit.service)
+
+
+def cpus_of(tasks: Iterable[Tenant]) -> int:
+    return sum(task.resources.scalars.get("cpus", 0) for task in tasks)
 
 
 class Units:
@@ -121,7 +144,10 @@ class Units:
     def _read(self, method: Callable[[str], Sequence[Tenant]], key: str) -> Sequence[Tenant]:
         """Read the tasks of an agent or framework. One broken record must not stop the pass."""
         try:
-            return method(key)
+            return [
+                task if task.paused_since_s is None else replace(task, until_s=latest_end_s(task))
+                for task in method(key)
+            ]
         except Exception as error:
             self._on_failure(key, error)
             return ()

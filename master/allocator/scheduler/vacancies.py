@@ -54,14 +54,18 @@ class Vacancies:
         start, length = 0, 16
         while batch := list(islice(index, start, start + length)):
             for agent_id in batch:
-                if agent_id not in self._unallocated:
-                    self._unallocated[agent_id] = _unallocated(view, agent_id)
-                if covers(self._unallocated[agent_id], size.scalars):
+                if covers(self.unallocated(view, agent_id), size.scalars):
                     start += 1
                     yield agent_id
                 else:
                     index.pop(agent_id, None)
             length *= 4
+
+    def unallocated(self, view: ClusterView, agent_id: str) -> Quantities:
+        """Return what is free or on offer on an agent."""
+        if agent_id not in self._unallocated:
+            self._unallocated[agent_id] = _unallocated(view, agent_id)
+        return self._unallocated[agent_id]
 
     def sample(self, reach: Reach, mask: Mask, first: Collection[str], size: int) -> list[str]:
         """Return all agents of a small set or, of a large set, about `size` of them.

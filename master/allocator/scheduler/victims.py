@@ -69,7 +69,7 @@ class _Attempt(NamedTuple):
     first: list[Choice]
 
     def rank(self) -> tuple[int, Price]:
-        return -self.placed, _total(self.victims)
+        return -self.placed, total_price(self.victims)
 
 
 # The price, the agent's position, the tasks placed when the entry was made, and the victims.
@@ -135,7 +135,7 @@ class Search:
             starts.append(large[-1:])
         unused = (each for each in self._large.values() if each not in best.victims)
         for each in heapq.nsmallest(_MAX_LARGE_STARTS, unused, key=attrgetter("price")):
-            if count > 1 and (best.placed < count or each.price < _total(best.victims)):
+            if count > 1 and (best.placed < count or each.price < total_price(best.victims)):
                 starts.append([each])
         for first in starts:
             model.undo(mark)
@@ -192,7 +192,7 @@ class Search:
 
     def _enqueue(self, queue: _Queue, site: Site, number: int, placed: int) -> None:
         if (victims := self._cheapest_on(site)) is not None:
-            heapq.heappush(queue, (_total(victims), number, placed, victims))
+            heapq.heappush(queue, (total_price(victims), number, placed, victims))
 
     def _is_paced(self, spent: Spent, victims: Sequence[Choice], *, is_first: bool) -> bool:
         """Return whether new notices must wait for a later round. A gang is never split."""
@@ -274,7 +274,7 @@ class Search:
             sorted(options, key=lambda each: supply[each.unit]),
         )
         sets = [best, *(self._enough(site, order) for order in orders if order != options)]
-        return min((each for each in sets if each is not None), key=_total, default=None)
+        return min((each for each in sets if each is not None), key=total_price, default=None)
 
     def _sharing_rules(self, site: Site) -> list[Site]:
         """Return the agents whose tasks count against the same limits and guarantees as a site.
@@ -395,6 +395,6 @@ class Search:
         return len(unit.tasks) > 1 or any(held.get(name, 0) > size[name] for name in size)
 
 
-def _total(victims: Sequence[Choice]) -> Price:
+def total_price(victims: Sequence[Choice]) -> Price:
     tiers, *amounts = zip(_FREE, *(each.price for each in victims), strict=True)
     return Price(max(tiers), *map(sum, amounts))

@@ -226,5 +226,5 @@ def _first_waiting(
 def _kind_of(need: Need, count: int) -> Hashable:
     """Return what makes two needs of a framework interchangeable."""
     size = need.resources, count if need.gang else 1, need.max_task_s
-    where = need.agent_id, need.where, need.per_agent
+    where = need.agent_id, need.where, need.per_agent, need.same, need.same_is_preferred
     return size, where, need.priority, need.service, need.preemptible, need.surge

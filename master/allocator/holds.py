@@ -1,0 +1,86 @@
+"""Work out which free resources of an agent are kept from a request, apart from bookings.
+
+They are the CPUs of paused tasks, the resources of advance reservations and maintenance, and the
+CPUs and memory that go with free GPUs.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+
+from master.allocator.quantities import Quantities, add
+from master.allocator.roles import Contender
+from master.allocator.scheduler import windows
+from mesos_py.allocation import AgentRow, ClusterView, Tenant, Window
+from mesos_py.resources.gpu_surplus import kept_for_gpus
+
+
+def paused_tasks(view: ClusterView) -> Sequence[Tenant]:
+    # Views written for earlier releases lack this method.
+    return view.paused() if hasattr(view, "paused") else ()
+
+
+def latest_end_s(task: Tenant) -> float:
+    """Return when a task reaches its time limit if its pause lasts as long as it may."""
+    if task.paused_since_s is None:
+        return task.until_s
+    return task.until_s + task.resumes_s - task.paused_since_s
+
+
+def kept_from_cpu_work(contender: Contender, agent: AgentRow, free_gpus: int) -> Quantities:
+    """Return what an agent's free GPUs keep from a framework that may use only the surplus."""
+    if contender.gpu_capable or not free_gpus:
+        return {}
+    return kept_for_gpus(agent.total.plain.scalars, free_gpus) | {"gpus": free_gpus}
+
+
+class Holds:
+    """The holds on all agents during one cycle or transaction.
+
+    Attributes:
+        lent: By agent, the CPUs of its paused tasks. The ledger counts them as free.
+    """
+
+    def __init__(self, view: ClusterView) -> None:
+        self._view = view
+        self.lent: dict[str, int] = {}
+        for task in paused_tasks(view):
+            add(self.lent, {task.agent_id: task.resources.scalars.get("cpus", 0)})
+        # By agent with windows: its tasks and offers, and what has been taken since.
+        self._loads: dict[str, list[windows.Load]] = {}
+
+    def may_apply(self, agent: AgentRow) -> bool:
+        return bool(agent.windows) or agent.agent_id in self.lent or "gpus" in agent.total.scalars
+
+    def kept(
+        self, contender: Contender, agent: AgentRow, in_the_way: Sequence[Window], now_s: float
+    ) -> tuple[dict[str, int], str]:
+        """Return what is kept from a framework, with the skip code of the main reason."""
+        kept, code = {"cpus": self.lent.get(agent.agent_id, 0)}, "held"
+        if in_the_way:
+            add(kept, windows.kept_by(agent, in_the_way, self._loads_on(agent), now_s))
+            code = "booked"
+        if not contender.gpu_capable and "gpus" in agent.total.plain.scalars:
+            add(kept, kept_from_cpu_work(contender, agent, self._free_gpus(agent)))
+            code = "booked" if in_the_way else "gpu-only"
+        return {name: milli for name, milli in kept.items() if milli}, code
+
+    def take(self, role: str, agent: AgentRow, amounts: Quantities, until_s: float) -> None:
+        """Count a grant or claim that the ledger does not reflect yet."""
+        if agent.windows:
+            self._loads_on(agent).append(windows.Load(role, amounts, until_s))
+
+    def _free_gpus(self, agent: AgentRow) -> int:
+        offers = (each.resources + each.reserved for each in self._view.on_offer(agent.agent_id))
+        free = (self._view.free(agent.agent_id), *offers)
+        return sum(each.plain.scalars.get("gpus", 0) for each in free)
+
+    def _loads_on(self, agent: AgentRow) -> list[windows.Load]:
+        if agent.agent_id not in self._loads:
+            tasks, offers = self._view.tenants(agent.agent_id), self._view.on_offer(agent.agent_id)
+            self._loads[agent.agent_id] = [
+                *(windows.Load(t.role, t.resources.scalars, latest_end_s(t)) for t in tasks),
+                *(windows.Load(each.role, each.resources.scalars, math.inf) for each in offers),
+            ]
+        return self._loads[agent.agent_id]

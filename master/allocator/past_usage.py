@@ -1,0 +1,39 @@
+"""Index what users have held lately, by user and by role."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from master.allocator.quantities import Quantities, add
+from mesos_py.policy import ancestors
+
+
+class Past:
+    """The contents of a `PastUsage` event. It is false if there is no past usage.
+
+    Attributes:
+        of_owner: By role and user.
+        in_role: By role, without its subroles.
+        under_role: By role, with its subroles.
+    """
+
+    def __init__(self, by_owner: Mapping[tuple[str, str], Quantities]) -> None:
+        self.of_owner = by_owner
+        self.in_role: dict[str, dict[str, int]] = {}
+        self.under_role: dict[str, dict[str, int]] = {}
+        for (role, _), amounts in by_owner.items():
+            add(self.in_role.setdefault(role, {}), amounts)
+        for role, amounts in self.in_role.items():
+            for name in ancestors(role):
+                add(self.under_role.setdefault(name, {}), amounts)
+
+    def __bool__(self) -> bool:
+        return bool(self.of_owner)
+
+
+def with_past(held: Quantities, past: Quantities | None) -> Quantities:
+    """Return the sum of current and past usage."""
+    if not past:
+        return held
+    add(found := dict(held), past)
+    return found

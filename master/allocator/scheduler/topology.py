@@ -1,0 +1,47 @@
+"""Choose the agents for a gang that must or should run on one value of an attribute.
+
+An *area* is the set of agents with one value, such as one rack.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+from typing import Final
+
+from master.allocator.scheduler.model import Model
+from master.allocator.scheduler.policy import Pool
+from master.allocator.scheduler.reach import Mask
+from master.allocator.scheduler.waits import Wait
+
+# The most areas in which one pass tries to pause, preempt or book for a gang.
+MAX_AREAS: Final = 16
+
+
+def within(model: Model, wait: Wait, pools: Sequence[Pool], agents: Mask) -> list[Pool]:
+    """Restrict some pools, or all pools if there are none, to a set of agents."""
+    chosen = pools or model.policy.pools_for(wait.contender)
+    return [each._replace(agents=each.agents & agents) for each in chosen if each.agents & agents]
+
+
+def last_value(model: Model, wait: Wait) -> str | None:
+    """Return the value of the agents on which the last pass booked a gang, if it has one."""
+    hosts = (model.site(each).agent.host for each in wait.agents if model.has_agent(each))
+    values = {host.value_of(wait.need.same) for host in hosts}
+    return values.pop() if len(values) == 1 else None
+
+
+def areas_with_room(model: Model, wait: Wait, seats: Counter[str | None]) -> list[Mask]:
+    """Return the areas with `seats` for the whole gang: its last one, then the tightest fit."""
+    areas, last = model.policy.reach.areas(wait.need.same), last_value(model, wait)
+    values = (value for value in areas if seats[value] >= wait.together)
+    return [areas[value] for value in sorted(values, key=lambda v: (v != last, seats[v]))]
+
+
+def areas_to_free(model: Model, wait: Wait, seats: Counter[str | None], agents: Mask) -> list[Mask]:
+    """Return the areas that could hold a gang: its last one, then those with the most `seats`."""
+    reach, last = model.policy.reach, last_value(model, wait)
+    areas = reach.areas(wait.need.same)
+    masks = (areas[v] & agents for v in sorted(areas, key=lambda v: (v != last, -seats[v])))
+    large = [m for m in masks if reach.can_fit(wait.contender, wait.need, wait.together, m)]
+    return large[:MAX_AREAS]

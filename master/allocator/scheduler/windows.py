@@ -1,0 +1,132 @@
+"""Apply advance reservations and maintenance, which book an agent for a period.
+
+Suppose that 6 of an agent's 8 CPUs are reserved for a role from noon, and that a task of 4 CPUs
+reaches its time limit at eleven. That task supplies 4 of the 6 CPUs, so the window keeps 2 of the
+free CPUs from any task that may still run at noon. A task that ends by noon can use all of them.
+"""
+
+from __future__ import annotations
+
+import heapq
+import math
+from collections.abc import Iterable, Sequence
+from typing import NamedTuple
+
+from master.allocator.quantities import Quantities, add, subtract
+from mesos_py.allocation import AgentRow, Window
+from mesos_py.base.human_units import format_duration
+from mesos_py.policy import is_under
+
+
+class Load(NamedTuple):
+    """Resources that a role holds on an agent, and when it releases them at the latest."""
+
+    role: str
+    amounts: Quantities
+    until_s: float
+
+
+def is_for(window: Window, role: str) -> bool:
+    return bool(window.role) and is_under(role, window.role)
+
+
+def amounts_of(window: Window, agent: AgentRow) -> Quantities:
+    return window.resources.scalars or agent.total.unreserved.scalars
+
+
+def in_the_way(agent: AgentRow, role: str, ends_s: float, now_s: float) -> list[Window]:
+    """Return the windows of others that a task would run into. `ends_s` may be infinite."""
+
+    def is_reached(window: Window) -> bool:
+        if ends_s < math.inf:
+            return ends_s > window.start_s
+        return bool(window.role) and now_s >= min(window.closed_s, window.start_s)
+
+    return [w for w in agent.windows if w.end_s > now_s and not is_for(w, role) and is_reached(w)]
+
+
+def lie_ahead(agent: AgentRow, role: str, now_s: float) -> bool:
+    """Return whether an agent has windows of others that have not ended."""
+    return any(each.end_s > now_s and not is_for(each, role) for each in agent.windows)
+
+
+def open_to(agent: AgentRow, role: str, now_s: float, notice_s: float) -> list[Window]:
+    """Return a role's reservations that have started, or will within the notice period."""
+    return [w for w in agent.windows if is_for(w, role) and w.start_s - notice_s <= now_s < w.end_s]
+
+
+def unused(
+    agent: AgentRow, windows: Iterable[Window], loads: Sequence[Load], time_s: float
+) -> dict[str, int]:
+    """Return the part of some windows that the tasks of their roles will not fill at a time."""
+    by_role: dict[str, dict[str, int]] = {}
+    for window in windows:
+        add(by_role.setdefault(window.role, {}), amounts_of(window, agent))
+    found: dict[str, int] = {}
+    for role, amounts in by_role.items():
+        for load in loads if role else ():
+            if load.until_s > time_s and is_under(load.role, role):
+                amounts = subtract(amounts, load.amounts)
+        add(found, amounts)
+    return found
+
+
+def kept_by(
+    agent: AgentRow, windows: Sequence[Window], loads: Sequence[Load], now_s: float
+) -> dict[str, int]:
+    """Return how much of an agent's free resources must stay free for some windows."""
+    kept: dict[str, int] = {}
+    for time_s in {max(now_s, each.start_s) for each in windows}:
+        together = [each for each in windows if each.start_s <= time_s < each.end_s]
+        lacking = unused(agent, together, loads, time_s)
+        for load in loads if all(each.role for each in together) else ():
+            if load.until_s <= time_s:
+                lacking = subtract(lacking, load.amounts)
+        kept.update({name: max(milli, kept.get(name, 0)) for name, milli in lacking.items()})
+    return kept
+
+
+def describe(windows: Iterable[Window], now_s: float) -> str:
+    """Say what an agent is booked for, and which time limit would end before that."""
+    first = min(windows, key=lambda each: each.start_s)
+    what = f"advance reservation {first.name!r}" if first.role else "maintenance"
+    left_s = first.start_s - now_s
+    if left_s >= 2:
+        left = format_duration(left_s)
+        return f"{what} starts in {left}, so only a task with a shorter --time-limit can start"
+    if first.end_s == math.inf:
+        return f"{what} has begun, and no end is scheduled"
+    return f"{what} lasts for another {format_duration(max(1.0, first.end_s - now_s))}"
+
+
+class Timeline:
+    """The agents that have windows, and the times at which those windows change the rules."""
+
+    def __init__(self, notice_s: float) -> None:
+        self.agents: dict[str, AgentRow] = {}
+        self._notice_s = notice_s
+        self._changes: list[tuple[float, str]] = []
+
+    def put(self, agent: AgentRow) -> None:
+        known = self.agents.pop(agent.agent_id, None)
+        if agent.windows:
+            self.agents[agent.agent_id] = agent
+        for each in set(agent.windows).difference(known.windows if known else ()):
+            for time_s in (each.closed_s, each.start_s - self._notice_s, each.start_s, each.end_s):
+                if time_s < math.inf:
+                    heapq.heappush(self._changes, (time_s, agent.agent_id))
+
+    @property
+    def next_change_s(self) -> float | None:
+        return self._changes[0][0] if self._changes else None
+
+    def advance(self, now_s: float) -> list[str]:
+        """Return the agents on which a window has closed, started or ended since the last call."""
+        changed = []
+        while self._changes and self._changes[0][0] <= now_s:
+            agent = self.agents.get(heapq.heappop(self._changes)[1])
+            if agent is not None:
+                changed.append(agent.agent_id)
+                if all(each.end_s <= now_s for each in agent.windows):
+                    del self.agents[agent.agent_id]
+        return changed
