@@ -68,7 +68,7 @@ class Pass:
     @property
     def wake_s(self) -> float:
         """When time alone may change the result."""
-        return min(self.preemptor.wake_s, self._booker.wake_s)
+        return min(self.preemptor.wake_s, self.pauser.wake_s, self._booker.wake_s)
 
     def run(self) -> None:
         """Serve earlier preemptions, reservations, guarantees and bookings, then the rest."""

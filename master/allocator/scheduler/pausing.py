@@ -33,6 +33,8 @@ ALLOWANCE_S: Final = 60.0
 # A pause lasts at least this much longer than the time limit of the work, which has to start and to
 # exit. Its lease has twice the margin, so that it is not renewed in every pass.
 _MARGIN_S: Final = 90.0
+# How soon a unit that allows pausing, but cannot be paused now, is examined again.
+_RETRY_S: Final = 15.0
 # In a large cluster, a search reads this many agents, and a pass this many different samples.
 _SAMPLE_SIZE: Final = 500
 _MAX_SAMPLES: Final = 8
@@ -47,9 +49,14 @@ def is_short(wait: Wait) -> bool:
 
 
 class Pauser:
-    """The pauses of one pass."""
+    """The pauses of one pass.
+
+    Attributes:
+        wake_s: When to check again whether a unit has become pausable, which no event reports.
+    """
 
     def __init__(self, model: Model, vacancies: Vacancies, *, is_enabled: bool) -> None:
+        self.wake_s = math.inf
         self._model = model
         self._vacancies = vacancies
         self._is_enabled = is_enabled and not model.policy.is_paused
@@ -146,7 +153,7 @@ class Pauser:
         if len(self._samples) >= _MAX_SAMPLES and mask.bit_count() > _SAMPLE_SIZE:
             return []
         sample = self._vacancies.sample(reach, mask, model.rules.holds.lent, _SAMPLE_SIZE)
-        tasks = [task for each in sample for task in model.units.tasks_on(each) if task.can_pause]
+        tasks = [t for each in sample for t in model.units.tasks_on(each) if t.unit.pausable]
         for framework_id, role, rank in {(t.framework_id, t.role, rank_of(t)) for t in tasks}:
             if (one := model.policy.roster.contender(framework_id, role)) is not None:
                 self._lowest[one.owner] = min(rank, self._lowest.get(one.owner, rank))
@@ -209,6 +216,9 @@ class Pauser:
         if unit in model.paused or unit in model.stopped or unit.is_leaving or unit.noticed_for:
             return False
         if unit.has_paused_tasks != unit.is_paused or not self._may_prolong(unit):
+            if unit.first.unit.pausable:
+                is_starting = model.now_s - unit.since_s < _RETRY_S
+                self.wake_s = min(self.wake_s, model.now_s + (1.0 if is_starting else _RETRY_S))
             return False
         # The end of a paused task already allows for the rest of its lease.
         since_s = unit.first.resumes_s if unit.is_paused else model.now_s

@@ -12,7 +12,6 @@ from master.allocator.scheduler.passes import Pass
 from master.allocator.scheduler.verdicts import Verdict
 from master.allocator.scheduler.waits import Wait
 from mesos_py.base.human_units import format_duration
-from mesos_py.model.task_units import MAX_PAUSING_LIMIT_S
 from mesos_py.policy import ancestors
 from mesos_py.resources.vector import milli_text
 
@@ -50,8 +49,7 @@ def describe(done: Pass, wait: Wait) -> str:
         return "it can use only what busy GPUs leave of their agents' CPUs and memory (gpu-only)"
     parts = list(filter(None, _blocked(done, wait, verdict)))
     if verdict.would_pause and "early" not in verdict.refusals:
-        limit = f"--time-limit {MAX_PAUSING_LIMIT_S / 60:g}m"
-        parts.append(f"{limit} would start it now, by pausing other tasks")
+        parts.append("--time-limit 10m would start it now, by pausing other tasks")
     return "; ".join(parts)
 
 

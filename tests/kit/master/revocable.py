@@ -168,6 +168,7 @@ class RevocableHarness(AllocatorHarness):
             agent_id=grant.agent_id,
             until_s=since_s + limit_s if limit_s < math.inf else limit_s,
             unit=UnitLabels(**labels),
+            can_pause=labels.get("pausable", False),
         )
         self.cluster.tasks.setdefault(grant.agent_id, []).append(tenant)
         return name
