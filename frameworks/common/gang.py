@@ -7,7 +7,7 @@ gangs cannot deadlock. The caller must randomize that timeout for each attempt.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import Enum
 
 from mesos_py.errors import InvalidValue
@@ -15,6 +15,7 @@ from mesos_py.resources import Resources
 from mesos_py.resources.usable import usable
 from mesos_py.resources.vector import EMPTY, milli_text, total
 from mesos_py.scheduler.needs import Need
+from mesos_py.scheduler.placement import tightest_groups
 
 
 class Placement(Enum):
@@ -29,14 +30,17 @@ class Placement(Enum):
 class GangRequest:
     """A request for `slots` slots of size `each`; a slot cannot span agents.
 
-    `per_agent` limits the slots on one agent (None for no limit). Invalid arguments raise
-    InvalidValue.
+    `per_agent` limits the slots on one agent (None for no limit). `same` names an attribute for
+    which the agents must have one value, or with `same_is_preferred` only should. Invalid arguments
+    raise InvalidValue.
     """
 
     slots: int
     each: Resources
     per_agent: int | None = None
     placement: Placement = Placement.PACK
+    same: str = ""
+    same_is_preferred: bool = False
 
     def __post_init__(self) -> None:
         for name in ("slots", "per_agent"):
@@ -63,22 +67,38 @@ class GangRequest:
     def need(self, name: str) -> Need:
         """Return the request as a gang need."""
         limit = self.max_per_agent if self.max_per_agent < self.slots else 0
-        return Need(name, self.each, self.slots, gang=True, per_agent=limit)
+        need = Need(name, self.each, self.slots, gang=True, per_agent=limit)
+        return replace(need, same=self.same, same_is_preferred=self.same_is_preferred)
 
     def slots_in(self, resources: Resources) -> int:
         """Return the number of slots to place at most on an agent with these resources."""
+        return min(self._room_in(resources), self.max_per_agent)
+
+    def _room_in(self, resources: Resources) -> int:
+        """Return the slots that fit on an agent, which may be more than the gang has."""
         amounts = usable(resources).scalars
         fit = min(amounts.get(name, 0) // milli for name, milli in self.each.scalars.items())
-        return min(fit, self.max_per_agent)
+        return min(fit, self.max_per_agent) if self.max_per_agent < self.slots else fit
 
     def place(
-        self, free: Mapping[str, Resources], last_resort: Collection[str] = ()
+        self,
+        free: Mapping[str, Resources],
+        last_resort: Collection[str] = (),
+        values: Mapping[str, str | None] | None = None,
     ) -> dict[str, int] | None:
         """Return the slots to place on each agent, or None if the gang does not fit.
 
-        The agents in `last_resort` get only the slots that fit nowhere else.
+        The agents in `last_resort` get only the slots that fit nowhere else. `values` has the
+        agents' values of the attribute `same`. Of the values with room, the tightest is used.
         """
         fits = {agent: count for agent, each in free.items() if (count := self.slots_in(each))}
+        if self.same:
+            rows = [(agent, (values or {}).get(agent), self._room_in(free[agent])) for agent in fits]
+            safe = (row for row in rows if row[0] not in last_resort)
+            if groups := tightest_groups(safe, self.slots) or tightest_groups(rows, self.slots):
+                fits = {agent: fits[agent] for agent in groups[0]}
+            elif not self.same_is_preferred:
+                return None
         if sum(fits.values()) < self.slots:
             return None
         assign = packed if self.placement is Placement.PACK else spread
@@ -98,6 +118,8 @@ class GangOffer:
     last_resort: bool = False
     # Whether the offer has a `max_task_duration`.
     short: bool = False
+    # The agent's value of the attribute `GangRequest.same`.
+    value: str | None = None
 
 
 @dataclass(frozen=True)
@@ -137,6 +159,8 @@ class Gang:
 
         The first held offer starts a timeout of `hold_s` seconds for the whole set.
         """
+        if self.ask.same and not self.ask.same_is_preferred and offer.value is None:
+            return False
         by_agent = self._held_by_agent()
         before = by_agent.get(offer.agent_id, EMPTY)
         gain = self.ask.slots_in(before + Resources(offer.resources.scalars)) - self.ask.slots_in(
@@ -182,7 +206,8 @@ class Gang:
         a machine that is due for maintenance does not fit.
         """
         due = {offer.agent_id for offer in self._held.values() if offer.last_resort}
-        placed = self.ask.place(self._held_by_agent(), due)
+        values = {offer.agent_id: offer.value for offer in self._held.values()}
+        placed = self.ask.place(self._held_by_agent(), due, values)
         if placed is None or not (last_resort or due.isdisjoint(placed)):
             return None
         return tuple(

@@ -17,6 +17,7 @@ from mesos_py.cli.options import (
     priority_option,
     role_option,
 )
+from mesos_py.cli.running.gang_options import topology_of, topology_options
 from mesos_py.cli.summaries import SUMMARIES
 from mesos_py.errors import InvalidValue
 
@@ -60,6 +61,7 @@ def command() -> None:
     show_default=True,
     help="Use as few agents as possible, as many as possible, or exactly one per rank.",
 )
+@topology_options
 @click.option(
     "--backend",
     type=click.Choice(["mpich", "openmpi"]),
@@ -240,12 +242,18 @@ def build_settings(master: str, options: dict[str, Any]) -> Settings:
     image, limit_s = options["image"], options["time_limit_s"]
     if limit_s is not None and limit_s < MIN_TIME_LIMIT_S:
         raise InvalidValue("--time-limit", limit_s, "must be at least 1ms")
+    same, is_preferred = topology_of(options | {"gang": True}) or ("", False)
     return Settings(
         master=master,
         name=options["name"] or PurePath(program[0]).name or "mpi",
         backend=BACKENDS[options["backend"]](),
         request=GangRequest(
-            options["ranks"], each, options["ppn"], Placement(options["placement"])
+            options["ranks"],
+            each,
+            options["ppn"],
+            Placement(options["placement"]),
+            same,
+            is_preferred,
         ),
         program=program,
         role=check_role("--role", options["role"]),

@@ -7,16 +7,18 @@ import contextlib
 import threading
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import Future
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from typing import Final, TypeVar
 
 from frameworks.common.gang import GangRequest, exceeds_limit, never_fits
 from frameworks.runtime.addresses import address_of
 from mesos_py import Resources
+from mesos_py.constraints import Host, host_of
 from mesos_py.election import ELECTION_TIMEOUT_S
 from mesos_py.operator import OperatorClient
 from mesos_py.resources.usable import for_role
+from mesos_py.scheduler.placement import most_in_one_group
 from mesos_py.v1.types_pb2 import Value
 from mesos_py.wait_reasons import awaits_agents, fetch_findings
 
@@ -27,13 +29,14 @@ REQUEST_TIMEOUT_S: Final = 10.0
 
 @dataclass(frozen=True)
 class Agent:
-    """The address and total resources of a registered agent."""
+    """The address, total resources and attributes of a registered agent."""
 
     agent_id: str
     hostname: str
     address: str
     port: int
     size: Resources
+    host: Host = field(default_factory=lambda: Host("", {}), compare=False)
 
     def size_for(self, role: str) -> Resources:
         """Return the agent's resources without those that are reserved for other roles."""
@@ -88,7 +91,9 @@ class MasterClient:
             info = row.agent_info
             size = Resources.from_proto("total", row.total_resources)
             address = info.ip or address_of(info.hostname)
-            found[info.id.value] = Agent(info.id.value, info.hostname, address, info.port, size)
+            found[info.id.value] = Agent(
+                info.id.value, info.hostname, address, info.port, size, host_of(info)
+            )
         return found
 
     def _limits(self, role: str) -> list[RoleLimits]:
@@ -126,9 +131,30 @@ def rejection_reason(
 ) -> str:
     """Explain why the job cannot fit the cluster or its role, or return "" if it can."""
     found = never_fits(request, [agent.size_for(role) for agent in agents.values()])
+    if not found and request.same and not request.same_is_preferred:
+        found = missing_attribute(request, agents) or _exceeds_groups(request, agents, role)
     for each in limits:
         found = found or exceeds_limit(request, each.limit, f"role {each.role!r} is limited to")
     return found
+
+
+def missing_attribute(request: GangRequest, agents: Mapping[str, Agent]) -> str:
+    """Return a message if the request names an attribute that no agent has, or else ""."""
+    values = (agent.host.value_of(request.same) for agent in agents.values())
+    if not request.same or any(each is not None for each in values):
+        return ""
+    return f"no agent has the attribute {request.same!r}"
+
+
+def _exceeds_groups(request: GangRequest, agents: Mapping[str, Agent], role: str) -> str:
+    room = most_in_one_group(
+        (agent, agent.host.value_of(request.same), request.slots_in(agent.size_for(role)))
+        for agent in agents.values()
+    )
+    if room >= request.slots:
+        return ""
+    supply = f"agents with one {request.same!r} have room for {room} when empty"
+    return f"needs {request.slots} x ({request.each}); {supply}"
 
 
 def _to_resources(found: Mapping[str, Value.Scalar]) -> Resources:

@@ -7,13 +7,14 @@ import contextlib
 import random
 import signal
 import sys
+import time
 from collections.abc import AsyncGenerator, Sequence
 from dataclasses import replace
 from typing import Final, cast
 
 from frameworks.common.gang import AgentSlots, Gang, GangOffer
 from frameworks.mpi.attempt import Attempt
-from frameworks.mpi.cluster import Agent, MasterClient, rejection_reason
+from frameworks.mpi.cluster import Agent, MasterClient, missing_attribute, rejection_reason
 from frameworks.mpi.core.contention import ContentionBackoff
 from frameworks.mpi.core.job import LOST, JobResult
 from frameworks.mpi.core.relaunch import Relaunch
@@ -43,6 +44,7 @@ from mesos_py.scheduler.avoidance import (
     NO_AGENTS,
     describe_avoided,
 )
+from mesos_py.scheduler.maintenance import MAINTENANCE_REFUSE_S, maintenance_in
 from mesos_py.scheduler.offers import allows_duration
 from mesos_py.v1.scheduler_pb2 import Event
 from mesos_py.wait_reasons import WaitingLine, main_reason
@@ -85,7 +87,7 @@ class Runner:
             on_disconnected=self._disconnected,
         )
         self._gang = Gang(settings.request)
-        self._shared = SharedGang(settings.request) if settings.shared else None
+        self._shared = SharedGang(settings.request, settings.limit_s) if settings.shared else None
         self._agents: dict[str, Agent] = {}
         self._output = Output(prefix=settings.prefix)
         self._attempt: Attempt | None = None
@@ -115,6 +117,8 @@ class Runner:
         if why:
             self._info(why)
             return TOO_LARGE
+        if warning := missing_attribute(settings.request, self._agents):
+            self._info(f"warning: --prefer-same: {warning}")
         if self._shared is not None:
             self._client.watch_cell()
         with on_ending_signals(self._on_signal):
@@ -199,12 +203,17 @@ class Runner:
                 # A lasting refusal would tell the master that the ranks cannot run there.
                 self._client.decline_offers(offer, 0.0 if self._gathering else REFUSE_S)
                 continue
+            period, agent = maintenance_in(offer), self._agents.get(offer.agent_id.value)
+            if period.excludes(time.time(), self._settings.limit_s):
+                self._client.decline_offers(offer, MAINTENANCE_REFUSE_S)
+                continue
             piece = GangOffer(
                 offer.id.value,
                 offer.agent_id.value,
                 Resources.from_proto("offer", offer.resources),
-                offer.HasField("unavailability"),
+                period.is_pending(time.time()),
                 offer.HasField("max_task_duration"),
+                agent.host.value_of(self._settings.request.same) if agent else None,
             )
             hold_s = self._settings.hold_s * (1 + random.random())
             known = piece.agent_id in self._agents and piece.agent_id not in self._avoided
@@ -342,7 +351,7 @@ class Runner:
             shares = self._gang.complete(last_resort=self._gang.due(now_s))
         else:
             shares = self._shared.place(
-                self._client.cell(), self._agents.keys() - self._avoided, now_s
+                self._client.cell(), self._agents.keys() - self._avoided, now_s, time.time()
             )
         if shares is not None:
             self._launch(shares)

@@ -10,6 +10,8 @@ from typing import NamedTuple
 from mesos_py.allocation import Outlook
 from mesos_py.cell.tables import read_table
 from mesos_py.resources import Resources
+from mesos_py.resources.gpu_surplus import kept_for_gpus
+from mesos_py.resources.overlap import without
 from mesos_py.v1 import cell_pb2 as cell
 from mesos_py.v1.types_pb2 import AgentInfo, Unavailability
 
@@ -52,7 +54,8 @@ class CellAgent(NamedTuple):
             framework's filters can exclude a role.
         inactive: Why the agent accepts no tasks; empty if it does.
         unavailability: The agent's maintenance window, if any.
-        free: Resources that no task holds, including those on offer to other frameworks.
+        free: Resources that no task holds, including those on offer to other frameworks. See
+            also `CellView.gpu_surplus_only`.
         version: Increases with every claim on the agent, but not when resources are released.
         tasks: The tasks on the agent, if requested with `watch_cell(tasks=True)`.
         network: The latest network usage that the agent reported, or None if it reports none.
@@ -93,6 +96,8 @@ class CellView:
         has_tasks: Whether `CellAgent.tasks` is filled in.
         outlook: Which of this framework's declared needs can start on booked resources, and which
             must wait. It is empty if the master or its allocator does not book resources.
+        gpu_surplus_only: Whether the framework may use agents with GPUs only beyond what their
+            free GPUs keep. `CellAgent.free` then excludes that part. See `uses_gpu_surplus`.
     """
 
     agents: Mapping[str, CellAgent]
@@ -102,9 +107,17 @@ class CellView:
     max_precedence: Mapping[str, int] = field(default_factory=lambda: {"*": 0})
     has_tasks: bool = False
     outlook: Outlook = field(default_factory=Outlook)
+    gpu_surplus_only: bool = False
 
     def __iter__(self) -> Iterator[CellAgent]:
         return iter(self.agents.values())
+
+    def is_surplus(self, agent: CellAgent) -> bool:
+        """Return whether the framework may use only the surplus of an agent with GPUs.
+
+        Prefer other agents, and do not wait for this one: it has no surplus while it is idle.
+        """
+        return self.gpu_surplus_only and "gpus" in agent.total.plain.scalars
 
     def utilization(self) -> float:
         """Return the allocated fraction of active agents' CPUs or memory, whichever is higher."""
@@ -123,6 +136,13 @@ def _read_outlook(message: cell.Outlook) -> Outlook:
     for each in message.ready:
         ready.setdefault(each.need, {})[each.agent_id] = each.count
     return Outlook(ready, frozenset(message.blocked))
+
+
+def _gpu_surplus(total: Resources, free: Resources) -> Resources:
+    """Return an agent's free resources without the CPUs and memory that its free GPUs keep."""
+    if not (free_gpus := free.plain.scalars.get("gpus", 0)):
+        return free
+    return without(free, Resources(kept_for_gpus(total.plain.scalars, free_gpus)))
 
 
 class Replica:
@@ -178,8 +198,9 @@ class Replica:
         rows = zip(update.agent_ids, read_table(update.free), update.versions, strict=True)
         for row, (agent_id, free, version) in enumerate(rows):
             old = agents[agent_id]
+            claimable = _gpu_surplus(old.total, free) if self._snapshot.gpu_surplus_only else free
             agents[agent_id] = CellAgent._make(
-                (*old[:-4], free, version, tuple(tasks.get(row, ())), old.network)
+                (*old[:-4], claimable, version, tuple(tasks.get(row, ())), old.network)
             )
         self._revision += 1
         self._view = None
@@ -198,5 +219,6 @@ class Replica:
                 dict(snapshot.max_precedence),
                 snapshot.tasks,
                 self._outlook,
+                snapshot.gpu_surplus_only,
             )
         return self._view

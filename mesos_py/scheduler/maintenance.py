@@ -5,7 +5,10 @@ from __future__ import annotations
 import math
 from typing import Final, NamedTuple
 
-from mesos_py.v1.types_pb2 import Unavailability
+from mesos_py.v1.types_pb2 import Offer, Unavailability
+
+# How long to refuse an offer because of maintenance. An operator may cancel the maintenance.
+MAINTENANCE_REFUSE_S: Final = 30.0
 
 
 class Maintenance(NamedTuple):
@@ -30,10 +33,15 @@ NO_MAINTENANCE: Final = Maintenance()
 
 
 def maintenance_of(unavailability: Unavailability | None) -> Maintenance:
-    """Decode the `unavailability` of an offer or of an agent in the cell state."""
-    if unavailability is None or not unavailability.HasField("start"):
+    """Decode the `unavailability` of an agent in the cell state."""
+    if unavailability is None:
         return NO_MAINTENANCE
     start_s = unavailability.start.nanoseconds / 1e9
     if not unavailability.HasField("duration"):
         return Maintenance(start_s)
     return Maintenance(start_s, start_s + unavailability.duration.nanoseconds / 1e9)
+
+
+def maintenance_in(offer: Offer) -> Maintenance:
+    """Decode the `unavailability` of an offer."""
+    return maintenance_of(offer.unavailability if offer.HasField("unavailability") else None)

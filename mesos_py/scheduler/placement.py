@@ -6,7 +6,7 @@ same agent, so that the other agent stays whole for a task with 4 GPUs.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import TypeVar
 
 from mesos_py.resources import Resources
@@ -18,6 +18,38 @@ def best_fit(free: Resources) -> tuple[int, int]:
     """Return a key that sorts first the agent with the fewest free GPUs, and then CPUs."""
     scalars = free.plain.scalars
     return scalars.get("gpus", 0), scalars.get("cpus", 0)
+
+
+def gang_order(
+    agents: Iterable[T],
+    members: int,
+    *,
+    tier: Callable[[T], tuple[int, ...]],
+    slots: Callable[[T], int],
+    fit: Callable[[T], tuple[int, int]],
+) -> list[T]:
+    """Sort agents so that filling them in order puts a gang on as few as possible.
+
+    Agents with room for 8, 4 and 2 members take a gang of 10 in the order 8, 2, 4.
+
+    Args:
+        agents: The candidates.
+        members: The size of the gang.
+        tier: A key for preferences that matter more than packing. Lower tiers are filled first.
+        slots: The number of members that fit on an agent.
+        fit: The agent's `best_fit`.
+    """
+    order = sorted(agents, key=lambda agent: (tier(agent), -slots(agent), fit(agent)))
+    for position, agent in enumerate(order):
+        if slots(agent) >= members:
+            rest = range(position, len(order))
+            equal = (
+                i for i in rest if tier(order[i]) == tier(agent) and slots(order[i]) >= members
+            )
+            order.insert(position, order.pop(min(equal, key=lambda i: fit(order[i]))))
+            break
+        members -= slots(agent)
+    return order
 
 
 def tightest_groups(agents: Iterable[tuple[T, str | None, int]], members: int) -> list[list[T]]:

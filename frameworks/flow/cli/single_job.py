@@ -26,7 +26,7 @@ from mesos_py.cell.transaction import Transaction
 from mesos_py.cell.view import CellView
 from mesos_py.cli.commands.tasks.run import execute, settings_of
 from mesos_py.cli.running.job import Job
-from mesos_py.cli.running.shared import MAX_BATCH, SharedOptions, SharedPlacement
+from mesos_py.cli.running.shared import MAX_BATCH, SharedOptions, SharedPlacement, offer_of
 from mesos_py.cli.running.spec_options import spec_of
 from mesos_py.errors import InvalidValue
 from mesos_py.resources import Resources
@@ -34,7 +34,6 @@ from mesos_py.resources.scalars import MILLI
 from mesos_py.scheduler.avoidance import NO_AGENTS
 from mesos_py.scheduler.needs import Need
 from mesos_py.security.defaults import default_master
-from mesos_py.v1.types_pb2 import AgentID, Offer
 
 PROGRAM = "mesos-py flow run"
 # The networks of one job take milliseconds, and the solver blocks the event loop.
@@ -45,6 +44,8 @@ def run_job(master: str | None, options: dict[str, Any]) -> int:
     """Run the job that the options describe, and return its exit code."""
     job = Job(spec_of(options))
     settings = settings_of(master or default_master(), job, options)
+    # The policies have no cost that would keep GPU agents as a last resort.
+    settings.framework.ClearField("uses_gpu_surplus")
     planner = Planner(load_policy(options["policy"]), options["role"], options["rack_attribute"])
     ports = Resources({"ports": job.spec.ports * MILLI} if job.spec.ports else {})
     try:
@@ -89,7 +90,7 @@ class FlowPlacement(SharedPlacement):
         job, planner, table, now_s = self._job, self._planner, self._planner.tasks, time.monotonic()
         if self._open or not job.queued:
             return None
-        limit = min(MAX_BATCH, view.max_claims)
+        view, limit = self._without_maintenance(view), min(MAX_BATCH, view.max_claims)
         self._update_table(limit, now_s)
         for _, error in planner.update(view, now_s):
             raise InvalidValue("--policy", type(planner.policy).__name__, error)
@@ -115,8 +116,7 @@ class FlowPlacement(SharedPlacement):
             by_agent.setdefault(key, []).append(row)
         for (agent_id, avoided), own in by_agent.items():
             agent = view.agents[agent_id]
-            free = transaction.free(agent).to_proto()
-            offer = Offer(agent_id=AgentID(value=agent_id), hostname=agent.hostname, resources=free)
+            offer = offer_of(agent, transaction.free(agent))
             for row, task in zip(own, job.launch_group(offer, avoided, len(own)), strict=True):
                 self._rows[task.task_id.value] = row
                 self._open.append(task.task_id.value)

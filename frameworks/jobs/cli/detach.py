@@ -17,6 +17,7 @@ from frameworks.jobs.core.spec import parse_job
 from mesos_py.base.ids import check_role
 from mesos_py.cli.output import printable
 from mesos_py.cli.running import local_files, stdio_options
+from mesos_py.cli.running.gang_options import topology_of
 from mesos_py.cli.running.spec_options import spec_of
 from mesos_py.cli.upload_option import uploaded
 from mesos_py.config.types import duration_text, resource_size
@@ -37,7 +38,8 @@ _MAPPED: Final = frozenset(
     | {"env", "secret_env", "secret_files", "uris", "uploads", "upload_exclude", "chdir"}
     | {"image", "volumes", "network", "pull", "own_network", "hosts", "retry", "time_limit_s"}
     | {"together", "torch", "per_agent", "until_leader_exits", "resources"}
-    | {"containerizer", "registry_config", "priority", "preemptible"}
+    | {"containerizer", "registry_config", "priority", "preemptible", "pausable"}
+    | {"spread", "same", "prefer_same"}
     | {"master", "detach", "quiet"}
 )
 _ADVICE: Final = {
@@ -145,7 +147,8 @@ def _request_of(options: dict[str, Any]) -> Json:
         "disk": resource_size.read_field("--disk", options["disk"]),
         "gpus": options["gpus"],
         "resources": {k: n / 1000 for k, n in spec.each.scalars.items() if k not in AMOUNTS},
-        "gang": _gang_of(spec),
+        "gang": _gang_of(spec, options),
+        "spread": spec.spread and "hostname",
         "env": {each.name: each.value for each in variables if each.name not in env},
         "secret_env": list(env),
         "secret_files": dict(each.split("=", 1) for each in options["secret_files"]),
@@ -165,6 +168,8 @@ def _request_of(options: dict[str, Any]) -> Json:
         "replace_after": None if spec.retries else "never",
     }
     job |= {key: value for key, value in optional.items() if value}
+    if options["pausable"] is not None:
+        job["pausable"] = options["pausable"]
     try:
         parse_job(job)
     except InvalidValue as error:
@@ -189,10 +194,14 @@ def _command_of(spec: Spec) -> str | list[str]:
     return [command.value, *command.arguments[0 if is_docker else 1 :]]
 
 
-def _gang_of(spec: Spec) -> Json | bool:
+def _gang_of(spec: Spec, options: dict[str, Any]) -> Json | bool:
+    topology = topology_of(options)
     if spec.together is None:
         return False
-    return {key: value for key, value in asdict(spec.together).items() if value} or True
+    fields = asdict(spec.together)
+    if topology is not None:
+        fields["prefer_same" if topology.is_preferred else "same"] = topology.attribute
+    return {key: value for key, value in fields.items() if value} or True
 
 
 def _docker_of(spec: Spec, *, pull: bool) -> Json:

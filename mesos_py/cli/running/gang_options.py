@@ -11,10 +11,12 @@ from mesos_py.errors import InvalidValue
 
 if TYPE_CHECKING:
     from mesos_py.cli.running.job import Together
+    from mesos_py.cli.running.topology import Topology
 
 F = TypeVar("F", bound=Callable[..., Any])
 
 TOGETHER_OPTIONS: Final = ("together", "torch", "per_agent", "until_leader_exits")
+TOPOLOGY_OPTIONS: Final = ("same", "prefer_same")
 
 _OPTIONS: Final = (
     click.option("--gang", is_flag=True, help="Start all instances at once or none."),
@@ -41,10 +43,30 @@ _OPTIONS: Final = (
         help="When instance 0 succeeds, kill the others and exit with 0. Implies --together.",
     ),
 )
+_TOPOLOGY: Final = (
+    click.option(
+        "--same",
+        metavar="ATTRIBUTE",
+        help="Run a gang on agents that have one value of this attribute, such as rack.",
+    ),
+    click.option(
+        "--prefer-same",
+        metavar="ATTRIBUTE",
+        help="Like --same, but use any agents if no single value has room now.",
+    ),
+)
+
+
+def topology_options(command: F) -> F:
+    """Add --same and --prefer-same to a command."""
+    for option in reversed(_TOPOLOGY):
+        command = option(command)
+    return command
 
 
 def gang_options(command: F) -> F:
     """Add the gang options to a command."""
+    command = topology_options(command)
     for option in reversed(_OPTIONS):
         command = option(command)
     return command
@@ -54,6 +76,22 @@ def gang_flag(options: Mapping[str, Any]) -> str:
     """Return a given option that makes the run a gang, or "" if there is none."""
     given = (name for name in ("gang", *TOGETHER_OPTIONS) if options.get(name))
     return next((f"--{name.replace('_', '-')}" for name in given), "")
+
+
+def topology_of(options: Mapping[str, Any]) -> Topology | None:
+    """Return the attribute of --same or --prefer-same, if any. Raises InvalidValue."""
+    from mesos_py.cli.running.topology import Topology
+    from mesos_py.config import fields
+
+    same, preferred = map(options.get, TOPOLOGY_OPTIONS)
+    if same is None and preferred is None:
+        return None
+    if same is not None and preferred is not None:
+        raise InvalidValue("--prefer-same", preferred, "cannot be combined with --same")
+    option, given = ("--prefer-same", preferred) if same is None else ("--same", same)
+    if not gang_flag(options):
+        raise InvalidValue(option, given, "applies only to a gang; add --gang or --together")
+    return Topology(fields.name(option, given), is_preferred=same is None)
 
 
 def together_of(options: Mapping[str, Any]) -> Together | None:

@@ -2,20 +2,22 @@
 
 from __future__ import annotations
 
+import heapq
 from collections import Counter
 from collections.abc import Mapping
 
 from mesos_py.cell.transaction import Transaction
-from mesos_py.cell.view import CellView
+from mesos_py.cell.view import CellAgent, CellView
 from mesos_py.cli.running.gang_job import GangJob
 from mesos_py.cli.running.job import Job
 from mesos_py.cli.running.shared import SharedOptions, SharedPlacement, offer_of
 from mesos_py.resources import Resources, ranges
-from mesos_py.resources.usable import for_role, usable
+from mesos_py.resources.usable import usable
+from mesos_py.scheduler.placement import best_fit, gang_order
 
 
 class GangPlacement(SharedPlacement):
-    """Packs a whole gang onto few agents, with a spare port on that of instance 0."""
+    """Places a whole gang, with a spare port on the agent of instance 0."""
 
     def __init__(self, job: Job, options: SharedOptions) -> None:
         super().__init__(job, options)
@@ -31,18 +33,19 @@ class GangPlacement(SharedPlacement):
             allowed[agent_id] = Resources(allowed[agent_id].scalars, ports)
         return super().decide(view)
 
-    def _place(self, view: CellView) -> Transaction | None:
+    def _place_on(self, view: CellView) -> Transaction | None:
         gang, transaction = self._gang, self._transaction(view, gang=True)
         free = {agent.id: self._slots(transaction.free(agent)) for agent in transaction.agents()}
-        agents = sorted(
-            transaction.agents(),
-            key=lambda agent: (
-                not free[agent.id],
-                gang.failures_on[agent.id],
-                agent.unavailability is not None,
-                not transaction.free(agent).has_reserved,
-                -free[agent.id],
-            ),
+        tiers = {
+            a.id: (not free[a.id], *self._tier(view, a), not transaction.free(a).has_reserved)
+            for a in transaction.agents()
+        }
+        agents = gang_order(
+            sorted(transaction.agents(), key=lambda agent: agent.id),
+            gang.spec.instances,
+            tier=lambda agent: tiers[agent.id],
+            slots=lambda agent: free[agent.id],
+            fit=lambda agent: best_fit(transaction.free(agent)),
         )
         available = {agent.id: transaction.available(agent) for agent in agents}
         self.wait_reason = self.too_large = ""
@@ -52,13 +55,11 @@ class GangPlacement(SharedPlacement):
             if not self._started:
                 self.too_large = self._never_fits(view, transaction.role)
             return None
-        counts, missing = Counter([next(iter(limits))]), gang.spec.instances - 1
+        counts = Counter([next(iter(limits))])
         # Use all free resources before those of other tasks.
         for slots in (free, limits):
-            for agent_id, limit in limits.items():
-                if (more := min(missing, min(limit, slots[agent_id]) - counts[agent_id])) > 0:
-                    counts[agent_id] += more
-                    missing -= more
+            room = {each: min(limit, slots[each]) for each, limit in limits.items()}
+            self._add_members(counts, room, tiers)
         self.preempting = any(count > free[agent_id] for agent_id, count in counts.items())
         shares = [(offer_of(view.agents[each], available[each]), n) for each, n in counts.items()]
         tasks = gang.launch_all(shares)
@@ -66,6 +67,27 @@ class GangPlacement(SharedPlacement):
         for task in tasks:
             transaction.launch(task)
         return transaction
+
+    def _add_members(
+        self, counts: Counter[str], room: Mapping[str, int], tiers: Mapping[str, tuple[int, ...]]
+    ) -> None:
+        """Add the missing members to `counts`: agent by agent, or with --spread one by one."""
+        spec = self._gang.spec
+
+        def rank(agent_id: str) -> tuple[int, ...]:
+            return (*tiers[agent_id], counts[agent_id]) if spec.spread else ()
+
+        heap = sorted((rank(each), position, each) for position, each in enumerate(room))
+        missing = spec.instances - counts.total()
+        while heap and missing:
+            _, position, agent_id = heapq.heappop(heap)
+            if counts[agent_id] < room[agent_id]:
+                counts[agent_id] += 1
+                missing -= 1
+                heapq.heappush(heap, (rank(agent_id), position, agent_id))
+
+    def _tier(self, view: CellView, agent: CellAgent) -> tuple[int, ...]:
+        return self._gang.failures_on[agent.id], *super()._tier(view, agent)
 
     def _slots(self, resources: Resources) -> int:
         slots = self._gang.spec.slots_in(resources)
@@ -85,8 +107,7 @@ class GangPlacement(SharedPlacement):
         return None
 
     def _never_fits(self, view: CellView, role: str) -> str:
-        # Inactive agents count, because they may return.
-        totals = {a.id: for_role(a.total, role, refines=True) for a in view if role in a.roles}
+        totals = self._idle(view, role)
         if not view.agents or self._limits(totals) is not None:
             return ""
         return self._describe_too_large(view, role, self._supply(totals))

@@ -6,15 +6,18 @@ It turns offers and status updates into launches, retries and an exit code.
 from __future__ import annotations
 
 import math
+import time
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from enum import Enum
-from itertools import product
+from itertools import groupby
 from typing import Final
 
 from mesos_py.base.exit_codes import Exit
+from mesos_py.base.human_units import format_duration
 from mesos_py.cell.demand import total_needs
+from mesos_py.cli.running.maintenance import MaintenanceNotes
 from mesos_py.cli.running.ready import ReadyQueue
 from mesos_py.config.types import duration_text
 from mesos_py.model.task_input import STDIN_LABEL
@@ -32,11 +35,13 @@ from mesos_py.resources import Resources, ranges
 from mesos_py.resources.usable import take_any, usable
 from mesos_py.scheduler.avoidance import Avoidance, describe_avoided
 from mesos_py.scheduler.gangs import Member, add_variables
+from mesos_py.scheduler.maintenance import NO_MAINTENANCE, Maintenance, maintenance_in
 from mesos_py.scheduler.needs import Need
 from mesos_py.scheduler.offers import allows_duration
 from mesos_py.scheduler.outcomes import code_of, is_maintenance, is_overdue
 from mesos_py.scheduler.outcomes import is_retryable as is_retryable  # noqa: PLC0414
 from mesos_py.scheduler.outcomes import never_arrived as never_arrived  # noqa: PLC0414
+from mesos_py.scheduler.placement import best_fit
 from mesos_py.scheduler.retry import Retry, RetryPolicy
 from mesos_py.v1.types_pb2 import (
     CommandInfo,
@@ -65,6 +70,7 @@ class Spec:
 
     `each` holds the resources of one instance, excluding ports. `ids` is a task id prefix unique to
     this run. `retry_delay_s` doubles with each retry. `time_limit_s` applies to each attempt.
+    `is_gang` is true for every kind of gang, and `together` is set only for one that fails as one.
     """
 
     name: str
@@ -83,6 +89,9 @@ class Spec:
     together: Together | None = None
     priority: int = 0
     preemptible: bool = False
+    pausable: bool = False
+    spread: bool = False
+    is_gang: bool = False
 
     @property
     def is_session(self) -> bool:
@@ -125,6 +134,8 @@ class Instance:
     # Whether a process of the current attempt was OOM-killed.
     out_of_memory: bool = False
     ports: Sequence[int] = ()
+    # That of the current attempt's agent, as of the launch.
+    maintenance: Maintenance = NO_MAINTENANCE
 
 
 @dataclass(frozen=True)
@@ -146,6 +157,7 @@ class Heard:
         delay_s: If non-zero, the caller must call `Job.release` after this delay.
         kill: The other members of the gang, which the caller must kill.
         expected: The task ended because its gang was being stopped.
+        pause_changed: The task was paused or resumed, as `text` says.
     """
 
     instance: Instance
@@ -158,6 +170,7 @@ class Heard:
     delay_s: float = 0.0
     kill: Sequence[Instance] = ()
     expected: bool = False
+    pause_changed: bool = False
 
 
 @dataclass
@@ -170,6 +183,8 @@ class Job:
     given_up: int | None = None
     # Returns the time after which an agent must end a new task, in case the client is cut off.
     cutoff_s: Callable[[], float] = field(default=lambda: math.inf, compare=False)
+    # Returns the Unix time, with which maintenance is compared.
+    wall_s: Callable[[], float] = field(default=time.time, compare=False)
 
     def __post_init__(self) -> None:
         self.instances = [
@@ -190,6 +205,9 @@ class Job:
         # The number of live instances on each agent that has any.
         self._occupied: Counter[str] = Counter()
         self._counts = Counter({Stage.WAITING: len(self.instances)})
+        self.maintenance = MaintenanceNotes(self.spec.time_limit_s)
+        # The indices of the running instances that the master has paused.
+        self.paused: set[int] = set()
 
     # --- Queries ---------------------------------------------------------------------------------
 
@@ -315,26 +333,49 @@ class Job:
         return [self._launch(self._queue.pop(avoided), capacity) for _ in range(count)]
 
     def on_offers(self, offers: Iterable[Offer], limit: float = math.inf) -> list[Answer]:
-        """Assign queued instances to offers round-robin and return a decision for each offer.
+        """Assign queued instances to offers, and return a decision for each offer.
 
-        At most `limit` instances are assigned. Reservations are used first, and machines that are
-        due for maintenance get only what fits nowhere else. An offer with a maximum task duration
-        requires a time limit within it.
+        At most `limit` instances are assigned. Reservations are used first. Machines that are due
+        for maintenance, and the surplus of agents with GPUs, get only what fits nowhere else. An
+        offer with a maximum task duration requires a time limit within it, and no offer is used if
+        the time limit reaches into its maintenance.
         """
-        capacities = [OfferCapacity(offer) for offer in offers]
-        waiting = self._queue
-        stay = max(0, len(waiting) - limit)
-        for due, reserved in product((False, True), (True, False)):
-            left = [each for each in capacities if each.offer.HasField("unavailability") == due]
-            while len(waiting) > stay and (
-                left := [
-                    c for c in left if self.accepts(c.agent_id) and c.fits(self.spec, reserved)
-                ]
-            ):
-                for capacity in left[: int(len(waiting) - stay)]:
-                    if (group := waiting.group_for(capacity.agent_id)) is not None:
-                        capacity.tasks.append(self._launch(waiting.pop(group), capacity))
+        capacities, wall_s = [OfferCapacity(offer) for offer in offers], self.wall_s()
+        stay = int(max(0, len(self._queue) - limit))
+
+        def tier(capacity: OfferCapacity) -> tuple[bool, bool]:
+            return capacity.maintenance.is_pending(wall_s), capacity.offer.gpu_surplus
+
+        allowed = (each for each in capacities if not self.is_excluded(each.offer))
+        for _, group in groupby(sorted(allowed, key=tier), tier):
+            equal = list(group)
+            for reserved in (True, False):
+                (self._spread if self.spec.spread else self._pack)(equal, reserved, stay)
         return [Answer(capacity.offer, capacity.tasks) for capacity in capacities]
+
+    def is_excluded(self, offer: Offer) -> bool:
+        """Return whether the time limit reaches into the maintenance of an offer's agent."""
+        agent_id, period = offer.agent_id.value, maintenance_in(offer)
+        return self.maintenance.excludes(agent_id, offer.hostname, period, self.wall_s())
+
+    def _pack(self, capacities: list[OfferCapacity], reserved: bool, stay: int) -> None:
+        # The agent ID breaks ties, so that separate commands choose the same agent.
+        for each in sorted(capacities, key=lambda c: (best_fit(c.remaining), c.agent_id)):
+            while self._assign_one(each, reserved, stay):
+                pass
+
+    def _spread(self, capacities: list[OfferCapacity], reserved: bool, stay: int) -> None:
+        left = sorted(capacities, key=lambda each: self._occupied[each.agent_id])
+        while left:
+            left = [each for each in left if self._assign_one(each, reserved, stay)]
+
+    def _assign_one(self, capacity: OfferCapacity, reserved: bool, stay: int) -> bool:
+        """Assign an instance to an offer, unless none fits or only `stay` are still queued."""
+        group = self._queue.group_for(capacity.agent_id) if len(self._queue) > stay else None
+        if group is None or not capacity.fits(self.spec, reserved):
+            return False
+        capacity.tasks.append(self._launch(self._queue.pop(group), capacity))
+        return True
 
     def on_rejected(self, task_id: str) -> None:
         """Queue an instance again because its claim was rejected."""
@@ -352,7 +393,7 @@ class Job:
         self._set_stage(instance, Stage.LAUNCHED)
         instance.agent_id = self._agents[instance.task_id] = capacity.agent_id
         self._occupied[instance.agent_id] += 1
-        instance.hostname = capacity.offer.hostname
+        instance.hostname, instance.maintenance = capacity.offer.hostname, capacity.maintenance
         task = TaskInfo(
             name=self.title(instance),
             resources=resources.to_proto(),
@@ -362,7 +403,13 @@ class Job:
         add_variables(task, self._variables(instance))
         if self.spec.container is not None:
             task.container.CopyFrom(self.spec.container)
-        if (limit_s := min(self.spec.time_limit_s or math.inf, self.cutoff_s())) < math.inf:
+        limit_s = min(self.spec.time_limit_s or math.inf, self.cutoff_s())
+        # The master would refuse a task whose cutoff reaches into maintenance, as if that were its
+        # time limit. Without the cutoff, --failover-timeout still ends an abandoned task.
+        is_refused = not self.spec.time_limit_s and capacity.maintenance.excludes(
+            self.wall_s(), limit_s
+        )
+        if limit_s < math.inf and not is_refused:
             task.max_completion_time.nanoseconds = int(limit_s * 1e9)
         task.labels.labels.add(key=FOLLOWED_LABEL)
         if self.spec.piped:
@@ -377,7 +424,10 @@ class Job:
         return task
 
     def _unit(self) -> UnitLabels:
-        return UnitLabels(need=self.spec.name, priority=self.spec.priority)
+        spec = self.spec
+        # Without the name, the master would pause single members, on which the others then wait.
+        gang = spec.ids if spec.is_gang and spec.pausable else ""
+        return UnitLabels(spec.name, gang, priority=spec.priority, pausable=spec.pausable)
 
     def _attempt_number(self, instance: Instance) -> int:
         return instance.attempt
@@ -409,6 +459,7 @@ class Job:
         elif status.HasField("exit_status") or status.state == TASK_FINISHED:
             instance.ran = True
         ran = instance.ran
+        pause_text = self._track_pause(instance, status)
         if status.state not in TERMINAL:
             text = f"out of memory: {status.message}" if oom else short_name(status.state)
             return Heard(
@@ -416,9 +467,10 @@ class Job:
                 ended=False,
                 again=False,
                 own_code=False,
-                text=text,
+                text=pause_text or text,
                 ran=ran,
-                out_of_memory=oom,
+                out_of_memory=oom and not pause_text,
+                pause_changed=bool(pause_text),
             )
         oom = instance.out_of_memory and status.state != TASK_FINISHED
         text = self._describe_status(status) + (" (out of memory; raise --mem)" if oom else "")
@@ -444,6 +496,18 @@ class Job:
             out_of_memory=oom,
             delay_s=delay_s,
         )
+
+    def _track_pause(self, instance: Instance, status: TaskStatus) -> str:
+        """Return a message if the update pauses or resumes a running instance, or else ""."""
+        pause, was_paused = status.pause, instance.index in self.paused
+        if status.state == TASK_RUNNING and pause.paused:
+            self.paused.add(instance.index)
+            why = f": {pause.message}" if pause.message else ""
+            return "" if was_paused else f"paused to lend its CPUs{why}"
+        self.paused.discard(instance.index)
+        if not was_paused or status.state != TASK_RUNNING:
+            return ""
+        return f"resumed after {format_duration(pause.total_seconds)} of pauses in all"
 
     def release(self, instance: Instance) -> None:
         """End an instance's backoff, so that it takes the next offer."""
@@ -531,6 +595,7 @@ class OfferCapacity:
         self.offer = offer
         self.agent_id = offer.agent_id.value
         self.remaining = Resources.from_proto("offer", offer.resources)
+        self.maintenance = maintenance_in(offer)
         self.tasks: list[TaskInfo] = []
 
     def fits(self, spec: Spec, reserved: bool) -> bool:

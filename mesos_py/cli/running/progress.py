@@ -41,7 +41,10 @@ class Bar:
 
     def update(self) -> None:
         counts = self._job.counts()
+        counts["running"] -= len(self._job.paused)
         parts = [f"{count} {name}" for name, count in counts.items() if count and name != "ended"]
+        if self._job.paused:
+            parts.append(f"{len(self._job.paused)} paused")
         self._progress.update(self._task, completed=counts["ended"], description=", ".join(parts))
 
     def show(self, data: bytes) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import math
 import os
 import random
 import signal
@@ -32,6 +33,7 @@ from mesos_py.output.relay import Relay
 from mesos_py.output.sink import Sink
 from mesos_py.scheduler import SchedulerClient
 from mesos_py.scheduler.avoidance import REVIEW_S, agent_sizes
+from mesos_py.scheduler.maintenance import MAINTENANCE_REFUSE_S, maintenance_in
 from mesos_py.scheduler.outcomes import is_handed_back, is_maintenance
 from mesos_py.transport.rpc import LinkTimeouts
 from mesos_py.v1.cell_pb2 import CommitResult
@@ -116,6 +118,7 @@ class Runner:
         self._signalled_at: float | None = None
         self._launched_at = 0.0
         self._waiting_line = WaitingLine()
+        self._warning = ""
         self._needs_timer: asyncio.TimerHandle | None = None
         # Offers of machines that are due for maintenance, kept until the timer fires.
         self._last_resort: dict[str, Offer] = {}
@@ -253,15 +256,22 @@ class Runner:
 
     def _on_offers(self, offers: Sequence[Offer]) -> None:
         if self._last_resort_timer is not None:
-            self._last_resort |= {o.id.value: o for o in offers if o.HasField("unavailability")}
+            self._last_resort |= {o.id.value: o for o in offers if self._is_last_resort(o)}
             offers = [each for each in offers if each.id.value not in self._last_resort]
         for response in self._job.on_offers(offers):
             if response.tasks:
                 self._launched_at = asyncio.get_running_loop().time()
                 self._client.launch_tasks(response.offer, response.tasks, REFUSE_S)
             else:
-                self._client.decline_offers(response.offer, REFUSE_S)
+                is_excluded = self._job.is_excluded(response.offer)
+                refuse_s = MAINTENANCE_REFUSE_S if is_excluded else REFUSE_S
+                self._client.decline_offers(response.offer, refuse_s)
         self._update_demand()
+
+    def _is_last_resort(self, offer: Offer) -> bool:
+        """Return whether maintenance might end a task on an offer. A time limit settles that."""
+        job = self._job
+        return job.spec.time_limit_s is None and maintenance_in(offer).is_pending(job.wall_s())
 
     def _await_better_offers(self) -> None:
         if self._last_resort_timer is None:
@@ -286,9 +296,12 @@ class Runner:
             transaction = self._placement.decide(view) if view is not None else None
             if transaction is not None:
                 self._client.commit(transaction)
-            elif self._job.queued and self._placement.poll_s:
-                self._client.recheck_cell(self._placement.poll_s)
+            elif self._job.queued and (recheck_s := self._placement.recheck_s) < math.inf:
+                self._client.recheck_cell(min(recheck_s, REFUSE_S))
                 self._update_demand()
+            if self._placement.warning != self._warning and self._placement.warning:
+                self._warning = self._placement.warning
+                self._info(f"warning: {self._warning}")
         except (InvalidValue, TooLarge) as error:
             self._placement.abandon()
             self._fail(error.message, Exit.USAGE)
@@ -374,9 +387,15 @@ class Runner:
             loop.call_later(LOST_OUTPUT_S, self._copies.give_up, task_id, title)
 
     def _report_outcome(self, outcome: Heard) -> None:
-        if not (outcome.ended or outcome.out_of_memory):
+        instance, job = outcome.instance, self._job
+        if outcome.ran and (
+            warning := job.maintenance.warning(
+                instance.hostname, instance.maintenance, job.wall_s()
+            )
+        ):
+            self._info(warning)
+        if not (outcome.ended or outcome.out_of_memory or outcome.pause_changed):
             return
-        instance = outcome.instance
         title = self._job.title(instance)
         where = f" (on {instance.hostname})" if instance.hostname else ""
         text = f"{title}: {outcome.text}{where}"
@@ -390,8 +409,10 @@ class Runner:
             self._info(f"restarting the gang{when}")
         elif outcome.again:
             self._info(f"{text}; trying again{when}")
-        elif outcome.out_of_memory or (
-            instance.code and not outcome.expected and (several or not outcome.own_code)
+        elif (
+            outcome.pause_changed
+            or outcome.out_of_memory
+            or (instance.code and not outcome.expected and (several or not outcome.own_code))
         ):
             self._info(text)
 
@@ -475,6 +496,9 @@ class Runner:
         findings = await self._relay.explain(self._client.framework_id)
         own = self._placement.wait_reason if self._placement is not None else ""
         text = main_reason(findings, own) or "no offer so far"
+        maintenance = self._job.maintenance.wait_reason(self._job.wall_s())
+        if maintenance and "maintenance" not in text:
+            text = f"{maintenance}; {text}"
         if avoided := self._job.avoidance_reason:
             text = f"{avoided}; {text}"
         waiting = len(self._job.waiting)

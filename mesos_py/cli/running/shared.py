@@ -2,20 +2,24 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from dataclasses import dataclass
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, replace
+from itertools import accumulate
 from typing import Final
 
 from mesos_py.cell.backoff import CommitBackoff
 from mesos_py.cell.transaction import Transaction
 from mesos_py.cell.view import CellAgent, CellView
 from mesos_py.cli.running.job import Job
+from mesos_py.cli.running.topology import Topology
 from mesos_py.errors import InvalidValue
 from mesos_py.resources import Resources
 from mesos_py.resources.usable import for_role
 from mesos_py.resources.vector import EMPTY
 from mesos_py.scheduler.gangs import GangLayout, add_variables
+from mesos_py.scheduler.maintenance import maintenance_of
 from mesos_py.scheduler.needs import Need
+from mesos_py.scheduler.placement import best_fit, gang_order
 from mesos_py.v1.cell_pb2 import Commit, CommitResult, Rejection
 from mesos_py.v1.types_pb2 import AgentID, Offer
 
@@ -30,6 +34,7 @@ class SharedOptions:
     gang: bool = False
     precedence: int = 0
     preempt: bool = False
+    topology: Topology | None = None
 
 
 def offer_of(agent: CellAgent, resources: Resources) -> Offer:
@@ -49,6 +54,7 @@ class SharedPlacement:
         wait_reason: Why a gang does not fit, if the master cannot know.
         too_large: Why a gang that has not started would not fit even if its agents were idle.
         preempting: Whether the open transaction counts on the resources of running tasks.
+        warning: What the user should know about the agents, or "".
         poll_s: If positive, the interval at which to decide again although nothing has changed.
     """
 
@@ -61,17 +67,40 @@ class SharedPlacement:
         self._started = False
         self._backoff = CommitBackoff()
         self._commit = Commit()
-        self.wait_reason = self.too_large = ""
+        self.wait_reason = self.too_large = self.warning = ""
         self.preempting = False
+        self._view = CellView({})
+        # The value of the topology's attribute on the agents of the latest transaction.
+        self._value: str | None = None
 
     @property
     def not_before_s(self) -> float:
         """The end of the backoff after rejected transactions."""
         return self._backoff.not_before_s
 
+    @property
+    def recheck_s(self) -> float:
+        """The time after which to decide again although nothing has changed. May be infinite."""
+        return self.poll_s or self._job.maintenance.next_end_s(self._job.wall_s())
+
     def needs(self) -> list[Need]:
         """Return the job's demand, for `request_resources`."""
-        return self._job.needs(gang=self._options.gang)
+        job, gang, topology = self._job, self._options.gang, self._options.topology
+        if topology is None:
+            return job.needs(gang=gang)
+        if self._is_pinned:
+            others = (a.id for a in self._view if topology.value_of(a) != self._value)
+            return job.needs(gang=gang, avoid=() if topology.is_preferred else list(others))
+        return [
+            replace(need, same=topology.attribute, same_is_preferred=topology.is_preferred)
+            for need in job.needs(gang=gang)
+        ]
+
+    @property
+    def _is_pinned(self) -> bool:
+        """Whether members of a plain gang wait to rejoin the others, or to be retried singly."""
+        job = self._job
+        return bool(job.queued and (job.live or any(job.groups())))
 
     def decide(self, view: CellView) -> Transaction | None:
         """Assign queued instances to agents. Raises InvalidValue beyond the master's limits."""
@@ -81,6 +110,7 @@ class SharedPlacement:
         if options.gang and job.queued > view.max_claims:
             reason = f"a gang may have at most {view.max_claims} (the master's --max-commit-claims)"
             raise InvalidValue("--instances", job.queued, reason)
+        self._view = view = self._without_maintenance(view)
         refusals, member = self._backoff.refusals, job.spec.each if options.gang else EMPTY
         if options.preempt:
             # Precedence does not depend on what the master has booked.
@@ -91,7 +121,91 @@ class SharedPlacement:
             self._commit = transaction.message
         return transaction
 
+    def _without_maintenance(self, view: CellView) -> CellView:
+        """Return a view in which the agents are inactive that the time limit cannot use."""
+        notes, wall_s = self._job.maintenance, self._job.wall_s()
+        notes.forget()
+        excluded = {
+            agent.id: agent._replace(inactive=agent.inactive or "maintenance is scheduled")
+            for agent in view
+            if agent.unavailability is not None
+            and agent.roles
+            and notes.excludes(
+                agent.id, agent.hostname, maintenance_of(agent.unavailability), wall_s
+            )
+        }
+        return replace(view, agents={**view.agents, **excluded}) if excluded else view
+
     def _place(self, view: CellView) -> Transaction | None:
+        self.wait_reason = self.too_large = ""
+        if (topology := self._options.topology) is None:
+            return self._place_on(view)
+        for agents in self._groups(view, topology):
+            part = replace(view, agents={agent.id: agent for agent in agents})
+            if (transaction := self._place_on(part)) is not None:
+                self._value = topology.value_of(agents[0])
+                return transaction
+        if topology.is_preferred:
+            self.warning = topology.missing_from([agent for agent in view if agent.roles])
+            return self._place_on(view)
+        self._explain_topology(view, topology)
+        return None
+
+    def _groups(self, view: CellView, topology: Topology) -> Iterator[list[CellAgent]]:
+        """Yield the agents of each value on which to try the gang, in order of preference."""
+        empty, members = self._transaction(view, gang=True), self._job.queued
+        agents = list(empty.agents())
+        if self._is_pinned:
+            own = [agent for agent in agents if topology.value_of(agent) == self._value]
+            yield from [own] if own else []
+            return
+
+        def free(agent: CellAgent) -> int:
+            return self._slots(empty.free(agent))
+
+        safe = [agent for agent in agents if not any(self._tier(view, agent))]
+        yield from topology.groups(safe, free, members)
+        yield from topology.groups(agents, free, members)
+        # A mere preference is no reason to preempt.
+        if self._options.preempt and not topology.is_preferred:
+            yield from topology.groups(agents, lambda a: self._slots(empty.available(a)), members)
+
+    def _explain_topology(self, view: CellView, topology: Topology) -> None:
+        empty, wanted = self._transaction(view, gang=True), self._job.queued
+        where = f"with one {topology.attribute!r}"
+        room = topology.room(empty.agents(), lambda agent: self._slots(empty.available(agent)))
+        self.wait_reason = self.too_large = ""
+        if self._is_pinned:
+            self.wait_reason = f"the gang stays on {topology.attribute} {self._value!r}"
+        elif 0 < room < wanted:
+            self.wait_reason = f"{self._demand()}, and there is room for {room} {where}"
+        if self._started or not view.agents:
+            return
+        totals = self._idle(view, empty.role)
+        agents = [view.agents[each] for each in totals]
+        room = topology.room(agents, lambda agent: self._slots(totals[agent.id]))
+        if missing := topology.missing_from(agents):
+            self.too_large = missing
+        elif room < wanted:
+            self.too_large = self._describe_too_large(view, empty.role, f"room for {room} {where}")
+        else:
+            self.too_large = self._never_fits(view, empty.role)
+
+    def _slots(self, resources: Resources) -> int:
+        """Return how many instances an agent with these resources can take."""
+        return self._job.spec.slots_in(resources)
+
+    def _tier(self, view: CellView, agent: CellAgent) -> tuple[int, ...]:
+        """Return a key that sorts last the agents that should get only what fits nowhere else."""
+        is_due = maintenance_of(agent.unavailability).is_pending(self._job.wall_s())
+        return is_due, view.is_surplus(agent)
+
+    def _idle(self, view: CellView, role: str) -> dict[str, Resources]:
+        """Return what the job could use on each idle agent. Inactive agents may return."""
+        agents = (agent for agent in view if role in agent.roles and not view.is_surplus(agent))
+        return {agent.id: for_role(agent.total, role, refines=True) for agent in agents}
+
+    def _place_on(self, view: CellView) -> Transaction | None:
         job, options = self._job, self._options
         # Failed members are retried separately, because each avoids its own agents.
         gang = options.gang and not any(job.groups())
@@ -147,15 +261,13 @@ class SharedPlacement:
         return [transaction.view.agents[each] for each in slots]
 
     def _never_fits(self, view: CellView, role: str) -> str:
-        # Inactive agents count, because they may return.
-        spec, agents = self._job.spec, [agent for agent in view if role in agent.roles]
-        room = sum(spec.slots_in(for_role(agent.total, role, refines=True)) for agent in agents)
-        if room >= spec.instances or not view.agents:
+        room = sum(map(self._slots, self._idle(view, role).values()))
+        if room >= self._job.spec.instances or not view.agents:
             return ""
         return self._describe_too_large(view, role, f"room for {room}")
 
     def _describe_too_large(self, view: CellView, role: str, supply: str) -> str:
-        closed = [agent for agent in view if role not in agent.roles]
+        closed = [agent for agent in view if role not in agent.roles or view.is_surplus(agent)]
         count = len(view.agents)
         where = f"the agents that it may use ({count - len(closed)} of {count})"
         text = f"{self._demand()}; {where} have {supply} when empty"
@@ -165,7 +277,8 @@ class SharedPlacement:
         rules = "do not match --host or are dedicated to another role"
         has_gpus = any(agent.total.plain.scalar("gpus") for agent in closed)
         if has_gpus and not self._job.spec.each.scalar("gpus"):
-            rules = f"accept only tasks with --gpus, {rules}"
+            idle = " while idle" if view.gpu_surplus_only else ""
+            rules = f"accept only tasks with --gpus{idle}, {rules}"
         return f"{text}; the others {rules}"
 
     def _demand(self) -> str:
@@ -182,18 +295,29 @@ class SharedPlacement:
     ) -> None:
         if not limit:
             return
-        # Reservations first, and then the emptiest agents, to spread the instances as offers do.
-        slots_in = self._job.spec.slots_in
-        agents = [agent for agent in agents if self._job.accepts(agent.id)]
-        rooms = [(a, room, n) for a in agents if (n := slots_in(room := room_on(a)))]
-        rooms.sort(
-            key=lambda row: (row[0].unavailability is not None, not row[1].has_reserved, -row[2])
-        )
-        offers = [
-            offer_of(agent, room)
-            for agent, room, _ in (rooms if len(self._job.groups()) > 1 else rooms[:limit])
-        ]
-        for answer in self._job.on_offers(offers, limit):
+        job, view = self._job, transaction.view
+        rooms = {agent.id: room_on(agent) for agent in agents if job.accepts(agent.id)}
+        slots = {each: n for each, room in rooms.items() if (n := self._slots(room))}
+        tiers = {a: (*self._tier(view, view.agents[a]), not rooms[a].has_reserved) for a in slots}
+        if job.spec.spread:
+            order = sorted(slots, key=lambda each: (tiers[each], -slots[each]))
+        elif transaction.message.gang:
+            order = gang_order(
+                sorted(slots),
+                limit,
+                tier=tiers.__getitem__,
+                slots=slots.__getitem__,
+                fit=lambda each: best_fit(rooms[each]),
+            )
+        else:
+            order = sorted(slots, key=lambda each: (tiers[each], best_fit(rooms[each]), each))
+        # Retries avoid some agents, so the first agents might not be enough for them.
+        if len(job.groups()) <= 1:
+            order = order[:limit] if job.spec.spread else _first_with_room(order, slots, limit)
+        offers = [offer_of(view.agents[each], rooms[each]) for each in order]
+        for offer, agent_id in zip(offers, order, strict=True):
+            offer.gpu_surplus = view.is_surplus(view.agents[agent_id])
+        for answer in job.on_offers(offers, limit):
             for task in answer.tasks:
                 self._open.append(task.task_id.value)
                 transaction.launch(task)
@@ -222,3 +346,9 @@ class SharedPlacement:
             ):
                 self._backoff.refusals.allowed[rejection.agent_id] = EMPTY
         return invalid
+
+
+def _first_with_room(order: list[str], slots: dict[str, int], instances: int) -> list[str]:
+    """Return the shortest start of a list of agents that has room for the instances, or all."""
+    totals = accumulate(slots[each] for each in order)
+    return order[: next((n for n, room in enumerate(totals, 1) if room >= instances), len(order))]

@@ -12,7 +12,8 @@ from typing import TYPE_CHECKING, Any, Final
 from mesos_py.cli.env_option import require_text, variables_of
 from mesos_py.cli.running import stdio_options
 from mesos_py.cli.running.container_options import container_of, set_directory
-from mesos_py.cli.running.gang_options import together_of
+from mesos_py.cli.running.gang_options import gang_flag, together_of
+from mesos_py.cli.running.pause_options import is_pausable
 from mesos_py.cli.running.resource_options import size_of
 from mesos_py.cli.uri_option import uri_of
 from mesos_py.errors import InvalidValue
@@ -75,6 +76,9 @@ def spec_of(options: dict[str, Any]) -> Spec:
         together=together_of(options),
         priority=check_priority("--priority", options.get("priority", 0)),
         preemptible=options.get("preemptible", False),
+        pausable=is_pausable(options),
+        spread=options.get("spread", False),
+        is_gang=bool(gang_flag(options)),
     )
 
 

@@ -79,6 +79,7 @@ FULL_JOBS = [
         timeout="1m",
         paused=False,
         preemptible=True,
+        pausable=True,
         delete_after="1h",
         **WITH_SECRETS,
     ),
@@ -97,7 +98,7 @@ FULL_JOBS = [
         "run_s=70 code=1",
         instances=2,
         retries=5,
-        gang={"per_agent": 2, "torch": True, "until_leader_exits": True},
+        gang={"per_agent": 2, "torch": True, "until_leader_exits": True, "prefer_same": "rack"},
         **WITH_SECRETS,
     ),
     batch(

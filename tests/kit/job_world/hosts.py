@@ -46,10 +46,12 @@ class Process:
         self.env = spec.command_environment
         self.job, self.index = self.env["MESOS_PY_JOB"], int(self.env["MESOS_PY_INSTANCE"])
         self.run = int(self.env.get("MESOS_PY_RUN", 0))
-        self.program = Program.parse(self.command)
+        self.program = self.work = Program.parse(self.command)
         self.launched_s = host.cluster.loop.now_s
         self.started_s = self.signalled_s = self.ended_s = self.wait_status = None
         self.signals = []
+        # When the current pause began, and the length of the pauses that have ended.
+        self.frozen_s, self.paused_s = None, 0.0
         self.sick = self.passed_check = self.failed = False
 
     def __repr__(self):
@@ -75,7 +77,7 @@ class Process:
         timeout_ns = (
             info.max_completion_time.nanoseconds - info.kill_policy.grace_period.nanoseconds
         )
-        return 0 < timeout_ns / 1e9 <= (self.ended_s or 0) - self.launched_s
+        return 0 < timeout_ns / 1e9 <= (self.ended_s or 0) - self.launched_s - self.paused_s
 
     def exit(self, code):
         self.failed = bool(code) or not self.run
@@ -203,6 +205,11 @@ class Host:
                 self._later(_START_S, self._start, process)
             case effects.KillContainer(container_id, signal) if container_id in self._processes:
                 self._signal(self._processes[container_id], signal)
+            case effects.PauseContainer() | effects.ResumeContainer():
+                if (process := self._processes.get(effect.container_id)) is not None:
+                    self._set_frozen(process, isinstance(effect, effects.PauseContainer))
+                    applied = self._core.on_pause_applied, effect.container_id, effect.number, ""
+                    self._later(0, lambda _: self._input(*applied), process)
             case effects.StartProbe(container_id) if container_id in self._processes:
                 self._later(0, self._probe, self._processes[container_id], effect)
 
@@ -221,7 +228,24 @@ class Host:
         process.started_s = self.cluster.loop.now_s
         self._input(self._core.on_container_started, container_id, 100)
         program = Program(run_s=0.1, code=1) if self.broken else process.program
-        self._later(program.run_s, Process.exit, process, program.code)
+        process.work = program
+        self._later(program.run_s, self._finish, process, 0.0)
+
+    def _finish(self, process, paused_s):
+        """Let a process exit, unless it has been paused since this call was scheduled."""
+        if process.frozen_s is None and process.paused_s == paused_s:
+            process.exit(process.work.code)
+
+    def _set_frozen(self, process, frozen):
+        now_s = self.cluster.loop.now_s
+        if frozen and process.frozen_s is None:
+            self.cluster.log(f"{process} is paused")
+            process.frozen_s = now_s
+        elif not frozen and process.frozen_s is not None:
+            self.cluster.log(f"{process} is resumed")
+            process.frozen_s, process.paused_s = None, process.paused_s + now_s - process.frozen_s
+            left_s = process.started_s + process.paused_s + process.work.run_s - now_s
+            self._later(max(0.0, left_s), self._finish, process, process.paused_s)
 
     def _signal(self, process, signal):
         self.cluster.log(f"{process} gets {signal.name}")

@@ -71,7 +71,7 @@ def unplaced(s: State, job: Job, version: Version) -> tuple[int, str | None]:
     kept = [each for each in job.attempts.values() if each not in ended and not each.stopping]
     if job.type == SYSTEM:
         used, rules = {each.agent_id for each in kept}, spec.task.rules
-        agents = (a for a in room.view if a.roles and not a.inactive and a.id not in used)
+        agents = (a for a in room.view if room.suits_system_jobs(a) and a.id not in used)
         slots = [Slot(0, a.id) for a in agents if not rules.mismatch(room.attributes(a))]
     else:
         filled = {each.index for each in kept}

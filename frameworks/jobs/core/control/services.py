@@ -81,7 +81,7 @@ def _system_indices(s: State, job: Job) -> dict[int, str] | None:
     indices = {
         known[agent_id] if agent_id in known else next(unused): agent_id
         for agent_id, agent in agents.items()
-        if agent.roles and not agent.inactive and agent_id not in excluded
+        if room.suits_system_jobs(agent) and agent_id not in excluded
     }
     job.matching_agents = len(indices.keys() | {a.index for a in job.attempts.values() if a.ready})
     return indices

@@ -198,6 +198,8 @@ class Placer:
             too_small = usable(self._room.total(agent)).shortfalls(size)
             name, wanted, _ = (too_small or free.shortfalls(size))[0]
             amount = f"{wanted} MB of {name}" if name in ("mem", "disk") else f"{wanted} {name}"
+            if not too_small and self._room.view.is_surplus(agent) and "gpus" in free.scalars:
+                return f"less than {amount} free beyond what the free GPUs keep"
             return f"less than {amount} {'in total' if too_small else 'free'}"
         if agent.id in self._kept:
             return f"kept for job {self._kept[agent.id].name!r}"
@@ -236,7 +238,8 @@ class Placer:
             fit = -min(self.slots(agent), self._missing), *fit
         elif counts and "gpus" not in self._task.size.scalars:
             fit = (-fit[-1],)
-        return -down_s(agent), self._is_suspect(agent), *counts, not free.has_reserved, *fit
+        last_resort = -down_s(agent), self._is_suspect(agent), self._room.view.is_surplus(agent)
+        return *last_resort, *counts, not free.has_reserved, *fit
 
     def is_safe(self, agent: CellAgent) -> bool:
         """Return whether an agent has no announced maintenance and no recent failure of the job."""

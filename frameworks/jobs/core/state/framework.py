@@ -117,6 +117,8 @@ class Framework:
             failover_timeout=FAILOVER_S,
         )
         info.id.value = self.id
+        if not gpus:
+            info.uses_gpu_surplus = True
         for each in (*_CAPABILITIES, *([_Capability.GPU_RESOURCES] if gpus else [])):
             info.capabilities.add(type=each)
         session = SchedulerSession(

@@ -13,6 +13,7 @@ from mesos_py.cell.view import CellAgent, CellView
 from mesos_py.resources import Resources
 from mesos_py.resources.overlap import without
 from mesos_py.resources.usable import for_role, usable
+from mesos_py.resources.vector import EMPTY
 from mesos_py.scheduler.maintenance import Maintenance, maintenance_of
 from mesos_py.v1.types_pb2 import AgentInfo
 
@@ -48,8 +49,12 @@ class Room:
     def idle(self) -> Room:
         """Return the room that there would be without any tasks."""
         other = Room(self.view, self.role, (), self)
-        other._free = {agent.id: self.total(agent) for agent in self.view}
+        other._free = {a.id: EMPTY if self.view.is_surplus(a) else self.total(a) for a in self.view}
         return other
+
+    def suits_system_jobs(self, agent: CellAgent) -> bool:
+        """Return whether a system job should run on an agent. A GPU surplus may never appear."""
+        return bool(agent.roles) and not agent.inactive and not self.view.is_surplus(agent)
 
     def attributes(self, agent: CellAgent) -> Mapping[str, str]:
         """Return the values that placement rules compare."""

@@ -18,7 +18,8 @@ from mesos_py.cli.options import (
 )
 from mesos_py.cli.running import local_files, stdio_options
 from mesos_py.cli.running.container_options import container_of
-from mesos_py.cli.running.gang_options import gang_flag, gang_options
+from mesos_py.cli.running.gang_options import gang_flag, gang_options, topology_of
+from mesos_py.cli.running.pause_options import pause_option
 from mesos_py.cli.running.spec_options import MAX_NAME, command_of, default_name, health_of, spec_of
 from mesos_py.cli.summaries import SUMMARIES
 from mesos_py.cli.upload_option import upload_options, uploaded
@@ -159,6 +160,12 @@ MAX_FAILOVER_S: Final = 365 * 86400.0
     help="Let other work preempt the instances at any age to get its share. They restart without "
     "using a retry.",
 )
+@pause_option
+@click.option(
+    "--spread",
+    is_flag=True,
+    help="Spread the instances over agents.  [default: pack them onto the fullest agents]",
+)
 @click.option(
     "--scheduling",
     type=click.Choice(["offers", "shared"]),
@@ -239,7 +246,7 @@ MAX_FAILOVER_S: Final = 365 * 86400.0
     "time_limit_s",
     type=DURATION,
     help="Kill an instance that has run this long, with code 124. Instances with a limit can use "
-    "resources that are booked for a later start.",
+    "resources that are booked for a later start. With 10m or less, they can pause other tasks.",
 )
 @click.option(
     "--health-cmd",
@@ -384,6 +391,8 @@ def settings_of(master: str, job: Job, options: dict[str, Any]) -> Settings:
     framework.capabilities.add(type=FrameworkInfo.Capability.RESERVATION_REFINEMENT)
     if options["gpus"]:
         framework.capabilities.add(type=FrameworkInfo.Capability.GPU_RESOURCES)
+    else:
+        framework.uses_gpu_surplus = True
     for host in options["hosts"]:
         if not host:
             raise InvalidValue("--host", host, "must not be empty")
@@ -407,10 +416,10 @@ def shared_options_of(options: dict[str, Any]) -> SharedOptions | None:
     from mesos_py.cli.running.shared import SharedOptions
 
     scheduling, precedence = map(options.get, ("scheduling", "precedence"))
-    gang = gang_flag(options)
+    gang, topology = gang_flag(options), topology_of(options)
     implied_by = gang or ("--precedence" if precedence is not None else "")
     if implied_by and scheduling == "offers":
         raise InvalidValue("--scheduling", scheduling, f"{implied_by} requires shared")
     if not implied_by and scheduling != "shared":
         return None
-    return SharedOptions(bool(gang), precedence or 0, preempt=precedence is not None)
+    return SharedOptions(bool(gang), precedence or 0, precedence is not None, topology)

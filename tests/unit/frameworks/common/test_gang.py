@@ -1,5 +1,7 @@
 """Gang allocation: holding offers, releasing them and placing slots."""
 
+from dataclasses import replace
+
 import pytest
 
 from frameworks.common.gang import (
@@ -170,3 +172,25 @@ def test_gang_uses_reserved_resources_before_a_machine_due_for_maintenance():
     gang.offered(GangOffer("o2", "a", Resources.parse_reserved("cpus(edge):2")), 0.0, 1.0)
     assert gang.complete(last_resort=False) is None
     assert {share.agent_id: share.slots for share in gang.complete()} == {"a": 2, "due": 1}
+
+
+# --- topology ---------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize(
+    ("slots", "is_preferred", "expected"),
+    [
+        (4, False, {"b": 2, "c": 2}),
+        (4, True, {"b": 2, "c": 2}),
+        (7, False, None),
+        (7, True, {"d": 7}),
+    ],
+)
+def test_gang_takes_the_tightest_value_of_its_attribute(slots, is_preferred, expected):
+    gang = Gang(replace(ask(slots), same="rack", same_is_preferred=is_preferred))
+    for agent, rack, count in (("a", "x", 6), ("b", "y", 2), ("c", "y", 2), ("d", None, 9)):
+        held = gang.offered(GangOffer(agent, agent, room(count), value=rack), 0.0, 1.0)
+        assert held == (is_preferred or rack is not None)
+
+    assert slots_of(gang) == expected
+    assert (gang.ask.need("n").same, gang.ask.need("n").same_is_preferred) == ("rack", is_preferred)

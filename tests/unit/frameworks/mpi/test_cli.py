@@ -7,6 +7,9 @@ import click
 import pytest
 
 from frameworks.mpi.cli import build_settings, command
+from frameworks.mpi.cluster import Agent, rejection_reason
+from mesos_py import Resources
+from mesos_py.constraints import Host
 from mesos_py.errors import InvalidValue
 
 
@@ -80,3 +83,15 @@ def test_two_shipped_mpi_files_with_the_same_name_are_rejected(tmp_path):
 def test_relative_program_is_allowed_with_wdir_or_image():
     assert settings("--wdir", "/shared", "./ring").directory == "/shared"
     assert Path(settings("--image", "ring:1", "bin/ring").program[0]).name == "ring"
+
+
+@pytest.mark.parametrize(
+    ("attribute", "message"),
+    [("hostname", "one 'hostname' have room for 1"), ("rack", "no agent has the attribute 'rack'")],
+)
+def test_job_is_rejected_if_no_value_of_its_attribute_can_hold_it(attribute, message):
+    size = Resources.of(cpus=1, mem=128)
+    agents = {name: Agent(name, name, "", 0, size, Host(name, {})) for name in "ab"}
+
+    assert message in rejection_reason(settings("--same", attribute, "true").request, agents, [])
+    assert not rejection_reason(settings("--prefer-same", attribute, "true").request, agents, [])

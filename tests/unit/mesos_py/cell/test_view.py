@@ -1,5 +1,7 @@
 """The replica of the cell state."""
 
+import pytest
+
 from mesos_py import NetworkUsage, Resources
 from mesos_py.cell.tables import fill_table
 from mesos_py.cell.view import Replica
@@ -26,3 +28,27 @@ def test_cell_view_keeps_network_usage_when_only_an_agents_free_resources_change
     assert replica.view().agents["a"].network == NetworkUsage(0, 0, 0)
     replica.apply(update(3, 2, {}))
     assert replica.view().agents["a"].network is None
+
+
+@pytest.mark.parametrize(
+    ("surplus_only", "free", "expected"),
+    [
+        (True, "cpus:52;mem:700;gpus:2", "cpus:36;mem:500;gpus:2"),
+        (True, "cpus:10;mem:700;gpus:2", "mem:500;gpus:2"),
+        (True, "cpus:52;mem:700", "cpus:52;mem:700"),
+        (False, "cpus:52;mem:700;gpus:2", "cpus:52;mem:700;gpus:2"),
+    ],
+)
+def test_free_gpus_keep_their_part_from_a_framework_that_uses_the_surplus(
+    surplus_only, free, expected
+):
+    message = Update(agent_ids=["a"], versions=[1], snapshot={"gpu_surplus_only": surplus_only})
+    message.agents.add(info={"id": {"value": "a"}})
+    fill_table(message.totals, [Resources.parse("cpus:64;mem:800;gpus:8")])
+    fill_table(message.free, [Resources.parse(free)])
+    replica = Replica()
+
+    replica.apply(message)
+
+    [agent] = view = replica.view()
+    assert (agent.free, view.is_surplus(agent)) == (Resources.parse(expected), surplus_only)

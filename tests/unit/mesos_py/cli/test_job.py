@@ -85,8 +85,8 @@ def test_one_job_instance_takes_one_offer_and_declines_the_others():
     assert Resources.from_proto("r", task.resources) == Resources.parse("cpus:1;mem:100")
 
 
-def test_job_instances_are_spread_over_the_offers():
-    answers = job(instances=5).on_offers([offer(0), offer(1), offer(2)])
+def test_job_instances_are_spread_over_the_offers_on_request():
+    answers = job(instances=5, spread=True).on_offers([offer(0), offer(1), offer(2)])
     assert [len(answer.tasks) for answer in answers] == [2, 2, 1]
 
 

@@ -32,10 +32,10 @@ def reject(shared, transaction, reason):
     return shared.on_result(result, 0, 0.5)
 
 
-def test_run_transaction_spreads_instances_over_agents_up_to_its_task_limit():
+def test_run_transaction_packs_instances_onto_agents_up_to_its_task_limit():
     job, shared = placement(5)
-    cell = view(agent("a"), agent("b"), max_claims=4)
-    assert agents_of(shared.decide(cell)) == "aabb"
+    cell = view(agent("a"), agent("b", "cpus:3"), max_claims=4)
+    assert agents_of(shared.decide(cell)) == "abbb"
     assert (job.queued, shared.decide(cell)) == (1, None)
 
 
@@ -63,7 +63,7 @@ def test_rejected_transaction_is_retried_on_another_agent_first():
     for _ in range(3):
         tried.append(agents_of(transaction := shared.decide(cell)))
         assert reject(shared, transaction, Rejection.GUARANTEE) == ""
-    assert tried == ["a", "b", "a"]
+    assert tried == ["b", "a", "b"]
     assert reject(shared, shared.decide(cell), Rejection.INVALID) == "why"
 
 

@@ -4,67 +4,22 @@ from dataclasses import replace
 
 import pytest
 
-from mesos_py import CommitResult, InvalidValue, Rejection, Resources
+from mesos_py import InvalidValue, Rejection, Resources
 from mesos_py.allocation import Outlook
-from mesos_py.cli.commands.tasks.run import command, settings_of
-from mesos_py.cli.running.gang_job import GangJob
-from mesos_py.cli.running.job import Job
-from mesos_py.cli.running.spec_options import spec_of
 from mesos_py.model.task_units import unit_labels
 from mesos_py.scheduler.gangs import GangLayout, Member
 from mesos_py.v1 import types_pb2 as pb
-from tests.kit.sdk.cell import agent, view
-
-RUNNING = {"state": pb.TASK_RUNNING}
-FINISHED = {"state": pb.TASK_FINISHED}
-FAILED = {"state": pb.TASK_FAILED, "exit_status": {"exit_code": 9}}
-KILLED = {"state": pb.TASK_KILLED, "exit_status": {"signal": 15}}
-PREEMPTED = KILLED | {"reason": "REASON_CONTAINER_PREEMPTED"}
-LOST = {"state": pb.TASK_LOST, "source": "SOURCE_MASTER"}
-NOT_STARTED = LOST | {"reason": "REASON_RECONCILIATION", "not_on_agent": True}
-
-
-def node(name, resources="cpus:2;ports:[1-9]", **options):
-    return agent(name, resources, total=resources, **options)
-
-
-class Run:
-    """A job and its placement, built from a command line."""
-
-    def __init__(self, arguments, *agents):
-        with command.make_context("run", [*arguments.split(), "--mem", "0", "true"]) as ctx:
-            spec = spec_of(ctx.params)
-            self.job = GangJob(spec) if spec.together else Job(spec)
-            settings = settings_of("h:1", self.job, ctx.params)
-        self.placement = settings.placement(self.job, settings.shared)
-        self.view = view(*agents or (node("a"), node("b")), max_claims=1000)
-
-    def place(self):
-        """Open a transaction and return its agents in rank order, or "" if there is none."""
-        if (transaction := self.placement.decide(self.view)) is None:
-            return ""
-        self.tasks = [claim.task for claim in transaction.message.claims]
-        return "".join(task.agent_id.value for task in self.tasks)
-
-    def start(self):
-        if agents := self.place():
-            result = CommitResult(outcome=CommitResult.COMMITTED, launched=len(self.tasks))
-            self.placement.on_result(result, 0, 0)
-        return agents
-
-    def reject(self, *reasons):
-        result = CommitResult(outcome=CommitResult.REJECTED)
-        for task, reason in zip(self.tasks, reasons, strict=True):
-            ids = {"task_id": task.task_id.value, "agent_id": task.agent_id.value}
-            result.rejections.add(reason=reason, **ids)
-        self.placement.on_result(result, 0, 0)
-
-    def update(self, rank, fields):
-        return self.job.on_status(pb.TaskStatus(task_id=self.tasks[rank].task_id, **fields))
-
-    def values(self, name):
-        environments = (task.command.environment.variables for task in self.tasks)
-        return [next((v.value for v in each if v.name == name), None) for each in environments]
+from tests.kit.sdk.runs import (
+    FAILED,
+    FINISHED,
+    KILLED,
+    LOST,
+    NOT_STARTED,
+    PREEMPTED,
+    RUNNING,
+    Run,
+    node,
+)
 
 
 def test_members_get_consecutive_ranks_and_the_same_peers():
@@ -88,7 +43,7 @@ def test_torch_local_rank_is_zero_for_members_with_devices(device):
 
 
 def test_plain_gang_needs_no_port_and_its_members_fail_separately():
-    run = Run("--gang -n 2", node("a", "cpus:2"), node("b", "cpus:2"))
+    run = Run("--gang -n 2", node("a", "cpus:1"), node("b", "cpus:1"))
     assert run.start() == "ab"
     assert run.values("MESOS_PY_PEERS") == ["a,b"] * 2
     assert run.values("MESOS_PY_LEADER_PORT") == [None] * 2

@@ -59,6 +59,15 @@ def test_priority_and_preemptible_become_job_fields(submit):
     assert wanted.items() <= submit("--priority -2 --preemptible true").document.items()
 
 
+def test_pausing_and_placement_options_become_job_fields(submit):
+    assert submit("true").document.keys().isdisjoint({"pausable", "spread"})
+    wanted = {"pausable": False, "spread": "hostname"}
+    assert wanted.items() <= submit("--no-pause --spread true").document.items()
+    wanted = {"pausable": True, "gang": {"same": "rack"}}
+    assert wanted.items() <= submit("--together --pausable --same rack true").document.items()
+    assert submit("--together --prefer-same rack true").document["gang"] == {"prefer_same": "rack"}
+
+
 def test_registry_config_is_stored_as_a_secret(submit, tmp_path):
     (tmp_path / "login").write_text(login := '{"auths": {"r": {"auth": "YTpi"}}}')
     version = submit(f"--image i --registry-config {tmp_path}/login true")
@@ -83,7 +92,16 @@ def test_name_collision_does_not_overwrite_a_job(cli, monkeypatch):
 
 
 @pytest.mark.parametrize(
-    "option", ["--tty", "--no-pipe", "--precedence=0", "--timeout=1s", "--ports=1", "--retry=9999"]
+    "option",
+    [
+        "--tty",
+        "--no-pipe",
+        "--precedence=0",
+        "--timeout=1s",
+        "--ports=1",
+        "--retry=9999",
+        "--same=rack",
+    ],
 )
 def test_unsupported_option_is_refused_by_name(cli, scheduler, option):
     ended = cli("run", "-d", option, "true")

@@ -6,7 +6,7 @@ from frameworks.jobs.core.spec import parse_job
 from mesos_py.allocation import Outlook
 from mesos_py.errors import InvalidValue
 from mesos_py.v1.scheduler_pb2 import Call
-from tests.kit.job_world.world import World, batch, service
+from tests.kit.job_world.world import World, batch, service, system
 
 
 def cluster(*cpus, extra="", racks=()):
@@ -129,3 +129,12 @@ def test_job_that_may_end_before_maintenance_uses_the_agent_last(fields):
 
     assert placed(world, batch("first", instances=2, **fields)) == "h1 h1"
     assert placed(world, batch("second", **fields)) == "h0"
+
+
+def test_system_job_does_not_wait_for_the_surplus_of_a_gpu_agent():
+    world = cluster(4)
+    world.add_host(4, "gpus:1")
+
+    assert world.deploy(system()) == "complete"
+
+    assert (world.placement(), world.status("logs")["instances"]) == (["h0"], 1)

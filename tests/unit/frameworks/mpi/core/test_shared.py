@@ -4,6 +4,7 @@ from frameworks.common.gang import GangRequest
 from frameworks.mpi.core.shared import SharedGang
 from mesos_py import CommitResult, Rejection, Resources, command_task
 from tests.kit.sdk.cell import agent, view
+from tests.kit.sdk.runs import NOW_S, due
 
 
 def test_rejected_transaction_moves_ranks_to_other_agents():
@@ -22,3 +23,18 @@ def test_rejected_transaction_moves_ranks_to_other_agents():
     shared.back_off(0.0, 0.5, result)
     assert sum(place().values()) == 3
     assert place()["a"] < 3
+
+
+def test_ranks_avoid_an_agent_whose_maintenance_the_time_limit_reaches():
+    cell, request = view(due(agent("a"), 600)), GangRequest(1, Resources.of(cpus=1))
+
+    assert SharedGang(request, 500).place(cell, "a", 0.0, NOW_S)
+    assert SharedGang(request, 700).place(cell, "a", 0.0, NOW_S) is None
+
+
+def test_ranks_claim_agents_with_one_value_of_the_attribute():
+    cell = view(agent("a", "cpus:2"), agent("b", "cpus:2"), agent("c"))
+    shared = SharedGang(GangRequest(4, Resources.of(cpus=1), same="hostname"))
+
+    assert shared.place(cell, "ab", 0.0) is None
+    assert [share.agent_id for share in shared.place(cell, "abc", 0.0)] == ["c"]

@@ -1,0 +1,32 @@
+"""The option of `mesos-py run` that lets the master pause its instances."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any, Final
+
+import click
+
+from mesos_py.cli.running.gang_options import gang_flag
+
+# Somebody is waiting for the answers of a command with one of these options.
+_RESPONSIVE_OPTIONS: Final = ("interactive", "tty", "ports", "health_cmd")
+
+pause_option: Final = click.option(
+    "--pausable/--no-pause",
+    "pausable",
+    default=None,
+    help="Let the master pause the instances briefly, to lend their CPUs to short work.  "
+    "[default: pausable, except for gangs, with -i, -t, --ports or --health-cmd, and with a "
+    "--time-limit of 10m or less]",
+)
+
+
+def is_pausable(options: Mapping[str, Any]) -> bool:
+    """Return whether the master may pause the instances."""
+    from mesos_py.model.task_units import is_short
+
+    if (given := options.get("pausable")) is not None:
+        return bool(given)
+    is_responsive = any(map(options.get, _RESPONSIVE_OPTIONS))
+    return not (is_responsive or gang_flag(options) or is_short(options.get("time_limit_s")))
