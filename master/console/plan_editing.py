@@ -178,8 +178,12 @@ def _texts(row: Mapping[str, Any]) -> dict[str, str]:
 
 def _text(value: Any) -> str:
     if isinstance(value, dict):
-        return "{" + ", ".join(f"{key} = {_text(each)}" for key, each in value.items()) + "}"
-    return value if isinstance(value, str) else str(tomlkit.item(value).as_string())
+        return "{" + ", ".join(f"{key} = {_literal(each)}" for key, each in value.items()) + "}"
+    return value if isinstance(value, str) else _literal(value)
+
+
+def _literal(value: Any) -> str:
+    return _text(value) if isinstance(value, dict) else str(tomlkit.item(value).as_string())
 
 
 def _when(interval: Mapping[str, Any]) -> str:

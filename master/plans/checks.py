@@ -6,13 +6,15 @@ import itertools
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import date, datetime, timedelta
 from operator import sub
+from types import MappingProxyType
 from typing import Final, NamedTuple
 
 from master.allocator.plan import schedule
 from master.allocator.plan.groups import Vector
-from master.allocator.plan.model import Amount, Interval, Plan, Rules
+from master.allocator.plan.model import Amount, Group, Interval, Plan, Rules
 from master.allocator.plan.reasons import units_text
 from master.allocator.plan.tree import Column, Node, Tree
+from master.plans import host_checks
 from master.plans.parser import MAX_PROBLEMS, Place, consumer_place, parse, plain_value
 from master.plans.problems import Problem
 from master.plans.values import DAYS, clock_text
@@ -37,10 +39,24 @@ _REQUIRES: Final = {
 
 
 class Capacity(NamedTuple):
-    """The size of a group in plan units, and its number of agents."""
+    """The size of a group in plan units, and its number of agents.
+
+    `owned_hosts` holds, by interval and owner, the part of `units` that is on the owner's hosts.
+    """
 
     units: Vector
     hosts: int
+    owned_hosts: Mapping[str, Mapping[str, Vector]] = MappingProxyType({})
+
+    def part(self, interval: str, owner: str) -> Vector:
+        """Return the size of a consumer's hosts, or of the unowned agents if `owner` is empty."""
+        sizes = self.owned_hosts.get(interval, {})
+        if owner:
+            return sizes.get(owner, (0,) * len(self.units))
+        return tuple(
+            total - sum(size[number] for size in sizes.values())
+            for number, total in enumerate(self.units)
+        )
 
 
 class ReturnTime(NamedTuple):
@@ -90,8 +106,9 @@ def check(
     times: dict[str, ReturnTime] = {}
     balances = []
     names = periods(plan)
-    for group, interval in itertools.product(plan.groups, names):
-        tree = Tree(plan, group.name, interval)
+    problems += host_checks.check_names(plan, names)
+    for group, interval, owner in _parts(plan, names):
+        tree = Tree(plan, group.name, interval, owner)
         auditor = _Auditor(tree, capacities.get(group.name), interval)
         for problem in auditor.problems():
             # Report a problem that several intervals or groups share only once.
@@ -101,15 +118,24 @@ def check(
                 problems.append(problem)
         used.update((node.path, "lend") for node in tree.lenders)
         used.update((node.path, "borrow") for node in tree.borrowers)
-        if group.name in capacities:
-            total = tuple(auditor.owned_by(tree.root.children))
-            unowned = tuple(map(sub, capacities[group.name].units, total))
+        if group.name in capacities and not owner:
+            capacity = capacities[group.name]
+            owned = auditor.owned_by(tree.root.children)
+            unowned = tuple(map(sub, capacity.part(interval, ""), owned))
+            total = tuple(map(sub, capacity.units, unowned))
             balances.append(Balance(group.name, interval, total, unowned))
         for each in auditor.return_times:
             times[each.consumer] = max(each, times.get(each.consumer, each))
     problems += _check_unused(plan, used)
     problems.sort(key=lambda each: not each.is_error)
     return Checked(plan, problems[:MAX_PROBLEMS], list(times.values()), balances)
+
+
+def _parts(plan: Plan, intervals: Sequence[str]) -> Iterator[tuple[Group, str, str]]:
+    """Yield each group and interval with "" for its unowned agents, and with each host owner."""
+    owners = {interval: ("", *plan.owned_hosts(interval)) for interval in intervals}
+    for group, interval in itertools.product(plan.groups, intervals):
+        yield from ((group, interval, owner) for owner in owners[interval])
 
 
 def periods(plan: Plan) -> list[str]:
@@ -206,7 +232,7 @@ def _check_unused(plan: Plan, used: set[tuple[str, str]]) -> Iterator[Problem]:
 
 
 class _Auditor:
-    """The checks of one group in one interval."""
+    """The checks of one group, or of one consumer's hosts in it, in one interval."""
 
     def __init__(self, tree: Tree, capacity: Capacity | None, interval: str) -> None:
         self._tree = tree
@@ -214,13 +240,17 @@ class _Auditor:
         self._capacity = capacity
         self._interval = interval
         nominal = Capacity((_NOMINAL,) * len(plan.dimensions), _NOMINAL)
-        self._columns = tree.columns(*(capacity or nominal))
+        size, owner = capacity or nominal, tree.owner.path if tree.owner is not None else ""
+        self._size = size
+        self._columns = tree.columns(size.part(interval, owner), size.hosts, size.units)
         self.return_times: list[ReturnTime] = []
 
     def problems(self) -> Iterator[Problem]:
         tree = self._tree
-        yield from self._check_capacity()
-        for node in tree.nodes[1:]:
+        if tree.owner is None:
+            yield from self._check_capacity()
+            yield from self._check_hosts_within_limits()
+        for node in tree.nodes[1:] if tree.owner is None else ():
             if node.children:
                 yield from self._check_branch(node)
             if node.settings.owned:
@@ -260,7 +290,9 @@ class _Auditor:
         if not owners or (self._capacity is None and kinds != {"percent"}):
             return
         pairs = list(zip(self.owned_by(owners), (c.capacity for c in self._columns), strict=True))
-        size = self._text(self._capacity.units) if self._capacity else "100%"
+        size = self._text([each.capacity for each in self._columns]) if self._capacity else "100%"
+        if self._size.owned_hosts.get(self._interval):
+            size += " without the owned hosts"
         name = self._tree.group
         if any(owned > capacity for owned, capacity in pairs) and not self._plan.rules.overcommit:
             reason = (
@@ -304,10 +336,14 @@ class _Auditor:
         settings, index = node.settings, node.index
 
         def resolved(amount: Amount | None, column: Column) -> int:
-            hosts = self._capacity.hosts if self._capacity else _NOMINAL
-            return amount.resolve(column.name, column.capacity, hosts, 0) if amount else 0
+            whole = self._size.units[self._plan.dimensions.index(column.name)]
+            return amount.resolve(column.name, whole, self._size.hosts, 0) if amount else 0
 
-        if self._comparable([settings.owned, settings.lend_limit]) and any(
+        # The lend_limit of a consumer with hosts may be meant for those.
+        has_amounts = not settings.owned_hosts and self._comparable(
+            [settings.owned, settings.lend_limit]
+        )
+        if has_amounts and any(
             resolved(settings.lend_limit, each) > each.owned[index] for each in self._columns
         ):
             yield self._problem("E09", node, "lend_limit", f"is more than owned, {settings.owned}")
@@ -315,6 +351,21 @@ class _Auditor:
             each.limit[index] < each.owned[index] for each in self._columns
         ):
             yield self._problem("E09", node, "limit", f"is less than owned, {settings.owned}")
+
+    def _check_hosts_within_limits(self) -> Iterator[Problem]:
+        """Reject a limit that is too low for the hosts that the leaves below it own."""
+        tree, sizes = self._tree, self._size.owned_hosts.get(self._interval, {})
+        leaves = [
+            (tree.by_path[p], size) for p, size in sizes.items() if p not in tree.plan.branches
+        ]
+        for node in tree.limited.values():
+            if not (below := [size for leaf, size in leaves if node.contains(leaf)]):
+                continue
+            total = [sum(each) for each in zip(self.owned_by([node]), *below, strict=True)]
+            pairs = zip(self._columns, total, strict=True)
+            if any(column.limit[node.index] < owned for column, owned in pairs):
+                reason = f"is less than the {self._text(total)} that it owns, including owned_hosts"
+                yield self._problem("E09", node, "limit", reason)
 
     def _check_lender(self, node: Node, by_grace: Sequence[Node]) -> Iterator[Problem]:
         settings, rules = node.settings, self._plan.rules

@@ -37,6 +37,12 @@ _group_option: Final = click.option(
 _hosts_option: Final = click.option(
     "--hosts", type=click.IntRange(1), help="The number of agents in the group, for {hosts = N}."
 )
+_owned_hosts_option: Final = click.option(
+    "--owned-hosts",
+    multiple=True,
+    metavar="PATH=AMOUNT,...",
+    help="The part of --capacity that is on the hosts of each consumer with owned_hosts.",
+)
 _APPLY_OPTIONS: Final = (
     click.option(
         "--if-version",
@@ -144,6 +150,7 @@ def _require_hosts(plan: Plan, group: str, hosts: int | None) -> int:
 )
 @_group_option
 @_hosts_option
+@_owned_hosts_option
 @_json_option
 @master_option
 @timeout_option
@@ -153,6 +160,7 @@ def check(
     capacity: str | None,
     group: str | None,
     hosts: int | None,
+    owned_hosts: tuple[str, ...],
     as_json: bool,
     master: str | None,
     timeout_s: float,
@@ -167,12 +175,15 @@ def check(
 
     if capacity is None and (group or hosts):
         raise click.UsageError("--group and --hosts require --capacity")
+    if capacity is None and owned_hosts:
+        raise click.UsageError("--owned-hosts requires --capacity")
     text = _read(file)
     checked = checks.check_text(text, time.time())
     if (plan := checked.plan) is not None and capacity is not None:
         name = simulation.find_group(plan, group).name
         units = simulation.parse_units(plan, "--capacity", capacity)
         size = checks.Capacity(units, _require_hosts(plan, name, hosts))
+        size = simulation.with_owned_hosts(plan, size, owned_hosts)
         checked = checks.check(plan, {name: size}, time.time())
     review = review_of(checked)
     uses_master = bool(master) and capacity is None
@@ -212,6 +223,7 @@ def check(
 )
 @_group_option
 @_hosts_option
+@_owned_hosts_option
 @_json_option
 def simulate(
     *,
@@ -222,6 +234,7 @@ def simulate(
     day: datetime | None,
     group: str | None,
     hosts: int | None,
+    owned_hosts: tuple[str, ...],
     as_json: bool,
 ) -> None:
     """Compute what each leaf consumer would get in one group.
@@ -240,7 +253,10 @@ def simulate(
     units = simulation.parse_units(plan, "--capacity", capacity)
     demand = simulation.parse_wants(plan, wants, units)
     tree = Tree(plan, name, interval := _interval(plan, at, day.date() if day else None))
-    targets = simulation.simulate(tree, Capacity(units, _require_hosts(plan, name, hosts)), demand)
+    size = Capacity(units, _require_hosts(plan, name, hosts))
+    size = simulation.with_owned_hosts(plan, size, owned_hosts)
+    simulation.require_owned_hosts(plan, interval, owned_hosts)
+    targets = simulation.simulate(tree, size, demand)
     asked = {simulation.leaf_path(plan, path): path for path in demand}
     rows: list[dict[str, Any]] = []
     for leaf in tree.leaves:
@@ -419,7 +435,12 @@ def _status(client: OperatorClient, group: str | None) -> dict[str, Any]:
     names = [each["name"] for each in status["groups"]]
     if group is not None and group not in names:
         raise NotFound("group", group, f"unknown; groups: {', '.join(names)}")
-    status["groups"] = [each for each in status["groups"] if group in (None, each["name"])]
+    # The hosts that consumers own in a group are listed as GROUP:OWNER.
+    status["groups"] = [
+        each
+        for each in status["groups"]
+        if group in (None, each["name"], each["name"].partition(":")[0])
+    ]
     for warning in status["warnings"]:
         click.echo(f"warning: {warning}", err=True)
     return status
@@ -434,6 +455,8 @@ def tree(client: OperatorClient, *, group: str | None, as_json: bool) -> None:
 
     USED counts tasks and outstanding offers, and is split into OWN, SHARE and BORROW. TARGET is
     what the consumer should hold at the current demand. Balance is what no consumer owns.
+
+    The hosts that a consumer owns are shown after their group, as GROUP:CONSUMER.
     """
     status = _status(client, group)
     if as_json:

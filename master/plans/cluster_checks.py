@@ -2,22 +2,27 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterator
 from operator import add
-from typing import Final
 
-from master.allocator.plan.groups import DEFAULT_SLOT, Meter, matching_groups, units_of
+from master.allocator.plan.groups import (
+    DEFAULT_SLOT,
+    HostOwners,
+    Meter,
+    Vector,
+    matching_groups,
+    units_of,
+)
 from master.allocator.plan.model import REST, UNPLANNED, Group, Plan
 from master.core.roles import plans
 from master.core.state.cluster import Cluster
 from master.plans.checks import Capacity
+from master.plans.host_checks import changes, check_agents, named
 from master.plans.parser import Place, consumer_place
 from master.plans.problems import Problem
 from mesos_py.allocation import AgentRow
 from mesos_py.constraints import host_of
 from mesos_py.resources import Resources
-
-_MAX_NAMED: Final = 5
 
 
 def known_agents(c: Cluster) -> list[AgentRow]:
@@ -29,29 +34,46 @@ def known_agents(c: Cluster) -> list[AgentRow]:
     return rows
 
 
-def survey(plan: Plan, agents: Iterable[AgentRow]) -> tuple[dict[str, Capacity], list[Problem]]:
-    """Return the capacity of each group, and the problems with the groups."""
+def survey(plan: Plan, agents: Collection[AgentRow]) -> tuple[dict[str, Capacity], list[Problem]]:
+    """Return the capacity of each group, and the problems with the groups and owned hosts."""
     zero = (0,) * len(plan.dimensions)
     capacities = {group.name: Capacity(zero, 0) for group in plan.groups}
     meters = {group.name: Meter(plan, group) for group in plan.groups}
     largest: dict[str, AgentRow] = {}
     overlaps: dict[tuple[str, str], list[str]] = {}
+    members: dict[str, list[tuple[AgentRow, Vector]]] = {}
     for agent in agents:
         group, *others = matching_groups(plan, agent)
         for other in others[:-1]:
             overlaps.setdefault((group.name, other.name), []).append(agent.host.hostname)
-        units, hosts = capacities[group.name]
+        units, hosts, _ = capacities[group.name]
         size = units_of(plan, meters[group.name].measure(agent))
         capacities[group.name] = Capacity(tuple(map(add, units, size)), hosts + any(size))
+        members.setdefault(group.name, []).append((agent, size))
         if _cpus(agent) >= _cpus(largest.get(group.name, agent)):
             largest[group.name] = agent
-    problems = []
+    for name, sized in members.items() if plan.host_owners else ():
+        capacities[name] = capacities[name]._replace(owned_hosts=_owned_hosts(plan, sized))
+    problems = list(check_agents(plan, agents))
     for (first, second), names in overlaps.items():
-        reason = f'also matches {_named(names)}, which group "{first}" takes because it comes first'
+        reason = f'also matches {named(names)}, which group "{first}" takes because it comes first'
         problems.append(_place(second).problem("W01", "", None, reason))
     for group in plan.groups:
         problems += _check_group(plan, group, capacities[group.name], largest.get(group.name))
     return capacities, problems
+
+
+def _owned_hosts(
+    plan: Plan, agents: Collection[tuple[AgentRow, Vector]]
+) -> dict[str, dict[str, Vector]]:
+    """Sum the sizes of some agents by interval and owner."""
+    found: dict[str, dict[str, Vector]] = {}
+    for interval in changes(plan):
+        owners, sums = HostOwners(plan, interval), found.setdefault(interval, {})
+        for agent, size in agents:
+            if owner := owners.of(agent):
+                sums[owner] = tuple(map(add, sums[owner], size)) if owner in sums else size
+    return {each.name: found[""] for each in plan.intervals} | found
 
 
 def _check_group(
@@ -103,8 +125,3 @@ def _place(group: str) -> Place:
 
 def _cpus(agent: AgentRow) -> int:
     return agent.total.plain.scalars.get("cpus", 0)
-
-
-def _named(names: list[str]) -> str:
-    more = f" and {len(names) - _MAX_NAMED} more" if len(names) > _MAX_NAMED else ""
-    return ", ".join(names[:_MAX_NAMED]) + more

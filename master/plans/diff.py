@@ -7,7 +7,7 @@ import json
 from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple
 
-from master.allocator.plan.model import REST, Amount, Plan
+from master.allocator.plan.model import REST, Amount, Hosts, Plan
 from master.plans.parser import consumer_place
 from master.plans.values import DAYS, clock_text
 from mesos_py.config.types import duration_text
@@ -56,7 +56,7 @@ def setting_text(key: str, value: Any) -> str:
         return f"{value:.12g}"
     if isinstance(value, (bool, tuple)):
         return json.dumps(value)
-    return str(value) if isinstance(value, (Amount, str, int)) else ""
+    return str(value) if isinstance(value, (Amount, Hosts, str, int)) else ""
 
 
 def _values(plan: Plan) -> Iterator[tuple[tuple[str, str], str]]:

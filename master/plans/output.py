@@ -113,6 +113,10 @@ def tree(status: Mapping[str, Any]) -> None:
     for group in status["groups"]:
         size = units(group["capacity"]) + (" slots" if "slots" in group["capacity"] else "")
         click.echo(f"\ngroup {group['name']}: {size}, agents: {group['agents']}")
+        if group["owner"]:
+            more = group["agents"] - len(group["hosts"])
+            hosts = ", ".join(group["hosts"]) + (f" and {more} more" if more else "")
+            click.echo(output.printable(f"hosts owned by {group['owner']}: {hosts}"))
         table([*group["consumers"], *_sums(group)], columns)
 
 

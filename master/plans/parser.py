@@ -6,7 +6,17 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
-from master.allocator.plan.model import REST, SELF, Amount, Consumer, Group, Interval, Plan, Rules
+from master.allocator.plan.model import (
+    REST,
+    SELF,
+    Amount,
+    Consumer,
+    Group,
+    Hosts,
+    Interval,
+    Plan,
+    Rules,
+)
 from master.plans import values as v
 from master.plans.problems import Problem, raise_first
 from mesos_py.base.ids import check_role
@@ -21,6 +31,10 @@ MAX_BYTES: Final = 448 * 1024
 MAX_ENTRIES: Final = {"consumer": 10_000, "group": 32, "interval": 48}
 # Bounds the work of checking: consumers x groups x intervals.
 MAX_CELLS: Final = 200_000
+# Each group keeps separate accounts for each consumer that owns hosts: groups x such consumers.
+MAX_HOST_BOOKS: Final = 256
+# The host names in all `owned_hosts` settings together.
+MAX_OWNED_HOSTS: Final = 200_000
 MAX_DIMENSIONS: Final = 8
 MAX_PROBLEMS: Final = 100
 # The name of the only group of a plan that defines none.
@@ -81,6 +95,7 @@ def setting_converters(units: str) -> dict[str, v.Converter]:
             ("lend_max_grace", "return_within", "reclaim_grace", "min_run"), v.duration
         ),
         **dict.fromkeys(("share_priority", "prefer"), v.integer(1, 10)),
+        "owned_hosts": v.owned_hosts,
         "share_ratio": v.ratio,
         "rank": v.integer(0, 2**31 - 1),
     }
@@ -136,6 +151,7 @@ class _Reader:
         self.problems: list[Problem] = []
         self._converters: dict[str, v.Converter] = {}
         self._group_names: list[str] = []
+        self._owned_hosts_left = MAX_OWNED_HOSTS
         # Every table of consumer settings, for the checks that need the whole tree.
         self._settings: list[tuple[Place, Mapping[str, Any]]] = []
 
@@ -153,22 +169,35 @@ class _Reader:
         options.pop("announce", None)
         name, zone = options.pop("name", ""), options.pop("timezone", None)
         rules = Rules(**options)
-        self._converters = setting_converters(rules.units)
+        self._converters = setting_converters(rules.units) | {"owned_hosts": self._owned_hosts}
         groups, default = self._groups(document, rules)
         self._group_names = [group.name for group in groups]
         consumers = self._consumers(document)
         intervals = tuple(self._intervals(document, consumers))
         branches = frozenset(path.rpartition("/")[0] for path in consumers) - {""}
         self._check_references(consumers, branches)
-        if (cells := len(consumers) * len(groups) * (len(intervals) + 1)) > MAX_CELLS:
-            reason = f"consumers x groups x intervals must be at most {MAX_CELLS}"
+        owners = self._host_owners(consumers, groups)
+        cells = len(consumers) * len(groups) * (len(intervals) + 1) * (len(owners) + 1)
+        if cells > MAX_CELLS:
+            factors = "consumers x groups x intervals" + (" x owners of hosts" if owners else "")
+            reason = f"{factors} must be at most {MAX_CELLS}"
             self._add(top, "E00", "plan size", cells, reason)
         aliases = {each.moved_from: path for path, each in consumers.items() if each.moved_from}
         dimensions = self._dimensions(rules)
         if zone is None:
             return None
         return Plan(
-            name, zone, rules, groups, default, consumers, intervals, dimensions, branches, aliases
+            name,
+            zone,
+            rules,
+            groups,
+            default,
+            consumers,
+            intervals,
+            dimensions,
+            branches,
+            aliases,
+            owners,
         )
 
     def _add(self, place: Place, code: str, key: str, value: object, reason: str) -> None:
@@ -323,6 +352,14 @@ class _Reader:
         self._settings.append((place, settings))
         return settings
 
+    def _owned_hosts(self, value: Any) -> Hosts:
+        # Ranges let a small file name very many hosts, so none are expanded beyond the limit.
+        found = v.owned_hosts(value) if self._owned_hosts_left >= 0 else Hosts()
+        self._owned_hosts_left -= len(found.names)
+        if self._owned_hosts_left < 0:
+            raise ValueError(f"all consumers together must name at most {MAX_OWNED_HOSTS} hosts")
+        return found
+
     def _is_group(self, place: Place, key: str, name: str) -> bool:
         if name not in self._group_names:
             self._add(
@@ -356,6 +393,23 @@ class _Reader:
                 reason = f'group "{REST}" has no owners; define a group for those agents'
                 self._add(place, "E11", "owned", plain_value(settings["owned"]), reason)
 
+    def _host_owners(
+        self, consumers: Mapping[str, Consumer], groups: tuple[Group, ...]
+    ) -> tuple[str, ...]:
+        """Return the consumers that own hosts at some time, the deepest first."""
+        found = set()
+        for place, settings in self._settings:
+            if "owned_hosts" in settings and place.group:
+                reason = "cannot be set for one group, because a host belongs to a group already"
+                self._add(place, "E11", "owned_hosts", str(settings["owned_hosts"]), reason)
+            elif settings.get("owned_hosts"):
+                found.add(place.consumer)
+        if len(found) * len(groups) > MAX_HOST_BOOKS:
+            reason = f"consumers with owned_hosts x groups must be at most {MAX_HOST_BOOKS}"
+            self._add(Place(""), "E00", "plan size", len(found) * len(groups), reason)
+        owners = (path for path in consumers if path in found)
+        return tuple(sorted(owners, key=lambda path: -path.count("/")))
+
     def _dimensions(self, rules: Rules) -> tuple[str, ...]:
         if rules.units == "slots":
             return ("slots",)
@@ -376,6 +430,8 @@ def plain_value(value: object) -> object:
     """Convert a setting back to a value like the one in the file, for messages."""
     if isinstance(value, Amount):
         return value.number if value.kind == "slots" else str(value)
+    if isinstance(value, Hosts):
+        return str(value)
     return list(value) if isinstance(value, tuple) else value
 
 

@@ -11,7 +11,7 @@ from datetime import date, datetime, time
 from typing import Any, Final, TypeAlias, TypeVar
 
 from master.allocator.plan.expressions import Expression
-from master.allocator.plan.model import SELF, Amount
+from master.allocator.plan.model import SELF, Amount, Hosts
 from mesos_py.base.ids import MAX_ID_BYTES
 from mesos_py.config import fields
 from mesos_py.config.types import parse_duration
@@ -238,6 +238,18 @@ def condition(value: Any) -> Expression:
     if not (found := Expression(text(value))).is_condition:
         raise ValueError("must be a condition, such as 'rack == \"r1\" and cpus >= 4'")
     return found
+
+
+def owned_hosts(value: Any) -> Hosts:
+    """Convert an array of host names, which may be empty, or {where = CONDITION}."""
+    if isinstance(value, list):
+        return Hosts(names=hosts(value))
+    if isinstance(value, dict) and list(value) == ["where"]:
+        try:
+            return Hosts(where=condition(value["where"]))
+        except ValueError as error:
+            raise ValueError(f"where {error}") from None
+    raise ValueError('must be host names such as ["node[1-4]"], or {where = "gpus > 0"}')
 
 
 def slot_count(value: Any) -> Expression:

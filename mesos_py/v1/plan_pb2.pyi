@@ -754,6 +754,8 @@ class Status(_message.Message):
 
     @_typing.final
     class Group(_message.Message):
+        """A group without its owned hosts, or the hosts that one consumer owns in a group."""
+
         DESCRIPTOR: _descriptor.Descriptor
 
         @_typing.final
@@ -802,8 +804,13 @@ class Status(_message.Message):
         CONSUMERS_FIELD_NUMBER: _builtins.int
         TOTAL_FIELD_NUMBER: _builtins.int
         BALANCE_FIELD_NUMBER: _builtins.int
+        OWNER_FIELD_NUMBER: _builtins.int
+        HOSTS_FIELD_NUMBER: _builtins.int
         name: _builtins.str
+        """GROUP, or GROUP:OWNER."""
         agents: _builtins.int
+        owner: _builtins.str
+        """The consumer that owns these hosts, and the first 100 of their names. Otherwise empty."""
         @_builtins.property
         def capacity(self) -> _containers.ScalarMap[_builtins.str, _builtins.float]: ...
         @_builtins.property
@@ -818,6 +825,8 @@ class Status(_message.Message):
 
         @_builtins.property
         def balance(self) -> _containers.ScalarMap[_builtins.str, _builtins.float]: ...
+        @_builtins.property
+        def hosts(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
         def __init__(
             self,
             *,
@@ -827,10 +836,12 @@ class Status(_message.Message):
             consumers: _abc.Iterable[Global___Status.Consumer] | None = ...,
             total: Global___Status.Consumer | None = ...,
             balance: _abc.Mapping[_builtins.str, _builtins.float] | None = ...,
+            owner: _builtins.str = ...,
+            hosts: _abc.Iterable[_builtins.str] | None = ...,
         ) -> None: ...
         _HasFieldArgType: _TypeAlias = _typing.Literal["total", b"total"]  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["agents", b"agents", "balance", b"balance", "capacity", b"capacity", "consumers", b"consumers", "name", b"name", "total", b"total"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["agents", b"agents", "balance", b"balance", "capacity", b"capacity", "consumers", b"consumers", "hosts", b"hosts", "name", b"name", "owner", b"owner", "total", b"total"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 

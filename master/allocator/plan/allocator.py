@@ -122,7 +122,7 @@ class PlanAllocator(Engine):
         if state is None or contender is None or offer.agent_id not in state.placed:
             return
         book = state.placed[offer.agent_id]
-        book.drifted |= book.leaf(offer.role).index not in book.unbounded
+        book.note_drift(book.leaf(offer.role))
         if contender.needs:
             return
         if tasks:
@@ -171,7 +171,7 @@ class PlanAllocator(Engine):
         super()._claimed(grant, need_name)
         if self.state is not None and (book := self.state.book_of(grant.agent_id)) is not None:
             self.state.touched[grant.agent_id] = True
-            book.drifted |= book.leaf(grant.role).index not in book.unbounded
+            book.note_drift(book.leaf(grant.role))
 
     # --- Allocation ------------------------------------------------------------------------------
 
@@ -259,7 +259,7 @@ class PlanAllocator(Engine):
             state.rebalanced &= {wait for wait in scheduler.waits if wait.paid}
 
     def _rotated(self, candidates: Candidates) -> list[tuple[str, Collection[Contender] | None]]:
-        """Order the agents of a cycle by the `host_choice` of their groups."""
+        """Order the agents of a cycle by the `host_choice` of their groups, owned hosts last."""
         items = super()._rotated(candidates)
         if self.state is not None and len(items) > 1:
             items.sort(key=partial(_host_rank, self.state))
@@ -350,7 +350,7 @@ class PlanAllocator(Engine):
         return entitled
 
 
-def _host_rank(state: PlanState, candidate: tuple[str, object]) -> int:
+def _host_rank(state: PlanState, candidate: tuple[str, object]) -> tuple[bool, int]:
     book = state.placed[candidate[0]]
     vacant = book.vacant(candidate[0], "cpus")
-    return -vacant if book.group.host_choice == "balanced" else vacant
+    return bool(book.owner), -vacant if book.group.host_choice == "balanced" else vacant

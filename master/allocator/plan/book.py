@@ -2,6 +2,9 @@
 
 Accounts are kept in thousandths of each resource that the plan counts. Slots are only a unit of
 input and display.
+
+The hosts that a consumer owns in a group have a book of their own, in which that consumer owns
+everything. Loans, reclaim and the order of offers then apply to exactly those hosts.
 """
 
 from __future__ import annotations
@@ -15,12 +18,13 @@ from fractions import Fraction
 from typing import Final, TypeAlias
 
 from master.allocator.headroom import ESSENTIAL
+from master.allocator.plan import limits
 from master.allocator.plan.groups import DEFAULT_SLOT, NO_SIZE, Meter, Size, Vector
 from master.allocator.plan.model import Group, Plan
 from master.allocator.plan.room import LenderSets, Room
 from master.allocator.plan.slots import Slots, convert
 from master.allocator.plan.targets import Calculator, Target
-from master.allocator.plan.tree import Node, Tree
+from master.allocator.plan.tree import UNLIMITED, Column, Node, Tree
 from master.allocator.quantities import Quantities, add, whole
 from mesos_py.allocation import AgentRow
 from mesos_py.resources.vector import MILLI
@@ -37,10 +41,17 @@ _NO_HOLDINGS: Final[Mapping[Pair, Quantities]] = {}
 _MAX_CACHED_ROLES: Final = 100_000
 
 
+def book_name(group: str, owner: str) -> str:
+    """Return the name of a group's book, or of the book of one consumer's hosts in the group."""
+    return f"{group}:{owner}" if owner else group
+
+
 class Book:
-    """The accounts of one group under one interval.
+    """The accounts of one group, or of one consumer's hosts in the group, under one interval.
 
     Attributes:
+        owner: The path of the consumer that owns the hosts, or "" for the group's other agents.
+        siblings: The other books of the group.
         names: The counted resources. Vectors, `columns`, `rooms` and `targets` follow this order.
         sizes: What each agent adds to the group, which is nothing while it is inactive.
         hosts: The number of agents that add something.
@@ -53,8 +64,11 @@ class Book:
         changed: Whether any holding or target has changed. The reader resets it.
     """
 
-    def __init__(self, plan: Plan, group: Group, interval: str) -> None:
+    def __init__(self, plan: Plan, group: Group, interval: str, owner: str = "") -> None:
         self.group = group
+        self.owner = owner
+        self.name = book_name(group.name, owner)
+        self.siblings: Sequence[Book] = ()
         self.in_slots = plan.rules.units == "slots"
         self._meter = Meter(plan, group)
         self.names = self._meter.names
@@ -64,6 +78,10 @@ class Book:
         self.held_by: dict[Pair, dict[str, int]] = {}
         # What is held on each agent that adds no capacity.
         self._stranded: dict[str, Quantities] = {}
+        self.columns: list[Column] = []
+        # The columns for the hard rules, and what each leaf may reclaim as an owner.
+        self._bounds: list[Column] = []
+        self._claims: list[Sequence[int]] = []
         self.rooms: list[Room] = []
         self.targets: list[Target] = []
         self._exact: list[Target] | None = None
@@ -78,7 +96,7 @@ class Book:
         self.switch(plan, interval)
 
     def copy(self) -> Book:
-        """Return an independent copy, for a dry run."""
+        """Return an independent copy, for a dry run. The caller replaces its `siblings`."""
         made = copy.copy(self)
         made.sizes, made._shapes = dict(self.sizes), Counter(self._shapes)
         made.holdings, made._stranded = dict(self.holdings), dict(self._stranded)
@@ -90,7 +108,7 @@ class Book:
 
     def switch(self, plan: Plan, interval: str) -> None:
         """Take the settings of an interval. Node indexes are the same in all intervals."""
-        self.tree = Tree(plan, self.group.name, interval)
+        self.tree = Tree(plan, self.group.name, interval, self.owner)
         self._sets = LenderSets(self.tree)
         self._leaves: dict[str, Node] = {}
         self.rebuild()
@@ -125,10 +143,17 @@ class Book:
         capacity = dict(self.total)
         for amounts in self._stranded.values():
             add(capacity, amounts)
+        shapes = sum((each._shapes for each in self.siblings), self._shapes)
         if self.in_slots:
-            self._resolve_slots(capacity)
+            self._resolve_slots(capacity, shapes)
         else:
-            self._resolve_resources(capacity)
+            self._resolve_resources(capacity, shapes)
+        if self.owner:
+            # Whole hosts are owned, whatever the sizes of their slots.
+            self.columns = [self._owned_whole(each) for each in self.columns]
+            self._bounds = [self._owned_whole(each) for each in self._bounds]
+            self._claims = [each.owned for each in self.columns]
+        self._calculators = self._new_calculators(self.columns)
         held = {room.column.name: room.held for room in self.rooms}
         self.rooms = [self._new_room(d, held.get(name)) for d, name in enumerate(self.names)]
         self._empty_rooms: list[Room] = []
@@ -136,29 +161,39 @@ class Book:
             self.retarget({}, (), (1,) * len(self.names), ())
         self.is_resized, self.stale, self.changed = False, True, True
 
-    def _resolve_slots(self, capacity: Quantities) -> None:
+    def _resolve_slots(self, capacity: Quantities, group_shapes: Counter[Size]) -> None:
         slots = self._slots = Slots(self._shapes, self.names, self.group.slot or DEFAULT_SLOT)
-        [counts] = self.tree.columns([slots.count], self.hosts)
+        in_group = sum(size.slots * agents for size, agents in group_shapes.items())
+        [counts] = self.tree.columns([slots.count], group_shapes.total(), [in_group])
         self.columns = [
             slots.for_targets(name, counts, capacity.get(name, 0)) for name in self.names
         ]
         self._bounds = [slots.for_hard_rules(column, counts) for column in self.columns]
-        self._claims: list[Sequence[int]] = [
-            convert(counts.owned, slots.size[name]) for name in self.names
-        ]
-        # Tasks need not have the shape of a slot, so each resource is divided on its own.
-        self._calculators = [Calculator(self.tree, [column]) for column in self.columns]
+        self._claims = [convert(counts.owned, slots.size[name]) for name in self.names]
         self.slot = whole({name: int(milli) for name, milli in slots.mean.items()})
 
-    def _resolve_resources(self, capacity: Quantities) -> None:
-        columns = self.tree.columns([self.total.get(name, 0) for name in self.names], self.hosts)
+    def _resolve_resources(self, capacity: Quantities, group_shapes: Counter[Size]) -> None:
+        in_group = [
+            sum(size.scalars.get(name, 0) * agents for size, agents in group_shapes.items())
+            for name in self.names
+        ]
+        total = [self.total.get(name, 0) for name in self.names]
+        columns = self.tree.columns(total, group_shapes.total(), in_group)
         self.columns = [replace(each, capacity=capacity.get(each.name, 0)) for each in columns]
         self._bounds = self.columns
         self._claims = [column.owned for column in self.columns]
-        self._calculators = [Calculator(self.tree, self.columns)]
         cpus = max(1, -(-self.total.get("cpus", 0) // MILLI))
         per_cpu = {name: self.total.get(name, 0) // cpus for name in ("cpus", "mem")}
         self.slot = whole(self.group.slot or per_cpu)
+
+    def _owned_whole(self, column: Column) -> Column:
+        return replace(column, owned=self.tree.owning_all(column.capacity))
+
+    def _new_calculators(self, columns: Sequence[Column]) -> list[Calculator]:
+        if not self.in_slots:
+            return [Calculator(self.tree, columns)]
+        # Tasks need not have the shape of a slot, so each resource is divided on its own.
+        return [Calculator(self.tree, [column]) for column in columns]
 
     def _new_room(self, dimension: int, held: Sequence[int] | None = None) -> Room:
         """Apply the hard rules for one resource to some holdings, which default to none."""
@@ -185,6 +220,27 @@ class Book:
                 self._leaves.clear()
             leaf = self._leaves[role] = self.tree.leaf_of(role)
         return leaf
+
+    def is_home(self, leaf: Node) -> bool:
+        """Return whether the book's hosts belong to a leaf or to one of its ancestors."""
+        return self.tree.owner is not None and self.tree.owner.contains(leaf)
+
+    def tier(self, leaf: Node) -> int:
+        """Rank the book for a leaf: its own hosts, its branches' hosts, unowned agents, others."""
+        owner = self.tree.owner
+        return 0 if owner is None else -owner.index if owner.contains(leaf) else 1
+
+    def preference(self, leaf: Node) -> tuple[int, int]:
+        """Return a key by which the book that a leaf should fill first sorts first."""
+        return self.tier(leaf), self.tree.nodes[leaf.index].settings.prefer
+
+    def concerns(self, node: Node) -> bool:
+        """Return whether a consumer may use the book's agents, or holds something there."""
+        owner = self.tree.owner
+        if owner is None or owner.children or node.contains(owner):
+            return True
+        nodes = self.tree.nodes[node.index : node.end]
+        return any(each.lenders or any(self.held(each).values()) for each in nodes)
 
     def held(self, leaf: Node) -> dict[str, int]:
         return {room.column.name: room.held[leaf.index] for room in self.rooms}
@@ -234,13 +290,33 @@ class Book:
 
     def available(self, leaf: Node) -> dict[str, int]:
         """Return how much more a leaf may hold under the hard rules."""
-        return {room.column.name: room.available(leaf) for room in self.rooms}
+        if not self._shares_limits(leaf):
+            return {room.column.name: room.available(leaf) for room in self.rooms}
+        return {r.column.name: r.available(leaf, self.limits(r.column, leaf)) for r in self.rooms}
+
+    def limits(self, column: Column, leaf: Node) -> dict[int, int]:
+        """Return what the group's other books leave of the limits on a leaf's path, by index."""
+        nodes = leaf, *leaf.capped
+        return {node.index: limits.tightest(self, column, node).left for node in nodes}
+
+    def _shares_limits(self, leaf: Node) -> bool:
+        return bool(self.siblings) and (bool(leaf.capped) or leaf.index in self.tree.limited)
 
     def available_when_empty(self, leaf: Node) -> dict[str, int]:
         """Return how much a leaf could hold under the hard rules if nobody held anything."""
         if not self._empty_rooms:
             self._empty_rooms = [self._new_room(d) for d in range(len(self.names))]
         return {room.column.name: room.available(leaf) for room in self._empty_rooms}
+
+    def tasks_within_limit(self, leaf: Node, size: Quantities) -> int:
+        """Return how many tasks of a size the limits of a leaf and its ancestors allow in all."""
+        counts = (
+            room.column.limit[node.index] // size[room.column.name]
+            for room in self.rooms
+            if size.get(room.column.name)
+            for node in (leaf, *leaf.capped)
+        )
+        return min(counts, default=UNLIMITED)
 
     def allows_whole(self, leaf: Node, amounts: Quantities) -> bool:
         """Return whether the first leaf in `order` may take an offer without having it cut."""
@@ -302,7 +378,12 @@ class Book:
             if old != new:
                 add(change := dict(new), old, -1)
                 leaf = self._change(pair, change, 1)
-                self.drifted |= is_news and leaf.index not in self.unbounded
+                if is_news:
+                    self.note_drift(leaf)
+
+    def note_drift(self, leaf: Node) -> None:
+        """Record that the holdings of a leaf have changed, if that may change the targets."""
+        self.drifted |= leaf.index not in self.unbounded or self._shares_limits(leaf)
 
     def _strand(self, agent_id: str, holdings: Iterable[Quantities]) -> None:
         before, total = self._stranded.pop(agent_id, _NOTHING), dict[str, int]()
@@ -359,12 +440,21 @@ class Book:
             for index, amounts in wants.items():
                 row[index] = amounts.get(name, 0)
         self._grains, self._first, self.unbounded = grains, first, unbounded
+        if self.siblings and self.tree.limited:
+            self._calculators = self._new_calculators([self._limited(c) for c in self.columns])
         self.targets = self._compute(table, grains)
         self._exact = None if self.in_slots else self.targets
         self.stale, self.drifted, self.changed = False, False, True
         self._keys = {index: self.key(index) for index in self._keys}
         self._order = sorted(self._keys.values())
         self._moved.clear()
+
+    def _limited(self, column: Column) -> Column:
+        """Reduce the limits by what is held in the group's other books."""
+        left = list(column.limit)
+        for index, node in self.tree.limited.items():
+            left[index] = limits.tightest(self, column, node).left
+        return replace(column, limit=left)
 
     def _compute(self, wants: Sequence[Sequence[int]], grains: Sequence[int]) -> list[Target]:
         if not self.in_slots:

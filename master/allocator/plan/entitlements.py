@@ -20,7 +20,8 @@ def of_consumer(state: PlanState, path: str) -> tuple[dict[str, int], dict[str, 
             # Of a slot, only the resources that define it are shown.
             columns = [each for each in columns if each.name in (book.group.slot or DEFAULT_SLOT)]
         add(owned, {each.name: each.owned[index] for each in columns})
-        if book.sizes or book is state.default_book:
+        has_agents = any(each.sizes for each in (book, *book.siblings))
+        if not book.owner and (has_agents or book is state.default_book):
             limits.append({c.name: c.limit[index] for c in columns if c.limit[index] < UNLIMITED})
     limited = [name for name in limits[0] if all(name in each for each in limits)]
     limit = whole({name: sum(each[name] for each in limits) for name in limited})

@@ -1,8 +1,8 @@
-"""Assign agents to resource groups, and convert resources to the units of a plan."""
+"""Assign agents to resource groups and owners, and convert resources to the units of a plan."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Final, TypeAlias
 
@@ -41,6 +41,46 @@ def matching_groups(plan: Plan, agent: AgentRow) -> Iterator[Group]:
                 yield group
         elif group.where is None or group.where.evaluate(_properties(agent)):
             yield group
+
+
+class HostOwners:
+    """The consumers that own hosts in one interval."""
+
+    def __init__(self, plan: Plan, interval: str) -> None:
+        self.hosts = plan.owned_hosts(interval)
+
+    def matching(self, agent: AgentRow) -> Iterator[str]:
+        """Yield the consumers that name an agent, then those whose condition it meets.
+
+        The agent belongs to the first.
+        """
+        if not self.hosts:
+            return
+        names = agent_names(agent.host.hostname.lower())
+        yield from (path for path, each in self.hosts.items() if not each.names.isdisjoint(names))
+        properties = _properties(agent)
+        for path, each in self.hosts.items():
+            if each.where is not None and each.where.evaluate(properties):
+                yield path
+
+    def of(self, agent: AgentRow) -> str:
+        """Return the path of the consumer that owns an agent, or ""."""
+        return next(self.matching(agent), "")
+
+    def missing(self, agents: Collection[AgentRow]) -> Iterator[tuple[str, list[str]]]:
+        """Yield each owner that lacks hosts among some agents, with the names of those hosts.
+
+        The list is empty if the owner has a condition that none of the agents meets.
+        """
+        if not self.hosts:
+            return
+        known = {name for each in agents for name in agent_names(each.host.hostname.lower())}
+        for path, hosts in self.hosts.items():
+            if (where := hosts.where) is None:
+                if unknown := hosts.names - known:
+                    yield path, sorted(unknown)
+            elif not any(where.evaluate(_properties(each)) for each in agents):
+                yield path, []
 
 
 class Meter:

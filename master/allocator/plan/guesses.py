@@ -150,14 +150,16 @@ def guesses(
     found: dict[Contender, Guess] = {}
     if state.plan.rules.reclaim_on != "hungry":
         return found
-    for name, book in state.books.items():
-        members = [(leaf, one) for leaf in book.below_target() for one in state.members_of(leaf)]
+    lacking: list[tuple[Book, Node]] = []
+    for book in state.books.values():
+        leaves = list(book.below_target())
         holders = (book.leaf(role) for _, role in book.held_by)
-        if not members or not (paid or any(map(book.has_surplus, holders))):
-            continue
-        for leaf, one in members:
+        if leaves and (paid or any(map(book.has_surplus, holders))):
+            lacking += ((book, leaf) for leaf in leaves)
+    for book, leaf in sorted(lacking, key=lambda each: each[0].tier(each[1])):
+        for one in state.members_of(leaf):
             evidence = state.demand.of(one)
-            is_hungry = state.demand.state(one, name, now_s) is State.HUNGRY
+            is_hungry = state.demand.state(one, book.group.name, now_s) is State.HUNGRY
             if one in found or not is_hungry or now_s < evidence.lapsed_until_s:
                 continue
             size = state.guessed_size(book, one)

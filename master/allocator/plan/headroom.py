@@ -16,13 +16,14 @@ from typing import Final
 
 from master.allocator.filters import blocked_until
 from master.allocator.headroom import ESSENTIAL, Headroom, Part, Stage
+from master.allocator.needs import allocated, unmet
 from master.allocator.plan import reasons
 from master.allocator.plan.blocked import Blocked
 from master.allocator.plan.book import IDLE_OWNER, OWN, Book, Key
 from master.allocator.plan.demand import EVIDENCE_S
 from master.allocator.plan.state import PlanState
 from master.allocator.plan.survey import agents_of
-from master.allocator.quantities import Quantities, cap_scalars, covers
+from master.allocator.quantities import Quantities, add, cap_scalars, covers
 from master.allocator.roles import Contender
 from master.allocator.scheduler.scheduler import Scheduler
 from master.allocator.sorter import Sorter
@@ -42,7 +43,7 @@ class PlanHeadroom(Headroom):
 
     Attributes:
         polled: By group, the idle frameworks that are due an offer.
-        blocked: By group, the frameworks from which free resources were withheld.
+        blocked: By book, the frameworks from which free resources were withheld.
     """
 
     has_plan = False
@@ -51,7 +52,7 @@ class PlanHeadroom(Headroom):
     def set_state(self, state: PlanState, scheduler: Scheduler) -> None:
         """Enforce a plan."""
         self.has_plan, self.state, self._scheduler = True, state, scheduler
-        self.polled: dict[str, dict[Contender, None]] = {name: {} for name in state.books}
+        self.polled: dict[str, dict[Contender, None]] = {g.name: {} for g in state.plan.groups}
         self.blocked = {name: Blocked() for name in state.books}
 
     def dry_run_copy(self, view: ClusterView) -> Headroom:
@@ -109,7 +110,7 @@ class PlanHeadroom(Headroom):
         """Account for a grant of unreserved resources in the plan's books only."""
         book = self.state.placed[agent.agent_id]
         leaf = book.grant(agent.agent_id, contender.pair, resources.scalars)
-        self.blocked[book.group.name].lower(self.state.members.get(leaf.index, ()))
+        self.blocked[book.name].lower(self.state.members.get(leaf.index, ()))
 
     # --- Order -----------------------------------------------------------------------------------
 
@@ -137,7 +138,8 @@ class PlanHeadroom(Headroom):
                 # An offer of the memory beside busy CPUs would count as slots, and be of no use.
                 return ()
         if stage == "poll":
-            return list(self.polled[book.group.name])
+            polled = self.polled[book.group.name]
+            return [one for one in polled if book.tier(book.leaf(one.role)) <= 0]
         return self._walk(self._keys(book, agent, contenders), stage, sorter, contenders)
 
     def _keys(self, book: Book, agent: AgentRow, only: Collection[Contender] | None) -> list[Key]:
@@ -151,7 +153,7 @@ class PlanHeadroom(Headroom):
                 continue
             if book.vacant(agent.agent_id, name) > 0:
                 # What is free belongs to owners, so nobody else needs to be asked.
-                owners = self.blocked[book.group.name].skip_all_but_owners(room)
+                owners = self.blocked[book.name].skip_all_but_owners(room)
                 return [key for key in order if key[-1] in owners]
         return order
 
@@ -235,7 +237,7 @@ class PlanHeadroom(Headroom):
         if stage in _PLAN_STAGES:
             self._cut_to_goal(book, contender, stage, most, offered.scalars)
         elif stage != "claim" and _exceeds(offered.scalars, most):
-            self.blocked[book.group.name].add(contender, most)
+            self.blocked[book.name].add(contender, most)
         cut = cap_scalars(offered, most)
         if cut is not offered:
             is_useless = any(n in offered.scalars and n not in cut.scalars for n in ESSENTIAL)
@@ -281,38 +283,62 @@ class PlanHeadroom(Headroom):
         if book.is_closed(agent.agent_id, leaf):
             return f"another consumer uses the agent, and group {book.group.name!r} is exclusive"
         if not wanted and (other := self._preferred(book, contender)) is not None:
-            return f"consumer {leaf.path} prefers group {other.group.name!r}, which has room"
+            return f"consumer {leaf.path} {reasons.prefers(book, other, leaf)}"
         return f"consumer {leaf.path}: {reasons.why_no_room(book, leaf, wanted)}"
 
     def unblocked(self, book: Book) -> list[Contender]:
         """Return the frameworks that may now take resources that the plan withheld from them."""
         must_wait = partial(self._preferred, book)
-        return self.blocked[book.group.name].release(book, self.state.members, must_wait)
+        return self.blocked[book.name].release(book, self.state.members, must_wait)
 
     # --- Preferred groups ------------------------------------------------------------------------
 
     def _preferred(self, book: Book, contender: Contender) -> Book | None:
-        """Return a group that the consumer prefers and that can still serve the framework."""
+        """Return a book that the consumer prefers and that can still serve the framework."""
         if not self.state.has_preferences:
             return None
         leaf = book.leaf(contender.role)
         reclaims = contender.needs and self.state.plan.rules.order == "reclaim-first"
+        preference = book.preference(leaf)
         for other in self.state.books.values():
-            if other.hosts and other.leaf(contender.role).settings.prefer < leaf.settings.prefer:
+            if other.hosts and other.preference(leaf) < preference:
                 # A pass reclaims there for such an owner, and books another group if it cannot.
                 is_reclaiming = reclaims and other.key(leaf.index)[0] == OWN
-                if is_reclaiming or self._has_room(other, contender):
+                # A decline counts for a whole group, so it does not rank the group's books.
+                is_idle = other.group is not book.group and self.state.demand.is_idle(
+                    contender, other.group.name
+                )
+                if is_reclaiming or (not is_idle and self._has_room(other, contender)):
+                    return other
+                if (book.owner or other.owner) and self._has_offers_enough(other, contender):
                     return other
         return None
 
+    def _has_offers_enough(self, book: Book, contender: Contender) -> bool:
+        """Return whether a framework uses a book, and already has offers for its waiting tasks.
+
+        With offers from a less preferred book as well, it might choose those.
+        """
+        needs, pair = contender.needs, contender.pair
+        if not needs or pair not in book.held_by:
+            return False
+        running = allocated(self._view, *pair)
+        waiting = zip(needs, unmet(needs, running, contender.launched), strict=True)
+        wanted, offered = dict[str, int](), dict[str, int]()
+        for need, count in waiting:
+            add(wanted, need.resources.scalars, count)
+        for each in self.state.books.values():
+            add(offered, each.held_by.get(pair, {}))
+        add(offered, running, -1)
+        counted = {name: wanted.get(name, 0) for name in book.names}
+        return any(counted.values()) and covers(offered, counted)
+
     def _has_room(self, book: Book, contender: Contender) -> bool:
-        """Return whether a group has free resources that a framework would take."""
+        """Return whether a book has free resources that a framework would take."""
         guess = Need(contender.role, Resources(self.state.guessed_size(book, contender)))
         need = contender.needs[-1] if contender.needs else guess
         size = need.resources
-        if not size or self.state.demand.is_idle(contender, book.group.name):
-            return False
-        if _exceeds(size.scalars, book.available(book.leaf(contender.role))):
+        if not size or _exceeds(size.scalars, book.available(book.leaf(contender.role))):
             return False
         reach = self._scheduler.reach_index.at(self.now_s)
         mask = reach.of_need(contender, need) & agents_of(book, reach)

@@ -59,10 +59,27 @@ class Amount:
         return self.number
 
 
+@dataclass(frozen=True, slots=True)
+class Hosts:
+    """The hosts that a consumer owns: those with these lowercase names, or those that match."""
+
+    names: frozenset[str] = frozenset()
+    where: Expression | None = None
+
+    def __bool__(self) -> bool:
+        return bool(self.names) or self.where is not None
+
+    def __str__(self) -> str:
+        if self.where is not None:
+            return f"{{where = {self.where.text!r}}}"
+        return ", ".join(sorted(self.names)) or "[]"
+
+
 class Settings(NamedTuple):
     """The effective settings of a consumer in one group and interval. Durations are in seconds."""
 
     owned: Amount | None = None
+    owned_hosts: Hosts | None = None
     lend: bool = False
     lend_limit: Amount | None = None
     lend_max_grace: float | None = None
@@ -154,6 +171,7 @@ class Plan:
         dimensions: The quantities that the plan counts: "slots", or resource names.
         branches: The paths of the consumers with children.
         aliases: Consumer paths by former role name.
+        host_owners: The consumers that own hosts at some time, the deepest first.
     """
 
     name: str
@@ -166,6 +184,7 @@ class Plan:
     dimensions: tuple[str, ...]
     branches: frozenset[str]
     aliases: Mapping[str, str]
+    host_owners: tuple[str, ...] = ()
 
     def interval(self, name: str) -> Interval | None:
         """Return the interval with this name, or None for the base values."""
@@ -182,8 +201,19 @@ class Plan:
             return f"{path}/{SELF}" if name == role else UNPLANNED
         return UNPLANNED
 
-    def given(self, path: str, group: str, interval: Interval | None) -> dict[str, Any]:
-        """Merge the settings that the file gives a consumer, without defaults or inheritance."""
+    def owned_hosts(self, interval: str) -> dict[str, Hosts]:
+        """Return the hosts of each consumer that owns some in an interval, the deepest first."""
+        found = self.interval(interval)
+        given = ((path, self.given(path, self.default_group, found)) for path in self.host_owners)
+        return {path: each["owned_hosts"] for path, each in given if each.get("owned_hosts")}
+
+    def given(
+        self, path: str, group: str, interval: Interval | None, *, on_hosts: bool = False
+    ) -> dict[str, Any]:
+        """Merge the settings that the file gives a consumer, without defaults or inheritance.
+
+        `on_hosts` selects the owned hosts of the group, to which a plain `lend_limit` applies.
+        """
         consumer = self.consumers.get(path)
         if consumer is None:
             return {}
@@ -193,7 +223,7 @@ class Plan:
             (consumer.values, consumer.by_group.get(group)),
             (rows.get((path, "")), rows.get((path, group))),
         ):
-            if general and group != self.default_group:
+            if general and group != self.default_group and not on_hosts:
                 general = {key: each for key, each in general.items() if key not in OWNERSHIP_KEYS}
             found.update(general or ())
             found.update(specific or ())

@@ -6,7 +6,7 @@ import math
 from collections.abc import Sequence
 
 from master.allocator.plan import reasons
-from master.allocator.plan.book import Book
+from master.allocator.plan.book import IDLE_OWNER, Book
 from master.allocator.plan.survey import Retargeting, Survey, agents_of
 from master.allocator.quantities import covers, scaled
 from master.allocator.roles import Contender
@@ -16,7 +16,7 @@ from master.allocator.scheduler.waits import Wait
 
 
 class PlanPolicy(Retargeting):
-    """The rules of a plan, with one `Pool` for each group.
+    """The rules of a plan, with one `Pool` for each book.
 
     Attributes:
         is_preview: Whether to ignore delays and the pace, to show all that a plan would reclaim.
@@ -32,7 +32,7 @@ class PlanPolicy(Retargeting):
         self.is_hurried = self.state.is_rebalancing
         self.reclaims_first = rules.order == "reclaim-first"
         self._beyond_deadband: dict[tuple[str, Wait], bool] = {}
-        self._pools = {each.book.group.name: self._divide(each) for each in self.surveys}
+        self._pools = {each.book.name: self._divide(each) for each in self.surveys}
         return list(self._pools.values())
 
     def _divide(self, survey: Survey) -> Pool:
@@ -40,12 +40,17 @@ class PlanPolicy(Retargeting):
         book, shares = survey.book, survey.shares
         for wait in self.waits:
             shares.path(*wait.contender.pair)
+        served = (wait for wait in self.at_home if self.is_served_at_home(book, wait))
+        owners = {book.leaf(wait.contender.role) for wait in served if not wait.is_guess}
         for node in shares.root.children:
             leaf = book.tree.by_path[node.key.consumer]
             node.guarantee = book.guarantee(leaf)
+            if leaf in owners:
+                # What it owns here is reclaimed only for the tasks that its hosts cannot hold.
+                node.guarantee = {n: min(m, node.want.get(n, 0)) for n, m in node.guarantee.items()}
             # A leaf gets all that it wants of the resources that the plan does not count.
             shares.divide(node, node.want | book.target(leaf))
-        return Pool(book.group.name, survey.agents, shares)
+        return Pool(book.name, survey.agents, shares)
 
     def _book(self, pool: Pool) -> Book:
         return self.state.books[pool.name]
@@ -54,17 +59,21 @@ class PlanPolicy(Retargeting):
 
     def pool_of(self, agent_id: str) -> Pool:
         book = self.state.book_of(agent_id)
-        return self.pools[0] if book is None else self._pools[book.group.name]
+        return self.pools[0] if book is None else self._pools[book.name]
 
     def pools_for(self, contender: Contender) -> Sequence[Pool]:
         if not self.state.has_preferences:
             return self.pools
-        return sorted(self.pools, key=lambda p: self._book(p).leaf(contender.role).settings.prefer)
+        leaf = self.books[0].leaf(contender.role)
+        return sorted(self.pools, key=lambda pool: self._book(pool).preference(leaf))
 
     def position(self, node: Node) -> tuple[float, ...]:
         if node.key.kind == "consumer":
             index = self.books[0].tree.by_path[node.key.consumer].index
-            return min(book.key(index)[:3] for book in self.books)
+            keys = [(book.key(index)[:3], book.owner) for book in self.books]
+            # Holding nothing on the hosts of other consumers earns a leaf no better position.
+            counted = [key for key, owner in keys if not owner or key[0] < IDLE_OWNER]
+            return min(counted) if counted else max(key for key, _ in keys)
         trees = (pool.shares for pool in self.pools if node.key in pool.shares.nodes)
         return (sum(tree.usage(tree.nodes[node.key]) for tree in trees),)
 
@@ -76,6 +85,8 @@ class PlanPolicy(Retargeting):
     # --- Reclaim ---------------------------------------------------------------------------------
 
     def due_s(self, pool: Pool, wait: Wait, since_s: float, *, is_guaranteed: bool) -> float:
+        if wait.is_guess and self.is_served_at_home(self._book(pool), wait):
+            return math.inf  # Inferred demand counts everywhere, but its own hosts come first.
         if self.is_preview:
             return -math.inf
         delay_s = 0.0 if is_guaranteed and self.reclaims_first else self._rules.reclaim_delay
@@ -138,9 +149,12 @@ class PlanPolicy(Retargeting):
         if not Policy.could_start(self, wait):
             return super().why_never(wait)
         mask = self.agents_for(wait)
-        for book in self.books:
+        leaf = self.books[0].leaf(wait.contender.role)
+        for book in sorted(self.books, key=lambda each: each.tier(leaf)):
             if mask & agents_of(book, self.reach):
                 leaf, wanted = book.leaf(wait.contender.role), scaled(wait.size, wait.together)
+                if book.siblings and book.tasks_within_limit(leaf, wait.size) < wait.together:
+                    return f"consumer {leaf.path}: its limit is too low for it (plan)"
                 return f"consumer {leaf.path}: {reasons.why_no_room(book, leaf, wanted)} (plan)"
         return "the agents that it can use have no slots (plan)"
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
+from master.allocator.plan import limits
 from master.allocator.plan.book import Book
 from master.allocator.plan.model import Plan
 from master.allocator.plan.tree import Node
@@ -33,6 +34,25 @@ def framework_text(contender: Contender) -> str:
     return f"framework {contender.name!r} ({contender.framework_id})"
 
 
+def place(book: Book) -> str:
+    """Say which agents a book covers. The owner is named in the form that is masked for others."""
+    group = f"in group {book.group.name!r}"
+    return f"on the hosts of {_owner(book)} {group}" if book.owner else group
+
+
+def prefers(book: Book, other: Book, leaf: Node) -> str:
+    """Say why a leaf gets no offer in a book while another book has room."""
+    if other.tier(leaf) == book.tier(leaf):
+        return f"prefers group {other.group.name!r}, which has room"
+    if other.is_home(leaf):
+        return f"first uses the hosts of {_owner(other)}, which have room"
+    return f"uses the hosts of {_owner(book)} last, and other agents have room"
+
+
+def _owner(book: Book) -> str:
+    return f"role {book.owner.removesuffix('/.')!r}"
+
+
 def reclaimed(book: Book, beneficiary: Contender, victim_role: str) -> str:
     """Build the reason that a victim's framework is given."""
     claimant, victim = book.leaf(beneficiary.role), book.leaf(victim_role)
@@ -44,6 +64,8 @@ def reclaimed(book: Book, beneficiary: Contender, victim_role: str) -> str:
             f"reclaimed for {framework_text(beneficiary)}, which has less than its share of "
             f"consumer {victim.path}"
         )
+    if book.owner == claimant.path:
+        owned = "this host"
     return (
         f"reclaimed for {claimant.path} (owns {owned}, {position(book, claimant)}) "
         f"from {victim.path} ({position(book, victim)})"
@@ -72,6 +94,9 @@ def why_no_room(book: Book, leaf: Node, wanted: Quantities) -> str:
     found = _limit_reached(book, leaf, dimension, room.held, more)
     if found is not None:
         return found
+    is_guest = not (more or book.is_home(leaf))
+    if is_guest and (why := _why_not_lent(book, leaf, dimension, room.held[leaf.index])):
+        return f"{_owner(book)} owns the host, and {why}"
     if more:
         return f"the pools and lenders have only {_amount(book, dimension, more)} more for it"
     borrowed = room.held[leaf.index] - room.column.owned[leaf.index]
@@ -100,6 +125,10 @@ def why_not_more(book: Book, leaf: Node) -> str | None:
             f"the group has only {_amount(book, dimension, column.capacity)}, less than its "
             f"consumers own, and rank {leaf.settings.rank} gets {own}"
         )
+    if book.owner == leaf.path:
+        return "it has all of its hosts"
+    if why := _why_not_lent(book, leaf, dimension, target.borrow[index]):
+        return f"{_owner(book)} owns these hosts, and {why}"
     pools = f"its part of the pools is {_amount(book, dimension, target.share[index])}"
     for node in (leaf, *leaf.capped):
         if sum(target.share[node.index : node.end]) >= column.share_limit[node.index]:
@@ -115,11 +144,23 @@ def _limit_reached(
     for node in (leaf, *leaf.capped):
         span = slice(node.index, node.end)
         idle = sum(kept[span]) - kept[leaf.index]
-        if sum(amounts[span]) + idle + more >= column.limit[node.index]:
-            verb = "is limited to" if more else "has reached its limit of"
-            limit = _amount(book, dimension, column.limit[node.index])
-            return f"{_subject(leaf, node)} {verb} {limit}"
+        key, value, left = limits.tightest(book, column, node)
+        if sum(amounts[span]) + idle + more >= left:
+            verb = "is limited to" if more else f"has reached its {key} of"
+            text = f"{_subject(leaf, node)} {verb} {_amount(book, dimension, value)}"
+            if left < value:
+                text += f", of which {_amount(book, dimension, value - left)} on other hosts"
+            return text
     return None
+
+
+def _why_not_lent(book: Book, leaf: Node, dimension: int, borrowed: int) -> str:
+    """Say why a leaf gets no more of the hosts of another leaf, or return "" for other books."""
+    if book.tree.owner is None or book.tree.owner.children:
+        return ""
+    if not book.tree.lenders:
+        return "does not lend"
+    return _why_no_loan(book, leaf, dimension, borrowed)
 
 
 def _why_no_loan(book: Book, leaf: Node, dimension: int, borrowed: int) -> str:

@@ -6,29 +6,46 @@ a lowered limit, or on units that their owner no longer lends.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from master.allocator.plan import reasons
 from master.allocator.plan.book import Book
 from master.allocator.plan.state import PlanState
 from master.allocator.plan.tree import Node
-from master.allocator.quantities import dominant, subtract
+from master.allocator.quantities import Quantities, dominant, subtract
 from master.allocator.scheduler.notices import Notice
 from master.allocator.scheduler.units import Unit, Units
 
 
 def surplus(state: PlanState, units: Units, now_s: float) -> Iterator[Notice]:
     """Yield notices for the cheapest units that bring each such leaf within the hard rules."""
-    for book in state.books.values():
-        for leaf, forbidden in _forbidden(book).items():
-            excess, reason = forbidden, reasons.rebalanced(book, leaf)
-            for unit in _cheapest_first(book, leaf, units, now_s):
-                if not any(excess.keys() & task.resources.scalars.keys() for task in unit.tasks):
+    # The books of a group share their limits, so each book must see what the others have cut.
+    remaining, taken = state.copy(), set[Unit]()
+    # A leaf first loses tasks on the hosts of others, and last on its own.
+    for sign in (1, 0, -1) if state.plan.host_owners else (0,):
+        for name, book in remaining.books.items():
+            for leaf, excess in _forbidden(book).items() if book.sizes else ():
+                if max(book.tier(leaf), -1) != sign:
                     continue
-                for task in unit.tasks:
-                    excess = subtract(excess, task.resources.scalars)
-                    if not unit.is_leaving:
-                        yield Notice(task, "", reason, leaf.settings.reclaim_grace)
+                reason = reasons.rebalanced(state.books[name], leaf)
+                running = (u for u in _cheapest_first(book, leaf, units, now_s) if u not in taken)
+                for unit in _covering(running, excess):
+                    taken.add(unit)
+                    for task in unit.tasks:
+                        if (its := remaining.book_of(task.agent_id)) is not None:
+                            pair = task.framework_id, task.role
+                            its.charge(task.agent_id, pair, task.resources.scalars, -1)
+                        if not unit.is_leaving:
+                            yield Notice(task, "", reason, leaf.settings.reclaim_grace)
+
+
+def _covering(units: Iterable[Unit], excess: Quantities) -> Iterator[Unit]:
+    """Yield the first units that together hold the excess."""
+    for unit in units:
+        if any(excess.keys() & task.resources.scalars.keys() for task in unit.tasks):
+            yield unit
+            for task in unit.tasks:
+                excess = subtract(excess, task.resources.scalars)
 
 
 def _forbidden(book: Book) -> dict[Node, dict[str, int]]:
@@ -47,7 +64,7 @@ def _forbidden(book: Book) -> dict[Node, dict[str, int]]:
         for leaf, milli in above.items():
             room.change(leaf, -milli)
         for leaf, milli in above.items():
-            allowed = min(milli, room.available(leaf))
+            allowed = min(milli, room.available(leaf, book.limits(room.column, leaf)))
             room.change(leaf, allowed)
             if allowed < milli:
                 found.setdefault(leaf, {})[room.column.name] = milli - allowed

@@ -42,16 +42,16 @@ class Report:
         return "; ".join([*self._position(book, leaf), *causes])
 
     def of_role(self, role: str, contender: Contender | None = None) -> list[str]:
-        """Describe a role's consumer in each group that has agents.
+        """Describe a role's consumer in each group that has agents, and on owned hosts it may use.
 
         The needs of a given framework are left to `explain_needs`.
         """
         found = []
-        for name, book in self.state.books.items():
-            if not book.sizes:
+        for book in self.state.books.values():
+            name, leaf = book.group.name, book.leaf(role)
+            if not (book.sizes and book.concerns(leaf)):
                 continue
-            leaf = book.leaf(role)
-            text = f"consumer {leaf.path} in group {name!r} {reasons.position(book, leaf)}"
+            text = f"consumer {leaf.path} {reasons.place(book)} {reasons.position(book, leaf)}"
             if contender is None:
                 why = self.why_waiting(book, leaf)
             else:
@@ -74,7 +74,7 @@ class Report:
                 yield "nothing is reclaimed for it unless a framework declares needs"
         elif wants_more and (why := reasons.why_not_more(book, leaf)):
             yield why
-        if agents := self.state.confined.get((book.group.name, leaf.index)):
+        if agents := self.state.confined.get((book.name, leaf.index)):
             yield (
                 f"it has work that can run on only {agents} of the group's {book.hosts} agents, "
                 "and wants no more than its share of those"
@@ -93,7 +93,8 @@ class Report:
                 elif not reach.can_fit(one, wait.need, wait.together):
                     yield f"{name}, {what}: its agents could not hold all of it"
                 elif not mask & agents_of(book, reach):
-                    yield f"{name}, {what}: it can run only in other groups"
+                    where = "on other hosts" if book.siblings else "in other groups"
+                    yield f"{name}, {what}: it can run only {where}"
                 elif why := describe(done, wait):
                     if _is_fragmented(book, done, wait):
                         why = f"{wait.need.resources} is not free on one agent; {why}"

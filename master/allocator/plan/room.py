@@ -10,7 +10,7 @@ what those lenders have idle. An update takes time linear in the number of such 
 from __future__ import annotations
 
 import copy
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 from master.allocator.plan.tree import UNLIMITED, Column, Node, Tree
 
@@ -106,6 +106,10 @@ class Room:
             self._used[branch.index] += after - before - idle
             self._pooled[branch.index] += pooled
 
+    def used(self, node: Node) -> int:
+        """Return what counts against the limit of a leaf, or of a branch that has a limit."""
+        return self._used[node.index] if node.children else self.held[node.index]
+
     def is_drained(self) -> bool:
         """Return whether the pools and the lenders have nothing left."""
         return max(self.slack) <= 0
@@ -118,9 +122,13 @@ class Room:
         """Return whether a leaf may take an amount. Without limits, that is usually quick."""
         return (self._is_unlimited and amount <= min(self.slack)) or amount <= self.available(leaf)
 
-    def available(self, leaf: Node) -> int:
-        """Return how much more a leaf may hold."""
+    def available(self, leaf: Node, limits: Mapping[int, int] | None = None) -> int:
+        """Return how much more a leaf may hold.
+
+        `limits` replaces the limits of the leaf and of its capped ancestors, by node index.
+        """
         index, column, slack = leaf.index, self.column, self.slack
+        limit = limits or column.limit
         held = self.held[index]
         excess = held - column.owned[index]
         kept = returned = lendable = 0
@@ -147,7 +155,7 @@ class Room:
                     more = min(more, max(0, left - withdrawn) + borrow_left)
         for branch in leaf.capped:
             pooled = column.share_limit[branch.index] - self._pooled[branch.index]
-            unused = max(0, column.limit[branch.index] - self._used[branch.index])
+            unused = max(0, limit[branch.index] - self._used[branch.index])
             more = min(more, borrow_left + max(0, pooled), unused - returned)
             returned = min(returned, unused)
-        return max(0, min(kept + returned + max(0, more), column.limit[index] - held))
+        return max(0, min(kept + returned + max(0, more), limit[index] - held))

@@ -8,9 +8,9 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Final
 
 from master.allocator.free_totals import reserved_scalars
-from master.allocator.plan.book import Book, Pair
+from master.allocator.plan.book import Book, Pair, book_name
 from master.allocator.plan.demand import Demand
-from master.allocator.plan.groups import matching_groups
+from master.allocator.plan.groups import HostOwners, matching_groups
 from master.allocator.plan.model import DEFAULT_PREFERENCE, Plan
 from master.allocator.plan.tree import Node
 from master.allocator.quantities import Quantities
@@ -31,10 +31,11 @@ class PlanState:
     """A plan, its current interval, and the accounts of the cluster under it.
 
     Attributes:
-        placed: By agent, the book of its group.
+        books: By name, a book for each group and for each consumer that may own hosts in it.
+        placed: By agent, its book.
         members: By leaf index, the frameworks that accept offers or watch the cell state.
         touched: The agents to read again. The value is false if they only have tentative charges.
-        confined: By group and leaf index, the number of agents that some of its work is tied to.
+        confined: By book and leaf index, the number of agents that some of its work is tied to.
         quiet_until_s: The end of the `switch_delay` after the last interval switch.
         is_rebalancing: Whether leaves with `rebalance` lose their surplus without delay.
         rebalanced: The waits for which rebalancing has given notices that are still running.
@@ -47,7 +48,11 @@ class PlanState:
     ) -> None:
         self.plan = plan
         self.demand = demand
-        self.books = {group.name: Book(plan, group, interval) for group in plan.groups}
+        owners = "", *plan.host_owners
+        books = (Book(plan, group, interval, owner) for group in plan.groups for owner in owners)
+        self.books = {book.name: book for book in books}
+        self._link_siblings()
+        self.host_owners = HostOwners(plan, interval)
         self.placed: dict[str, Book] = {}
         self.members: dict[int, dict[Contender, None]] = {}
         self.touched = dict.fromkeys(agents, True)
@@ -60,7 +65,7 @@ class PlanState:
         self._agents = agents
         # The agents as they were when they were placed.
         self._rows: dict[str, AgentRow] = {}
-        size = len(self.default_book.tree.nodes)
+        size = len(self.default_book.tree.nodes) * len(owners)
         self.refresh_s = 0.0
         if size > SMALL_PLAN_NODES:
             self.refresh_s = REFRESH_S_PER_NODE * size * len(plan.dimensions) ** 2
@@ -70,7 +75,8 @@ class PlanState:
         """Return a copy with independent accounts, for a dry run."""
         made = copy.copy(self)
         made.books = {name: book.copy() for name, book in self.books.items()}
-        made.placed = {each: made.books[book.group.name] for each, book in self.placed.items()}
+        made._link_siblings()
+        made.placed = {each: made.books[book.name] for each, book in self.placed.items()}
         made.touched, made._rows = dict(self.touched), dict(self._rows)
         return made
 
@@ -80,8 +86,21 @@ class PlanState:
         for book in self.books.values():
             book.switch(self.plan, interval)
         self.has_preferences = self._find_preferences()
+        if self.plan.host_owners:
+            self.host_owners = HostOwners(self.plan, interval)
+            for agent_id, agent in list(self._rows.items()):
+                if self.host_owners.of(agent) != self.placed[agent_id].owner:
+                    self._place(agent_id, agent)
+                    self.touched[agent_id] = True
+
+    def _link_siblings(self) -> None:
+        for book in self.books.values() if self.plan.host_owners else ():
+            others = (each for each in self.books.values() if each is not book)
+            book.siblings = [each for each in others if each.group is book.group]
 
     def _find_preferences(self) -> bool:
+        if self.plan.host_owners:
+            return True
         return any(leaf.settings.prefer != DEFAULT_PREFERENCE for leaf in self.leaves())
 
     @property
@@ -89,8 +108,12 @@ class PlanState:
         return self.books[self.plan.default_group]
 
     def book_of(self, agent_id: str) -> Book | None:
-        """Return the book of an agent's group, or None if the agent has not been read yet."""
+        """Return the book of an agent, or None if the agent has not been read yet."""
         return self.placed.get(agent_id)
+
+    def agents_in(self, book: Book) -> Iterator[AgentRow]:
+        """Iterate over the agents of a book."""
+        return (self._rows[agent_id] for agent_id in book.sizes)
 
     def leaves(self) -> Iterator[Node]:
         """Iterate over the leaves of all groups."""
@@ -145,10 +168,12 @@ class PlanState:
                 if agent.total.has_reserved:
                     held = {**held, **_unused_reservations(agent_id, view)}
                 self.placed[agent_id].put(agent_id, held, is_news=is_news)
-        for book in self.books.values():
-            if book.is_resized:
-                if not any(any(target.total) for target in book.targets):
-                    self.refreshed_s = -math.inf  # The first targets are never delayed.
+        resized = {book.group.name for book in self.books.values() if book.is_resized}
+        for book in self.books.values() if resized else ():
+            if book.is_resized and not any(any(target.total) for target in book.targets):
+                self.refreshed_s = -math.inf  # The first targets are never delayed.
+            # Percentages follow the size of the whole group.
+            if book.is_resized or (book.group.name in resized and (book.sizes or not book.owner)):
                 book.rebuild()
 
     def _place(self, agent_id: str, agent: AgentRow | None) -> None:
@@ -157,8 +182,9 @@ class PlanState:
         if agent is not None:
             groups = self.plan.groups
             group = groups[0] if len(groups) == 1 else next(matching_groups(self.plan, agent))
-            self._rows[agent_id], self.placed[agent_id] = agent, self.books[group.name]
-            self.books[group.name].add_agent(agent)
+            book = self.books[book_name(group.name, self.host_owners.of(agent))]
+            self._rows[agent_id], self.placed[agent_id] = agent, book
+            book.add_agent(agent)
 
     def next_refresh_s(self) -> float:
         """Return when the targets are due to be recomputed, or infinity if they are up to date."""

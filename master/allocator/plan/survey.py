@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import math
+from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import replace
 from functools import cached_property
 
 from master.allocator.plan.book import Book, Pair
 from master.allocator.plan.demand import State
 from master.allocator.plan.groups import Vector
 from master.allocator.plan.model import UNPLANNED
+from master.allocator.plan.own_hosts import OwnHosts
 from master.allocator.plan.state import PlanState
 from master.allocator.quantities import Quantities, add, scaled, subtract, times_in
 from master.allocator.roles import Contender, Roster
@@ -26,15 +29,19 @@ _NO_WEIGHT = 1e-6
 
 
 def agents_of(book: Book, reach: Reach) -> Mask:
-    """Return the agents that add capacity to a group."""
+    """Return the agents that add capacity to a book."""
     if book.hosts == reach.everywhere.bit_length():
         return reach.everywhere
-    key, sizes = (book.tree.plan, book.group.name), book.sizes
+    key, sizes = (book.tree.plan, book.tree.interval, book.name), book.sizes
     return reach.select(key, lambda a: a.agent_id in sizes and bool(sizes[a.agent_id].scalars))
 
 
 class Retargeting(Policy):
-    """The part of a plan's policy that offers need too. Creating it recomputes the targets."""
+    """The part of a plan's policy that offers need too. Creating it recomputes the targets.
+
+    Attributes:
+        at_home: By wait, the number of its tasks that fit on the hosts of its consumer.
+    """
 
     def __init__(
         self,
@@ -56,24 +63,62 @@ class Retargeting(Policy):
     def could_start(self, wait: Wait) -> bool:
         if not super().could_start(wait):
             return False
-        mask, count = self.agents_for(wait), 0
+        mask, counts, limits = self.agents_for(wait), Counter[str](), Counter[str]()
         for book in self.books:
             if agents := mask & agents_of(book, self.reach):
-                allowed = book.available_when_empty(book.leaf(wait.contender.role))
-                count += times_in({**self.reach.capacity(agents), **allowed}, wait.size)
-        return count >= wait.together or self.reach.has_reserved
+                leaf, group = book.leaf(wait.contender.role), book.group.name
+                allowed = book.available_when_empty(leaf)
+                counts[group] += times_in({**self.reach.capacity(agents), **allowed}, wait.size)
+                # The books of a group share one limit.
+                most = book.tasks_within_limit(leaf, wait.size) if book.siblings else counts[group]
+                limits[group] = max(limits[group], most)
+        return (counts & limits).total() >= wait.together or self.reach.has_reserved
 
     def _make_pools(self) -> list[Pool]:
         self.state.refreshed_s, self.state.expiry_s, self.state.confined = self.now_s, math.inf, {}
         self.surveys = [Survey(self, book) for book in self.books]
+        self.at_home = self._fit_at_home()
         for survey in self.surveys:
-            survey.wants += self._waiting_wants(survey.agents, survey.holdings)
+            survey.wants += self._wants_in(survey)
             survey.retarget()
         return []
 
+    def _fit_at_home(self) -> dict[Wait, int]:
+        homes: dict[str, list[tuple[Book, Mask]]] = {}
+        for survey in self.surveys:
+            if (owner := survey.book.tree.owner) is not None and not owner.children:
+                homes.setdefault(owner.path, []).append((survey.book, survey.agents))
+        waits: dict[str, list[Wait]] = {}
+        for wait in self.waits if homes else ():
+            waits.setdefault(self.books[0].leaf(wait.contender.role).path, []).append(wait)
+        found: dict[Wait, int] = {}
+        for path in (each for each in homes if each in waits):
+            leaf = self.books[0].tree.by_path[path]
+            found |= OwnHosts(self, homes[path], leaf, self.now_s).fit(waits[path])
+        return found
+
+    def is_served_at_home(self, book: Book, wait: Wait) -> bool:
+        """Return whether some tasks of a wait fit on their consumer's hosts, outside a book."""
+        return wait in self.at_home and book.owner != book.leaf(wait.contender.role).path
+
+    def _wants_in(self, survey: Survey) -> list[Want]:
+        """Return the waiting work in a book, without the tasks that fit on their own hosts."""
+        waits = self.waits
+        if self.at_home:
+            self.waits = [
+                replace(wait, count=wait.count - self.at_home[wait])
+                if self.is_served_at_home(survey.book, wait)
+                else wait
+                for wait in waits
+            ]
+            self.waits = [wait for wait in self.waits if wait.count]
+        found = self._waiting_wants(survey.agents, survey.holdings)
+        self.waits = waits
+        return found
+
 
 class Survey:
-    """What the frameworks hold and want in one group.
+    """What the frameworks hold and want in one book.
 
     Attributes:
         holdings: What each framework holds, without its offers.
@@ -160,7 +205,7 @@ class Survey:
             tree.add(*pair, held, held)
         confined = fill(tree, self.holdings, self.wants, policy.reach, self.agents)
         for contender, count in confined.items():
-            key = book.group.name, book.leaf(contender.role).index
+            key = book.name, book.leaf(contender.role).index
             policy.state.confined.setdefault(key, count)
         return tree
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
-from typing import Final
+from typing import Any, Final
 
 from master.allocator.plan.model import (
     DEFAULT_PRIORITY,
@@ -15,12 +15,14 @@ from master.allocator.plan.model import (
     Plan,
     Settings,
 )
+from mesos_py.policy import is_under
 
 UNLIMITED: Final = 2**62
 # Share ratios are stored as integers, so that division is exact.
 RATIO_SCALE: Final = 1_000_000
 # The ratio of the unplanned roles, as a fraction of the sum of the top-level ratios.
 UNPLANNED_RATIO: Final = 0.01
+_EVERYTHING: Final = Amount("percent", 100_000)
 
 
 @dataclass(slots=True, eq=False)
@@ -53,6 +55,10 @@ class Node:
         """A bit mask of the indexes of the subtree."""
         return (1 << self.end) - (1 << self.index)
 
+    def contains(self, node: Node) -> bool:
+        """Return whether a node is in the subtree."""
+        return self.index <= node.index < self.end
+
 
 @dataclass(frozen=True, slots=True)
 class Column:
@@ -71,11 +77,20 @@ class Column:
 
 
 class Tree:
-    """The consumers of a plan with their effective settings. Node 0 is the unnamed root."""
+    """The consumers of a plan with their effective settings. Node 0 is the unnamed root.
 
-    def __init__(self, plan: Plan, group: str, interval: str = "") -> None:
+    With an `owner`, the tree describes the hosts that this consumer owns in the group. The owner
+    and its ancestors then own everything, and the other consumers own nothing.
+
+    Attributes:
+        limited: The nodes with a `limit`, `share_limit` or `borrow_limit`, by index.
+    """
+
+    def __init__(self, plan: Plan, group: str, interval: str = "", owner: str = "") -> None:
         self.plan = plan
         self.group = group
+        self.interval = interval
+        self._owner_path = owner
         self._interval = plan.interval(interval)
         self._children: dict[str, list[str]] = {}
         for path in plan.consumers:
@@ -84,6 +99,8 @@ class Tree:
         self.nodes = [self.root]
         self._expand(self.root)
         self.by_path = {node.path: node for node in self.nodes[1:]}
+        self.owner = self.by_path.get(owner)
+        self.limited = {node.index: node for node in self.nodes if _is_limited(node.settings)}
         self.leaves = [node for node in self.nodes[1:] if not node.children]
         # Children come before their parents.
         self.branches = [node for node in reversed(self.nodes) if node.children]
@@ -95,10 +112,20 @@ class Tree:
         """Return the leaf that a role is charged to."""
         return self.by_path[self.plan.leaf_of(role)]
 
-    def columns(self, capacity: Sequence[int], hosts: int) -> list[Column]:
-        """Resolve the quantities for a group with this capacity and number of agents."""
-        names = self.plan.dimensions
-        return [self._column(*each, hosts) for each in zip(names, capacity, strict=True)]
+    def columns(
+        self, capacity: Sequence[int], hosts: int, whole: Sequence[int] | None = None
+    ) -> list[Column]:
+        """Resolve the quantities for a group with this capacity and number of agents.
+
+        If the tree covers only a part of the group, `capacity` is that of the part. Percentages and
+        host counts refer to the `whole` group, which has `hosts` agents.
+        """
+        sizes = zip(self.plan.dimensions, capacity, whole or capacity, strict=True)
+        return [self._column(*each, hosts) for each in sizes]
+
+    def owning_all(self, capacity: int) -> list[int]:
+        """Return what each node owns of owned hosts with this capacity."""
+        return [capacity if node.settings.owned else 0 for node in self.nodes]
 
     def priority_of(self, node: Node) -> int:
         """Return the nearest share priority on a node's path that is not the default."""
@@ -113,7 +140,7 @@ class Tree:
         if (written or not node.path) and extra not in written:
             paths.append(extra)
         inherited = {key: getattr(node.settings, key) for key in INHERITED_KEYS}
-        given = {path: self.plan.given(path, self.group, self._interval) for path in paths}
+        given = {path: self._given(path) for path in paths}
         total = sum(given[path].get("share_ratio", 1.0) for path in written)
         if UNPLANNED in given:
             given[UNPLANNED] = {
@@ -130,6 +157,13 @@ class Tree:
             node.children.append(child)
             self._expand(child)
         node.end = len(self.nodes)
+
+    def _given(self, path: str) -> dict[str, Any]:
+        owner = self._owner_path
+        found = self.plan.given(path, self.group, self._interval, on_hosts=bool(owner))
+        if owner:
+            found["owned"] = _EVERYTHING if is_under(owner, path) else None
+        return found
 
     def _match_loans(self) -> None:
         """Find the pairs of lender and borrower that accept each other."""
@@ -159,11 +193,11 @@ class Tree:
             mask |= self.by_path[path].mask
         return mask
 
-    def _column(self, name: str, capacity: int, hosts: int) -> Column:
+    def _column(self, name: str, capacity: int, whole: int, hosts: int) -> Column:
         def resolve(key: str, default: int) -> list[int]:
             amounts: Iterable[Amount | None] = (getattr(n.settings, key) for n in self.nodes)
             return [
-                default if each is None else each.resolve(name, capacity, hosts, default)
+                default if each is None else each.resolve(name, whole, hosts, default)
                 for each in amounts
             ]
 
@@ -171,12 +205,16 @@ class Tree:
         return Column(
             name,
             capacity,
-            owned=resolve("owned", 0),
+            owned=resolve("owned", 0) if self.owner is None else self.owning_all(capacity),
             lend=[lend[n.index] if n.borrowers else 0 for n in self.nodes],
             borrow=[borrow[n.index] if n.lenders else 0 for n in self.nodes],
             share_limit=resolve("share_limit", UNLIMITED),
             limit=resolve("limit", UNLIMITED),
         )
+
+
+def _is_limited(settings: Settings) -> bool:
+    return (settings.limit, settings.share_limit, settings.borrow_limit) != (None, None, None)
 
 
 def _bits(nodes: Iterable[Node]) -> int:

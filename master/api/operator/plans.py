@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from itertools import compress
 from operator import sub
@@ -22,6 +22,7 @@ from master.core.roles import plans
 from master.core.state.cluster import Cluster
 from master.core.state.disclosure import HIDDEN, Disclosure
 from master.plans import checks, cluster_checks, diff, parser
+from master.plans.host_checks import named
 from master.plans.problems import NOT_FOLLOWED, Problem, raise_first
 from master.plans.reports import review_of
 from mesos_py.allocation import AllocatorOptions
@@ -36,6 +37,7 @@ from mesos_py.v1 import plan_pb2 as pl
 log = logs.get("master.operator")
 
 MAX_MESSAGE_CHARS: Final = 1000
+MAX_LISTED_HOSTS: Final = 100
 # By leaf path, the framework IDs and roles that are charged to it.
 _Members: TypeAlias = dict[str, list[tuple[str, str]]]
 
@@ -150,6 +152,8 @@ def _add_dry_run(review: pl.Review, c: Cluster, plan: Plan, view: Visibility, no
     new = allocator.preview(plan, schedule.period_at(plan, now.wall_s).name, c.ledger, now_s)
     for name, book in new.books.items():
         old_book = old.books.get(name) if old is not None else None
+        if book.owner and not (book.sizes or (old_book is not None and old_book.sizes)):
+            continue
         for leaf in book.tree.leaves:
             used, after = (
                 book.shown(book.held(leaf).values()),
@@ -194,19 +198,42 @@ def status(c: Cluster, view: Visibility, now: Now) -> pl.Status:
     found.warnings.extend(
         t for role, t in plans.policy_warnings(c, plan) if _is_visible(view, role)
     )
+    found.warnings.extend(
+        text for path, text in _missing_hosts(c, report) if _is_visible(view, _role_of(path))
+    )
     members: _Members = {}
     for framework in view.frameworks(c.frameworks.values()):
         for role in framework.roles:
             members.setdefault(plan.leaf_of(role), []).append((framework.framework_id, role))
     for name, book in report.state.books.items():
-        if book.sizes or name == plan.default_group or book.group is not plan.groups[-1]:
+        if _is_listed(book, plan, view):
             group = found.groups.add(
                 name=name,
                 agents=len(book.sizes),
                 capacity=book.shown(column.capacity for column in book.columns),
+                owner=book.owner,
             )
+            if book.owner:
+                hosts = sorted(each.host.hostname for each in report.state.agents_in(book))
+                group.hosts.extend(hosts[:MAX_LISTED_HOSTS])
             _add_consumers(group, c, report, book, members, view)
     return found
+
+
+def _missing_hosts(c: Cluster, report: Report) -> Iterator[tuple[str, str]]:
+    """Yield each consumer whose hosts are not all in the cluster, with a warning."""
+    owners = report.state.host_owners
+    for path, names in owners.missing(cluster_checks.known_agents(c) if owners.hosts else ()):
+        if names:
+            yield path, f"{path} owns hosts that are down or have not joined: {named(names)}"
+        else:
+            yield path, f"the owned_hosts of {path} match no agent"
+
+
+def _is_listed(book: Book, plan: Plan, view: Visibility) -> bool:
+    if book.owner:
+        return bool(book.sizes) and _is_visible(view, _role_of(book.owner))
+    return bool(book.sizes) or book.name == plan.default_group or book.group is not plan.groups[-1]
 
 
 def _add_consumers(
@@ -256,7 +283,8 @@ def _add_consumers(
 
     for node in book.tree.nodes[1:]:
         is_used = node.path in members or any(book.held(node).values())
-        if (is_used or not node.implied) and _is_visible(view, node.path.removesuffix("/.")):
+        is_relevant = (is_used or not node.implied) and book.concerns(node)
+        if is_relevant and _is_visible(view, _role_of(node.path)):
             group.consumers.append(message(node))
     top = [node for node in book.tree.root.children if not node.implied]
     if all(_is_visible(view, node.path) for node in top):
@@ -264,6 +292,10 @@ def _add_consumers(
         group.total.CopyFrom(message(book.tree.root))
         group.total.owned.update(book.shown(owned))
         group.balance.update(book.shown(map(sub, (column.capacity for column in columns), owned)))
+
+
+def _role_of(path: str) -> str:
+    return path.removesuffix("/.")
 
 
 def _is_visible(view: Visibility, role: str) -> bool:

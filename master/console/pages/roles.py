@@ -106,6 +106,8 @@ async def plan(query: Query) -> Json:
     listing = searchable(query, numbered, lambda e: e[1].path, {"tree": lambda e: e[0]}, "tree")
     return await listing.page(query, lambda each: _consumer(each[1])) | {
         "group": name,
+        "owner": group.owner,
+        "hosts": list(group.hosts),
         "groups": [
             {"name": each.name, "agents": each.agents, "capacity": dict(each.capacity)}
             for each in status.groups

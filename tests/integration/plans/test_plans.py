@@ -156,6 +156,41 @@ def test_resource_plan_consumer_reclaims_exactly_the_slots_that_it_lent(cluster)
             assert "batch in group compute" in plan(cluster, "explain", "batch/sub")
 
 
+def test_owner_of_a_host_reclaims_that_host_and_leaves_other_hosts_alone(cluster):
+    cluster.start_agent("b", FOUR_SLOTS)
+    text = plan_text().replace("owned = 2, lend", 'owned_hosts = ["b", "c"], lend')
+    ended = cluster.cli("plan", "apply", write(cluster, text))
+    assert (ended.code, "W12" in ended.err) == (0, True), ended
+
+    def hosts(role):
+        tasks = (each for each in cluster.operator.tasks() if each.state == TASK_RUNNING)
+        return sorted(names[each.agent_id.value] for each in tasks if each.name.startswith(role))
+
+    def submit(name, role, count):
+        size = ("--cpus", "1", "--mem", "32", "-n", str(count))
+        ended = cluster.cli("run", "-d", "--name", name, "--role", role, *size, "sleep", "600")
+        assert ended.code == 0, ended
+        jobs.append(ended.out.decode().strip())
+
+    jobs = []
+    names = {cluster.agent_id(name): name for name in ("a", "b")}
+    submit("batch-first", "batch", 4)
+    cluster.wait_until(lambda: len(hosts("batch")) == 4)
+    assert hosts("batch") == ["a"] * 4
+    submit("batch-second", "batch", 4)
+    cluster.wait_until(lambda: len(hosts("batch")) == 8)
+    submit("web", "web", 3)
+    cluster.wait_until(lambda: len(hosts("web")) == 3)
+    assert (hosts("web"), hosts("batch")) == (["b"] * 3, ["a"] * 4 + ["b"])
+
+    ended = cluster.cli("plan", "tree", "compute")
+    assert "group compute:web: 4 slots, agents: 1\nhosts owned by web: b\n" in ended.out.decode()
+    assert "web owns hosts that are down or have not joined: c" in ended.err
+    assert "web in group compute:web: owns 4, uses 3" in plan(cluster, "explain", "web")
+    for job in jobs:
+        assert cluster.cli("job", "stop", job).code == 0
+
+
 def test_resource_plan_dry_run_lists_exactly_the_tasks_that_applying_the_plan_preempts(cluster):
     apply(cluster, plan_text())
     stricter = write(cluster, plan_text(lend=False, switch="rebalance"))

@@ -68,7 +68,7 @@ class Placed(Load):
     """
 
     def __init__(self, cluster, role, want, task, *, gpus=True, stated=True, user="", **need):
-        self.need, self._hosts = need, {}
+        self.need, self.host_of = need, {}
         self._user = user or f"user{len(cluster.core.cluster.frameworks)}"
         super().__init__(cluster, role, 0, task=task)
         if not gpus:
@@ -93,7 +93,7 @@ class Placed(Load):
 
     def hosts(self):
         """Return the number of running tasks by host name."""
-        return Counter(self._hosts[task_id] for task_id in self.running)
+        return Counter(self.host_of[task_id] for task_id in self.running)
 
     def _launch(self):
         offers, seats = list(self.offers.values()), []
@@ -107,7 +107,7 @@ class Placed(Load):
             tasks = [self.new_task(self.task, self.task_s) for each in seats if each is offer]
             for task in tasks:
                 self.running[task.task_id.value] = self._cluster.loop.now_s
-                self._hosts[task.task_id.value] = offer.hostname
+                self.host_of[task.task_id.value] = offer.hostname
             self.answer(offer, tasks, refuse_s=5.0)
 
 

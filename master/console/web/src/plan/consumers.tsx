@@ -18,6 +18,9 @@ interface Consumer extends Record<Quantity, Amounts> {
 
 interface Status extends Page<Consumer> {
   group: string;
+  /** The consumer that owns the group's hosts, if any, and the first of their names. */
+  owner: string;
+  hosts: string[];
   groups: { name: string; agents: number; capacity: Amounts }[];
   warnings: string[];
 }
@@ -122,6 +125,12 @@ export function Consumers() {
               title={`Group ${status.group}: ${size} on ${plural(agents, "agent")}`}
               tools={tools}
             >
+              {status.owner && (
+                <p class="quiet">
+                  Hosts owned by {status.owner}: {status.hosts.join(", ")}
+                  {agents > status.hosts.length && ` and ${agents - status.hosts.length} more`}
+                </p>
+              )}
               <PagedTable
                 page={status}
                 columns={columns(capacity)}

@@ -115,6 +115,7 @@ function GridTools({ grid, edit }: { grid: GridData; edit: (edit: Edit) => void 
         reset={[]}
         options={[
           ["shares", "Shares"],
+          ["hosts", "Hosts"],
           ["limits", "Limits"],
           ["reclaim", "Reclaim"],
         ]}

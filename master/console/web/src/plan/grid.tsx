@@ -29,6 +29,7 @@ const DEFAULTS: Record<string, string> = {
 /** The settings that each choice of columns shows, with their headings. */
 export const COLUMN_SETS: Record<string, Record<string, string>> = {
   shares: { owned: "Owned", share_ratio: "Ratio", lend: "Lend", borrow: "Borrow" },
+  hosts: { owned_hosts: "Owned hosts", lend: "Lend", borrow: "Borrow" },
   limits: {
     limit: "Limit",
     share_limit: "Share limit",
@@ -186,7 +187,10 @@ export function Grid({
                   {periods.map(({ name: interval }) =>
                     columns.map(([key, title], index) => {
                       const value = written(path, interval, group, key);
-                      const applies = value || !isBranch || !/^(lend|borrow)/.test(key);
+                      const isForLeaves = /^(lend|borrow)/.test(key);
+                      const isForAllGroups = key === "owned_hosts";
+                      const applies =
+                        value || !((isBranch && isForLeaves) || (group && isForAllGroups));
                       return (
                         <td class={index ? "" : "period"} key={`${interval} ${group} ${key}`}>
                           {applies && (

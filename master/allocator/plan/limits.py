@@ -1,0 +1,76 @@
+"""Apply a consumer's limits across the books of one group.
+
+Each owner's hosts have a book of their own, but a limit must not start again in each book. `limit`
+counts what is held in all books of the group. `borrow_limit` and `share_limit` count what is held
+on all owned hosts together.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from typing import TYPE_CHECKING, NamedTuple
+
+from master.allocator.plan.room import Room
+from master.allocator.plan.tree import UNLIMITED, Column, Node
+
+if TYPE_CHECKING:
+    from master.allocator.plan.book import Book
+
+
+class Limit(NamedTuple):
+    """A limit of one resource: its setting, its value, and what the other books leave of it."""
+
+    key: str
+    value: int
+    left: int
+
+
+def tightest(book: Book, column: Column, node: Node) -> Limit:
+    """Return the limit that allows a consumer to hold the least in one book of a group."""
+    index, owner, others = node.index, book.tree.owner, list(_other_rooms(book, column.name))
+    used = ((room.column.limit[index], _counted(each, room, node)) for each, room in others)
+    found = _limit("limit", column.limit[index], used)
+    if owner is None:
+        return found
+    # All that is held on a branch's hosts is shared, and on another leaf's hosts it is borrowed.
+    alike = [
+        room
+        for each, room in others
+        if each is not None and bool(each.children) == bool(owner.children)
+    ]
+    if owner.children and node.settings.share_limit is not None:
+        used = ((room.column.share_limit[index], room.used(node)) for room in alike)
+        other = _limit("share_limit", column.share_limit[index], used)
+    elif node.lenders and node is not owner:
+        alike = [room for room in alike if not room.column.owned[index]]
+        used = ((room.column.borrow[index], room.used(node)) for room in alike)
+        other = _limit("borrow_limit", column.borrow[index], used)
+    else:
+        return found
+    return other if other.left < min(found.left, other.value) else found
+
+
+def _other_rooms(book: Book, name: str) -> Iterator[tuple[Node | None, Room]]:
+    """Yield the owner of each other book of the group, with its accounts of one resource."""
+    for other in book.siblings:
+        if other.sizes and name in other.names:
+            yield other.tree.owner, other.rooms[other.names.index(name)]
+
+
+def _counted(owner: Node | None, room: Room, node: Node) -> int:
+    """Return what one book counts against a consumer's `limit`."""
+    if owner is not None and not owner.children and node.index < owner.index < node.end:
+        # The leaf could not reclaim its hosts if its siblings had used up the branch's limit.
+        return room.column.capacity
+    return room.used(node)
+
+
+def _limit(key: str, value: int, used: Iterable[tuple[int, int]]) -> Limit:
+    """Subtract what other books use. Each pair is the limit in such a book and the amount used.
+
+    Slots can be larger in one book than in another, so amounts count as fractions of the limit.
+    """
+    if value >= UNLIMITED:
+        return Limit(key, value, value)
+    taken = sum(amount * value // limit for limit, amount in used if limit)
+    return Limit(key, value, max(0, value - taken))

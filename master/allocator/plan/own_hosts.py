@@ -1,0 +1,111 @@
+"""Find the waiting tasks that fit on the hosts of their own consumer.
+
+Such a task can always get its place there. It therefore does not count as demand anywhere else,
+and no task on another host is preempted for it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Hashable, Sequence
+
+from master.allocator.plan.book import Book
+from master.allocator.plan.tree import Node
+from master.allocator.quantities import Quantities, add, times_in
+from master.allocator.scheduler.policy import Policy
+from master.allocator.scheduler.reach import Mask
+from master.allocator.scheduler.waits import Wait
+from mesos_py.allocation import AgentRow
+from mesos_py.policy import is_under
+from mesos_py.victims import OFF
+
+
+class OwnHosts:
+    """The room that one leaf has on its hosts, including the room that it may reclaim there.
+
+    In doubt, a task does not count as fitting. It then competes for the other agents as well.
+    """
+
+    def __init__(
+        self, policy: Policy, books: Sequence[tuple[Book, Mask]], leaf: Node, now_s: float
+    ) -> None:
+        self._policy = policy
+        self._books = books
+        self._leaf = leaf
+        self._now_s = now_s
+        self._rooms: dict[str, dict[str, int]] = {}
+        self._unused: set[str] = set()
+
+    def fit(self, waits: Sequence[Wait]) -> dict[Wait, int]:
+        """Return how many tasks of each wait fit, leaving out the waits of which none do."""
+        found: dict[Wait, int] = {}
+        exhausted: set[Hashable] = set()
+        # The needs with the fewest agents to choose from go first.
+        for wait in sorted(waits, key=lambda each: self._policy.agents_for(each).bit_count()):
+            need = wait.need
+            key = self._policy.agents_for(wait), need.resources, need.per_agent, wait.together
+            if key in exhausted or (need.same and not need.same_is_preferred):
+                continue
+            if count := self._take(wait):
+                found[wait] = count
+            if count < wait.count:
+                exhausted.add(key)
+        return found
+
+    def _take(self, wait: Wait) -> int:
+        """Use up room for the tasks of a wait, and return their number. A gang fits only whole."""
+        counts, left = dict[str, int](), wait.count
+        for book, agents in self._books:
+            for agent in self._policy.reach.agents(agents & self._policy.agents_for(wait)):
+                if not left:
+                    break
+                counts[agent.agent_id] = count = min(left, self._fitting(book, agent, wait))
+                left -= count
+        if wait.need.gang and left:
+            return 0
+        for agent_id, count in counts.items():
+            if count:
+                add(self._rooms[agent_id], wait.size, -count)
+                self._unused.discard(agent_id)
+        return wait.count - left
+
+    def _fitting(self, book: Book, agent: AgentRow, wait: Wait) -> int:
+        if agent.agent_id not in book.sizes or self._is_booked(agent, wait):
+            return 0
+        need, count = wait.need, times_in(self._room(book, agent), wait.size)
+        if need.resources.ranges or need.resources.sets:
+            # The leaf's other tasks may hold the ports or devices that the need names.
+            return min(count, agent.agent_id in self._unused)
+        if need.per_agent:
+            held = book.holdings.get(agent.agent_id, {}).get(wait.contender.pair, {})
+            running = min(wait.covered, times_in(held, wait.size))
+            return max(0, min(count, need.per_agent - running))
+        return count
+
+    def _is_booked(self, agent: AgentRow, wait: Wait) -> bool:
+        """Return whether maintenance or another role's reservation may keep a task away."""
+        limit_s = wait.need.max_task_s
+        return any(
+            self._now_s < each.end_s
+            and (self._now_s + (limit_s or 0.0) > each.start_s or self._now_s >= each.closed_s)
+            and not (each.role and is_under(wait.contender.role, each.role))
+            for each in agent.windows
+        )
+
+    def _room(self, book: Book, agent: AgentRow) -> Quantities:
+        """Return an agent's resources without those that the leaf cannot get by reclaiming."""
+        agent_id = agent.agent_id
+        if agent_id in self._rooms:
+            return self._rooms[agent_id]
+        counted, total = book.sizes[agent_id].scalars, agent.total.unreserved.scalars
+        room = {name: min(milli, counted.get(name, milli)) for name, milli in total.items()}
+        empty, may_reclaim = dict(room), self._policy.options.victims != OFF
+        for (_, role), held in book.holdings.get(agent_id, {}).items():
+            if not may_reclaim or book.leaf(role).index == self._leaf.index:
+                add(room, held, -1)
+        for offer in self._policy.view.on_offer(agent_id):
+            if not may_reclaim or book.leaf(offer.role).index == self._leaf.index:
+                add(room, offer.resources.unreserved.scalars)
+        if room == empty:
+            self._unused.add(agent_id)
+        self._rooms[agent_id] = room
+        return room
