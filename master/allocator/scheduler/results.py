@@ -64,7 +64,9 @@ def _account_for_offers(done: Pass, calendar: Calendar, agent_id: str) -> None:
         add(offered.setdefault((offer.framework_id, offer.role), {}), offer.resources.scalars)
     free = done.model.policy.view.free(agent_id).unreserved.scalars
     for booking in (each for each in calendar.on(agent_id) if each.state is not State.OPEN):
-        if own := offered.get(booking.owner.pair):
+        own = offered.get(booking.owner.pair)
+        # An offer of borrowed CPUs must hold whole tasks, whatever memory is on offer beside it.
+        if own and ("cpus" in own or not booking.is_borrowing):
             offered[booking.owner.pair] = subtract(own, booking.kept)
             booking.kept = subtract(booking.kept, own)
         booking.is_offerable = booking.state is State.READY and covers(free, booking.kept)
