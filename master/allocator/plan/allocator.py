@@ -222,7 +222,6 @@ class PlanAllocator(Engine):
         if state is None:
             super()._update_calendar(view, now_s, is_cycle=is_cycle)
             return
-        headroom.now_s = now_s
         for contender, group in self._demand.due_polls(now_s):
             if contender.contending and group in headroom.polled:
                 headroom.polled[group][contender] = None

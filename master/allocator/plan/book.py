@@ -288,11 +288,17 @@ class Book:
                 found[column.name] = claims[index]
         return found
 
-    def available(self, leaf: Node) -> dict[str, int]:
-        """Return how much more a leaf may hold under the hard rules."""
+    def available(self, leaf: Node, lent_cpus: int = 0) -> dict[str, int]:
+        """Return how much more a leaf may hold under the hard rules.
+
+        `lent_cpus` are CPUs of paused tasks. They count as free, and also as held by those tasks.
+        """
+        rooms = self.rooms
+        if lent_cpus:
+            rooms = [r.with_more(lent_cpus) if r.column.name == "cpus" else r for r in rooms]
         if not self._shares_limits(leaf):
-            return {room.column.name: room.available(leaf) for room in self.rooms}
-        return {r.column.name: r.available(leaf, self.limits(r.column, leaf)) for r in self.rooms}
+            return {room.column.name: room.available(leaf) for room in rooms}
+        return {r.column.name: r.available(leaf, self.limits(r.column, leaf)) for r in rooms}
 
     def limits(self, column: Column, leaf: Node) -> dict[int, int]:
         """Return what the group's other books leave of the limits on a leaf's path, by index."""
@@ -430,16 +436,19 @@ class Book:
         unbounded: Collection[int],
         grains: Vector,
         first: Vector,
+        floors: Mapping[int, Quantities] | None = None,
     ) -> None:
         """Recompute the targets from the demand of each leaf, by node index.
 
         Targets are rounded to `grains`. `first` is the size of one task of the unplanned roles.
+        `floors` holds the advance reservations of the leaves.
         """
         table = [[0] * len(self.tree.nodes) for _ in self.names]
         for name, row in zip(self.names, table, strict=True):
             for index, amounts in wants.items():
                 row[index] = amounts.get(name, 0)
         self._grains, self._first, self.unbounded = grains, first, unbounded
+        self._floors = floors or {}
         if self.siblings and self.tree.limited:
             self._calculators = self._new_calculators([self._limited(c) for c in self.columns])
         self.targets = self._compute(table, grains)
@@ -457,11 +466,15 @@ class Book:
         return replace(column, limit=left)
 
     def _compute(self, wants: Sequence[Sequence[int]], grains: Sequence[int]) -> list[Target]:
+        floors = [
+            {index: each[name] for index, each in self._floors.items() if each.get(name)}
+            for name in self.names
+        ]
         if not self.in_slots:
-            return self._calculators[0].compute(wants, 1, self._first)
+            return self._calculators[0].above_floors(wants, floors, 1, self._first)
         return [
-            calculator.compute([wants[d]], grains[d], self._first[d : d + 1])[0]
-            for d, calculator in enumerate(self._calculators)
+            each.above_floors([wants[d]], [floors[d]], grains[d], self._first[d : d + 1])[0]
+            for d, each in enumerate(self._calculators)
         ]
 
     # --- The order of offers ---------------------------------------------------------------------

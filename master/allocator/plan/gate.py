@@ -27,6 +27,8 @@ class PlanGate(Gate):
         book = self._headroom.state.book_of(agent_id)
         if skip is not None or book is None or self.is_booked(agent_id):
             return skip
+        if self._headroom.has_reservation(self.contender.role, self._agents[agent_id]):
+            return None
         leaf, amounts = book.leaf(self.contender.role), resources.unreserved.scalars
         deficit = book.deficit(leaf)
         is_within = all(amounts.get(name, 0) <= max(0, milli) for name, milli in deficit.items())
@@ -45,6 +47,7 @@ class PlanGate(Gate):
                     demand.state(one, book.group.name, self._now_s) is State.HUNGRY
                     and demand.can_use(one, free)
                     and not exclusion(one, agent, headroom.reservations)
+                    and not headroom.in_the_way(one, agent, "long")
                     and blocked_until(one.refusals.get(agent_id, ()), free, self._now_s) is None
                     and not headroom.refusal(one, agent, demand.task_size(one) or {"cpus": 1})
                 ):

@@ -17,7 +17,7 @@ from typing import Final
 from master.allocator.filters import blocked_until
 from master.allocator.headroom import ESSENTIAL, Headroom, Part, Stage
 from master.allocator.needs import allocated, unmet
-from master.allocator.plan import reasons
+from master.allocator.plan import advance_reservations, reasons
 from master.allocator.plan.blocked import Blocked
 from master.allocator.plan.book import IDLE_OWNER, OWN, Book, Key
 from master.allocator.plan.demand import EVIDENCE_S
@@ -25,6 +25,7 @@ from master.allocator.plan.state import PlanState
 from master.allocator.plan.survey import agents_of
 from master.allocator.quantities import Quantities, add, cap_scalars, covers
 from master.allocator.roles import Contender
+from master.allocator.scheduler import windows
 from master.allocator.scheduler.scheduler import Scheduler
 from master.allocator.sorter import Sorter
 from mesos_py.allocation import AgentRow, ClusterView, Need
@@ -47,7 +48,6 @@ class PlanHeadroom(Headroom):
     """
 
     has_plan = False
-    now_s = -math.inf
 
     def set_state(self, state: PlanState, scheduler: Scheduler) -> None:
         """Enforce a plan."""
@@ -72,6 +72,8 @@ class PlanHeadroom(Headroom):
 
     def begin(self, view: ClusterView, changed: Iterable[str]) -> None:
         super().begin(view, changed)
+        # By agent, the CPUs of the tasks that are paused, or that a pass would pause.
+        self._lent = dict(self.holds.lent)
         if self.has_plan and self.state.touched:
             self.state.sync(view)
 
@@ -92,6 +94,11 @@ class PlanHeadroom(Headroom):
         if self.has_plan and (book := self.state.book_of(agent.agent_id)) is not None:
             book.charge(agent.agent_id, pair, amounts, sign)
             self.state.touched.setdefault(agent.agent_id, False)
+
+    def lend(self, agent: AgentRow, cpus: int) -> None:
+        super().lend(agent, cpus)
+        if lent := self._lent.pop(agent.agent_id, 0) + cpus:
+            self._lent[agent.agent_id] = lent
 
     def charge(self, contender: Contender, agent: AgentRow, part: Part, left: Resources) -> None:
         super().charge(contender, agent, part, left)
@@ -147,7 +154,8 @@ class PlanHeadroom(Headroom):
         order = book.order()
         if only is not None and len(only) * _SPARSE < len(order):
             return sorted({book.key(book.leaf(one.role).index) for one in only if one.contending})
-        for room in book.rooms:
+        # Reserved CPUs and those of paused tasks are not what the pools have left.
+        for room in () if agent.windows or self._lent else book.rooms:
             name = room.column.name
             if name not in ESSENTIAL or not room.is_drained() or agent.total.has_reserved:
                 continue
@@ -216,13 +224,38 @@ class PlanHeadroom(Headroom):
                 found[name] = min(milli, found.get(name, milli))
         return found
 
-    def _allowance(self, contender: Contender, agent: AgentRow) -> dict[str, int]:
-        """Return the most that the plan's hard rules allow a framework to take on an agent."""
-        book = self.state.placed[agent.agent_id]
-        leaf = book.leaf(contender.role)
+    def _allowance(
+        self, contender: Contender, agent: AgentRow, *, may_borrow: bool = True
+    ) -> dict[str, int]:
+        """Return the most that the plan's hard rules allow a framework to take on an agent.
+
+        With `may_borrow`, that includes the idle CPUs of the agent's paused tasks.
+        """
+        book, role = self.state.placed[agent.agent_id], contender.role
+        leaf = book.leaf(role)
         if book.is_closed(agent.agent_id, leaf):
-            return dict.fromkeys(book.names, 0)
-        return book.available(leaf)
+            most = dict.fromkeys(book.names, 0)
+        elif self._lent:
+            most = book.available(leaf, self._lent_cpus(book, agent if may_borrow else None))
+        else:
+            most = book.available(leaf)
+        notice_s = self.options.revocation_grace_s
+        if agent.windows and (own := windows.open_to(agent, role, self.now_s, notice_s)):
+            for name, milli in advance_reservations.allowance(book, role, agent, own).items():
+                most[name] = max(most[name], milli)
+        return most
+
+    def _lent_cpus(self, book: Book, agent: AgentRow | None) -> int:
+        """Return the CPUs of paused tasks that a book counts twice, and the idle ones on an agent.
+
+        Idle ones on other agents must not count: they would open up the CPUs that owners keep free.
+        """
+        here = agent.agent_id if agent is not None else ""
+        return sum(
+            cpus if each == here else min(cpus, max(0, -book.vacant(each, "cpus")))
+            for each, cpus in self._lent.items()
+            if each in book.sizes
+        )
 
     def _part(
         self, contender: Contender, agent: AgentRow, free: Resources, stage: Stage, taken: Resources
@@ -231,8 +264,10 @@ class PlanHeadroom(Headroom):
         offered = part.resources
         if not (self.has_plan and offered):
             return part
-        book, most = self.state.placed[agent.agent_id], self._allowance(contender, agent)
-        if stage != "claim" and self._preferred(book, contender) is not None:
+        book = self.state.placed[agent.agent_id]
+        most = self._allowance(contender, agent, may_borrow=stage == "claim")
+        is_placed_freely = stage == "claim" or self.has_reservation(contender.role, agent)
+        if not is_placed_freely and self._preferred(book, contender) is not None:
             most = dict.fromkeys(most, 0)
         if stage in _PLAN_STAGES:
             self._cut_to_goal(book, contender, stage, most, offered.scalars)
@@ -345,12 +380,19 @@ class PlanHeadroom(Headroom):
         for agent_id in self._scheduler.vacancies.with_room(self._view, reach, size, mask):
             if agent_id not in book.sizes or agent_id not in self._agents:
                 continue
+            agent = self._agents[agent_id]
             vacant = {name: book.vacant(agent_id, name) for name in book.names}
+            if self.holds.may_apply(agent):
+                in_the_way = self.in_the_way(contender, agent, "long")
+                kept, _ = self.holds.kept(contender, agent, in_the_way, self.now_s)
+                # The CPUs of paused tasks are kept too, but they are not vacant in the first place.
+                add(kept, {"cpus": self.holds.lent.get(agent_id, 0)}, -1)
+                vacant = {name: milli - kept.get(name, 0) for name, milli in vacant.items()}
             refusals = contender.refusals.get(agent_id, ())
             if (
                 not _exceeds(size.scalars, vacant)
                 and blocked_until(refusals, size, self.now_s) is None
-                and not self.refusal(contender, self._agents[agent_id], size.scalars)
+                and not self.refusal(contender, agent, size.scalars)
             ):
                 return True
         return False

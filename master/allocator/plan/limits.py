@@ -25,17 +25,22 @@ class Limit(NamedTuple):
     left: int
 
 
+def overall(book: Book, column: Column, node: Node) -> Limit:
+    """Return what a consumer's `limit` allows it to hold in one book of a group."""
+    others = _other_rooms(book, column.name)
+    used = ((room.column.limit[node.index], _counted(each, room, node)) for each, room in others)
+    return _limit("limit", column.limit[node.index], used)
+
+
 def tightest(book: Book, column: Column, node: Node) -> Limit:
     """Return the limit that allows a consumer to hold the least in one book of a group."""
-    index, owner, others = node.index, book.tree.owner, list(_other_rooms(book, column.name))
-    used = ((room.column.limit[index], _counted(each, room, node)) for each, room in others)
-    found = _limit("limit", column.limit[index], used)
+    index, owner, found = node.index, book.tree.owner, overall(book, column, node)
     if owner is None:
         return found
     # All that is held on a branch's hosts is shared, and on another leaf's hosts it is borrowed.
     alike = [
         room
-        for each, room in others
+        for each, room in _other_rooms(book, column.name)
         if each is not None and bool(each.children) == bool(owner.children)
     ]
     if owner.children and node.settings.share_limit is not None:

@@ -6,16 +6,17 @@ and no task on another host is preempted for it.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Hashable, Sequence
 
 from master.allocator.plan.book import Book
 from master.allocator.plan.tree import Node
 from master.allocator.quantities import Quantities, add, times_in
+from master.allocator.scheduler import windows
 from master.allocator.scheduler.policy import Policy
 from master.allocator.scheduler.reach import Mask
 from master.allocator.scheduler.waits import Wait
 from mesos_py.allocation import AgentRow
-from mesos_py.policy import is_under
 from mesos_py.victims import OFF
 
 
@@ -83,13 +84,8 @@ class OwnHosts:
 
     def _is_booked(self, agent: AgentRow, wait: Wait) -> bool:
         """Return whether maintenance or another role's reservation may keep a task away."""
-        limit_s = wait.need.max_task_s
-        return any(
-            self._now_s < each.end_s
-            and (self._now_s + (limit_s or 0.0) > each.start_s or self._now_s >= each.closed_s)
-            and not (each.role and is_under(wait.contender.role, each.role))
-            for each in agent.windows
-        )
+        ends_s = self._now_s + (wait.need.max_task_s or math.inf)
+        return bool(windows.in_the_way(agent, wait.contender.role, ends_s, self._now_s))
 
     def _room(self, book: Book, agent: AgentRow) -> Quantities:
         """Return an agent's resources without those that the leaf cannot get by reclaiming."""

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import math
 from collections.abc import Sequence
+from functools import cached_property
 
 from master.allocator.plan import reasons
 from master.allocator.plan.book import IDLE_OWNER, Book
 from master.allocator.plan.survey import Retargeting, Survey, agents_of
-from master.allocator.quantities import covers, scaled
+from master.allocator.quantities import Quantities, add, covers, dominant, scaled
 from master.allocator.roles import Contender
 from master.allocator.scheduler.policy import Cause, Policy, Pool, Spent, Terms
 from master.allocator.scheduler.shares import Node
@@ -74,8 +75,20 @@ class PlanPolicy(Retargeting):
             # Holding nothing on the hosts of other consumers earns a leaf no better position.
             counted = [key for key, owner in keys if not owner or key[0] < IDLE_OWNER]
             return min(counted) if counted else max(key for key, _ in keys)
-        trees = (pool.shares for pool in self.pools if node.key in pool.shares.nodes)
-        return (sum(tree.usage(tree.nodes[node.key]) for tree in trees),)
+        if len(self.pools) == 1:
+            return (self.pools[0].shares.usage(node),)
+        # Past usage covers the whole cluster, so it is compared with the holdings in all pools.
+        held = dict(node.past or {})
+        for pool in self.pools:
+            if (own := pool.shares.nodes.get(node.key)) is not None:
+                add(held, own.held)
+        return (dominant(held, self._counted) / node.weight,)
+
+    @cached_property
+    def _counted(self) -> Quantities:
+        """The capacity of the resources that count towards usage."""
+        capacity = self.reach.capacity(self.reach.everywhere)
+        return {name: milli for name, milli in capacity.items() if name not in self.options.unfair}
 
     def is_assured(self, contender: Contender) -> bool:
         # The targets already count hungry frameworks as wanting everything.

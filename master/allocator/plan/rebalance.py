@@ -1,14 +1,15 @@
 """Reclaim what a new plan or interval no longer allows a consumer with `rebalance` to hold.
 
 A pass reclaims what other consumers want. This module handles the surplus that nobody claims: above
-a lowered limit, or on units that their owner no longer lends.
+a lowered limit, or on units that their owner no longer lends. Tasks within an advance reservation
+are left alone.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from master.allocator.plan import reasons
+from master.allocator.plan import advance_reservations, reasons
 from master.allocator.plan.book import Book
 from master.allocator.plan.state import PlanState
 from master.allocator.plan.tree import Node
@@ -21,22 +22,34 @@ def surplus(state: PlanState, units: Units, now_s: float) -> Iterator[Notice]:
     """Yield notices for the cheapest units that bring each such leaf within the hard rules."""
     # The books of a group share their limits, so each book must see what the others have cut.
     remaining, taken = state.copy(), set[Unit]()
-    # A leaf first loses tasks on the hosts of others, and last on its own.
+    for book in remaining.books.values():
+        for agent in (each for each in remaining.agents_in(book) if each.windows):
+            for unit in advance_reservations.units_within(agent, units, now_s):
+                _discount(remaining, unit, taken)
+    for book, leaf, excess in _excesses(remaining):
+        reason = reasons.rebalanced(state.books[book.name], leaf)
+        running = (each for each in _cheapest_first(book, leaf, units, now_s) if each not in taken)
+        for unit in _covering(running, excess):
+            _discount(remaining, unit, taken)
+            for task in () if unit.is_leaving else unit.tasks:
+                yield Notice(task, "", reason, leaf.settings.reclaim_grace)
+
+
+def _excesses(state: PlanState) -> Iterator[tuple[Book, Node, Quantities]]:
+    """Yield what each leaf must give up: first on the hosts of others, and last on its own."""
     for sign in (1, 0, -1) if state.plan.host_owners else (0,):
-        for name, book in remaining.books.items():
-            for leaf, excess in _forbidden(book).items() if book.sizes else ():
-                if max(book.tier(leaf), -1) != sign:
-                    continue
-                reason = reasons.rebalanced(state.books[name], leaf)
-                running = (u for u in _cheapest_first(book, leaf, units, now_s) if u not in taken)
-                for unit in _covering(running, excess):
-                    taken.add(unit)
-                    for task in unit.tasks:
-                        if (its := remaining.book_of(task.agent_id)) is not None:
-                            pair = task.framework_id, task.role
-                            its.charge(task.agent_id, pair, task.resources.scalars, -1)
-                        if not unit.is_leaving:
-                            yield Notice(task, "", reason, leaf.settings.reclaim_grace)
+        for book in (each for each in state.books.values() if each.sizes):
+            for leaf, excess in _forbidden(book).items():
+                if max(book.tier(leaf), -1) == sign:
+                    yield book, leaf, excess
+
+
+def _discount(state: PlanState, unit: Unit, taken: set[Unit]) -> None:
+    """Remove a unit from the books and add it to `taken`, unless it is there already."""
+    for task in () if unit in taken else unit.tasks:
+        if (book := state.book_of(task.agent_id)) is not None:
+            book.charge(task.agent_id, (task.framework_id, task.role), task.resources.scalars, -1)
+    taken.add(unit)
 
 
 def _covering(units: Iterable[Unit], excess: Quantities) -> Iterator[Unit]:

@@ -106,6 +106,13 @@ class Room:
             self._used[branch.index] += after - before - idle
             self._pooled[branch.index] += pooled
 
+    def with_more(self, amount: int) -> Room:
+        """Return a view, only for reading, in which the pools and the lenders have more left."""
+        made = copy.copy(self)
+        made.slack = [each + amount for each in self.slack]
+        made._loan_slack = [each + amount for each in self._loan_slack]
+        return made
+
     def used(self, node: Node) -> int:
         """Return what counts against the limit of a leaf, or of a branch that has a limit."""
         return self._used[node.index] if node.children else self.held[node.index]

@@ -40,7 +40,7 @@ class PlanState:
         is_rebalancing: Whether leaves with `rebalance` lose their surplus without delay.
         rebalanced: The waits for which rebalancing has given notices that are still running.
         paused: Why nothing may be reclaimed at present, or "".
-        expiry_s: When the demand of a framework next expires.
+        expiry_s: When the demand of a framework next expires, or a reservation begins or ends.
     """
 
     def __init__(

@@ -8,6 +8,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from functools import cached_property
 
+from master.allocator.plan import advance_reservations
 from master.allocator.plan.book import Book, Pair
 from master.allocator.plan.demand import State
 from master.allocator.plan.groups import Vector
@@ -16,6 +17,7 @@ from master.allocator.plan.own_hosts import OwnHosts
 from master.allocator.plan.state import PlanState
 from master.allocator.quantities import Quantities, add, scaled, subtract, times_in
 from master.allocator.roles import Contender, Roster
+from master.allocator.scheduler import windows
 from master.allocator.scheduler.demand import Want, fill
 from master.allocator.scheduler.policy import Policy, Pool, Ranking
 from master.allocator.scheduler.reach import Mask, Reach
@@ -58,19 +60,27 @@ class Retargeting(Policy):
         self.state = state
         self.now_s = now_s
         self.books = [book for book in state.books.values() if book.sizes] or [state.default_book]
-        super().__init__(options, roster, view, reach, ranking, waits)
+        super().__init__(options, roster, view, reach, ranking, waits, now_s)
 
     def could_start(self, wait: Wait) -> bool:
         if not super().could_start(wait):
             return False
-        mask, counts, limits = self.agents_for(wait), Counter[str](), Counter[str]()
+        role, notice_s = wait.contender.role, self.options.revocation_grace_s
+        mask = self.agents_for(wait) | self.reach.surplus_for(wait.contender, wait.need)
+        reserved = mask & self.reach.mask_of(
+            a for a in self.reach.with_windows if windows.open_to(a, role, self.now_s, notice_s)
+        )
+        counts, limits = Counter[str](), Counter[str]()
         for book in self.books:
             if agents := mask & agents_of(book, self.reach):
-                leaf, group = book.leaf(wait.contender.role), book.group.name
+                leaf, group = book.leaf(role), book.group.name
                 allowed = book.available_when_empty(leaf)
                 counts[group] += times_in({**self.reach.capacity(agents), **allowed}, wait.size)
-                # The books of a group share one limit.
-                most = book.tasks_within_limit(leaf, wait.size) if book.siblings else counts[group]
+                if agents & reserved:
+                    counts[group] += times_in(self.reach.capacity(agents & reserved), wait.size)
+                # One limit covers all books of a group, and also applies to advance reservations.
+                is_shared = book.siblings or reserved
+                most = book.tasks_within_limit(leaf, wait.size) if is_shared else counts[group]
                 limits[group] = max(limits[group], most)
         return (counts & limits).total() >= wait.together or self.reach.has_reserved
 
@@ -220,7 +230,13 @@ class Survey:
             math.gcd(book.slot.get(name, 0), *{size.get(name, 0) for size in sizes}) or 1
             for name in book.names
         ]
-        book.retarget(self._demand(), self._unbounded, tuple(grains), self._unplanned_task())
+        policy = self._policy
+        floors, changes_s = advance_reservations.floors(
+            book, policy.reach.with_windows, policy.now_s, policy.options.revocation_grace_s
+        )
+        policy.state.expiry_s = min(policy.state.expiry_s, changes_s)
+        first = self._unplanned_task()
+        book.retarget(self._demand(), self._unbounded, tuple(grains), first, floors)
 
     def _demand(self) -> Mapping[int, Quantities]:
         """Return the demand of each leaf. Only confined work and role limits need the tree."""

@@ -76,6 +76,37 @@ class Calculator:
             target.want = want
         return targets
 
+    def above_floors(
+        self, wants: Sequence[Sequence[int]], floors: Table, grain: int, first: Sequence[int]
+    ) -> list[Target]:
+        """Compute the targets, but set aside the floor of each leaf that would get less.
+
+        A floor is set aside even as far as its leaf does not want it.
+        """
+        targets = self.compute(wants, grain, first)
+        raised = [
+            {index: floor for index, floor in each.items() if target.total[index] < floor}
+            for target, each in zip(targets, floors, strict=True)
+        ]
+        if not any(raised):
+            return targets
+        columns, others = [], [list(each) for each in wants]
+        for column, want, each in zip(self._columns, others, raised, strict=True):
+            left = column.capacity
+            for index, floor in each.items():
+                # The leaf's own units come first, so they are neither lent nor set aside twice.
+                want[index] = min(floor, column.owned[index])
+                left -= floor - want[index]
+            columns.append(replace(column, capacity=max(0, left)))
+        targets = Calculator(self._tree, columns).compute(others, grain, first)
+        for column, target, demand, each in zip(columns, targets, wants, raised, strict=True):
+            target.want = demand
+            for index, floor in each.items():
+                total = target.total[index] = min(floor, demand[index], column.limit[index])
+                target.own[index] = min(target.own[index], total)
+                target.share[index], target.borrow[index] = total - target.own[index], 0
+        return targets
+
     def _unplanned_floor(self, wants: Sequence[Sequence[int]], first: Sequence[int]) -> list[int]:
         """Return one task for the unplanned roles, if it is within an equal share of the group.
 
