@@ -267,7 +267,7 @@ def _enough(units: Sequence[Unit], debts: dict[str, int]) -> list[Unit]:
     def is_needed(unit: Unit) -> bool:
         return any(debts.get(task.agent_id, 0) > 0 for task in unit.tasks)
 
-    picked = {}
+    picked: dict[Unit, None] = {}
     for unit in filter(is_needed, units):
         picked[unit] = None
         pay(unit, 1)

@@ -21,13 +21,13 @@ class Request(NamedTuple):
     """What a need may have in its turn.
 
     Attributes:
-        count: The most tasks to place on free resources.
+        most: The most tasks to place on free resources.
         more: The most tasks to pause or preempt for, if nothing is free. A gang ignores it.
         is_entitled: Whether the next unit is within its share or guarantee.
         is_reserved: Whether the search is on the agents of the need's advance reservation.
     """
 
-    count: int
+    most: int
     more: int
     is_entitled: bool
     is_reserved: bool = False
@@ -50,8 +50,8 @@ class RoomMaker:
         seats = self._placer.seats_by_value(wait, pools)
         for area in topology.areas_with_room(model, wait, seats):
             inside = topology.within(model, wait, pools, area)
-            if self._placer.place(wait, verdict, request.count, inside) == request.count:
-                return request.count
+            if self._placer.place(wait, verdict, request.most, inside) == request.most:
+                return request.most
             model.undo(mark)
         if wait.need.same_is_preferred:
             return self._anywhere(wait, verdict, request, pools)
@@ -88,17 +88,17 @@ class RoomMaker:
         placed = self._anywhere(wait, trial, request, pools)
         model.undo(mark)
         budget.spent, verdict.obstacle_at = spent, trial.obstacle_at
-        return total_price(trial.victims) if placed == request.count else None
+        return total_price(trial.victims) if placed == request.most else None
 
     def _anywhere(
         self, wait: Wait, verdict: Verdict, request: Request, pools: Sequence[Pool]
     ) -> int:
         model = self._model
-        placed = self._placer.place(wait, verdict, request.count, pools)
+        placed = self._placer.place(wait, verdict, request.most, pools)
         if placed >= wait.together:
             return placed
         verdict.is_entitled = request.is_entitled
-        more, mark = request.count - placed if wait.need.gang else request.more, model.mark()
+        more, mark = request.most - placed if wait.need.gang else request.more, model.mark()
         if request.is_reserved:
             return placed + self._preemptor.evict(wait, verdict, more, pools)
         # Nothing is paused for the tasks that the framework could have started.
