@@ -48,8 +48,8 @@ MUTATIONS: Final = (
     Mutation(
         "victims may be exactly at their share",
         "scheduler/rights.py",
-        "node.share.get(name, 0) * SHARE_TOLERANCE",
-        "node.share.get(name, 0) * 0.9999",
+        "node.protected_share(name) * SHARE_TOLERANCE",
+        "node.protected_share(name) * 0.9999",
     ),
     Mutation(
         "claimants may be beyond their share",

@@ -17,6 +17,11 @@ from master.allocator.quantities import scaled, withhold
 from master.allocator.roles import Contender
 from master.allocator.scheduler import topology
 from master.allocator.scheduler.calendar import Booking
+from master.allocator.scheduler.entitlement import (
+    could_preempt_at_once,
+    units_within_guarantee,
+    units_within_share,
+)
 from master.allocator.scheduler.future import Booker
 from master.allocator.scheduler.model import Model, Site
 from master.allocator.scheduler.order import Item, Order
@@ -24,11 +29,6 @@ from master.allocator.scheduler.pausing import Pauser, is_short
 from master.allocator.scheduler.placing import Placer
 from master.allocator.scheduler.policy import Pool
 from master.allocator.scheduler.preempting import Preemption, Preemptor
-from master.allocator.scheduler.rights import (
-    could_preempt_at_once,
-    units_within_guarantee,
-    units_within_share,
-)
 from master.allocator.scheduler.room import Request, RoomMaker
 from master.allocator.scheduler.vacancies import Vacancies
 from master.allocator.scheduler.verdicts import Verdict

@@ -16,10 +16,11 @@ from typing import Final, TypeAlias
 from master.allocator.needs import Rank
 from master.allocator.quantities import covers
 from master.allocator.scheduler import windows
+from master.allocator.scheduler.entitlement import is_entitled
 from master.allocator.scheduler.model import Model, Site
 from master.allocator.scheduler.policy import Pool
 from master.allocator.scheduler.reach import Mask
-from master.allocator.scheduler.rights import is_entitled, may_pause
+from master.allocator.scheduler.rights import may_pause
 from master.allocator.scheduler.units import Unit, cpus_of, rank_of
 from master.allocator.scheduler.vacancies import Vacancies
 from master.allocator.scheduler.waits import Wait

@@ -7,10 +7,11 @@ from collections.abc import Collection, Sequence
 from typing import Final, NamedTuple
 
 from master.allocator.needs import ORDINARY
+from master.allocator.scheduler.entitlement import may_round_up
 from master.allocator.scheduler.model import Model
 from master.allocator.scheduler.policy import Pool
 from master.allocator.scheduler.reach import Mask
-from master.allocator.scheduler.rights import Claim, may_round_up
+from master.allocator.scheduler.rights import Claim
 from master.allocator.scheduler.units import CHEAP_S, Survey
 from master.allocator.scheduler.vacancies import Vacancies
 from master.allocator.scheduler.verdicts import Verdict

@@ -1,4 +1,4 @@
-"""Decide which running units a waiting need may preempt.
+"""Decide which running units a waiting need may preempt or pause.
 
 No victim can take its resources straight back, so kills stop while demand stays the same:
 
@@ -18,31 +18,21 @@ from typing import Final, NamedTuple, Protocol
 from master.allocator.needs import ORDINARY
 from master.allocator.quantities import add, dominant, least
 from master.allocator.scheduler import windows
+from master.allocator.scheduler.entitlement import (
+    has_room,
+    may_round_up,
+    rivals_of,
+    units_within_guarantee,
+    units_within_share,
+)
 from master.allocator.scheduler.model import Model
-from master.allocator.scheduler.policy import Cause, Policy, Pool
+from master.allocator.scheduler.policy import Cause, Pool
 from master.allocator.scheduler.shares import SHARE_TOLERANCE, Node
 from master.allocator.scheduler.units import CHEAP_S, Unit, rank_of
 from master.allocator.scheduler.waits import Wait
 
 # The causes that do not depend on the claimant's share.
 _BEYOND_SHARE: Final = (Cause.PRIORITY, Cause.OWN_WORK, Cause.RESERVATION)
-
-
-def units_within_share(policy: Policy, wait: Wait) -> int:
-    """Return how many more tasks of a need its user's shares of all pools cover."""
-    count = 0
-    for pool in _pools(policy, wait):
-        path = pool.shares.path(*wait.contender.pair)[:-1]
-        # Only the levels from the first one with a rival count.
-        parents = (pool.shares.root, *path)
-        top = next((n for n, each in enumerate(parents[:-1]) if len(each.children) > 1), -1)
-        count += path[-1].units_within_share(wait.size) or _is_rounded_up(path[top:], wait)
-    return count
-
-
-def is_entitled(policy: Policy, wait: Wait, count: int) -> bool:
-    """Return whether a share or a guarantee covers `count` more tasks of a need."""
-    return max(units_within_share(policy, wait), units_within_guarantee(policy, wait)) >= count
 
 
 def may_pause(model: Model, wait: Wait, unit: Unit, pool: Pool, *, is_within: bool) -> bool:
@@ -57,7 +47,7 @@ def may_pause(model: Model, wait: Wait, unit: Unit, pool: Pool, *, is_within: bo
         return False
     if mine[-2] is theirs[-2]:
         return unit.rank < wait.rank
-    rivals = _rivals(mine, theirs)
+    rivals = rivals_of(mine, theirs)
     mine, theirs = mine[rivals], theirs[rivals]
     if not is_within or any(node.is_within_guarantee(task.resources.scalars) for node in theirs):
         return False
@@ -68,84 +58,8 @@ def may_pause(model: Model, wait: Wait, unit: Unit, pool: Pool, *, is_within: bo
     )
     if is_above and any(node.units_within_guarantee(wait.size) for node in mine):
         return True
-    is_fair = is_above and _has_room(mine, wait)
+    is_fair = is_above and has_room(mine, wait)
     return is_fair and model.policy.may_take_share(pool, wait, theirs[0], rounds_up=False)
-
-
-def _is_rounded_up(nodes: Sequence[Node], wait: Wait) -> bool:
-    """Return whether a user that holds nothing may run one task on its role's share.
-
-    A role with more users than tasks would otherwise get nothing.
-    """
-    for node in reversed(nodes):
-        if node.units_within_share(wait.size):
-            return True
-        if node.holds_any(wait.size):
-            break
-    return False
-
-
-def _has_room(nodes: Sequence[Node], wait: Wait) -> bool:
-    """Return whether one more task is within the share at each level, from the top down."""
-    return all(_is_rounded_up(nodes[: level + 1], wait) for level in range(len(nodes)))
-
-
-def _rivals(mine: Sequence[Node], theirs: Sequence[Node]) -> slice:
-    """Select the levels of two frameworks' paths that compete: those below where they part."""
-    pairs = enumerate(zip(mine, theirs, strict=False))
-    split = next((level for level, (one, other) in pairs if one is not other), len(mine))
-    return slice(split, None if mine[-2] is theirs[-2] else -1)
-
-
-def may_round_up(policy: Policy, wait: Wait) -> bool:
-    """Return whether a user's share covers a part of a need's next task."""
-    users = (pool.shares.path(*wait.contender.pair)[-2] for pool in _pools(policy, wait))
-    return not wait.need.gang and any(user.is_short_of_share(wait.size) for user in users)
-
-
-def could_preempt_at_once(model: Model, claimant: Wait, holder: Wait) -> bool:
-    """Return whether a fair share would let a need preempt a unit right after its booked start."""
-    users = [pool.shares.path(*holder.contender.pair)[-2] for pool in model.policy.pools]
-    held, share = dict[str, int](), dict[str, int]()
-    for user in users:
-        add(held, user.held)
-        add(share, {name: user.protected_share(name) for name in holder.size})
-
-    def has_share() -> bool:
-        return any(
-            held[name] + min(milli, claimant.size.get(name, 0)) > share.get(name, 0)
-            for name, milli in holder.size.items()
-            if held.get(name)
-        )
-
-    if not has_share() or units_within_share(model.policy, claimant) < claimant.together:
-        return False
-    paths = (
-        (pool.shares.path(*claimant.contender.pair), pool.shares.path(*holder.contender.pair))
-        for pool in model.policy.pools
-    )
-    if not any(_has_room(mine[_rivals(mine, theirs)], claimant) for mine, theirs in paths):
-        return False
-    for framework_id in {each.key.name for user in users for each in user.children}:
-        for task in model.units.of_framework(framework_id):
-            if task.role == holder.contender.role and task.until_s <= holder.start_s:
-                add(held, task.resources.scalars, -1)
-    return has_share()
-
-
-def units_within_guarantee(policy: Policy, wait: Wait, pools: Iterable[Pool] = ()) -> int:
-    """Return how many more tasks of a need a guarantee or ownership covers."""
-    count = 0
-    for pool in pools or _pools(policy, wait):
-        nodes = (node for node in pool.shares.path(*wait.contender.pair) if node.guarantee)
-        count += max((node.units_within_guarantee(wait.size) for node in nodes), default=0)
-    return count
-
-
-def _pools(policy: Policy, wait: Wait) -> Sequence[Pool]:
-    if len(policy.pools) == 1:
-        return policy.pools
-    return [pool for pool in policy.pools if pool.agents & policy.agents_for(wait)]
 
 
 class Right(NamedTuple):
@@ -219,7 +133,7 @@ class Claim:
             return Right(Cause.RESERVATION) if is_due else None
         mine = pool.shares.path(*wait.contender.pair)
         theirs = self._model.path(pool, task.framework_id, task.role)
-        is_same_user, rivals = mine[-2] is theirs[-2], _rivals(mine, theirs)
+        is_same_user, rivals = mine[-2] is theirs[-2], rivals_of(mine, theirs)
         mine, theirs = mine[rivals], theirs[rivals]
         held = task.resources.scalars
         if any(node.is_within_guarantee(held) for node in theirs if node.guarantee):
@@ -236,14 +150,14 @@ class Claim:
             return None
         if is_above and policy.options.preempt and policy.ranking.outranks(wait.contender, task):
             return Right(Cause.PRIORITY) if self._is_due(unit, pool, wait.since_s) else None
-        has_room = is_above and (self._is_entitled or is_same_user) and _has_room(mine, wait)
+        fits = is_above and (self._is_entitled or is_same_user) and has_room(mine, wait)
         rounds_up = (
             is_above
-            and not (has_room or is_same_user)
+            and not (fits or is_same_user)
             and self._can_round_up(unit, mine)
             and self._is_above(unit, rivals, lacking, is_exact=True)
         )
-        is_fair = (has_room or rounds_up) and (
+        is_fair = (fits or rounds_up) and (
             policy.terms(pool, task.role).is_prompt
             or policy.may_take_share(pool, wait, theirs[0], rounds_up=rounds_up)
         )

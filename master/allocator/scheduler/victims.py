@@ -11,9 +11,10 @@ from operator import attrgetter
 from typing import Final, NamedTuple, TypeAlias
 
 from master.allocator.quantities import Quantities, dominant, subtract
+from master.allocator.scheduler.entitlement import units_within_guarantee
 from master.allocator.scheduler.model import Model, Site
 from master.allocator.scheduler.policy import Cause, Spent
-from master.allocator.scheduler.rights import Claim, units_within_guarantee
+from master.allocator.scheduler.rights import Claim
 from master.allocator.scheduler.units import Unit
 from master.allocator.scheduler.waits import Wait
 from mesos_py.resources import Resources

@@ -1,0 +1,104 @@
+"""Work out how much of a waiting need its shares and guarantees cover."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+
+from master.allocator.quantities import add
+from master.allocator.scheduler.model import Model
+from master.allocator.scheduler.policy import Policy, Pool
+from master.allocator.scheduler.shares import Node
+from master.allocator.scheduler.waits import Wait
+
+
+def units_within_share(policy: Policy, wait: Wait) -> int:
+    """Return how many more tasks of a need its user's shares of all pools cover."""
+    count = 0
+    for pool in _pools(policy, wait):
+        path = pool.shares.path(*wait.contender.pair)[:-1]
+        # Only the levels from the first one with a rival count.
+        parents = (pool.shares.root, *path)
+        top = next((n for n, each in enumerate(parents[:-1]) if len(each.children) > 1), -1)
+        count += path[-1].units_within_share(wait.size) or _is_rounded_up(path[top:], wait)
+    return count
+
+
+def is_entitled(policy: Policy, wait: Wait, count: int) -> bool:
+    """Return whether a share or a guarantee covers `count` more tasks of a need."""
+    return max(units_within_share(policy, wait), units_within_guarantee(policy, wait)) >= count
+
+
+def _is_rounded_up(nodes: Sequence[Node], wait: Wait) -> bool:
+    """Return whether a user that holds nothing may run one task on its role's share.
+
+    A role with more users than tasks would otherwise get nothing.
+    """
+    for node in reversed(nodes):
+        if node.units_within_share(wait.size):
+            return True
+        if node.holds_any(wait.size):
+            break
+    return False
+
+
+def has_room(nodes: Sequence[Node], wait: Wait) -> bool:
+    """Return whether one more task is within the share at each level, from the top down."""
+    return all(_is_rounded_up(nodes[: level + 1], wait) for level in range(len(nodes)))
+
+
+def rivals_of(mine: Sequence[Node], theirs: Sequence[Node]) -> slice:
+    """Select the levels of two frameworks' paths that compete: those below where they part."""
+    pairs = enumerate(zip(mine, theirs, strict=False))
+    split = next((level for level, (one, other) in pairs if one is not other), len(mine))
+    return slice(split, None if mine[-2] is theirs[-2] else -1)
+
+
+def may_round_up(policy: Policy, wait: Wait) -> bool:
+    """Return whether a user's share covers a part of a need's next task."""
+    users = (pool.shares.path(*wait.contender.pair)[-2] for pool in _pools(policy, wait))
+    return not wait.need.gang and any(user.is_short_of_share(wait.size) for user in users)
+
+
+def could_preempt_at_once(model: Model, claimant: Wait, holder: Wait) -> bool:
+    """Return whether a fair share would let a need preempt a unit right after its booked start."""
+    users = [pool.shares.path(*holder.contender.pair)[-2] for pool in model.policy.pools]
+    held, share = dict[str, int](), dict[str, int]()
+    for user in users:
+        add(held, user.held)
+        add(share, {name: user.protected_share(name) for name in holder.size})
+
+    def has_share() -> bool:
+        return any(
+            held[name] + min(milli, claimant.size.get(name, 0)) > share.get(name, 0)
+            for name, milli in holder.size.items()
+            if held.get(name)
+        )
+
+    if not has_share() or units_within_share(model.policy, claimant) < claimant.together:
+        return False
+    paths = (
+        (pool.shares.path(*claimant.contender.pair), pool.shares.path(*holder.contender.pair))
+        for pool in model.policy.pools
+    )
+    if not any(has_room(mine[rivals_of(mine, theirs)], claimant) for mine, theirs in paths):
+        return False
+    for framework_id in {each.key.name for user in users for each in user.children}:
+        for task in model.units.of_framework(framework_id):
+            if task.role == holder.contender.role and task.until_s <= holder.start_s:
+                add(held, task.resources.scalars, -1)
+    return has_share()
+
+
+def units_within_guarantee(policy: Policy, wait: Wait, pools: Iterable[Pool] = ()) -> int:
+    """Return how many more tasks of a need a guarantee or ownership covers."""
+    count = 0
+    for pool in pools or _pools(policy, wait):
+        nodes = (node for node in pool.shares.path(*wait.contender.pair) if node.guarantee)
+        count += max((node.units_within_guarantee(wait.size) for node in nodes), default=0)
+    return count
+
+
+def _pools(policy: Policy, wait: Wait) -> Sequence[Pool]:
+    if len(policy.pools) == 1:
+        return policy.pools
+    return [pool for pool in policy.pools if pool.agents & policy.agents_for(wait)]
