@@ -164,10 +164,10 @@ class Demand:
             # A need has one size, and revoking for a part of a gang would kill tasks in vain.
             return []
         distinct = {id(unit): unit for unit in units if unit is not None}
-        return [
-            replace(unit, count=counts[key], gang=job.gang, per_agent=unit.per_agent * job.gang)
-            for key, unit in distinct.items()
-        ]
+        needs = [replace(unit, count=counts[key], gang=job.gang) for key, unit in distinct.items()]
+        if job.gang:
+            return needs
+        return [replace(each, per_agent=0, same="", same_is_preferred=False) for each in needs]
 
     def _units_of(self, job: Job) -> dict[str, Need | None]:
         if job not in self._units:
