@@ -93,7 +93,9 @@ class GangRequest:
         """
         fits = {agent: count for agent, each in free.items() if (count := self.slots_in(each))}
         if self.same:
-            rows = [(agent, (values or {}).get(agent), self._room_in(free[agent])) for agent in fits]
+            rows = [
+                (agent, (values or {}).get(agent), self._room_in(free[agent])) for agent in fits
+            ]
             safe = (row for row in rows if row[0] not in last_resort)
             if groups := tightest_groups(safe, self.slots) or tightest_groups(rows, self.slots):
                 fits = {agent: fits[agent] for agent in groups[0]}

@@ -44,7 +44,16 @@ class Explainer:
                 findings += self._client.explain(framework_id)
         # A job's need has the name of the job.
         if own := [each for each in findings if f"need {job['name']!r}" in each]:
-            return own[:_MAX_REASONS]
+            return [_for_job_files(each) for each in own[:_MAX_REASONS]]
         # The master explains only the first few needs of a framework.
         first = next((each for each in findings if "(need '" in each), None)
         return [f"earlier jobs of the same owner wait too; the first: {first}"] if first else []
+
+
+def _for_job_files(finding: str) -> str:
+    """Name the job field for the option of `run` that the master's advice mentions."""
+    return (
+        f"{finding} (a job file's time limit is `timeout`)"
+        if "--time-limit" in finding
+        else finding
+    )

@@ -66,3 +66,20 @@ def test_gang_runs_on_the_tightest_rack_that_holds_it(cluster):
 
     ended = cluster.cli(*gang, "-n", "4", "true")
     assert (ended.code, "room for 3 with one 'rack'" in ended.err) == (4, True), ended
+
+
+def test_limited_command_pauses_another_users_tasks_and_none_restarts(tmp_path):
+    # Two roles stand in for two users, because another Unix user would require root.
+    with Cluster(tmp_path) as cluster:
+        cluster.start_agent("a", "cpus:2;mem:512")
+        long = "--role long --name long -n 2 sleep 900"
+        with started(cluster, 2, long) as process:
+            before = {each.task_id.value for each in running(cluster)}
+
+            ended = cluster.cli("run", "--role", "short", "--time-limit", "10m", "echo done")
+
+            assert (ended.code, ended.out) == (0, b"done\n"), ended
+            assert "paused to lend its CPUs" in process.stderr.readline()
+            assert "resumed after" in process.stderr.readline()
+            assert {each.task_id.value for each in running(cluster)} == before
+            assert not any(each.pause.paused for each in running(cluster))

@@ -77,6 +77,15 @@ def test_blocked_job_shows_the_masters_findings_about_it_only(apply, cli, monkey
     assert [each in shown for each in findings] == [False, True, False]
 
 
+def test_status_passes_on_the_advice_to_set_a_time_limit(apply, cli, monkeypatch):
+    apply()
+    advice = "(need 'a'): --time-limit 10m would start it now"
+    monkeypatch.setattr(waits, "is_blocked", lambda *_: True)
+    monkeypatch.setattr(JobClient, "explain", lambda *_: [advice])
+
+    assert f"{advice} (a job file's time limit is `timeout`)" in cli("job", "status", "a").out
+
+
 def test_job_far_back_in_its_queue_shows_why_the_first_job_waits(apply, cli, monkeypatch):
     apply()
     monkeypatch.setattr(waits, "is_blocked", lambda *_: True)

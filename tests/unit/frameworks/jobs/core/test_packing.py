@@ -138,3 +138,25 @@ def test_system_job_does_not_wait_for_the_surplus_of_a_gpu_agent():
     assert world.deploy(system()) == "complete"
 
     assert (world.placement(), world.status("logs")["instances"]) == (["h0"], 1)
+
+
+def test_job_without_gpus_uses_only_the_gpu_surplus_and_only_last():
+    world, calls = World(1, 2, checked=False), []
+    world.add_host(8, "gpus:2")
+    assert placed(world, batch("train", gpus=1)) == "h1"
+
+    assert placed(world, batch("first", instances=2)) == "h0 h0"
+    assert placed(world, batch(instances=5)) == "h1 h1 h1"
+
+    assert "beyond what the free GPUs keep" in world.wait_reason("work")
+    world.invariants.on_call = lambda call: calls.append(call.type)
+    world.run_for(60)
+    assert Call.COMMIT not in calls
+    assert placed(world, batch("more", gpus=1, cpus=4)) == "h1"
+
+
+def test_job_without_gpus_fills_a_gpu_agent_if_the_master_keeps_nothing():
+    world = World(0, filter_gpu_resources=False)
+    world.add_host(4, "gpus:2")
+
+    assert placed(world, batch(instances=4)) == "h0 h0 h0 h0"

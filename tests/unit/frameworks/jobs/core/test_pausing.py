@@ -108,3 +108,19 @@ def test_timeout_stops_during_a_pause(event, event_after_s):
     assert process.paused_s > 9
     assert process.signalled_s - process.started_s == pytest.approx(60 + process.paused_s, abs=1)
     assert "timeout" in run["message"]
+
+
+@pytest.mark.parametrize("fields", [{}, {"instances": 2}, {"instances": 2, "gang": True}])
+def test_short_job_starts_at_once_on_a_full_cluster_and_nothing_restarts(fields):
+    world = World(2, 2, checked=False)
+    world.apply(batch("long", "forever", instances=4, user="alice"))
+    world.run_for(600)
+    long = world.alive("long")
+
+    world.apply(batch("short", "run_s=60", timeout="10m", user="bob", **fields))
+    world.until(lambda: len(world.alive("short")) == fields.get("instances", 1), within_s=3)
+    assert world.status("long")["paused_instances"] == fields.get("instances", 1)
+
+    assert world.finish_run("short")["state"] == "succeeded"
+    world.until(lambda: not world.status("long")["paused_instances"], within_s=3)
+    assert world.launches("long") == world.alive("long") == long
