@@ -17,8 +17,8 @@ from mesos_py.cli.options import (
     priority_option,
     role_option,
 )
-from mesos_py.cli.running.gang_options import topology_of, topology_options
 from mesos_py.cli.summaries import SUMMARIES
+from mesos_py.cli.topology_option import same_of, topology_options
 from mesos_py.errors import InvalidValue
 
 if TYPE_CHECKING:
@@ -242,7 +242,7 @@ def build_settings(master: str, options: dict[str, Any]) -> Settings:
     image, limit_s = options["image"], options["time_limit_s"]
     if limit_s is not None and limit_s < MIN_TIME_LIMIT_S:
         raise InvalidValue("--time-limit", limit_s, "must be at least 1ms")
-    same, is_preferred = topology_of(options | {"gang": True}) or ("", False)
+    same, is_preferred = same_of(options)
     return Settings(
         master=master,
         name=options["name"] or PurePath(program[0]).name or "mpi",

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 import click
 
+from mesos_py.cli.topology_option import same_of, topology_options
 from mesos_py.errors import InvalidValue
 
 if TYPE_CHECKING:
@@ -16,7 +17,6 @@ if TYPE_CHECKING:
 F = TypeVar("F", bound=Callable[..., Any])
 
 TOGETHER_OPTIONS: Final = ("together", "torch", "per_agent", "until_leader_exits")
-TOPOLOGY_OPTIONS: Final = ("same", "prefer_same")
 
 _OPTIONS: Final = (
     click.option("--gang", is_flag=True, help="Start all instances at once or none."),
@@ -43,25 +43,6 @@ _OPTIONS: Final = (
         help="When instance 0 succeeds, kill the others and exit with 0. Implies --together.",
     ),
 )
-_TOPOLOGY: Final = (
-    click.option(
-        "--same",
-        metavar="ATTRIBUTE",
-        help="Run a gang on agents that have one value of this attribute, such as rack.",
-    ),
-    click.option(
-        "--prefer-same",
-        metavar="ATTRIBUTE",
-        help="Like --same, but use any agents if no single value has room now.",
-    ),
-)
-
-
-def topology_options(command: F) -> F:
-    """Add --same and --prefer-same to a command."""
-    for option in reversed(_TOPOLOGY):
-        command = option(command)
-    return command
 
 
 def gang_options(command: F) -> F:
@@ -81,17 +62,9 @@ def gang_flag(options: Mapping[str, Any]) -> str:
 def topology_of(options: Mapping[str, Any]) -> Topology | None:
     """Return the attribute of --same or --prefer-same, if any. Raises InvalidValue."""
     from mesos_py.cli.running.topology import Topology
-    from mesos_py.config import fields
 
-    same, preferred = map(options.get, TOPOLOGY_OPTIONS)
-    if same is None and preferred is None:
-        return None
-    if same is not None and preferred is not None:
-        raise InvalidValue("--prefer-same", preferred, "cannot be combined with --same")
-    option, given = ("--prefer-same", preferred) if same is None else ("--same", same)
-    if not gang_flag(options):
-        raise InvalidValue(option, given, "applies only to a gang; add --gang or --together")
-    return Topology(fields.name(option, given), is_preferred=same is None)
+    attribute, is_preferred = same_of(options, is_gang=bool(gang_flag(options)))
+    return Topology(attribute, is_preferred) if attribute else None
 
 
 def together_of(options: Mapping[str, Any]) -> Together | None:

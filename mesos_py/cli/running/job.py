@@ -6,7 +6,6 @@ It turns offers and status updates into launches, retries and an exit code.
 from __future__ import annotations
 
 import math
-import time
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import dataclass, field, replace
@@ -184,7 +183,7 @@ class Job:
     # Returns the time after which an agent must end a new task, in case the client is cut off.
     cutoff_s: Callable[[], float] = field(default=lambda: math.inf, compare=False)
     # Returns the Unix time, with which maintenance is compared.
-    wall_s: Callable[[], float] = field(default=time.time, compare=False)
+    wall_s: Callable[[], float] = field(default=lambda: 0.0, compare=False)
 
     def __post_init__(self) -> None:
         self.instances = [

@@ -9,6 +9,7 @@ import os
 import random
 import signal
 import sys
+import time
 from collections.abc import AsyncGenerator, Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Final, cast
@@ -90,7 +91,7 @@ class Runner:
 
     def __init__(self, job: Job, settings: Settings, deadline: Deadline | None = None) -> None:
         self._deadline = deadline or Deadline(settings.timeout_s, settings.program)
-        job.cutoff_s = self._deadline.cutoff_s
+        job.cutoff_s, job.wall_s = self._deadline.cutoff_s, time.time
         self._job = job
         self._settings = settings
         self._client = SchedulerClient(
