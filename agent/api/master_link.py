@@ -76,6 +76,10 @@ class LinkEvents(Protocol):
         """Handle the loss of a registered connection."""
         ...
 
+    def reported_overdraft(self) -> bool:
+        """Return whether the tasks in REGISTER held more CPUs than there are, due to a pause."""
+        ...
+
     def refused_permanently(self, reason: str, *, shut_down: bool) -> None:
         """Handle a permanent rejection. If `shut_down` is set, all tasks must be killed."""
         ...
@@ -299,10 +303,16 @@ class MasterLink:
         first = message.events[0]
         if first.type == Event.REFUSED:
             refused = first.refused
-            self._closing |= refused.final
-            if refused.final and refused.code == AlreadyExists.code:
+            is_clone = refused.code == AlreadyExists.code
+            # A master of 0.3.0 refuses an overdrawn agent for good, but the overdraft ends with the
+            # short work that caused it.
+            final = refused.final and (
+                refused.shut_down or is_clone or not self._events.reported_overdraft()
+            )
+            self._closing |= final
+            if final and is_clone:
                 self._events.refused_as_clone(refused.message)
-            elif refused.final:
+            elif final:
                 self._events.refused_permanently(refused.message, shut_down=refused.shut_down)
             return Refused(f"the master refused this agent: {refused.message}")
         if first.type != Event.REGISTERED:

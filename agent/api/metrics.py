@@ -127,6 +127,11 @@ def _watch(core: AgentCore, metrics: Metrics) -> None:
         "tasks", "Tasks that are active or have unacknowledged updates", lambda: len(state.tasks)
     )
     metrics.watch(
+        "paused_tasks",
+        "Tasks that are paused to lend their CPUs",
+        lambda: sum(task.is_paused for task in state.tasks.values()),
+    )
+    metrics.watch(
         "unacknowledged_tasks",
         "Tasks with unacknowledged status updates",
         lambda: core.unacknowledged,

@@ -16,6 +16,7 @@ from agent.api.master_link import MasterLink
 from agent.checkpoint.store import Checkpoint, CheckpointUnwritable
 from agent.checks.prober import Prober
 from agent.containers.nested.manager import NestedContainers
+from agent.containers.pausing.pauser import Pauser
 from agent.containers.router import Containerizer
 from agent.core.agent import AgentCore
 from agent.core.resources import devices
@@ -32,6 +33,8 @@ from agent.core.state.effects import (
     LaunchContainer,
     LinkVolumes,
     MasterShutdown,
+    PauseContainer,
+    ResumeContainer,
     SendExecutor,
     SendMaster,
     Signal,
@@ -130,6 +133,7 @@ class Shell:
         self._handlers: dict[type[Any], Callable[[Any], object]] = {}
         self._nested: NestedContainers | None = None
         self._volumes: VolumeManager | None = None
+        self._pauser: Pauser | None = None
 
     def wire(
         self,
@@ -140,10 +144,13 @@ class Shell:
         prober: Prober,
         nested: NestedContainers | None = None,
         volumes: VolumeManager | None = None,
+        *,
+        pauser: Pauser | None = None,
     ) -> None:
         """Attach the components that run effects. Must be called before any event is handled.
 
-        Without `nested` or `volumes`, nested containers or persistent volumes are unsupported.
+        Without `nested`, `volumes` or `pauser`, nested containers, persistent volumes or pauses
+        are unsupported.
         """
         self._launcher = launcher
         self._nested = nested
@@ -157,7 +164,7 @@ class Shell:
             CloseExecutor: lambda effect: executors.close_stream(effect.key, effect.reason),
             LaunchContainer: lambda effect: launcher.launch(effect.spec),
             KillContainer: lambda effect: launcher.kill(effect.container_id, effect.signal),
-            ForgetContainer: lambda effect: launcher.forget(effect.container_id),
+            ForgetContainer: self._forget,
             UpdateContainer: lambda effect: launcher.update(effect.container_id, effect.resources),
             EraseVolumes: self._erase,
             StartProbe: prober.start,
@@ -167,6 +174,16 @@ class Shell:
             MasterShutdown: lambda effect: self._events.shut_down_by_master(effect.reason),
             Stop: lambda effect: self._events.must_exit(effect.reason, effect.requested),
         }
+        self._pauser = pauser
+        if pauser is not None:
+            self._handlers[PauseContainer] = self._handlers[ResumeContainer] = pauser.apply
+            self._handlers[KillContainer] = pauser.kill
+
+    def start_pausing(self, *, supported: bool) -> None:
+        """Apply the restored pauses, and offer new ones to the master if they are `supported`."""
+        if self._pauser is not None:
+            self.core.state.can_pause = supported
+            self._pauser.start()
 
     def close(self) -> None:
         for timer in (self._timer, self._retry):
@@ -227,6 +244,9 @@ class Shell:
     def link_lost(self) -> None:
         self.core.on_disconnected()
         self._run_effects()
+
+    def reported_overdraft(self) -> bool:
+        return self.core.state.reported_overdraft
 
     def refused_permanently(self, reason: str, *, shut_down: bool) -> None:
         if shut_down:
@@ -334,6 +354,10 @@ class Shell:
             "probe", self.core.on_probe_ended, container_id, kind, number, outcome, self._now()
         )
 
+    def pause_applied(self, container_id: str, number: int, error: str) -> None:
+        self._guarded("pause", self.core.on_pause_applied, container_id, number, error, self._now())
+        self._run_effects()
+
     def flush_container_events(self) -> None:
         self._run_effects()
 
@@ -406,9 +430,13 @@ class Shell:
             self._retry = loop.call_later(WRITE_RETRY_S, self._retry_write)
 
     def _take_unblocked(self, error: CheckpointUnwritable) -> list[Effect]:
-        """Return the held launches to the master, and take the effects that need not wait."""
+        """Give up the held launches and pauses, and take the effects that need not wait."""
         now, reason = self._now(), f"the checkpoint cannot be written: {error}"
         held = [each for each in self._held if not self.core.withdraw_launch(each, reason, now)]
+        for each in held:
+            if isinstance(each, PauseContainer):
+                self.core.on_pause_applied(each.container_id, each.number, reason, now)
+        held = [each for each in held if not isinstance(each, PauseContainer)]
         held += self.core.take_effects()
         self._held = [each for each in held if _needs_checkpoint(each)]
         return [each for each in held if not _needs_checkpoint(each)]
@@ -432,6 +460,11 @@ class Shell:
             log.exception("input failed", what=source, error=error)
             self._metrics.drop("input failed")
             return INTERNAL
+
+    def _forget(self, effect: ForgetContainer) -> None:
+        if self._pauser is not None:
+            self._pauser.forget(effect.container_id)
+        self._launcher.forget(effect.container_id)
 
     def _link(self, effect: LinkVolumes) -> None:
         try:
@@ -482,8 +515,10 @@ def _needs_checkpoint(effect: Effect) -> bool:
     """Return whether an effect must wait while the checkpoint is unwritable.
 
     Kills may free disk space. A status update is at worst repeated after a restart, because the
-    warden or the executor keeps its source until it is checkpointed.
+    warden or the executor keeps its source until it is checkpointed. A resume that is not
+    checkpointed at worst lets a restarted agent pause the task again, for the rest of its lease.
     """
     if isinstance(effect, SendMaster):
         return effect.call.type == agent_pb2.Call.UPDATE_OPERATION
-    return not isinstance(effect, Stop | MasterShutdown | KillContainer | StopProbe | TaskEnded)
+    urgent = Stop | MasterShutdown | KillContainer | ResumeContainer | StopProbe | TaskEnded
+    return not isinstance(effect, urgent)

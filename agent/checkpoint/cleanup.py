@@ -17,6 +17,7 @@ from agent.checks.command import kill_orphaned_probes
 from agent.containers import containerizers
 from agent.containers.docker.settings import docker_settings
 from agent.containers.images.bundle import Bundle, bundle_ids
+from agent.containers.pausing.cgroup_freezer import find_freezer
 from agent.containers.recovery import pidfd_watcher
 from agent.containers.warden.client import WardenClient, attach, remove_results
 from agent.core.agent import AgentCore
@@ -55,9 +56,9 @@ async def clean_up(
     try:
         become_subreaper()
         ended = await _stop_warden(work_dir)
-        agent_id, leftovers = _read(work_dir)
+        agent_id, leftovers, paused = _read(work_dir)
         leftovers |= pidfd_watcher.find_all(str(work_dir))
-        ended += await _kill_orphans(leftovers)
+        ended += await _kill_orphans(leftovers, paused)
         if agent_id:
             facts = isolation.AgentFacts(agent_id, str(work_dir), Resources(), flags)
             for factory in isolation.resolve(isolators):
@@ -106,8 +107,11 @@ async def _stop_warden(work_dir: Path) -> int:
     return sum(1 for message in attached.messages if message[0] == "have")
 
 
-def _read(work_dir: Path) -> tuple[str, dict[str, pidfd_watcher.LiveProcess]]:
-    """Return the checkpointed agent id and running containers, or empty values if unreadable."""
+def _read(work_dir: Path) -> tuple[str, dict[str, pidfd_watcher.LiveProcess], set[str]]:
+    """Return the checkpointed agent id, the running containers and those that may be paused.
+
+    All are empty if the checkpoint is unreadable.
+    """
     try:
         checkpoint = Checkpoint(work_dir)
         try:
@@ -121,7 +125,7 @@ def _read(work_dir: Path) -> tuple[str, dict[str, pidfd_watcher.LiveProcess]]:
         core.restore(records, SystemClock().now())
     except InvalidValue as error:
         log.warning("checkpoint cannot be read", error=error)
-        return "", {}
+        return "", {}, set()
     require_no_local_original(work_dir, own)
     leftovers: dict[str, pidfd_watcher.LiveProcess] = {}
     saved = core.saved_containers()
@@ -130,7 +134,8 @@ def _read(work_dir: Path) -> tuple[str, dict[str, pidfd_watcher.LiveProcess]]:
         found = pidfd_watcher.find(each.container_id, each.pid, each.start_ticks)
         if found is not None:
             leftovers[each.container_id] = found
-    return own.info.id.value if own is not None else "", leftovers
+    paused = {task.executor.container_id for task in core.state.tasks.values() if task.pause}
+    return own.info.id.value if own is not None else "", leftovers, paused
 
 
 class _NoIds:
@@ -143,9 +148,12 @@ class _NoIds:
         return b""
 
 
-async def _kill_orphans(leftovers: dict[str, pidfd_watcher.LiveProcess]) -> int:
+async def _kill_orphans(leftovers: dict[str, pidfd_watcher.LiveProcess], paused: set[str]) -> int:
+    """Kill containers and wait for their exit. The v1 freezer holds back SIGKILL until a thaw."""
+    freezers = {name: find_freezer(found.pid, name) for name, found in leftovers.items()}
     empty = asyncio.Event()
-    remaining = set(leftovers)
+    # A paused Docker container exits only when dockerd removes it, which happens later.
+    remaining = {name for name in leftovers if freezers[name] is not None or name not in paused}
 
     def ended(container_id: str) -> None:
         remaining.discard(container_id)
@@ -156,6 +164,9 @@ async def _kill_orphans(leftovers: dict[str, pidfd_watcher.LiveProcess]) -> int:
     for container_id, found in leftovers.items():
         watched.add(container_id, found)
         watched.signal(container_id, SIGKILL)
+        if (freezer := freezers[container_id]) is not None:
+            await freezer.thaw()
     if remaining:
         await empty.wait()
+    watched.close()
     return len(leftovers)

@@ -27,6 +27,7 @@ from agent.checks.command import CommandProbes, kill_orphaned_probes
 from agent.containers.events import ProbedContainerEvents
 from agent.containers.images.runtime import ImageRuntime
 from agent.containers.nested.nested_processes import NestedProcesses
+from agent.containers.pausing.lease_client import LeaseClient
 from agent.containers.recovery import pidfd_watcher, reconcile
 from agent.containers.recovery.orphans import Orphans, find_started_pid
 from agent.containers.recovery.reconcile import EXIT_UNOBSERVED, LOST_AT_START
@@ -130,6 +131,7 @@ class Launcher:
         self.isolator_runner = IsolatorRunner([])
         self.probes = CommandProbes(self._send, events.probe_ended)
         self.nested_processes = NestedProcesses(self._send)
+        self.leases = LeaseClient(self._send, self.flush)
 
     async def start(self, saved: Sequence[SavedContainer] = ()) -> None:
         """Attach to or start the warden, and recover the checkpointed containers in `saved`.
@@ -211,6 +213,11 @@ class Launcher:
 
     def __len__(self) -> int:
         return len(self._containers)
+
+    @property
+    def holds_leases(self) -> bool:
+        """Whether the warden is new enough to end pauses if the agent dies."""
+        return self._warden_version >= protocol.LEASES_SINCE
 
     def _images_of(self, container_id: str) -> ImageRuntime | None:
         """Return the image runtime if it runs the container."""
@@ -458,6 +465,8 @@ class Launcher:
             self._fail(container_id, detail, never_ran=True)
         elif event == "ended":
             self._ended(container_id, Exit(detail))
+        elif event == "leased":
+            self.leases.on_confirmed(detail)
         elif is_nested_id(container_id):
             self.nested_processes.on_warden_message(event, container_id, detail)
         else:
@@ -563,6 +572,7 @@ class Launcher:
         adopt = self._orphans.kill_detached if self._inherited else self._orphans.kill_child
         self.probes.on_warden_lost(adopt)
         self.nested_processes.on_warden_lost(adopt)
+        self.leases.on_warden_lost()
         self._inherited = False
         count = len(self._orphans)
         log.warning("agent adopted the lost warden's tasks", count=count)

@@ -27,6 +27,8 @@ from agent.containers.images.bundle import bundle_ids
 from agent.containers.images.runtime import ImageRuntime
 from agent.containers.launcher import Launcher
 from agent.containers.nested.manager import NestedContainers
+from agent.containers.pausing.pauser import Pauser
+from agent.containers.pausing.routing import Freezers
 from agent.containers.probe_routing import create_prober
 from agent.containers.router import Router
 from agent.containers.warden.server import OnAgentLoss
@@ -119,7 +121,8 @@ async def wire(
     nested = _nested_containers(flags, shell, launcher, docker)
     credentials = ExecutorCredentials(base.work_dir, base.signer, base.guard.tls)
     router = Router(launcher, docker, credentials.add_to)
-    shell.wire(link, router, executors, files, prober, nested, volumes)
+    pauser = _pauser(stack, base, shell, launcher, docker, router)
+    shell.wire(link, router, executors, files, prober, nested, volumes, pauser=pauser)
 
     docker_saved, others = containerizers.split(
         recovered.containers,
@@ -137,6 +140,7 @@ async def wire(
         launcher.images.link_sockets(executor_server.endpoint)
     if docker is not None and recovered.agent_id:
         docker.recover(recovered.agent_id, docker_saved)
+    shell.start_pausing(supported=launcher.holds_leases)
     shell.accept_executors()
     http.executors.open(executors)
 
@@ -190,7 +194,6 @@ def _restore_core(
     store = VolumeStore(core_settings.work_dir)
     core = AgentCore(core_settings, info, base.signer or RandomIds(), store)
     core.state.archive = base.history
-    core.state.can_pause = False
     core.on_devices(base.devices.scan())
     recovered = recovery.restore(core, base.checkpoint, store, info, base.work_dir)
     base.history.start(recovered=bool(recovered.agent_id))
@@ -242,6 +245,20 @@ def _posix_launcher(base: Foundation, shell: Shell, fetcher: Fetcher) -> Launche
     if flags.image_providers:
         launcher.images = ImageRuntime(vars(flags), work_dir, base.metrics)
     return launcher
+
+
+def _pauser(
+    stack: contextlib.AsyncExitStack,
+    base: Foundation,
+    shell: Shell,
+    launcher: Launcher,
+    docker: DockerLauncher | None,
+    router: Router,
+) -> Pauser:
+    freezers = Freezers(shell.core.state, docker)
+    pauser = Pauser(freezers.find, launcher.leases, router, shell, base.metrics)
+    stack.push_async_callback(pauser.close)
+    return pauser
 
 
 def _nested_containers(

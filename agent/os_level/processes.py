@@ -293,7 +293,7 @@ def children() -> list[int]:
     with os.scandir("/proc/self/task") as threads:
         for thread in threads:
             try:
-                found.extend(map(int, _read(f"{thread.path}/children").split()))
+                found.extend(map(int, read_file(f"{thread.path}/children").split()))
             except FileNotFoundError:
                 if thread.name == str(os.getpid()):
                     return _children_by_search()  # a kernel without CONFIG_PROC_CHILDREN
@@ -332,7 +332,7 @@ def _children_by_search() -> list[int]:
 
 
 def _parent(pid: str) -> int | None:
-    fields = _stat(pid) if pid.isdigit() else []
+    fields = stat_fields(pid) if pid.isdigit() else []
     return int(fields[1]) if len(fields) > 1 else None
 
 
@@ -347,7 +347,7 @@ def container_of(pid: int | str, marker: bytes = MARKER) -> str | None:
     /proc shows no environment while a process is exiting or in the middle of an exec.
     """
     try:
-        environment = _read(f"/proc/{pid}/environ")
+        environment = read_file(f"/proc/{pid}/environ")
     except (ProcessLookupError, FileNotFoundError):
         return None
     except OSError:
@@ -362,7 +362,7 @@ def container_of(pid: int | str, marker: bytes = MARKER) -> str | None:
 
 def _identify_timeout_s(pid: int | str) -> float:
     """Return how long to keep retrying a process whose environment appears empty."""
-    fields = _stat(pid)
+    fields = stat_fields(pid)
     if len(fields) <= 48 or fields[0] == _ZOMBIE:
         return 0  # its children are already reparented, so one more pass finds them
     # env_start == env_end (proc_pid_stat(5)): the environment is empty or not yet copied.
@@ -371,20 +371,21 @@ def _identify_timeout_s(pid: int | str) -> float:
 
 def start_ticks(pid: int | str) -> int:
     """Return a process's start time in clock ticks since boot, or 0 if it has exited."""
-    fields = _stat(pid)
+    fields = stat_fields(pid)
     return int(fields[19]) if len(fields) > 19 and fields[0] not in (_ZOMBIE, b"X") else 0
 
 
-def _stat(pid: int | str) -> list[bytes]:
+def stat_fields(pid: int | str) -> list[bytes]:
     """Return the fields of /proc/PID/stat after `comm`, or [] if the process is gone."""
     try:
         # `comm` can itself contain parentheses.
-        return _read(f"/proc/{pid}/stat").rpartition(b")")[2].split()
+        return read_file(f"/proc/{pid}/stat").rpartition(b")")[2].split()
     except OSError:
         return []
 
 
-def _read(path: str) -> bytes:
+def read_file(path: str) -> bytes:
+    """Return the content of a file in /proc. Raises OSError."""
     fd = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
     try:
         pieces = []

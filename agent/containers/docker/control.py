@@ -10,7 +10,7 @@ from typing import Any, Final
 from agent.containers.docker.engine import Engine, EngineError, EngineRejected, EngineUnreachable
 from agent.containers.docker.limits import limits_of
 from agent.containers.docker.records import Container, Phase
-from agent.containers.docker.retries import MAX_RETRY_S
+from agent.containers.docker.retries import MAX_RETRY_S, Attempts
 from agent.containers.docker.settings import DockerSettings
 from agent.core.state.effects import Signal
 from mesos_py.telemetry import logs
@@ -60,6 +60,15 @@ class ContainerControl:
                 async with asyncio.timeout(None if term_delivered else pause_s):
                     await container.kill_requested.wait()
             pause_s = min(pause_s * 2, MAX_RETRY_S)
+
+    async def undo_late_pause(self, container: Container) -> None:
+        """Resume a container that dockerd has paused after the agent gave up on the request."""
+        async for _ in Attempts():
+            with contextlib.suppress(EngineError):
+                found = await self._engine.inspect(container.docker_id)
+                if found is None or not found.is_paused or not container.pause_cancelled:
+                    return
+                await self._engine.unpause(container.docker_id)
 
     def apply(self, container: Container) -> None:
         """Update the container's limits in the background to match its current resources."""

@@ -28,6 +28,7 @@ from agent.containers.docker.devices import reads_cdi
 from agent.containers.docker.engine import Engine, EngineError
 from agent.containers.docker.execs import ExecResult, ExecRunner
 from agent.containers.docker.exit_status import ContainerState
+from agent.containers.docker.freezer import DockerFreezer
 from agent.containers.docker.limits import limits_of
 from agent.containers.docker.log_copier import LogCopier
 from agent.containers.docker.logs import OutputFiles, check_positions_format
@@ -186,6 +187,13 @@ class DockerLauncher:
         container.kill_requested.set()
         if first and container.phase is Phase.RUNNING:
             self._spawn(self._control.kill_until_gone(container))
+
+    def freezer(self, container_id: str) -> DockerFreezer | None:
+        """Return the means to pause a container, or None if it has exited."""
+        container = self._containers.get(container_id)
+        if container is None:
+            return None
+        return DockerFreezer(self._engine, str(self.settings.socket.absolute()), container)
 
     def update(self, container_id: str, resources: Resources) -> None:
         container = self._containers.get(container_id)
@@ -375,6 +383,8 @@ class DockerLauncher:
             self._spawn(self._control.kill_until_gone(container))
         self._control.apply(container)
         while found is not None and found.alive:
+            if found.is_paused and container.pause_cancelled:
+                self._spawn(self._control.undo_late_pause(container))
             await container.changed.wait()
             container.changed.clear()
             found = await retry_forever(lambda: self._engine.inspect(docker_id))

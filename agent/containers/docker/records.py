@@ -42,5 +42,9 @@ class Container:
     applying: bool = False
     # Whether dockerd failed or ignored the last request.
     stuck: bool = False
+    # Whether a request to pause it has ever failed. dockerd may still carry out such a request, so
+    # `pause_cancelled` says that the container must be resumed if it turns out to be paused.
+    pause_failed: bool = False
+    pause_cancelled: bool = False
     oom_kills: int = 0
     copier: LogCopier | None = None

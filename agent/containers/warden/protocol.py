@@ -6,6 +6,8 @@ Agent to warden:
     ["signal", id, number]                   signal all processes of a container or probe
     ["probe", request, [container, seconds]] run a probe with a timeout
     ["within", request, [container, stdio]]  start a nested container; stdio is 3 paths or null
+    ["lease", id, [number, until, how]]      thaw a container at `until` (see leases)
+    ["release", id]                          drop a lease, because the container is thawed
     ["forget", id]                           drop a result that the agent has checkpointed
     ["on_agent_loss", policy, seconds]       replace the command-line policy (see OnAgentLoss)
     ["end"]                                  kill everything and exit when the socket closes
@@ -18,6 +20,7 @@ Warden to agent:
     ["probing", id, pid]                     a probe or nested container started
     ["probed", id, [status, output, reason]] it exited, or failed to start (status null)
     ["unprobed", id, reason]                 it was not attempted
+    ["leased", id, number]                   the lease is in force
 
 When an agent reconnects, the warden first sends:
 
@@ -39,13 +42,15 @@ _LENGTH: Final = struct.Struct(">I")
 # Far larger than any batch, so a longer frame means that the stream is corrupt.
 MAX_FRAME: Final = 256 * 1024 * 1024
 # Protocol version. After an upgrade, the agent may talk to an older warden.
-VERSION: Final = 4
+VERSION: Final = 5
 # The first version with nested containers.
 NESTED_SINCE: Final = 2
 # The first version that gives tasks a terminal or pipes.
 RELAY_SINCE: Final = 3
 # The first version that forwards stdin.
 STDIN_SINCE: Final = 4
+# The first version that holds leases on pauses.
+LEASES_SINCE: Final = 5
 # The reason for starts that were still queued when the agent disconnected.
 AGENT_EXITED: Final = "the agent exited before the container was started"
 # Files in the work directory: the socket for a restarted agent, and the results that the warden

@@ -2,7 +2,8 @@
 
 Each agent runs one, as `python -m agent.containers.warden`. As the parent and subreaper of all
 tasks, it gets their wait status and their orphans. It outlives the agent while any task runs, and
-reports exits to the next agent. See docs/internals/decisions/0002-warden.md.
+reports exits to the next agent. It also thaws paused tasks whose leases end. See
+docs/internals/decisions/0002-warden.md.
 
 It is single-threaded and must stay small, so it may only depend on the standard library and
 `mesos_py.base.syscalls`.
@@ -24,6 +25,7 @@ from collections.abc import Callable
 from typing import Any, Final, cast
 
 from agent.containers.warden import protocol
+from agent.containers.warden.leases import Leases
 from agent.containers.warden.probes import Probes
 from agent.os_level.processes import (
     IDENTIFY_RETRY_S,
@@ -39,6 +41,8 @@ from agent.os_level.spawn import Spawner, StartError, StartRequest
 _REPLY_INTERVAL_S: Final = 0.008
 # Timeout for killed processes on shutdown, since one may be stuck in the kernel.
 _SHUTDOWN_TIMEOUT_S: Final = 30
+# How long an exiting warden waits for dockerd to resume containers.
+_LAST_THAWS_S: Final = 10.0
 # Retry interval if the results file cannot be written.
 _SAVE_RETRY_S: Final = 1.0
 
@@ -85,10 +89,11 @@ class Warden:
         self._listener: socket.socket | None = None
         self._selector = selectors.DefaultSelector()
         self._probes = Probes(self._spawner, self._selector)
+        self._leases = Leases()
         self._done = False
 
     def run(self) -> None:
-        """Serve until no containers are running and no agent is connected."""
+        """Serve until no containers are running or paused, and no agent is connected."""
         woken, waker = socket.socketpair()
         for each in (woken, waker):
             each.setblocking(False)
@@ -106,11 +111,12 @@ class Warden:
             if self._processes.needs_rescan:
                 self._reap()
             self._kill_probes(self._probes.overdue())
+            self._leases.thaw_due()
             if self._starts:
                 self._start(self._starts.popleft())
             if self._link is not None:
                 self._flush_replies()
-            elif not len(self._processes):
+            elif self._is_idle():
                 if time.monotonic() >= self._next_save_s:
                     self._save_and_exit()
             elif (
@@ -118,6 +124,10 @@ class Warden:
                 and time.monotonic() >= self._recovery_deadline_s
             ):
                 self._on_recovery_timeout()
+
+    def _is_idle(self) -> bool:
+        # A Docker container has a lease, but no process here.
+        return not len(self._processes) and not self._leases.pending()
 
     def _woken(self, woken: socket.socket) -> None:
         woken.recv(4096)
@@ -137,9 +147,9 @@ class Warden:
             return 0
         if self._processes.needs_rescan:
             return IDENTIFY_RETRY_S
-        if self._link is None and not len(self._processes):
+        if self._link is None and self._is_idle():
             return max(0.0, self._next_save_s - time.monotonic())
-        pauses = [self._probes.pause_s()]
+        pauses = [self._probes.pause_s(), self._leases.wait_s()]
         if self._recovery_deadline_s is not None:
             pauses.append(max(0.0, self._recovery_deadline_s - time.monotonic()))
         return min((each for each in pauses if each is not None), default=None)
@@ -161,6 +171,7 @@ class Warden:
         if self._link is not None:
             self._drop_link(self._link)
         self._recovery_deadline_s = None
+        self._leases.drop_thawed()
         self._set_link(link)
         running = self._processes.running()
         self._replies = [["have", *each] for each in running if each[0] not in self._probes]
@@ -170,10 +181,21 @@ class Warden:
     def _on_agent_lost(self) -> None:
         if self._on_agent_loss is OnAgentLoss.KILL:
             signal.alarm(_SHUTDOWN_TIMEOUT_S)
+            # The v1 freezer holds back even SIGKILL.
+            self._leases.on_agent_lost()
+            self._leases.expire(*self._leases.pending())
+            self._leases.thaw_due()
             self._processes.kill_all()
+            self._finish_thaws()
             self._close()
         elif self._link is not None:
             self._drop_link(self._link)
+
+    def _finish_thaws(self) -> None:
+        until_s = time.monotonic() + _LAST_THAWS_S
+        while (wait_s := self._leases.wait_s()) is not None and time.monotonic() < until_s:
+            time.sleep(wait_s)
+            self._leases.thaw_due()
 
     def _drop_link(self, link: socket.socket) -> None:
         self._selector.unregister(link)
@@ -184,6 +206,7 @@ class Warden:
         # The next agent gets the pending results again.
         self._replies.clear()
         self._kill_probes(self._probes.all())
+        self._leases.on_agent_lost()
         for container_id, status in self._delayed.items():
             self._results[container_id] = ["ended", container_id, status]
         self._delayed.clear()
@@ -202,6 +225,7 @@ class Warden:
     def _on_recovery_timeout(self) -> None:
         """Kill all containers because no agent reconnected within the recovery timeout."""
         self._recovery_deadline_s = None
+        self._leases.expire(*self._leases.pending())
         for container_id, _ in self._processes.running():
             self._processes.signal(container_id, signal.SIGKILL)
 
@@ -247,24 +271,33 @@ class Warden:
         except ConnectionError:
             return False
         for message in self._unpacker.feed(data):
-            if message[0] == "start":
-                request = cast(StartRequest, message[1])
-                self._starts.append(request)
-                self._waiting.add(request["id"])
-            elif message[0] == "probe":
-                self._probe(cast(StartRequest, message[1]), *message[2])
-            elif message[0] == "within":
-                self._start_nested(cast(StartRequest, message[1]), *message[2])
-            elif message[0] == "signal":
-                self._signal(message[1], message[2])
-            elif message[0] == "forget":
-                self._results.pop(message[1], None)
-            elif message[0] == "on_agent_loss":
-                self._on_agent_loss = OnAgentLoss(message[1])
-                self._recovery_timeout_s = message[2]
-            elif message[0] == "end":
-                self._on_agent_loss = OnAgentLoss.KILL
+            self._handle(message)
         return bool(data)
+
+    def _handle(self, message: list[Any]) -> None:
+        if message[0] == "start":
+            request = cast(StartRequest, message[1])
+            self._starts.append(request)
+            self._waiting.add(request["id"])
+        elif message[0] == "probe":
+            self._probe(cast(StartRequest, message[1]), *message[2])
+        elif message[0] == "within":
+            self._start_nested(cast(StartRequest, message[1]), *message[2])
+        elif message[0] == "signal":
+            self._signal(message[1], message[2])
+        elif message[0] == "lease":
+            number, until_s, how = message[2]
+            self._leases.hold(message[1], until_s, how)
+            self._replies.append(["leased", message[1], number])
+        elif message[0] == "release":
+            self._leases.release(message[1])
+        elif message[0] == "forget":
+            self._results.pop(message[1], None)
+        elif message[0] == "on_agent_loss":
+            self._on_agent_loss = OnAgentLoss(message[1])
+            self._recovery_timeout_s = message[2]
+        elif message[0] == "end":
+            self._on_agent_loss = OnAgentLoss.KILL
 
     # ---- Containers ---------------------------------------------------------------
 
@@ -277,6 +310,8 @@ class Warden:
             # Nothing escalates to SIGKILL for nested containers, so their orphans get no grace.
             spare = container_id not in self._probes
             self._processes.signal(container_id, number, spare=spare)
+            if number == signal.SIGKILL:
+                self._leases.expire(container_id)
 
     def _start(self, request: StartRequest) -> None:
         container_id = request["id"]
@@ -339,7 +374,11 @@ class Warden:
             self._processes.signal(probe_id, signal.SIGKILL)
 
     def _reap(self) -> None:
-        for container_id, status in self._processes.reap():
+        paused = [each for each in self._leases.pending() if each in self._processes]
+        exited = self._processes.reap()
+        # If the OOM killer takes the main process, the others must be thawed in order to die.
+        self._leases.expire(*(each for each in paused if not self._processes.leader_alive(each)))
+        for container_id, status in exited:
             if container_id not in self._probes:
                 self._kill_probes(self._probes.forget(container_id))
                 if self._link is not None and self._probes.has_nested(container_id):

@@ -117,6 +117,8 @@ class AgentState:
         # Whether this agent can pause tasks, and whether its master handles UPDATE_PAUSE.
         self.can_pause = True
         self.master_accepts_pauses = False
+        # Whether the tasks in the last REGISTER held more CPUs than the agent has, due to a pause.
+        self.reported_overdraft = False
         self.effects: list[Effect] = []
         self.timers: Timers[tuple[str, ...]] = Timers()
         self.journal = Journal()

@@ -32,7 +32,6 @@ class Counters:
     messages_dropped: int = 0
     executors_ended: int = 0
     launches_failed: int = 0
-    pauses_failed: int = 0
 
 
 def record_status(task: Task, status: pb.TaskStatus) -> None:

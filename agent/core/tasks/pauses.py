@@ -10,6 +10,7 @@ path of all five.
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Final
 
 from agent.core.state.agent_state import AgentState
@@ -108,7 +109,6 @@ def _fail(s: AgentState, task: Task, pause: Pause, reason: str, now: Now) -> Non
     s.resume(task, now)
     pause.message = shortened(reason)
     s.journal.task(task)
-    s.counters.pauses_failed += 1
     _report(s, task, pause, failed=True)
 
 
@@ -163,10 +163,15 @@ def review(s: AgentState, executor: Executor, now: Now) -> None:
 
 def _has_room(s: AgentState, paused: Task) -> bool:
     """Return whether the tasks that are not paused leave enough CPUs for this one."""
-    holders: list[pb.TaskInfo | pb.ExecutorInfo] = [paused.info]
+    return _fit(s, lambda task: task is paused or not task.is_paused)
+
+
+def _fit(s: AgentState, counts: Callable[[Task], bool]) -> bool:
+    """Return whether the agent has enough CPUs for its executors and the tasks that count."""
+    holders: list[pb.TaskInfo | pb.ExecutorInfo] = []
     for executor in s.containers.values():
         holders += [executor.info] if executor.info is not None else []
-        holders += [task.info for task in executor.tasks.values() if not task.is_paused]
+        holders += [task.info for task in executor.tasks.values() if counts(task)]
     return _cpus(sum_of(holders)) <= _cpus(s.total)
 
 
@@ -180,9 +185,10 @@ def _cpus(resources: Resources) -> int:
 
 def registering(s: AgentState) -> None:
     """Start a new stream, whose REGISTER call reports all pauses."""
-    for task in s.tasks.values():
-        if task.pause is not None:
-            task.pause.sequence, task.pause.unreported = 0, False
+    found = [task.pause for task in s.tasks.values() if task.pause is not None]
+    for pause in found:
+        pause.sequence, pause.unreported = 0, False
+    s.reported_overdraft = bool(found) and not _fit(s, lambda _: True)
 
 
 def registered(s: AgentState, now: Now, *, accepted: bool) -> None:

@@ -221,18 +221,6 @@ class CgroupIsolator(Isolator):
         self._states.pop(container_id, None)
         self._offline_limitations.pop(container_id, None)
 
-    # ---- Pause --------------------------------------------------------------------------
-
-    def pause(self, container_id: str) -> bool:
-        """Freeze a container, and return whether all its processes have stopped."""
-        return self.killer.freeze(self._frozen(container_id))
-
-    def resume(self, container_id: str) -> None:
-        self.killer.thaw(self._frozen(container_id))
-
-    def _frozen(self, container_id: str) -> Group:
-        return self.layout.kill.agent.child(container_id)
-
     # ---- Out of memory ------------------------------------------------------------------
 
     def _check_oom(self, container_id: str, woken: bool) -> float | None:

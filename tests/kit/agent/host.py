@@ -22,16 +22,18 @@ class Host:
         self.master = master
         self.work_dir = work_dir
         self.agent: AgentProcess | None = None
+        # A command prefix that must exec the agent.
+        self.wrapper: tuple[str, ...] = ()
 
     async def start(self, *flags: str) -> AgentProcess:
         times = len(self.master.registrations)
-        self.agent = AgentProcess(self.master.address, self.work_dir, *KEEP, *flags)
+        self.agent = self.launch(*flags)
         await self.master.registered(times + 1)
         return self.agent
 
     def launch(self, *flags: str) -> AgentProcess:
         """Start the agent without waiting for it to register."""
-        return AgentProcess(self.master.address, self.work_dir, *KEEP, *flags)
+        return AgentProcess(self.master.address, self.work_dir, *KEEP, *flags, wrapper=self.wrapper)
 
     async def kill(self) -> None:
         assert self.agent is not None
@@ -44,17 +46,18 @@ class Host:
         self.agent.process.terminate()
         assert await self.agent.ended() == 0
 
-    async def close(self) -> None:
-        """Stop the agent and clean up any tasks that the test left."""
+    async def close(self, *flags: str) -> None:
+        """Stop the agent and clean up any tasks that the test left, using these agent flags."""
         if self.agent is not None and self.agent.process.poll() is None:
             self.agent.process.send_signal(signal.SIGINT)
             await self.agent.ended()
-        cleaned = clean_up(self.work_dir)
+        cleaned = clean_up(self.work_dir, "cleanup", *flags)
         assert cleaned.returncode == 0, cleaned.stderr
 
 
-def clean_up(work_dir: Path, how: str = "cleanup") -> subprocess.CompletedProcess[str]:
-    return run_agent("--master", "127.0.0.1:1", "--work-dir", str(work_dir), "--recover", how)
+def clean_up(work_dir: Path, how: str = "cleanup", *flags: str) -> subprocess.CompletedProcess[str]:
+    where = ("--master", "127.0.0.1:1", "--work-dir", str(work_dir))
+    return run_agent(*where, "--recover", how, *flags)
 
 
 def run_agent(*flags: str) -> subprocess.CompletedProcess[str]:

@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 import signal
 import time
@@ -13,6 +14,7 @@ from pathlib import Path
 
 import pytest
 
+from agent.containers.pausing.cgroup_freezer import find_freezer
 from agent.isolation import base
 from agent.isolation.cgroups.isolator import CgroupIsolator
 from mesos_py.resources import Resources
@@ -202,20 +204,20 @@ def test_fork_bomb_is_capped_by_the_pids_limit_and_fully_killed(h, isolator):
     assert isolator.killer.pids(isolator.layout.kill.agent.child("c1")) == []
 
 
-def test_paused_container_uses_no_cpu_until_resumed(h, isolator):
-    h.start(isolator, h.container(), SPIN)
+async def test_paused_container_uses_no_cpu_until_resumed(h, isolator):
+    freezer = find_freezer(h.start(isolator, h.container(), SPIN).pid, "c1")
 
     def used():
         figures = isolator.usage("c1")
         return figures["cpu_user_seconds"] + figures["cpu_system_seconds"]
 
-    assert isolator.pause("c1")
+    await freezer.freeze(lambda: True)
     before = used()
-    time.sleep(0.05)
+    await asyncio.sleep(0.05)
     assert used() == before
-    isolator.resume("c1")
+    await freezer.thaw()
     wait_for("it to go on", lambda: used() > before)
-    assert isolator.pause("c1")
+    await freezer.freeze(lambda: True)
     isolator.end("c1")
 
 

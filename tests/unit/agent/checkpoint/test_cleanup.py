@@ -34,7 +34,7 @@ def read(work_dir):
 def test_agent_cleanup_reads_the_agent_id_from_a_checkpoint_with_reservations(tmp_path):
     """Cover that cleanup is given no resources to which the reservations could apply."""
     write(tmp_path, AGENT, KEPT)
-    assert cleanup._read(tmp_path) == ("A1", {})
+    assert cleanup._read(tmp_path) == ("A1", {}, set())
 
 
 def test_agent_cleanup_deletes_run_state_and_keeps_reservations_and_volumes(tmp_path):

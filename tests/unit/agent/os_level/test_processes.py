@@ -59,7 +59,7 @@ def start():
         started.append(process)
         if argv == SLEEP:
             # Popen returns during the exec, before the process can be identified.
-            until(lambda: processes._stat(process.pid)[48] != b"0")
+            until(lambda: processes.stat_fields(process.pid)[48] != b"0")
         return process
 
     yield start

@@ -1,0 +1,1 @@
+"""Freezing and thawing of containers, under leases that the warden holds."""

@@ -1,0 +1,157 @@
+"""Execution of the core's PauseContainer and ResumeContainer effects.
+
+    pause:  take a lease from the warden -> freeze
+    resume: thaw -> release the lease -> deliver a SIGTERM that had to wait
+
+A container is therefore frozen only while the warden knows how and when to thaw it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+from typing import Final, Protocol
+
+from agent.containers.pausing.freezer import Freezer
+from agent.containers.pausing.lease_client import LeaseClient
+from agent.containers.router import Containerizer
+from agent.core.state.effects import KillContainer, PauseContainer, ResumeContainer, Signal
+from mesos_py.errors import MesosPyError
+from mesos_py.telemetry import logs
+from mesos_py.telemetry.metrics import Metrics
+
+log = logs.get("agent.pauses")
+
+THAW_RETRY_S: Final = 1.0
+# The number of a thaw that the core has not asked for. It ignores the result.
+_UNASKED: Final = -1
+
+
+class PauseEvents(Protocol):
+    def pause_applied(self, container_id: str, number: int, error: str) -> None:
+        """Handle the result of an effect. Only a pause can have an `error`."""
+        ...
+
+
+@dataclass(slots=True)
+class _Container:
+    """A container that is frozen, or is being frozen or thawed."""
+
+    # The latest effect, which supersedes the one in progress.
+    order: PauseContainer | ResumeContainer
+    freezer: Freezer | None = None
+    worker: asyncio.Task[None] | None = None
+    owes_sigterm: bool = False
+
+
+class Pauser:
+    """Freezes and thaws containers. Must be used from the event loop.
+
+    `find` returns the freezer of a container, or None if the container has exited.
+    """
+
+    def __init__(
+        self,
+        find: Callable[[str], Awaitable[Freezer | None]],
+        leases: LeaseClient,
+        launcher: Containerizer,
+        events: PauseEvents,
+        metrics: Metrics,
+    ) -> None:
+        self._find = find
+        self._leases = leases
+        self._launcher = launcher
+        self._events = events
+        self._containers: dict[str, _Container] = {}
+        self._started = asyncio.Event()
+        self._failures = metrics.counter(
+            "pause_failures_total", "Failed attempts to freeze or thaw a container"
+        )
+
+    def start(self) -> None:
+        """Begin to apply effects, now that the containerizers have recovered their containers."""
+        self._started.set()
+
+    async def close(self) -> None:
+        """Stop working. The warden thaws whatever is frozen, when it kills it or its lease ends."""
+        self._started.clear()
+        workers = [each.worker for each in self._containers.values() if each.worker is not None]
+        for worker in workers:
+            worker.cancel()
+        await asyncio.gather(*workers, return_exceptions=True)
+
+    def apply(self, order: PauseContainer | ResumeContainer) -> None:
+        container = self._containers.setdefault(order.container_id, _Container(order))
+        container.order = order
+        if container.worker is None:
+            container.worker = asyncio.create_task(self._work(container))
+
+    def kill(self, effect: KillContainer) -> None:
+        """Signal a container. SIGTERM waits until the container is thawed, but SIGKILL does not.
+
+        A signal to a paused Docker container can thaw its cgroup without dockerd noticing.
+        """
+        container = self._containers.get(effect.container_id)
+        if container is not None:
+            container.owes_sigterm = effect.signal is Signal.TERM
+        if container is None or not container.owes_sigterm:
+            self._launcher.kill(effect.container_id, effect.signal)
+
+    def forget(self, container_id: str) -> None:
+        """Release an exited container's lease, and thaw any process that has outlived it."""
+        if (container := self._containers.get(container_id)) is not None:
+            container.owes_sigterm = False
+            self.apply(ResumeContainer(container_id, _UNASKED))
+
+    async def _work(self, container: _Container) -> None:
+        """Apply the latest effect, and start over if another one arrives meanwhile."""
+        await self._started.wait()
+        while True:
+            order = container.order
+            error = await self._try(container, order)
+            if order is not container.order:
+                continue
+            if not error or isinstance(order, PauseContainer):
+                break
+            await asyncio.sleep(THAW_RETRY_S)
+        container.worker, container_id = None, order.container_id
+        if isinstance(order, ResumeContainer):
+            del self._containers[container_id]
+            self._leases.release(container_id)
+            if container.owes_sigterm:
+                self._launcher.kill(container_id, Signal.TERM)
+        self._events.pause_applied(container_id, order.number, error)
+
+    async def _try(self, container: _Container, order: PauseContainer | ResumeContainer) -> str:
+        """Apply an effect. Return the reason for a failure, or ""."""
+        pausing = isinstance(order, PauseContainer)
+        try:
+            container.freezer = container.freezer or await self._find(order.container_id)
+            if isinstance(order, ResumeContainer):
+                if container.freezer is not None:
+                    await container.freezer.thaw()
+            elif container.freezer is None:
+                return "the task has exited"
+            else:
+                await self._freeze(container, container.freezer, order)
+        except Exception as error:
+            self._failures.inc()
+            event = "pause failed" if pausing else "resume failed"
+            log.warning(event, container=order.container_id, error=error)
+            if isinstance(error, MesosPyError):
+                return error.message
+            return f"{type(error).__name__}: {error}"
+        if order is container.order:
+            log.info(
+                "container paused" if pausing else "container resumed", container=order.container_id
+            )
+        return ""
+
+    async def _freeze(self, container: _Container, freezer: Freezer, order: PauseContainer) -> None:
+        how = await freezer.lease()
+        await self._leases.hold(order.container_id, order.until_s, how)
+        await freezer.freeze(lambda: container.order is order)
+        # Tell the warden which processes were stopped, in case it cannot find them all later.
+        if (current := await freezer.lease()) != how:
+            await self._leases.hold(order.container_id, order.until_s, current)
