@@ -132,7 +132,7 @@ async def wire(
     )
     if docker is not None:
         # A recovering agent has other tasks to manage, so it starts even without dockerd.
-        await docker.start(required=not recovered.agent_id)
+        await docker.start(docker_saved, required=not recovered.agent_id)
     await launcher.start(others)
     sandboxes.start(core.state.containers)
     await executor_server.start(ExecutorService(executors, base.logins.executors))

@@ -97,6 +97,8 @@ class DockerLauncher:
         # Container id -> Docker id ("" if already removed) of exited containers. They stay in
         # dockerd until their exit status is checkpointed.
         self._exited: dict[str, str] = {}
+        # Checkpointed containers that `recover` has yet to take up, and their last signals.
+        self._expected: dict[str, Signal | None] = {}
         # Set once the event stream has connected for the first time.
         self._connected = asyncio.Event()
         self._files = ThreadPoolExecutor(FILE_THREADS, thread_name_prefix="docker-files")
@@ -127,14 +129,17 @@ class DockerLauncher:
         return len(self._containers)
 
     def __contains__(self, container_id: str) -> bool:
-        return container_id in self._containers or container_id in self._exited
+        known = (self._containers, self._exited, self._expected)
+        return any(container_id in each for each in known)
 
-    async def start(self, *, required: bool = True) -> None:
+    async def start(self, saved: Sequence[SavedContainer] = (), *, required: bool = True) -> None:
         """Create the state directories and connect to dockerd. Raises OSError, UnsupportedFormat.
 
         If dockerd is unreachable, raise Unavailable when `required` is set. Otherwise keep trying
-        in the background, and delay container operations until it responds.
+        in the background, and delay container operations until it responds. Signals for the
+        containers in `saved` are kept until `recover`.
         """
+        self._expected = dict.fromkeys(each.container_id for each in saved)
         self._make_directories()
         # Check now, because an error during recovery would remove the container.
         check_positions_format(self._positions_dir)
@@ -179,6 +184,8 @@ class DockerLauncher:
         self._supervise(container, self._launch(container, spec))
 
     def kill(self, container_id: str, number: Signal) -> None:
+        if container_id in self._expected:
+            self._expected[container_id] = number
         container = self._containers.get(container_id)
         if container is None:
             return
@@ -259,6 +266,7 @@ class DockerLauncher:
         """
         for each in saved:
             container = Container(each.container_id, agent_id, without_volumes(each.resources))
+            container.signal = self._expected.pop(each.container_id, None)
             self._supervise(container, self._recover_container(container, each))
         return self._spawn(self._remove_orphans(agent_id))
 

@@ -53,3 +53,19 @@ async def test_pause_that_a_hung_dockerd_carries_out_too_late_is_undone(host, do
     # Stands for a request that dockerd handles only after the one to resume.
     dockerd.client.pause(*dockerd.ids(agent_id="A1"))
     await eventually(lambda: not dockerd.inspect(agent_id="A1")["State"]["Paused"])
+
+
+async def test_restarted_agent_delivers_the_sigterm_that_a_paused_container_was_owed(host, dockerd):
+    await host.start_busy()
+    await host.pause()
+    dockerd.pause()
+    try:
+        host.master.kill("t")
+        # A ping in the same batch is answered before the kill is handled.
+        await host.master.wait_until_delivered()
+        await host.master.wait_until_delivered()
+        await host.kill()
+    finally:
+        dockerd.resume()
+    await host.start(*host.flags)
+    await eventually(host.file("term").exists)
