@@ -12,6 +12,7 @@ from __future__ import annotations
 import math
 from collections.abc import Collection, Iterable, Iterator
 from functools import partial
+from itertools import chain
 from typing import Final
 
 from master.allocator.filters import blocked_until
@@ -74,6 +75,8 @@ class PlanHeadroom(Headroom):
         super().begin(view, changed)
         # By agent, the CPUs of the tasks that are paused, or that a pass would pause.
         self._lent = dict(self.holds.lent)
+        # By book and framework, the last agent that had room, and the agents still to examine.
+        self._searches: dict[tuple[str, Contender], tuple[str, Iterator[str]]] = {}
         if self.has_plan and self.state.touched:
             self.state.sync(view)
 
@@ -375,27 +378,34 @@ class PlanHeadroom(Headroom):
         size = need.resources
         if not size or _exceeds(size.scalars, book.available(book.leaf(contender.role))):
             return False
-        reach = self._scheduler.reach_index.at(self.now_s)
-        mask = reach.of_need(contender, need) & agents_of(book, reach)
-        for agent_id in self._scheduler.vacancies.with_room(self._view, reach, size, mask):
-            if agent_id not in book.sizes or agent_id not in self._agents:
-                continue
-            agent = self._agents[agent_id]
-            vacant = {name: book.vacant(agent_id, name) for name in book.names}
-            if self.holds.may_apply(agent):
-                in_the_way = self.in_the_way(contender, agent, "long")
-                kept, _ = self.holds.kept(contender, agent, in_the_way, self.now_s)
-                # The CPUs of paused tasks are kept too, but they are not vacant in the first place.
-                add(kept, {"cpus": self.holds.lent.get(agent_id, 0)}, -1)
-                vacant = {name: milli - kept.get(name, 0) for name, milli in vacant.items()}
-            refusals = contender.refusals.get(agent_id, ())
-            if (
-                not _exceeds(size.scalars, vacant)
-                and blocked_until(refusals, size, self.now_s) is None
-                and not self.refusal(contender, agent, size.scalars)
-            ):
-                return True
-        return False
+        # Room only shrinks during a cycle, so each search goes on where the last one has stopped.
+        first, others = self._searches.get((book.name, contender)) or ("", None)
+        if others is None:
+            reach = self._scheduler.reach_index.at(self.now_s)
+            mask = reach.of_need(contender, need) & agents_of(book, reach)
+            others = self._scheduler.vacancies.with_room(self._view, reach, size, mask)
+        usable = (a for a in chain([first], others) if self._is_usable(book, contender, a, size))
+        found = next(usable, "")
+        self._searches[book.name, contender] = found, others
+        return bool(found)
+
+    def _is_usable(self, book: Book, contender: Contender, agent_id: str, size: Resources) -> bool:
+        """Return whether a framework could be offered room for a task on an agent."""
+        agent = self._agents.get(agent_id)
+        if agent is None or agent_id not in book.sizes:
+            return False
+        vacant = {name: book.vacant(agent_id, name) for name in book.names}
+        if self.holds.may_apply(agent):
+            in_the_way = self.in_the_way(contender, agent, "long")
+            kept, _ = self.holds.kept(contender, agent, in_the_way, self.now_s)
+            # The CPUs of paused tasks are kept too, but they are not vacant in the first place.
+            add(kept, {"cpus": self.holds.lent.get(agent_id, 0)}, -1)
+            vacant = {name: milli - kept.get(name, 0) for name, milli in vacant.items()}
+        return (
+            not _exceeds(size.scalars, vacant)
+            and blocked_until(contender.refusals.get(agent_id, ()), size, self.now_s) is None
+            and not self.refusal(contender, agent, size.scalars)
+        )
 
 
 def _exceeds(amounts: Quantities, most: Quantities) -> bool:

@@ -92,7 +92,7 @@ class Report:
                     yield f"{name}, {what}: no agent matches its size and placement and is active"
                 elif not reach.can_fit(one, wait.need, wait.together):
                     yield f"{name}, {what}: its agents could not hold all of it"
-                elif not mask & agents_of(book, reach):
+                elif not mask & agents_of(book, reach) and wait in done.verdicts:
                     where = "on other hosts" if book.siblings else "in other groups"
                     yield f"{name}, {what}: it can run only {where}"
                 elif why := describe(done, wait):

@@ -4,6 +4,7 @@ import pytest
 
 from bench.plans.virtual import Load, slots
 from mesos_py.model.task_states import TASK_RUNNING
+from mesos_py.resources import Resources
 from mesos_py.v1.scheduler_pb2 import Event
 from tests.kit.master.plan_world import apply, join, need, new_world, read, successor
 from tests.kit.master.plans import EAGER, GROUP, Placed, plan_text, planned, read_status
@@ -81,8 +82,11 @@ def test_loan_settings_apply_to_owned_hosts(web, batch, borrowed, reason):
 def test_owned_host_that_is_not_lent_is_explained_to_a_need_that_requires_it():
     cluster = planned([4, 4], {"web": 'owned_hosts = ["node1"]', "batch": "borrow = true"})
     assert not started(cluster, "batch", 1, hosts=["node1"]).running
-    reason = row(cluster, "all", "batch").reason
-    assert "it can run only on other hosts" in reason
+    c = cluster.core.cluster
+    (framework_id,) = c.frameworks
+    (why,) = c.allocator.explain_needs(framework_id, c.ledger, cluster.loop.now_s)
+    assert "role 'web' owns the host, and does not lend" in why
+    assert "role 'web' owns the host, and does not lend" in row(cluster, "all", "batch").reason
 
 
 def test_condition_selects_owned_hosts_and_a_name_takes_precedence():
@@ -116,6 +120,19 @@ def test_owner_reclaims_its_host_and_spares_younger_tasks_on_other_hosts(units, 
     # Inferred demand is reclaimed in steps, until the framework declines one.
     assert (len(old.killed), young.notices) == (3 if stated else 4, [])
     assert old.notices[0][2].startswith("reclaimed for web (owns this host, ")
+
+
+@pytest.mark.parametrize("units", ["", RESOURCES])
+def test_owner_reclaims_all_of_unlike_hosts_including_their_gpus(units):
+    consumers = LENDING | {"web": 'owned_hosts = ["node1", "big"], lend = true'}
+    cluster = planned([4, 4], consumers, units, tables="")
+    big = Resources.of(cpus=2, mem=65536, gpus=2)
+    cluster.add_agent(big, "big")
+    batch = started(cluster, "batch", 100, wait_s=3600)
+    whole_hosts = [Placed(cluster, "web", 1, each) for each in (big, slots(4))]
+    cluster.run_for(RECLAIM_S)
+    assert [each.hosts() for each in whole_hosts] == [{"big": 1}, {"node1": 1}]
+    assert batch.hosts() == {"node2": 4}
 
 
 def test_owner_reclaims_its_host_before_the_quantity_that_it_owns():

@@ -71,6 +71,32 @@ async def test_visible_consumer_omits_its_hidden_frameworks_and_subroles(planned
         assert word not in str(await status(planned, action, on=[target]))
 
 
+async def test_plan_status_omits_the_hosts_of_a_hidden_consumer(planned):
+    planned.world.agent("till")
+    consumers = {"ads": "borrow = true", "shop": 'owned_hosts = ["till", "gone"], lend = true'}
+    plan_world.apply(planned.world, consumers, tables=GROUP)
+    whole = await status(planned)
+    assert [(each.name, list(each.hosts)) for each in whole.groups][1:] == [("all:shop", ["till"])]
+    assert "gone" in str(whole.warnings)
+    part = str(await status(planned, Action.VIEW_ROLES, on=["shop"]))
+    assert [each for each in ("shop", "till", "gone") if each in part] == []
+
+
+async def test_dry_run_lists_the_tasks_on_a_host_that_a_plan_gives_away(planned):
+    planned.world.core.set_policy("shop", RolePolicy(), planned.world.clock.now())
+    plan_world.need(plan_world.join(planned.world, "shop"), 1)
+    planned.world.advance(1)
+    text = plan_text({"ads": "", "shop": 'owned_hosts = { where = "cpus == 1" }'}, tables=GROUP)
+    call = Call(type=Call.CHECK_PLAN, check_plan={"text": text, "dry_run": True})
+    review = (await planned.service.answer(call, caller_without())).check_plan
+    assert [each.task_id for each in review.victims] == ["ads-task"]
+    assert {(each.group, each.consumer): each.after["slots"] for each in review.targets} == {
+        ("all", "ads"): 0,
+        ("all:shop", "ads"): 0,
+        ("all:shop", "shop"): 1,
+    }
+
+
 async def test_dry_run_does_not_name_hidden_victims(planned):
     planned.world.core.set_policy("shop", RolePolicy(), planned.world.clock.now())
     plan_world.need(plan_world.join(planned.world, "shop"), 1)
