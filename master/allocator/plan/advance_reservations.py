@@ -28,8 +28,9 @@ def allowance(book: Book, role: str, agent: AgentRow, own: Iterable[Window]) -> 
     found = {}
     for room in book.rooms if unused else ():
         name, nodes = room.column.name, (leaf, *leaf.capped)
+        others = book.other_rooms(name)
         left = min(
-            limits.overall(book, room.column, node).left - sum(room.held[node.index : node.end])
+            limits.overall(room.column, node, others).left - sum(room.held[node.index : node.end])
             for node in nodes
         )
         # A reservation of only CPUs must not be useless for lack of the memory that goes with them.

@@ -18,8 +18,8 @@ from fractions import Fraction
 from typing import Final, TypeAlias
 
 from master.allocator.headroom import ESSENTIAL
-from master.allocator.plan import limits
 from master.allocator.plan.groups import DEFAULT_SLOT, NO_SIZE, Meter, Size, Vector
+from master.allocator.plan.limits import Limit, Others, tightest
 from master.allocator.plan.model import Group, Plan
 from master.allocator.plan.room import LenderSets, Room
 from master.allocator.plan.slots import Slots, convert
@@ -303,7 +303,16 @@ class Book:
     def limits(self, column: Column, leaf: Node) -> dict[int, int]:
         """Return what the group's other books leave of the limits on a leaf's path, by index."""
         nodes = leaf, *leaf.capped
-        return {node.index: limits.tightest(self, column, node).left for node in nodes}
+        return {node.index: self.tightest_limit(column, node).left for node in nodes}
+
+    def tightest_limit(self, column: Column, node: Node) -> Limit:
+        """Return the limit that allows a consumer to hold the least here."""
+        return tightest(column, node, self.other_rooms(column.name), self.tree.owner)
+
+    def other_rooms(self, name: str) -> Others:
+        """Return the accounts of one resource in the group's other books, with their owners."""
+        others = (each for each in self.siblings if each.sizes and name in each.names)
+        return [(each.tree.owner, each.rooms[each.names.index(name)]) for each in others]
 
     def _shares_limits(self, leaf: Node) -> bool:
         return bool(self.siblings) and (bool(leaf.capped) or leaf.index in self.tree.limited)
@@ -462,7 +471,7 @@ class Book:
         """Reduce the limits by what is held in the group's other books."""
         left = list(column.limit)
         for index, node in self.tree.limited.items():
-            left[index] = limits.tightest(self, column, node).left
+            left[index] = self.tightest_limit(column, node).left
         return replace(column, limit=left)
 
     def _compute(self, wants: Sequence[Sequence[int]], grains: Sequence[int]) -> list[Target]:

@@ -7,14 +7,14 @@ on all owned hosts together.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
-from typing import TYPE_CHECKING, NamedTuple
+from collections.abc import Iterable, Sequence
+from typing import NamedTuple, TypeAlias
 
 from master.allocator.plan.room import Room
 from master.allocator.plan.tree import UNLIMITED, Column, Node
 
-if TYPE_CHECKING:
-    from master.allocator.plan.book import Book
+# For each other book of a group, the owner of its hosts and its accounts of one resource.
+Others: TypeAlias = Sequence[tuple[Node | None, Room]]
 
 
 class Limit(NamedTuple):
@@ -25,22 +25,21 @@ class Limit(NamedTuple):
     left: int
 
 
-def overall(book: Book, column: Column, node: Node) -> Limit:
+def overall(column: Column, node: Node, others: Others) -> Limit:
     """Return what a consumer's `limit` allows it to hold in one book of a group."""
-    others = _other_rooms(book, column.name)
     used = ((room.column.limit[node.index], _counted(each, room, node)) for each, room in others)
     return _limit("limit", column.limit[node.index], used)
 
 
-def tightest(book: Book, column: Column, node: Node) -> Limit:
-    """Return the limit that allows a consumer to hold the least in one book of a group."""
-    index, owner, found = node.index, book.tree.owner, overall(book, column, node)
+def tightest(column: Column, node: Node, others: Others, owner: Node | None) -> Limit:
+    """Return the limit that allows a consumer to hold the least in the book of an `owner`."""
+    index, found = node.index, overall(column, node, others)
     if owner is None:
         return found
     # All that is held on a branch's hosts is shared, and on another leaf's hosts it is borrowed.
     alike = [
         room
-        for each, room in _other_rooms(book, column.name)
+        for each, room in others
         if each is not None and bool(each.children) == bool(owner.children)
     ]
     if owner.children and node.settings.share_limit is not None:
@@ -53,13 +52,6 @@ def tightest(book: Book, column: Column, node: Node) -> Limit:
     else:
         return found
     return other if other.left < min(found.left, other.value) else found
-
-
-def _other_rooms(book: Book, name: str) -> Iterator[tuple[Node | None, Room]]:
-    """Yield the owner of each other book of the group, with its accounts of one resource."""
-    for other in book.siblings:
-        if other.sizes and name in other.names:
-            yield other.tree.owner, other.rooms[other.names.index(name)]
 
 
 def _counted(owner: Node | None, room: Room, node: Node) -> int:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from master.allocator.plan import limits
 from master.allocator.plan.book import Book
 from master.allocator.plan.model import Plan
 from master.allocator.plan.tree import Node
@@ -144,7 +143,7 @@ def _limit_reached(
     for node in (leaf, *leaf.capped):
         span = slice(node.index, node.end)
         idle = sum(kept[span]) - kept[leaf.index]
-        key, value, left = limits.tightest(book, column, node)
+        key, value, left = book.tightest_limit(column, node)
         if sum(amounts[span]) + idle + more >= left:
             verb = "is limited to" if more else f"has reached its {key} of"
             text = f"{_subject(leaf, node)} {verb} {_amount(book, dimension, value)}"
