@@ -501,12 +501,11 @@ class Job:
         pause, was_paused = status.pause, instance.index in self.paused
         if status.state == TASK_RUNNING and pause.paused:
             self.paused.add(instance.index)
-            why = f": {pause.message}" if pause.message else ""
-            return "" if was_paused else f"paused to lend its CPUs{why}"
+            return "" if was_paused else f"paused {pause.message or 'for short work'}"
         self.paused.discard(instance.index)
         if not was_paused or status.state != TASK_RUNNING:
             return ""
-        return f"resumed after {format_duration(pause.total_seconds)} of pauses in all"
+        return f"resumed; paused for {format_duration(pause.total_seconds)} in total"
 
     def release(self, instance: Instance) -> None:
         """End an instance's backoff, so that it takes the next offer."""

@@ -49,8 +49,8 @@ def test_each_pause_and_resume_is_reported_once():
     heard = [run.update(0, each) for each in (RUNNING, PAUSED, PAUSED, RESUMED, RESUMED)]
 
     assert [each.text for each in heard if each.pause_changed] == [
-        "paused to lend its CPUs: for bob",
-        "resumed after 1 min 15 s of pauses in all",
+        "paused for bob",
+        "resumed; paused for 1 min 15 s in total",
     ]
     assert not any(each.ended for each in heard)
 
