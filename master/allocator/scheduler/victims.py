@@ -198,7 +198,9 @@ class Search:
     def _is_paced(self, spent: Spent, victims: Sequence[Choice], *, is_first: bool) -> bool:
         """Return whether new notices must wait for a later round. A gang is never split."""
         policy, wait = self._model.policy, self._wait
-        if not any(each.is_new for each in victims) or (wait.need.gang and not is_first):
+        # An advance reservation must start on time.
+        paced = (each for each in victims if each.is_new and each.cause is not Cause.RESERVATION)
+        if not any(paced) or (wait.need.gang and not is_first):
             return False
         is_guaranteed = units_within_guarantee(policy, wait) > 0
         is_paced = policy.is_enough(spent, is_guaranteed=is_guaranteed)
@@ -332,13 +334,15 @@ class Search:
         if unit in self._spared or not self._helps(unit, lacking):
             return None
         terms = model.policy.terms(site.pool, task.role)
-        grace_s = (
-            model.policy.options.revocation_grace_s if terms.grace_s is None else terms.grace_s
-        )
+        grace_s = terms.grace_s
+        if grace_s is None or model.rules.has_reservation(self._wait.contender.role, site.agent):
+            grace_s = model.policy.options.revocation_grace_s
         deadline_s = model.now_s + grace_s
         ends_in_time = not unit.noticed_for and all(t.until_s <= deadline_s for t in unit.tasks)
         if unit.is_leaving or ends_in_time:
             return Choice(unit, None, _FREE)
+        if model.policy.reach.with_windows and self._is_reserved_elsewhere(unit, site):
+            return None
         key = unit, site.pool.name, *lacking
         is_unchanged = model.mark() == self._mark
         if is_unchanged and key in self._refused:
@@ -352,6 +356,20 @@ class Search:
             return None
         tier = (not unit.noticed_for, right.is_last_resort, bool(task.unit.service), *terms.order)
         return Choice(unit, right.cause, Price(tier, *costs))
+
+    def _is_reserved_elsewhere(self, unit: Unit, site: Site) -> bool:
+        """Return whether a unit runs in an advance reservation of another role, on another agent.
+
+        On the reserved agent itself, the freed resources would be closed to the need.
+        """
+        model, role = self._model, self._wait.contender.role
+        agents = (model.site(task.agent_id).agent for task in unit.tasks)
+        return any(
+            model.rules.has_reservation(unit.first.role, agent)
+            and not model.rules.has_reservation(role, agent)
+            for agent in agents
+            if agent is not site.agent
+        )
 
     def _helps(self, unit: Unit, lacking: Collection[str]) -> bool:
         size = self._wait.need.resources

@@ -188,6 +188,22 @@ def test_reservation_starts_on_time_on_resources_that_their_owner_uses(owner, un
     assert cpus_of(settle(h)) == {"course": 2}
 
 
+def test_pace_of_reclaim_does_not_delay_a_reservation():
+    h = planned({"hog": "", "course": ""}, "max_kills_per_s = 1")
+    hog(h, "a0", SLOT, 4, **OLD)
+    reserve(h)
+    wanting(h, "course", 4)
+    assert len(victims(h.round())) == 4
+
+
+def test_reservation_does_not_wait_for_a_task_that_ends_within_its_consumers_long_grace():
+    h = planned({"hog": 'reclaim_grace = "1h"', "course": ""})
+    hog(h, "a0", SLOT, 4, limit_s=1.5 * HOUR_S, **OLD)
+    reserve(h)
+    wanting(h, "course", 4)
+    assert len(victims(h.round())) == 4
+
+
 @OWNERSHIP
 @pytest.mark.parametrize("has_needs", [True, False])
 def test_reservation_opens_only_the_reserved_part_of_what_an_idle_owner_keeps(owner, has_needs):
@@ -243,6 +259,15 @@ def test_tasks_within_a_reservation_survive_rebalancing_and_their_hosts_owner():
     h.advance(1.0)
     wanting(h, "web", 4)
     assert (cpus_of(settle(h)), h.revocations()) == ({"web": 2}, [])
+
+
+def test_lender_does_not_reclaim_tasks_within_a_reservation_to_use_another_agent():
+    consumers = {"hog": "borrow = true", "web": "owned = 4, lend = true", "db": "owned = 4"}
+    h = planned(consumers, agents=[AGENT] * 2)
+    reserve(h, role="hog")
+    hog(h, "a0", SLOT, 4, **OLD)
+    wanting(h, "web", 4)
+    assert victims(h.round()) == []
 
 
 # --- Maintenance ---------------------------------------------------------------------------------
