@@ -376,8 +376,8 @@ class Engine(Allocator):
         return found
 
     def pauses(self) -> list[Pause]:
-        found, self.scheduler.pauses = self.scheduler.pauses, []
-        return found
+        found, self.scheduler.pauses = self.scheduler.pauses, {}
+        return list(found.values())
 
     def reduced(self) -> list[tuple[Revocation, Revocation]]:
         found, self.scheduler.notices.reduced = self.scheduler.notices.reduced, []

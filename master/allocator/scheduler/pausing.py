@@ -83,9 +83,26 @@ class Pauser:
         debts = {site.agent.agent_id: -site.spare["cpus"] for site in sites}
         for unit in _enough(order, debts):
             model.pause(unit, lends=self._may_prolong(unit))
+        for unit in (each for each in order if each not in model.paused):
+            self._keep_for_headroom(unit)
         for site in sites:
             # An agent is overdrawn if it has resumed a task whose CPUs are still in use.
             site.spare["cpus"] = max(0, site.spare["cpus"])
+
+    def _keep_for_headroom(self, unit: Unit) -> None:
+        """Keep a unit paused if short work would otherwise have used up a guarantee's free CPUs."""
+        model, first = self._model, unit.first
+        lacking = model.rules.quota.deficit().get("cpus", 0)
+        for site in (model.site(task.agent_id) for task in unit.tasks) if lacking else ():
+            borrowers = (
+                task
+                for task in model.units.tasks_on(site.agent.agent_id)
+                if (first.paused_since_s or 0.0) <= task.since_s and task.until_s <= first.resumes_s
+            )
+            if (owed := min(lacking, cpus_of(borrowers) - site.borrowed)) > 0:
+                model.pause(unit, lends=self._may_prolong(unit))
+                model.borrow(site, min(owed, site.loan))
+                return
 
     def lend(self, wait: Wait, count: int, pools: Sequence[Pool]) -> int:
         """Place up to `count` tasks of a short need on the CPUs of paused units."""
@@ -181,7 +198,7 @@ class Pauser:
     ) -> tuple[_Price, list[Unit]] | None:
         """Return the units to pause on an agent so that one more task fits, or None."""
         model, agent_id, mark = self._model, site.agent.agent_id, self._model.mark()
-        lacking = self._lacking(wait, site) - site.loan
+        lacking = unpaused = self._lacking(wait, site)[1]
         if lacking <= 0 and not is_within:
             return None
         units = [each for each in model.units.on(agent_id) if self._is_pausable(each, wait)]
@@ -196,19 +213,28 @@ class Pauser:
         model.undo(mark)
         if lacking > 0:
             return None
-        picked = _enough(picked, {agent_id: self._lacking(wait, site) - site.loan})
+        picked = _enough(picked, {agent_id: unpaused})
         self._borrow(wait, site, picked)
         obstacle, idle = model.obstacle(wait, site), site.loan
         model.undo(mark)
         return None if obstacle else (self._price(picked, idle), picked)
 
-    def _lacking(self, wait: Wait, site: Site) -> int:
-        return max(0, wait.size["cpus"] - self._model.room(wait, site).get("cpus", 0))
+    def _lacking(self, wait: Wait, site: Site) -> tuple[int, int]:
+        """Return how many CPUs a task must borrow on an agent, and how many must yet be paused.
+
+        CPUs that are free but kept for a guarantee are lacking too.
+        """
+        model, cpus = self._model, wait.size["cpus"]
+        missing = max(0, cpus - model.room(wait, site).get("cpus", 0))
+        cap = model.rules.caps(wait.contender.role, site.agent).get("cpus")
+        denied = cpus - cap.maximum if cap is not None and cap.code == "quota" else 0
+        return max(missing, denied), max(missing - site.loan, denied)
 
     def _borrow(self, wait: Wait, site: Site, units: Sequence[Unit]) -> None:
+        cpus, _ = self._lacking(wait, site)
         for unit in units:
             self._model.pause(unit, lends=True)
-        self._model.borrow(site, min(site.loan, self._lacking(wait, site)))
+        self._model.borrow(site, min(site.loan, cpus))
 
     # --- Units -----------------------------------------------------------------------------------
 

@@ -65,7 +65,7 @@ class Scheduler:
         is_stale: Whether the cluster has changed since the last pass.
         wake_s: When the next pass is due even if nothing changes.
         due: The bookings to offer despite earlier declines. The reader clears it.
-        pauses: The changes to paused tasks that the last pass wants. The reader clears it.
+        pauses: The changes to paused tasks that the master has yet to fetch and clear.
         lapses: How often a framework has left preempted resources unused.
     """
 
@@ -85,7 +85,7 @@ class Scheduler:
         self.calendar = Calendar()
         self.notices = Notices()
         self.timeline = Timeline(options.revocation_grace_s)
-        self.pauses: list[Pause] = []
+        self.pauses: dict[TaskKey, Pause] = {}
         self.outlooks: Mapping[str, Outlook] = {}
         self.guesses: Mapping[Contender, Guess] = {}
         self.preempting: dict[str, Collection[tuple[str, str]]] = {}
@@ -128,7 +128,7 @@ class Scheduler:
             rules.begin(view, ())
             self._apply(done, now_s, may_preempt=may_preempt)
         else:
-            self.calendar, self.outlooks, self.pauses = Calendar(), {}, []
+            self.calendar, self.outlooks = Calendar(), {}
         offerable = (b.agent_id for b in self.calendar if b.is_offerable and b.owner.contending)
         return [*before.differences(self.calendar), *offerable]
 
@@ -249,7 +249,9 @@ class Scheduler:
     def _apply(self, done: Pass, now_s: float, *, may_preempt: bool) -> None:
         self.calendar = results.calendar_of(done)
         self.outlooks = results.outlooks_of(done, self.calendar)
-        self.pauses = list(done.pauser.changes())
+        # A transaction may have started work on account of a pause that is still to be fetched.
+        self.pauses = {key: each for key, each in self.pauses.items() if each.until_s is not None}
+        self.pauses |= {(each.framework_id, each.task_id): each for each in done.pauser.changes()}
         units = done.model.units
         self._killed_s = units.killed_s
         if may_preempt:

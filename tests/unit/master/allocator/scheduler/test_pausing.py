@@ -245,3 +245,14 @@ def test_explanation_suggests_a_time_limit_only_if_that_would_start_the_need(pau
     settle(h)
     assert ("--time-limit 10m would start it now" in h.why("f")[0]) == pausable
     assert paused(h) == []
+
+
+def test_short_task_leaves_a_guarantee_its_free_cpu_on_the_same_agent_until_it_ends():
+    h = busy(tasks=3)
+    h.rule("idle", guarantee={"cpus": 1000})
+    (short,) = start_short(h)
+    assert (len(paused(h)), h.cluster.free("a0").scalar("cpus")) == (1, 1)
+    h.change_framework("f", needs=())
+    h.end(short)
+    settle(h)
+    assert paused(h) == []
