@@ -60,6 +60,12 @@ def above_zero(value: float) -> None:
         raise ValueError("must be above zero")
 
 
+def zero_or_a_second(value: float) -> None:
+    """Validate that a duration is off or at least one second."""
+    if value and not value >= 1:
+        raise ValueError("must be 0 or at least 1s")
+
+
 def known_victims(value: str) -> None:
     """Validate that a flag names a built-in or installed victim policy."""
     known = plugins.names(_VICTIMS_GROUP, dict.fromkeys(VICTIMS, ""))
@@ -122,6 +128,17 @@ class AllocationFlags:
             "A gang or large task beyond its share books resources only while the tasks in its way "
             "have a time limit, or are younger than this or than half of its wait; 0 disables all "
             "bookings of a later start"
+        ),
+    )
+    usage_half_life_s: float = flag(
+        0.0,
+        kind=config.duration_s,
+        check=zero_or_a_second,
+        group="Allocation",
+        help=(
+            "Let past usage, which loses half of its weight in this time, count in the order of "
+            "waiting work and in the division of free resources; 0 counts only current usage. "
+            "Under a plan, it orders only the roles and users within a consumer"
         ),
     )
     short_task_share: float = flag(
@@ -297,6 +314,9 @@ def require_consistent(flags: AllocationFlags, allocator: str, offer_timeout_s: 
     if flags.priority_preemption and allocator in _WITHOUT_PRIORITIES:
         reason = f"has no effect with --allocator {allocator}, which ignores priorities"
         _raise_conflict(flags, "priority_preemption", reason)
+    if flags.usage_half_life_s and allocator == "lottery":
+        reason = "has no effect with --allocator lottery, which ignores usage"
+        _raise_conflict(flags, "usage_half_life_s", reason)
     for field in ("short_task_share", "min_offer_share") if allocator == "plan" else ():
         if getattr(flags, field):
             reason = "cannot be combined with --allocator plan: it would withhold owned resources"

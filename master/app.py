@@ -28,7 +28,7 @@ from master.registry.base import Storage
 from master.registry.memory import MemoryStorage
 from master.registry.sqlite import SqliteStorage
 from master.security import make_guard
-from master.term import Term, TermContext, make_allocator
+from master.term import ALLOCATORS, Term, TermContext, make_allocator
 from master.uploads import pins
 from master.uploads.service import UploadService
 from master.uploads.store import UploadStore
@@ -177,6 +177,11 @@ class MasterDaemon:
                 raise InvalidValue("--ip", flags.ip, reason)
         parse_networks(flags.v0_callback_networks)
         make_allocator(flags, parse_weights(flags.weights))
+        if flags.usage_half_life_s and flags.allocator not in ALLOCATORS:
+            log.warning(
+                "--usage-half-life affects shares only if the allocator handles PastUsage",
+                allocator=flags.allocator,
+            )
 
     def _start_security(self, stack: contextlib.AsyncExitStack) -> None:
         """Load the certificates and policy, and start watching their files."""

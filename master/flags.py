@@ -397,6 +397,7 @@ def options_of(flags: MasterFlags, *, durable: bool) -> Options:
         max_completed_tasks=flags.max_completed_tasks_per_framework,
         max_unreachable_tasks=flags.max_unreachable_tasks_per_framework,
         allocation_window_s=flags.allocation_window_s,
+        usage_half_life_s=flags.usage_half_life_s,
         protocol_version=rpc.PROTOCOL_VERSION,
         durable=durable,
         authenticate_frameworks=bool(flags.authenticate_frameworks),

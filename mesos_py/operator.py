@@ -40,6 +40,7 @@ from mesos_py.security.identity import Identity
 from mesos_py.transport import rpc
 from mesos_py.v1 import (
     agent_pb2,
+    calendar_pb2,
     history_pb2,
     jobs_pb2,
     maintenance_pb2,
@@ -464,6 +465,30 @@ class OperatorClient:
         """Mark machines as up again and remove them from the schedule."""
         call = pb.Call(type=pb.Call.STOP_MAINTENANCE)
         call.stop_maintenance.machines.extend(machines)
+        self.execute(call)
+
+    # --- Advance reservations --------------------------------------------------------------------
+
+    def advance_reservations(self) -> list[calendar_pb2.Status]:
+        """Return the advance reservations that have not ended, earliest first."""
+        response = self.execute(pb.Call(type=pb.Call.GET_ADVANCE_RESERVATIONS))
+        return list(response.get_advance_reservations.statuses)
+
+    def create_advance_reservation(
+        self, reservation: calendar_pb2.Reservation, *, force: bool = False
+    ) -> calendar_pb2.Status:
+        """Book hosts or resources for a role, and return where the master has placed them.
+
+        `force` accepts running tasks that may be preempted at the start, and unknown hosts.
+        """
+        request = calendar_pb2.Create(reservation=reservation, force=force)
+        call = pb.Call(type=pb.Call.CREATE_ADVANCE_RESERVATION, create_advance_reservation=request)
+        return self.execute(call).create_advance_reservation
+
+    def delete_advance_reservation(self, name: str) -> None:
+        """Delete an advance reservation. Its tasks keep running."""
+        call = pb.Call(type=pb.Call.DELETE_ADVANCE_RESERVATION)
+        call.delete_advance_reservation.name = name
         self.execute(call)
 
     # ---- Files -----------------------------------------------------------

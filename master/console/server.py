@@ -25,6 +25,7 @@ from master.console.downloads import Downloads
 from master.console.pages import (
     activity,
     agents,
+    calendar,
     explanations,
     frameworks,
     jobs,
@@ -81,6 +82,8 @@ PAGES: Final[dict[str, Callable[[Query], Awaitable[Json]]]] = {
     "conflicts": activity.conflicts,
     "reclaims": activity.reclaims,
     "maintenance": activity.maintenance,
+    "advance-reservations": calendar.reservations,
+    "timeline": calendar.timeline,
 }
 
 

@@ -48,7 +48,9 @@ def findings(c: Cluster, framework: Framework, now: Now) -> list[str]:
     found.extend(needs.findings(c, framework))
     uncovered = need_findings.uncovered(c, framework)
     why_unmet = (
-        text for need in uncovered[:MAX_REASONS] for text in need_findings.unmet(c, framework, need)
+        text
+        for need in uncovered[:MAX_REASONS]
+        for text in need_findings.unmet(c, framework, need, now)
     )
     found.extend(dict.fromkeys(why_unmet))
     if uncovered:
@@ -146,6 +148,7 @@ def task_findings(c: Cluster, framework: Framework, task: Task) -> list[str]:
     agent = c.agents.get(task.agent_id)
     where = agent.info.hostname if agent is not None else task.agent_id
     found = [f"task {task.task_id!r} is {short_name(task.state)} on {where}"]
+    found += pause_findings(task)
     if task.statuses:
         latest = task.statuses[-1]
         if latest.HasField("healthy"):
@@ -156,6 +159,14 @@ def task_findings(c: Cluster, framework: Framework, task: Task) -> list[str]:
         if detail:
             found.append(detail)
     return found + task_connection_findings(c, framework, task)
+
+
+def pause_findings(task: Task) -> list[str]:
+    """Say for whom a task is paused, if it is."""
+    if task.pause is None or not task.is_paused:
+        return []
+    why = f": {task.pause.message}" if task.pause.message else ""
+    return [f"it is paused and keeps its memory{why}"]
 
 
 def task_connection_findings(c: Cluster, framework: Framework, task: Task) -> list[str]:

@@ -30,6 +30,7 @@ from master.core.agents import (
     recovery,
     registration,
 )
+from master.core.calendar import reservations
 from master.core.frameworks import (
     executor_messages,
     framework_lifecycle,
@@ -45,7 +46,7 @@ from master.core.offers import (
     resource_operations,
     revocation,
 )
-from master.core.roles import guarantees, needs, plans, policies
+from master.core.roles import guarantees, needs, past_usage, plans, policies
 from master.core.state.cluster import LIVENESS_TIMERS, STALL_S, Cluster, Options
 from master.core.state.outbox import Outbox
 from master.core.state.records import Agent, Task
@@ -292,6 +293,9 @@ class Master:
         if earliest is not None and now.monotonic_s - earliest > STALL_S:
             self._compensate_stall(now.monotonic_s - earliest, now)
         c.follow_wall_clock(now)
+        if c.past_usage is not None:
+            # Simulations start without `recover`.
+            past_usage.start(c, now)
         if behind:
             c.allocation.behind_s = now.monotonic_s
         strained = now.monotonic_s - c.allocation.behind_s < STRAINED_S
@@ -420,6 +424,9 @@ _TIMERS: Final[dict[str, Callable[[Cluster, str, Now], object]]] = {
     "silent": offer_lifecycle.pause_expired,
     "revoke": revocation.on_deadline,
     "pause": pauses.on_timer,
+    "calendar": reservations.review,
+    "usage": past_usage.sample,
+    "usage-store": past_usage.store,
     "earmarks": earmarks.advance,
     "guarantees": guarantees.push,
     "plan": plans.on_clock,

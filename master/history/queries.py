@@ -46,7 +46,10 @@ _COLUMNS: Final = ", ".join([*Stored._fields[:-1], *Profile._fields])
 _USAGE_FIELDS: Final = (
     *("name", "tasks", "cpu_hours", "mem_gb_hours", "gpu_hours"),
     *("preempted_tasks", "lost_cpu_hours", "lost_mem_gb_hours", "lost_gpu_hours"),
+    *("paused_hours", "paused_cpu_hours"),
 )
+# The tag of `Task.pause`. Details that lack these bytes need no parsing.
+_PAUSE_TAG: Final = pb.Task(pause=pb.TaskPause()).SerializeToString()[:-1].hex()
 _JOIN: Final = "CROSS JOIN profiles USING (profile)"
 _NEXT_PERIOD: Final = f"""SELECT {OWN_PERIOD} FROM launches INDEXED BY by_launch
     WHERE {OWN_PERIOD} > period ORDER BY {OWN_PERIOD} LIMIT 1"""
@@ -126,16 +129,21 @@ def usage(
         "SELECT name FROM users UNION SELECT user FROM live UNION SELECT framework_user FROM live"
     )
     db.create_function("lost_work", 1, _lost_work, deterministic=True)
-    # Only killed tasks are parsed.
+    db.create_function("paused_part", 2, _paused_part, deterministic=True)
+    # Only killed and paused tasks are parsed.
     columns = f"""{query.by} AS owner, kind, cpus, mem, gpus,
         CASE state WHEN {TASK_KILLED} THEN lost_work(details) ELSE 0 END AS lost,
+        CASE WHEN instr(details, x'{_PAUSE_TAG}') THEN paused_part(details, ended - launched)
+            ELSE 0 END AS paused,
         max(0, min(ended, :until) - max(launched, :since)) / 3600.0 / {MILLI} AS hours"""
     where = f"""ended > :since AND launched <= :until AND kind != {REJECTED}
         AND {_visible(db, caller, users)}"""
     sums = db.execute(
-        f"""SELECT owner, sum(kind = {TASK}), total(cpus * hours), total(mem * hours) / 1024,
-            total(gpus * hours), sum(lost), total(lost * cpus * hours),
-            total(lost * mem * hours) / 1024, total(lost * gpus * hours)
+        f"""SELECT owner, sum(kind = {TASK}), total((1 - paused) * cpus * hours),
+            total(mem * hours) / 1024, total(gpus * hours),
+            sum(lost), total(lost * (1 - paused) * cpus * hours),
+            total(lost * mem * hours) / 1024, total(lost * gpus * hours),
+            total(paused * hours) * {MILLI}, total(paused * cpus * hours)
         FROM (
             SELECT {columns} FROM launches {_JOIN}
             WHERE {where} AND id >= {first_id(query.since)} AND id NOT IN (SELECT id {both})
@@ -152,6 +160,12 @@ def usage(
 def _lost_work(details: bytes) -> bool:
     task = pb.Task.FromString(details)
     return bool(task.statuses) and loses_work(task.statuses[-1], task.labels)
+
+
+def _paused_part(details: bytes, length_s: float) -> float:
+    """Return the fraction of its life that a task was paused; the history does not say when."""
+    paused_s = pb.Task.FromString(details).pause.total_seconds
+    return min(paused_s / length_s, 1.0) if paused_s > 0 and length_s > 0 else 0.0
 
 
 def _visible(db: Db, caller: Caller, select_users: str) -> str:

@@ -130,6 +130,7 @@ async def _settle(recorder: Recorder) -> str:
 
 async def _live_rows(recorder: Recorder, now_s: float) -> list[rows.Row]:
     frameworks, encoder = dict(recorder.cluster.frameworks), rows.Encoder()
+    monotonic_s = recorder.clock.now().monotonic_s
     holders: list[Task | Executor] = []
     for framework in frameworks.values():
         holders += framework.tasks.values()
@@ -137,7 +138,7 @@ async def _live_rows(recorder: Recorder, now_s: float) -> list[rows.Row]:
 
     def row(holder: Task | Executor) -> rows.Row:
         if isinstance(holder, Task):
-            return encoder.task(frameworks[holder.framework_id], holder, now_s)
+            return encoder.task(frameworks[holder.framework_id], holder, now_s, monotonic_s)
         return rows.of_executor(frameworks[holder.framework_id], holder, now_s)
 
     return await sliced(row, holders, SLICE_S)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import json
+import math
 import zlib
 from typing import Final, NamedTuple, TypeAlias
 
@@ -85,8 +86,13 @@ class Encoder:
     def __init__(self) -> None:
         self._shared: dict[tuple[object, ...], _Shared] = {}
 
-    def task(self, framework: Framework, task: Task, now_s: float) -> Row:
-        """Describe a task, which ends at `now_s` unless it has released its resources."""
+    def task(
+        self, framework: Framework, task: Task, now_s: float, monotonic_s: float = -math.inf
+    ) -> Row:
+        """Describe a task, which ends at `now_s` unless it has released its resources.
+
+        `monotonic_s` is the same time on the monotonic clock, and is needed for a paused task.
+        """
         extras, launched_s, statuses = task.extras, task.launched_wall_s, task.statuses.raw
         user = None if extras is None else extras.user
         key = id(framework.info), id(task.resources), task.role, task.state, user, not launched_s
@@ -102,6 +108,9 @@ class Encoder:
             details += raw
         if extras is not None:
             details += extras.SerializeToString()
+        if task.pause is not None:
+            pause = pb.TaskPause(total_seconds=task.pause.total_s(monotonic_s))
+            details += pb.Task(pause=pause).SerializeToString()
         if task.executor_id is not None:
             details += pb.Task(
                 executor_id=pb.ExecutorID(value=task.executor_id)

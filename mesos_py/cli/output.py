@@ -38,6 +38,7 @@ _STATE_STYLES: Final = {
     "UNREACHABLE": "red",
     "KILLED": "yellow",
     "KILLING": "yellow",
+    "PAUSED": "yellow",
     "healthy": "green",
     "unhealthy": "red",
     "connected": "green",

@@ -26,11 +26,16 @@ def resources(messages: Iterable[types_pb2.Resource]) -> Json:
 def free(agent: pb.Response.GetAgents.Agent) -> Json:
     """Return the agent's resources that are not allocated, offered or withheld."""
     left = res.Resources.from_proto("total", agent.total_resources)
+    if agent.lent_cpus:
+        left = left + res.Resources.of(cpus=agent.lent_cpus)
     for name, part in (
         ("allocated", [*agent.allocated_resources, *agent.allocated_to_others]),
         ("offered", [*agent.offered_resources, *agent.offered_to_others]),
     ):
         taken = res.Resources.from_proto(name, part)
+        if (overdrawn := taken.scalars.get("cpus", 0) - left.scalars.get("cpus", 0)) > 0:
+            # A paused task has resumed while another task still uses its CPUs.
+            taken = taken - res.Resources({"cpus": overdrawn})
         if not left.contains(taken):
             # The agent re-registered with fewer resources than its tasks use.
             return {}
@@ -61,6 +66,7 @@ def agent_row(agent: pb.Response.GetAgents.Agent) -> Json:
         "allocated": resources([*agent.allocated_resources, *agent.allocated_to_others]),
         "offered": resources([*agent.offered_resources, *agent.offered_to_others]),
         "free": free(agent),
+        "lent_cpus": agent.lent_cpus,
         "tasks": agent.running_tasks,
         "registered": _timestamp(agent, "registered_time"),
         "reregistered": _timestamp(agent, "reregistered_time"),
@@ -166,6 +172,15 @@ def role_row(role: types_pb2.Role) -> Json:
         "limit": _scalars(role.policy.limits),
         "need_limit": _scalars(role.policy.need_limits),
         "agents": list(role.policy.agents),
+        "past_usage": _past_usage(role.past_usage) if role.HasField("past_usage") else None,
+    }
+
+
+def _past_usage(past: types_pb2.PastUsage) -> Json:
+    return {
+        "half_life": past.half_life_seconds,
+        "resources": resources(past.resources),
+        "users": {each.name: resources(each.resources) for each in past.users},
     }
 
 
@@ -198,6 +213,9 @@ def task_row(task: types_pb2.Task) -> Json:
         "user": task.user or None,
         "role": task.allocation_role or None,
         "executor_id": task.executor_id.value or None,
+        "paused": task.pause.paused,
+        "paused_seconds": task.pause.total_seconds,
+        "pause_message": task.pause.message or None,
     }
 
 

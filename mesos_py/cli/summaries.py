@@ -36,6 +36,7 @@ SECTIONS: Final[dict[str, dict[str, str]]] = {
         "reactivate": "Resume offers for a deactivated or drained agent.",
         "gone": "Mark an agent as permanently gone.",
         "maintenance": "Schedule, start and stop machine maintenance.",
+        "calendar": "Book hosts or resources for a role in advance.",
     },
     "Reservations and volumes": {
         "reserve": "Reserve resources on an agent for a role.",

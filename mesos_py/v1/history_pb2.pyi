@@ -326,6 +326,9 @@ class Usage(_message.Message):
         LOST_CPU_HOURS_FIELD_NUMBER: _builtins.int
         LOST_MEM_GB_HOURS_FIELD_NUMBER: _builtins.int
         LOST_GPU_HOURS_FIELD_NUMBER: _builtins.int
+        PAUSED_HOURS_FIELD_NUMBER: _builtins.int
+        PAUSED_CPU_HOURS_FIELD_NUMBER: _builtins.int
+        PAST_USAGE_FIELD_NUMBER: _builtins.int
         name: _builtins.str
         tasks: _builtins.int
         cpu_hours: _builtins.float
@@ -339,6 +342,15 @@ class Usage(_message.Message):
         lost_cpu_hours: _builtins.float
         lost_mem_gb_hours: _builtins.float
         lost_gpu_hours: _builtins.float
+        paused_hours: _builtins.float
+        """The time that tasks were paused, and the CPU hours that they lent. `cpu_hours` excludes the
+        latter. Masters of 0.3.0 do not set these fields.
+        """
+        paused_cpu_hours: _builtins.float
+        @_builtins.property
+        def past_usage(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.Resource]:
+            """With `--usage-half-life`: the current mean that affects shares, whatever the window."""
+
         def __init__(
             self,
             *,
@@ -351,10 +363,13 @@ class Usage(_message.Message):
             lost_cpu_hours: _builtins.float | None = ...,
             lost_mem_gb_hours: _builtins.float | None = ...,
             lost_gpu_hours: _builtins.float | None = ...,
+            paused_hours: _builtins.float | None = ...,
+            paused_cpu_hours: _builtins.float | None = ...,
+            past_usage: _abc.Iterable[_types_pb2.Resource] | None = ...,
         ) -> None: ...
-        _HasFieldArgType: _TypeAlias = _typing.Literal["_lost_cpu_hours", b"_lost_cpu_hours", "_lost_gpu_hours", b"_lost_gpu_hours", "_lost_mem_gb_hours", b"_lost_mem_gb_hours", "_preempted_tasks", b"_preempted_tasks", "lost_cpu_hours", b"lost_cpu_hours", "lost_gpu_hours", b"lost_gpu_hours", "lost_mem_gb_hours", b"lost_mem_gb_hours", "preempted_tasks", b"preempted_tasks"]  # noqa: Y015
+        _HasFieldArgType: _TypeAlias = _typing.Literal["_lost_cpu_hours", b"_lost_cpu_hours", "_lost_gpu_hours", b"_lost_gpu_hours", "_lost_mem_gb_hours", b"_lost_mem_gb_hours", "_paused_cpu_hours", b"_paused_cpu_hours", "_paused_hours", b"_paused_hours", "_preempted_tasks", b"_preempted_tasks", "lost_cpu_hours", b"lost_cpu_hours", "lost_gpu_hours", b"lost_gpu_hours", "lost_mem_gb_hours", b"lost_mem_gb_hours", "paused_cpu_hours", b"paused_cpu_hours", "paused_hours", b"paused_hours", "preempted_tasks", b"preempted_tasks"]  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["_lost_cpu_hours", b"_lost_cpu_hours", "_lost_gpu_hours", b"_lost_gpu_hours", "_lost_mem_gb_hours", b"_lost_mem_gb_hours", "_preempted_tasks", b"_preempted_tasks", "cpu_hours", b"cpu_hours", "gpu_hours", b"gpu_hours", "lost_cpu_hours", b"lost_cpu_hours", "lost_gpu_hours", b"lost_gpu_hours", "lost_mem_gb_hours", b"lost_mem_gb_hours", "mem_gb_hours", b"mem_gb_hours", "name", b"name", "preempted_tasks", b"preempted_tasks", "tasks", b"tasks"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["_lost_cpu_hours", b"_lost_cpu_hours", "_lost_gpu_hours", b"_lost_gpu_hours", "_lost_mem_gb_hours", b"_lost_mem_gb_hours", "_paused_cpu_hours", b"_paused_cpu_hours", "_paused_hours", b"_paused_hours", "_preempted_tasks", b"_preempted_tasks", "cpu_hours", b"cpu_hours", "gpu_hours", b"gpu_hours", "lost_cpu_hours", b"lost_cpu_hours", "lost_gpu_hours", b"lost_gpu_hours", "lost_mem_gb_hours", b"lost_mem_gb_hours", "mem_gb_hours", b"mem_gb_hours", "name", b"name", "past_usage", b"past_usage", "paused_cpu_hours", b"paused_cpu_hours", "paused_hours", b"paused_hours", "preempted_tasks", b"preempted_tasks", "tasks", b"tasks"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         _WhichOneofReturnType__lost_cpu_hours: _TypeAlias = _typing.Literal["lost_cpu_hours"]  # noqa: Y015
         _WhichOneofArgType__lost_cpu_hours: _TypeAlias = _typing.Literal["_lost_cpu_hours", b"_lost_cpu_hours"]  # noqa: Y015
@@ -362,6 +377,10 @@ class Usage(_message.Message):
         _WhichOneofArgType__lost_gpu_hours: _TypeAlias = _typing.Literal["_lost_gpu_hours", b"_lost_gpu_hours"]  # noqa: Y015
         _WhichOneofReturnType__lost_mem_gb_hours: _TypeAlias = _typing.Literal["lost_mem_gb_hours"]  # noqa: Y015
         _WhichOneofArgType__lost_mem_gb_hours: _TypeAlias = _typing.Literal["_lost_mem_gb_hours", b"_lost_mem_gb_hours"]  # noqa: Y015
+        _WhichOneofReturnType__paused_cpu_hours: _TypeAlias = _typing.Literal["paused_cpu_hours"]  # noqa: Y015
+        _WhichOneofArgType__paused_cpu_hours: _TypeAlias = _typing.Literal["_paused_cpu_hours", b"_paused_cpu_hours"]  # noqa: Y015
+        _WhichOneofReturnType__paused_hours: _TypeAlias = _typing.Literal["paused_hours"]  # noqa: Y015
+        _WhichOneofArgType__paused_hours: _TypeAlias = _typing.Literal["_paused_hours", b"_paused_hours"]  # noqa: Y015
         _WhichOneofReturnType__preempted_tasks: _TypeAlias = _typing.Literal["preempted_tasks"]  # noqa: Y015
         _WhichOneofArgType__preempted_tasks: _TypeAlias = _typing.Literal["_preempted_tasks", b"_preempted_tasks"]  # noqa: Y015
         @_typing.overload
@@ -371,14 +390,21 @@ class Usage(_message.Message):
         @_typing.overload
         def WhichOneof(self, oneof_group: _WhichOneofArgType__lost_mem_gb_hours) -> _WhichOneofReturnType__lost_mem_gb_hours | None: ...
         @_typing.overload
+        def WhichOneof(self, oneof_group: _WhichOneofArgType__paused_cpu_hours) -> _WhichOneofReturnType__paused_cpu_hours | None: ...
+        @_typing.overload
+        def WhichOneof(self, oneof_group: _WhichOneofArgType__paused_hours) -> _WhichOneofReturnType__paused_hours | None: ...
+        @_typing.overload
         def WhichOneof(self, oneof_group: _WhichOneofArgType__preempted_tasks) -> _WhichOneofReturnType__preempted_tasks | None: ...
 
     ROWS_FIELD_NUMBER: _builtins.int
     SINCE_FIELD_NUMBER: _builtins.int
     UNTIL_FIELD_NUMBER: _builtins.int
     COVERAGE_FIELD_NUMBER: _builtins.int
+    USAGE_HALF_LIFE_SECONDS_FIELD_NUMBER: _builtins.int
     since: _builtins.float
     until: _builtins.float
+    usage_half_life_seconds: _builtins.float
+    """Set if the master has `--usage-half-life`."""
     @_builtins.property
     def rows(self) -> _containers.RepeatedCompositeFieldContainer[Global___Usage.Row]: ...
     @_builtins.property
@@ -390,12 +416,15 @@ class Usage(_message.Message):
         since: _builtins.float = ...,
         until: _builtins.float = ...,
         coverage: Global___Coverage | None = ...,
+        usage_half_life_seconds: _builtins.float | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["coverage", b"coverage"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_usage_half_life_seconds", b"_usage_half_life_seconds", "coverage", b"coverage", "usage_half_life_seconds", b"usage_half_life_seconds"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["coverage", b"coverage", "rows", b"rows", "since", b"since", "until", b"until"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_usage_half_life_seconds", b"_usage_half_life_seconds", "coverage", b"coverage", "rows", b"rows", "since", b"since", "until", b"until", "usage_half_life_seconds", b"usage_half_life_seconds"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__usage_half_life_seconds: _TypeAlias = _typing.Literal["usage_half_life_seconds"]  # noqa: Y015
+    _WhichOneofArgType__usage_half_life_seconds: _TypeAlias = _typing.Literal["_usage_half_life_seconds", b"_usage_half_life_seconds"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__usage_half_life_seconds) -> _WhichOneofReturnType__usage_half_life_seconds | None: ...
 
 Global___Usage: _TypeAlias = Usage  # noqa: Y015
 

@@ -12,6 +12,7 @@ from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from mesos_py.v1 import agent_operator_pb2 as _agent_operator_pb2
+from mesos_py.v1 import calendar_pb2 as _calendar_pb2
 from mesos_py.v1 import history_pb2 as _history_pb2
 from mesos_py.v1 import maintenance_pb2 as _maintenance_pb2
 from mesos_py.v1 import plan_pb2 as _plan_pb2
@@ -92,6 +93,9 @@ class Call(_message.Message):
         APPLY_SECURITY_POLICY: Call._Type.ValueType  # 1009
         GET_TASK_HISTORY: Call._Type.ValueType  # 1010
         GET_USAGE_REPORT: Call._Type.ValueType  # 1011
+        GET_ADVANCE_RESERVATIONS: Call._Type.ValueType  # 1012
+        CREATE_ADVANCE_RESERVATION: Call._Type.ValueType  # 1013
+        DELETE_ADVANCE_RESERVATION: Call._Type.ValueType  # 1014
 
     class Type(_Type, metaclass=_TypeEnumTypeWrapper): ...
     UNKNOWN: Call.Type.ValueType  # 0
@@ -146,6 +150,9 @@ class Call(_message.Message):
     APPLY_SECURITY_POLICY: Call.Type.ValueType  # 1009
     GET_TASK_HISTORY: Call.Type.ValueType  # 1010
     GET_USAGE_REPORT: Call.Type.ValueType  # 1011
+    GET_ADVANCE_RESERVATIONS: Call.Type.ValueType  # 1012
+    CREATE_ADVANCE_RESERVATION: Call.Type.ValueType  # 1013
+    DELETE_ADVANCE_RESERVATION: Call.Type.ValueType  # 1014
 
     @_typing.final
     class UpdateRoles(_message.Message):
@@ -748,6 +755,8 @@ class Call(_message.Message):
     APPLY_SECURITY_POLICY_FIELD_NUMBER: _builtins.int
     GET_TASK_HISTORY_FIELD_NUMBER: _builtins.int
     GET_USAGE_REPORT_FIELD_NUMBER: _builtins.int
+    CREATE_ADVANCE_RESERVATION_FIELD_NUMBER: _builtins.int
+    DELETE_ADVANCE_RESERVATION_FIELD_NUMBER: _builtins.int
     type: Global___Call.Type.ValueType
     @_builtins.property
     def set_logging_level(self) -> Global___Call.SetLoggingLevel: ...
@@ -809,6 +818,10 @@ class Call(_message.Message):
     def get_task_history(self) -> _history_pb2.TaskQuery: ...
     @_builtins.property
     def get_usage_report(self) -> _history_pb2.UsageQuery: ...
+    @_builtins.property
+    def create_advance_reservation(self) -> _calendar_pb2.Create: ...
+    @_builtins.property
+    def delete_advance_reservation(self) -> _calendar_pb2.Delete: ...
     def __init__(
         self,
         *,
@@ -843,10 +856,12 @@ class Call(_message.Message):
         apply_security_policy: _security_pb2.Policy | None = ...,
         get_task_history: _history_pb2.TaskQuery | None = ...,
         get_usage_report: _history_pb2.UsageQuery | None = ...,
+        create_advance_reservation: _calendar_pb2.Create | None = ...,
+        delete_advance_reservation: _calendar_pb2.Delete | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_type", b"_type", "apply_plan", b"apply_plan", "apply_security_policy", b"apply_security_policy", "check_plan", b"check_plan", "create_volumes", b"create_volumes", "deactivate_agent", b"deactivate_agent", "destroy_volumes", b"destroy_volumes", "drain_agent", b"drain_agent", "explain", b"explain", "get_plan", b"get_plan", "get_task_history", b"get_task_history", "get_tasks", b"get_tasks", "get_usage", b"get_usage", "get_usage_report", b"get_usage_report", "grow_volume", b"grow_volume", "kill_task", b"kill_task", "mark_agent_gone", b"mark_agent_gone", "reactivate_agent", b"reactivate_agent", "remove_quota", b"remove_quota", "reserve_resources", b"reserve_resources", "set_logging_level", b"set_logging_level", "set_quota", b"set_quota", "shrink_volume", b"shrink_volume", "start_maintenance", b"start_maintenance", "stop_maintenance", b"stop_maintenance", "teardown", b"teardown", "type", b"type", "unreserve_resources", b"unreserve_resources", "update_maintenance_schedule", b"update_maintenance_schedule", "update_quota", b"update_quota", "update_roles", b"update_roles", "update_weights", b"update_weights"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_type", b"_type", "apply_plan", b"apply_plan", "apply_security_policy", b"apply_security_policy", "check_plan", b"check_plan", "create_advance_reservation", b"create_advance_reservation", "create_volumes", b"create_volumes", "deactivate_agent", b"deactivate_agent", "delete_advance_reservation", b"delete_advance_reservation", "destroy_volumes", b"destroy_volumes", "drain_agent", b"drain_agent", "explain", b"explain", "get_plan", b"get_plan", "get_task_history", b"get_task_history", "get_tasks", b"get_tasks", "get_usage", b"get_usage", "get_usage_report", b"get_usage_report", "grow_volume", b"grow_volume", "kill_task", b"kill_task", "mark_agent_gone", b"mark_agent_gone", "reactivate_agent", b"reactivate_agent", "remove_quota", b"remove_quota", "reserve_resources", b"reserve_resources", "set_logging_level", b"set_logging_level", "set_quota", b"set_quota", "shrink_volume", b"shrink_volume", "start_maintenance", b"start_maintenance", "stop_maintenance", b"stop_maintenance", "teardown", b"teardown", "type", b"type", "unreserve_resources", b"unreserve_resources", "update_maintenance_schedule", b"update_maintenance_schedule", "update_quota", b"update_quota", "update_roles", b"update_roles", "update_weights", b"update_weights"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_type", b"_type", "apply_plan", b"apply_plan", "apply_security_policy", b"apply_security_policy", "check_plan", b"check_plan", "create_volumes", b"create_volumes", "deactivate_agent", b"deactivate_agent", "destroy_volumes", b"destroy_volumes", "drain_agent", b"drain_agent", "explain", b"explain", "get_plan", b"get_plan", "get_task_history", b"get_task_history", "get_tasks", b"get_tasks", "get_usage", b"get_usage", "get_usage_report", b"get_usage_report", "grow_volume", b"grow_volume", "kill_task", b"kill_task", "mark_agent_gone", b"mark_agent_gone", "reactivate_agent", b"reactivate_agent", "remove_quota", b"remove_quota", "reserve_resources", b"reserve_resources", "set_logging_level", b"set_logging_level", "set_quota", b"set_quota", "shrink_volume", b"shrink_volume", "start_maintenance", b"start_maintenance", "stop_maintenance", b"stop_maintenance", "teardown", b"teardown", "type", b"type", "unreserve_resources", b"unreserve_resources", "update_maintenance_schedule", b"update_maintenance_schedule", "update_quota", b"update_quota", "update_roles", b"update_roles", "update_weights", b"update_weights"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_type", b"_type", "apply_plan", b"apply_plan", "apply_security_policy", b"apply_security_policy", "check_plan", b"check_plan", "create_advance_reservation", b"create_advance_reservation", "create_volumes", b"create_volumes", "deactivate_agent", b"deactivate_agent", "delete_advance_reservation", b"delete_advance_reservation", "destroy_volumes", b"destroy_volumes", "drain_agent", b"drain_agent", "explain", b"explain", "get_plan", b"get_plan", "get_task_history", b"get_task_history", "get_tasks", b"get_tasks", "get_usage", b"get_usage", "get_usage_report", b"get_usage_report", "grow_volume", b"grow_volume", "kill_task", b"kill_task", "mark_agent_gone", b"mark_agent_gone", "reactivate_agent", b"reactivate_agent", "remove_quota", b"remove_quota", "reserve_resources", b"reserve_resources", "set_logging_level", b"set_logging_level", "set_quota", b"set_quota", "shrink_volume", b"shrink_volume", "start_maintenance", b"start_maintenance", "stop_maintenance", b"stop_maintenance", "teardown", b"teardown", "type", b"type", "unreserve_resources", b"unreserve_resources", "update_maintenance_schedule", b"update_maintenance_schedule", "update_quota", b"update_quota", "update_roles", b"update_roles", "update_weights", b"update_weights"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__type: _TypeAlias = _typing.Literal["type"]  # noqa: Y015
     _WhichOneofArgType__type: _TypeAlias = _typing.Literal["_type", b"_type"]  # noqa: Y015
@@ -893,6 +908,8 @@ class Response(_message.Message):
         APPLY_SECURITY_POLICY: Response._Type.ValueType  # 1009
         GET_TASK_HISTORY: Response._Type.ValueType  # 1010
         GET_USAGE_REPORT: Response._Type.ValueType  # 1011
+        GET_ADVANCE_RESERVATIONS: Response._Type.ValueType  # 1012
+        CREATE_ADVANCE_RESERVATION: Response._Type.ValueType  # 1013
 
     class Type(_Type, metaclass=_TypeEnumTypeWrapper): ...
     UNKNOWN: Response.Type.ValueType  # 0
@@ -924,6 +941,8 @@ class Response(_message.Message):
     APPLY_SECURITY_POLICY: Response.Type.ValueType  # 1009
     GET_TASK_HISTORY: Response.Type.ValueType  # 1010
     GET_USAGE_REPORT: Response.Type.ValueType  # 1011
+    GET_ADVANCE_RESERVATIONS: Response.Type.ValueType  # 1012
+    CREATE_ADVANCE_RESERVATION: Response.Type.ValueType  # 1013
 
     @_typing.final
     class GetHealth(_message.Message):
@@ -1072,6 +1091,7 @@ class Response(_message.Message):
             ALLOCATED_TO_OTHERS_FIELD_NUMBER: _builtins.int
             OFFERED_TO_OTHERS_FIELD_NUMBER: _builtins.int
             DEVICES_FIELD_NUMBER: _builtins.int
+            LENT_CPUS_FIELD_NUMBER: _builtins.int
             active: _builtins.bool
             version: _builtins.str
             pid: _builtins.str
@@ -1083,6 +1103,10 @@ class Response(_message.Message):
             running_tasks: _builtins.int
             security_policy_current: _builtins.bool
             """Whether that is the leader's policy. Unset if the leader has no ACLs or cannot tell."""
+            lent_cpus: _builtins.float
+            """The CPUs that paused tasks lend. They count as allocated to those tasks, and again if
+            other tasks use them, so the allocated CPUs can exceed the total.
+            """
             @_builtins.property
             def agent_info(self) -> _types_pb2.AgentInfo: ...
             @_builtins.property
@@ -1143,19 +1167,24 @@ class Response(_message.Message):
                 allocated_to_others: _abc.Iterable[_types_pb2.Resource] | None = ...,
                 offered_to_others: _abc.Iterable[_types_pb2.Resource] | None = ...,
                 devices: _abc.Iterable[_types_pb2.AgentDevice] | None = ...,
+                lent_cpus: _builtins.float | None = ...,
             ) -> None: ...
-            _HasFieldArgType: _TypeAlias = _typing.Literal["_deactivated", b"_deactivated", "_pid", b"_pid", "_security_policy_current", b"_security_policy_current", "agent_info", b"agent_info", "deactivated", b"deactivated", "drain_info", b"drain_info", "pid", b"pid", "registered_time", b"registered_time", "reregistered_time", b"reregistered_time", "security_policy", b"security_policy", "security_policy_current", b"security_policy_current", "unreachable_time", b"unreachable_time"]  # noqa: Y015
+            _HasFieldArgType: _TypeAlias = _typing.Literal["_deactivated", b"_deactivated", "_lent_cpus", b"_lent_cpus", "_pid", b"_pid", "_security_policy_current", b"_security_policy_current", "agent_info", b"agent_info", "deactivated", b"deactivated", "drain_info", b"drain_info", "lent_cpus", b"lent_cpus", "pid", b"pid", "registered_time", b"registered_time", "reregistered_time", b"reregistered_time", "security_policy", b"security_policy", "security_policy_current", b"security_policy_current", "unreachable_time", b"unreachable_time"]  # noqa: Y015
             def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-            _ClearFieldArgType: _TypeAlias = _typing.Literal["_deactivated", b"_deactivated", "_pid", b"_pid", "_security_policy_current", b"_security_policy_current", "active", b"active", "agent_info", b"agent_info", "allocated_resources", b"allocated_resources", "allocated_to_others", b"allocated_to_others", "capabilities", b"capabilities", "deactivated", b"deactivated", "devices", b"devices", "drain_info", b"drain_info", "offered_resources", b"offered_resources", "offered_to_others", b"offered_to_others", "pid", b"pid", "problems", b"problems", "registered_time", b"registered_time", "reregistered_time", b"reregistered_time", "running_tasks", b"running_tasks", "security_policy", b"security_policy", "security_policy_current", b"security_policy_current", "state", b"state", "total_resources", b"total_resources", "unreachable_time", b"unreachable_time", "version", b"version"]  # noqa: Y015
+            _ClearFieldArgType: _TypeAlias = _typing.Literal["_deactivated", b"_deactivated", "_lent_cpus", b"_lent_cpus", "_pid", b"_pid", "_security_policy_current", b"_security_policy_current", "active", b"active", "agent_info", b"agent_info", "allocated_resources", b"allocated_resources", "allocated_to_others", b"allocated_to_others", "capabilities", b"capabilities", "deactivated", b"deactivated", "devices", b"devices", "drain_info", b"drain_info", "lent_cpus", b"lent_cpus", "offered_resources", b"offered_resources", "offered_to_others", b"offered_to_others", "pid", b"pid", "problems", b"problems", "registered_time", b"registered_time", "reregistered_time", b"reregistered_time", "running_tasks", b"running_tasks", "security_policy", b"security_policy", "security_policy_current", b"security_policy_current", "state", b"state", "total_resources", b"total_resources", "unreachable_time", b"unreachable_time", "version", b"version"]  # noqa: Y015
             def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
             _WhichOneofReturnType__deactivated: _TypeAlias = _typing.Literal["deactivated"]  # noqa: Y015
             _WhichOneofArgType__deactivated: _TypeAlias = _typing.Literal["_deactivated", b"_deactivated"]  # noqa: Y015
+            _WhichOneofReturnType__lent_cpus: _TypeAlias = _typing.Literal["lent_cpus"]  # noqa: Y015
+            _WhichOneofArgType__lent_cpus: _TypeAlias = _typing.Literal["_lent_cpus", b"_lent_cpus"]  # noqa: Y015
             _WhichOneofReturnType__pid: _TypeAlias = _typing.Literal["pid"]  # noqa: Y015
             _WhichOneofArgType__pid: _TypeAlias = _typing.Literal["_pid", b"_pid"]  # noqa: Y015
             _WhichOneofReturnType__security_policy_current: _TypeAlias = _typing.Literal["security_policy_current"]  # noqa: Y015
             _WhichOneofArgType__security_policy_current: _TypeAlias = _typing.Literal["_security_policy_current", b"_security_policy_current"]  # noqa: Y015
             @_typing.overload
             def WhichOneof(self, oneof_group: _WhichOneofArgType__deactivated) -> _WhichOneofReturnType__deactivated | None: ...
+            @_typing.overload
+            def WhichOneof(self, oneof_group: _WhichOneofArgType__lent_cpus) -> _WhichOneofReturnType__lent_cpus | None: ...
             @_typing.overload
             def WhichOneof(self, oneof_group: _WhichOneofArgType__pid) -> _WhichOneofReturnType__pid | None: ...
             @_typing.overload
@@ -1790,6 +1819,8 @@ class Response(_message.Message):
     APPLY_SECURITY_POLICY_FIELD_NUMBER: _builtins.int
     GET_TASK_HISTORY_FIELD_NUMBER: _builtins.int
     GET_USAGE_REPORT_FIELD_NUMBER: _builtins.int
+    GET_ADVANCE_RESERVATIONS_FIELD_NUMBER: _builtins.int
+    CREATE_ADVANCE_RESERVATION_FIELD_NUMBER: _builtins.int
     type: Global___Response.Type.ValueType
     @_builtins.property
     def get_health(self) -> Global___Response.GetHealth: ...
@@ -1845,6 +1876,10 @@ class Response(_message.Message):
     def get_task_history(self) -> _history_pb2.Tasks: ...
     @_builtins.property
     def get_usage_report(self) -> _history_pb2.Usage: ...
+    @_builtins.property
+    def get_advance_reservations(self) -> _calendar_pb2.Statuses: ...
+    @_builtins.property
+    def create_advance_reservation(self) -> _calendar_pb2.Status: ...
     def __init__(
         self,
         *,
@@ -1876,10 +1911,12 @@ class Response(_message.Message):
         apply_security_policy: _security_pb2.Summary | None = ...,
         get_task_history: _history_pb2.Tasks | None = ...,
         get_usage_report: _history_pb2.Usage | None = ...,
+        get_advance_reservations: _calendar_pb2.Statuses | None = ...,
+        create_advance_reservation: _calendar_pb2.Status | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["apply_plan", b"apply_plan", "apply_security_policy", b"apply_security_policy", "check_plan", b"check_plan", "explain", b"explain", "get_agents", b"get_agents", "get_executors", b"get_executors", "get_flags", b"get_flags", "get_frameworks", b"get_frameworks", "get_health", b"get_health", "get_logging_level", b"get_logging_level", "get_maintenance_schedule", b"get_maintenance_schedule", "get_maintenance_status", b"get_maintenance_status", "get_master", b"get_master", "get_metrics", b"get_metrics", "get_operations", b"get_operations", "get_plan", b"get_plan", "get_plan_status", b"get_plan_status", "get_quota", b"get_quota", "get_roles", b"get_roles", "get_security_policy", b"get_security_policy", "get_state", b"get_state", "get_task_history", b"get_task_history", "get_tasks", b"get_tasks", "get_usage", b"get_usage", "get_usage_report", b"get_usage_report", "get_version", b"get_version", "get_weights", b"get_weights"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["apply_plan", b"apply_plan", "apply_security_policy", b"apply_security_policy", "check_plan", b"check_plan", "create_advance_reservation", b"create_advance_reservation", "explain", b"explain", "get_advance_reservations", b"get_advance_reservations", "get_agents", b"get_agents", "get_executors", b"get_executors", "get_flags", b"get_flags", "get_frameworks", b"get_frameworks", "get_health", b"get_health", "get_logging_level", b"get_logging_level", "get_maintenance_schedule", b"get_maintenance_schedule", "get_maintenance_status", b"get_maintenance_status", "get_master", b"get_master", "get_metrics", b"get_metrics", "get_operations", b"get_operations", "get_plan", b"get_plan", "get_plan_status", b"get_plan_status", "get_quota", b"get_quota", "get_roles", b"get_roles", "get_security_policy", b"get_security_policy", "get_state", b"get_state", "get_task_history", b"get_task_history", "get_tasks", b"get_tasks", "get_usage", b"get_usage", "get_usage_report", b"get_usage_report", "get_version", b"get_version", "get_weights", b"get_weights"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["apply_plan", b"apply_plan", "apply_security_policy", b"apply_security_policy", "check_plan", b"check_plan", "explain", b"explain", "get_agents", b"get_agents", "get_executors", b"get_executors", "get_flags", b"get_flags", "get_frameworks", b"get_frameworks", "get_health", b"get_health", "get_logging_level", b"get_logging_level", "get_maintenance_schedule", b"get_maintenance_schedule", "get_maintenance_status", b"get_maintenance_status", "get_master", b"get_master", "get_metrics", b"get_metrics", "get_operations", b"get_operations", "get_plan", b"get_plan", "get_plan_status", b"get_plan_status", "get_quota", b"get_quota", "get_roles", b"get_roles", "get_security_policy", b"get_security_policy", "get_state", b"get_state", "get_task_history", b"get_task_history", "get_tasks", b"get_tasks", "get_usage", b"get_usage", "get_usage_report", b"get_usage_report", "get_version", b"get_version", "get_weights", b"get_weights", "type", b"type"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["apply_plan", b"apply_plan", "apply_security_policy", b"apply_security_policy", "check_plan", b"check_plan", "create_advance_reservation", b"create_advance_reservation", "explain", b"explain", "get_advance_reservations", b"get_advance_reservations", "get_agents", b"get_agents", "get_executors", b"get_executors", "get_flags", b"get_flags", "get_frameworks", b"get_frameworks", "get_health", b"get_health", "get_logging_level", b"get_logging_level", "get_maintenance_schedule", b"get_maintenance_schedule", "get_maintenance_status", b"get_maintenance_status", "get_master", b"get_master", "get_metrics", b"get_metrics", "get_operations", b"get_operations", "get_plan", b"get_plan", "get_plan_status", b"get_plan_status", "get_quota", b"get_quota", "get_roles", b"get_roles", "get_security_policy", b"get_security_policy", "get_state", b"get_state", "get_task_history", b"get_task_history", "get_tasks", b"get_tasks", "get_usage", b"get_usage", "get_usage_report", b"get_usage_report", "get_version", b"get_version", "get_weights", b"get_weights", "type", b"type"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -114,6 +114,82 @@ class Owner(_message.Message):
 Global___Owner: _TypeAlias = Owner  # noqa: Y015
 
 @_typing.final
+class PastUsage(_message.Message):
+    """Record `past-usage`: the means of `--usage-half-life`. Older masters ignore it, so it does not
+    raise the format.
+    """
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class Entry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        @_typing.final
+        class ThousandthsEntry(_message.Message):
+            DESCRIPTOR: _descriptor.Descriptor
+
+            KEY_FIELD_NUMBER: _builtins.int
+            VALUE_FIELD_NUMBER: _builtins.int
+            key: _builtins.str
+            value: _builtins.float
+            def __init__(
+                self,
+                *,
+                key: _builtins.str = ...,
+                value: _builtins.float = ...,
+            ) -> None: ...
+            _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+            def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+            _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+            def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+            def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+        ROLE_FIELD_NUMBER: _builtins.int
+        USER_FIELD_NUMBER: _builtins.int
+        THOUSANDTHS_FIELD_NUMBER: _builtins.int
+        role: _builtins.str
+        user: _builtins.str
+        @_builtins.property
+        def thousandths(self) -> _containers.ScalarMap[_builtins.str, _builtins.float]:
+            """By resource name."""
+
+        def __init__(
+            self,
+            *,
+            role: _builtins.str = ...,
+            user: _builtins.str = ...,
+            thousandths: _abc.Mapping[_builtins.str, _builtins.float] | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["role", b"role", "thousandths", b"thousandths", "user", b"user"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    TIME_FIELD_NUMBER: _builtins.int
+    ENTRIES_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def time(self) -> _types_pb2.TimeInfo:
+        """When the means were computed."""
+
+    @_builtins.property
+    def entries(self) -> _containers.RepeatedCompositeFieldContainer[Global___PastUsage.Entry]: ...
+    def __init__(
+        self,
+        *,
+        time: _types_pb2.TimeInfo | None = ...,
+        entries: _abc.Iterable[Global___PastUsage.Entry] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["time", b"time"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["entries", b"entries", "time", b"time"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___PastUsage: _TypeAlias = PastUsage  # noqa: Y015
+
+@_typing.final
 class Weight(_message.Message):
     """Record `weight/ROLE`."""
 

@@ -5199,6 +5199,7 @@ class Role(_message.Message):
     RESOURCES_FIELD_NUMBER: _builtins.int
     SHARE_FIELD_NUMBER: _builtins.int
     POLICY_FIELD_NUMBER: _builtins.int
+    PAST_USAGE_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     weight: _builtins.float
     share: _builtins.float
@@ -5213,6 +5214,10 @@ class Role(_message.Message):
 
     @_builtins.property
     def policy(self) -> Global___RolePolicy: ...
+    @_builtins.property
+    def past_usage(self) -> Global___PastUsage:
+        """Set if the master has `--usage-half-life`."""
+
     def __init__(
         self,
         *,
@@ -5222,16 +5227,73 @@ class Role(_message.Message):
         resources: _abc.Iterable[Global___Resource] | None = ...,
         share: _builtins.float | None = ...,
         policy: Global___RolePolicy | None = ...,
+        past_usage: Global___PastUsage | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_share", b"_share", "policy", b"policy", "share", b"share"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_share", b"_share", "past_usage", b"past_usage", "policy", b"policy", "share", b"share"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_share", b"_share", "frameworks", b"frameworks", "name", b"name", "policy", b"policy", "resources", b"resources", "share", b"share", "weight", b"weight"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_share", b"_share", "frameworks", b"frameworks", "name", b"name", "past_usage", b"past_usage", "policy", b"policy", "resources", b"resources", "share", b"share", "weight", b"weight"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__share: _TypeAlias = _typing.Literal["share"]  # noqa: Y015
     _WhichOneofArgType__share: _TypeAlias = _typing.Literal["_share", b"_share"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType__share) -> _WhichOneofReturnType__share | None: ...
 
 Global___Role: _TypeAlias = Role  # noqa: Y015
+
+@_typing.final
+class PastUsage(_message.Message):
+    """The exponentially weighted mean of what tasks have held, without the CPUs of paused tasks."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class User(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        NAME_FIELD_NUMBER: _builtins.int
+        RESOURCES_FIELD_NUMBER: _builtins.int
+        name: _builtins.str
+        @_builtins.property
+        def resources(self) -> _containers.RepeatedCompositeFieldContainer[Global___Resource]: ...
+        def __init__(
+            self,
+            *,
+            name: _builtins.str = ...,
+            resources: _abc.Iterable[Global___Resource] | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["name", b"name", "resources", b"resources"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    HALF_LIFE_SECONDS_FIELD_NUMBER: _builtins.int
+    RESOURCES_FIELD_NUMBER: _builtins.int
+    USERS_FIELD_NUMBER: _builtins.int
+    half_life_seconds: _builtins.float
+    @_builtins.property
+    def resources(self) -> _containers.RepeatedCompositeFieldContainer[Global___Resource]:
+        """Of the role and its descendants."""
+
+    @_builtins.property
+    def users(self) -> _containers.RepeatedCompositeFieldContainer[Global___PastUsage.User]:
+        """The users of the role itself that the caller may view, largest first."""
+
+    def __init__(
+        self,
+        *,
+        half_life_seconds: _builtins.float | None = ...,
+        resources: _abc.Iterable[Global___Resource] | None = ...,
+        users: _abc.Iterable[Global___PastUsage.User] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_half_life_seconds", b"_half_life_seconds", "half_life_seconds", b"half_life_seconds"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_half_life_seconds", b"_half_life_seconds", "half_life_seconds", b"half_life_seconds", "resources", b"resources", "users", b"users"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__half_life_seconds: _TypeAlias = _typing.Literal["half_life_seconds"]  # noqa: Y015
+    _WhichOneofArgType__half_life_seconds: _TypeAlias = _typing.Literal["_half_life_seconds", b"_half_life_seconds"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__half_life_seconds) -> _WhichOneofReturnType__half_life_seconds | None: ...
+
+Global___PastUsage: _TypeAlias = PastUsage  # noqa: Y015
 
 @_typing.final
 class RolePolicy(_message.Message):

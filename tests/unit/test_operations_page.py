@@ -16,7 +16,7 @@ from mesos_py.config.flags import flags_of
 pytestmark = pytest.mark.long
 
 ROOT = Path(__file__).parents[2]
-NAMES = ("install", "upgrade", "backup", "maintenance", "troubleshooting")
+NAMES = ("install", "upgrade", "backup", "maintenance", "reservations", "troubleshooting")
 PAGE = "".join((ROOT / f"docs/operations/{name}.md").read_text() for name in NAMES)
 SPANS = re.findall(r"`([^`\n]+)`", PAGE)
 BLOCKS = re.findall(r"^```sh\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL)

@@ -82,6 +82,9 @@ AGENTS: Final = {
     "maintenance_scheduled_total": "Operator calls that set the maintenance schedule",
     "maintenance_started_total": "Operator calls that started maintenance",
     "maintenance_stopped_total": "Operator calls that stopped maintenance",
+    "advance_reservations": "Advance reservations that are scheduled or active",
+    "advance_reservations_short": "Advance reservations that lack a host or a bundle",
+    "advance_reservations_moved_total": "Times that bundles of a reservation moved to other agents",
     "inverse_offers_outstanding": "Unanswered inverse offers for maintenance",
     "inverse_offers_sent_total": "Inverse offers sent for maintenance",
     "inverse_offers_rescinded_total": "Inverse offers for maintenance that were rescinded",
@@ -126,6 +129,13 @@ REVOCATION: Final = {
         "Work lost to preemption: the resources of preempted tasks, except services, multiplied by "
         "how long they had run. Divide by 3600 for resource hours"
     ),
+    "tasks_paused": "Tasks that are paused now",
+    "lent_cpus": "CPUs of paused tasks, which count as allocated and may be allocated again",
+    "pauses_total{stage}": (
+        "Pauses that have begun or ended. Of those that ended, some failed on the agent, and some "
+        "expired with their lease"
+    ),
+    "paused_seconds_total": "Length of the pauses that have ended",
     "guarantees_told_total": "Guarantee changes sent to schedulers",
     "cell_watchers": "Schedulers that watch the cell state",
     "cell_updates_total": "Cell state updates sent to schedulers",
@@ -179,7 +189,7 @@ def _index(*tables: Mapping[str, str]) -> dict[str, tuple[str, list[str]]]:
 
 # Name -> help text and label names.
 METRICS: Final = _index(PROCESS, LEADER, CAPACITY, AGENTS, FRAMEWORKS, REVOCATION, SHARES, JOBS)
-_OTHER_COUNTERS: Final = ("held_total", "preempted_resource_seconds_total")
+_OTHER_COUNTERS: Final = ("held_total", "preempted_resource_seconds_total", "paused_seconds_total")
 # The metrics whose values are in `Cluster.counters`.
 CORE_COUNTERS: Final = tuple(
     name

@@ -16,10 +16,12 @@ from master.api.metrics.role_metrics import share_families
 from master.api.metrics.visibility import hide_series, metrics_disclosure
 from master.api.runtime.shell import Shell
 from master.core import security_policy
+from master.core.calendar.report import count_short
 from master.core.state.cluster import Cluster
 from master.core.state.machines import MODE
 from master.registry.registrar import Registrar, RegistrarStats
 from mesos_py.model.task_states import is_terminal
+from mesos_py.resources.vector import MILLI
 from mesos_py.security.caller import UNRESTRICTED, Caller
 from mesos_py.telemetry.host import HostMetrics
 from mesos_py.telemetry.metrics import build_info
@@ -57,6 +59,10 @@ def gauges(c: Cluster, step_failures: int) -> dict[str, float]:
         "tasks": len(tasks),
         "tasks_running": sum(not is_terminal(task.state) for task in tasks),
         "step_failures": step_failures,
+        "tasks_paused": sum(map(len, c.ledger.loans().values())),
+        "lent_cpus": sum(sum(each.values()) for each in c.ledger.loans().values()) / MILLI,
+        "advance_reservations": len(c.calendar.by_name),
+        "advance_reservations_short": count_short(c),
         "allocation_seconds": c.allocation.seconds,
         "allocation_longest_seconds": c.allocation.longest_s,
     }
@@ -68,6 +74,7 @@ def families(c: Cluster, step_failures: int) -> list[Metric]:
         *unlabelled(gauges(c, step_failures)),
         *_counter_families(c),
         _lost_work(c),
+        *unlabelled({"paused_seconds_total": c.paused_seconds}),
         *agent_families(c),
         *capacity_families(c),
         *demand_families(c),

@@ -7,6 +7,7 @@ from dataclasses import KW_ONLY, dataclass
 from typing import Any, Final, Protocol, TypeAlias
 
 from master.api.operator import permissions
+from master.api.operator.calendar import CalendarCalls
 from master.api.operator.changes import Changes
 from master.api.operator.maintenance import MaintenanceCalls
 from master.api.operator.master_info import (
@@ -30,6 +31,7 @@ from mesos_py.v1 import operator_pb2 as op
 class Handlers(Protocol):
     """The objects that execute calls. `OperatorService` creates them for each leader term."""
 
+    calendar: CalendarCalls
     changes: Changes
     maintenance: MaintenanceCalls
     master: MasterCalls
@@ -359,6 +361,23 @@ CALLS: Final[Mapping[int, CallSpec]] = {
         requires=permissions.always(Action.STOP_MAINTENANCES),
         mutates=True,
         errors_as_400=True,
+    ),
+    op.Call.GET_ADVANCE_RESERVATIONS: CallSpec(
+        lambda service, _, caller: service.calendar.get(Visibility(caller)),
+        requires=permissions.filtered,
+        mutates=False,
+    ),
+    op.Call.CREATE_ADVANCE_RESERVATION: CallSpec(
+        lambda service, call, caller: service.calendar.create(call, caller),
+        requires=permissions.per_role(
+            Action.UPDATE_QUOTAS, lambda call: [call.create_advance_reservation.reservation.role]
+        ),
+        mutates=True,
+    ),
+    op.Call.DELETE_ADVANCE_RESERVATION: CallSpec(
+        lambda service, call, caller: service.calendar.delete(call, caller),
+        requires=permissions.checked_by_handler,
+        mutates=True,
     ),
     op.Call.LIST_FILES: CallSpec(
         None,

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Iterable, Iterator, Mapping
 
 from master.core import security_policy
@@ -15,7 +16,7 @@ from mesos_py.model.task_states import is_terminal
 from mesos_py.policy import DEFAULT_POLICY, RolePolicy, ancestors, policy_to_proto
 from mesos_py.resources import Resources
 from mesos_py.resources.reservation_keys import role_of
-from mesos_py.resources.vector import total
+from mesos_py.resources.vector import MILLI, total
 from mesos_py.v1 import operator_pb2 as op
 from mesos_py.v1 import types_pb2 as pb
 
@@ -24,7 +25,8 @@ def time_info(now: Now) -> pb.TimeInfo:
     return pb.TimeInfo(nanoseconds=int(now.wall_s * 1e9))
 
 
-def task_message(task: Task) -> pb.Task:
+def task_message(task: Task, now_s: float = -math.inf) -> pb.Task:
+    """Describe a task. Without the monotonic time `now_s`, a current pause has just begun."""
     message = pb.Task()
     if task.extras is not None:
         message.CopyFrom(task.extras)
@@ -41,6 +43,8 @@ def task_message(task: Task) -> pb.Task:
     if task.update_state is not None:
         message.status_update_state = task.update_state
         message.status_update_uuid = task.update_uuid
+    if task.pause is not None:
+        message.pause.CopyFrom(task.pause.describe(now_s))
     if task.short:
         message.short = True
     if task.revocation_cost is not None:
@@ -75,6 +79,8 @@ def agent_message(c: Cluster, agent: Agent) -> op.Response.GetAgents.Agent:
         state=state,
         running_tasks=sum(_is_active_task(c, *key) for key in agent.tasks),
     )
+    if lent := sum(c.ledger.loans().get(agent.agent_id, {}).values()):
+        message.lent_cpus = lent / MILLI
     for device in agent.devices:
         message.devices.add(**device._asdict())
     for check, text in agent.problems.items():
@@ -186,13 +192,13 @@ def executor_message(executor: Executor) -> op.Response.GetExecutors.Executor:
 
 
 def role_messages(c: Cluster, shares: Mapping[str, float]) -> list[pb.Role]:
-    """Describe each role with a framework, policy, allocation or reservation, and its parents."""
+    """Describe each role with a framework, policy, usage or reservation, and its parents."""
     policies = plans.effective_policies(c)
     members: dict[str, list[str]] = {role: [] for role in policies}
     for framework in c.frameworks.values():
         for role in framework.roles:
             members.setdefault(role, []).append(framework.framework_id)
-    for role in [*members, *shares, *_reservation_roles(c)]:
+    for role in [*members, *shares, *_reservation_roles(c), *c.roles_with_past_usage()]:
         for above in ancestors(role):
             members.setdefault(above, [])
     return [

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from functools import partial
 
-from master.api.operator import lookups
+from master.api.operator import lookups, past_usage
 from master.api.operator.agent_client import UsageRelay
 from master.api.operator.explain import explain_framework, explain_role, hide_others
 from master.api.operator.visibility import Visibility
@@ -37,6 +37,8 @@ class Queries:
 
     async def get_usage_report(self, call: op.Call, caller: Caller) -> op.Response:
         report = await self._history.usage(call.get_usage_report, caller)
+        c, by = self._shell.core.cluster, call.get_usage_report.by
+        past_usage.add_to_report(c, report, by, Visibility(caller))
         return op.Response(type=op.Response.GET_USAGE_REPORT, get_usage_report=report)
 
     def get_operations(self, caller: Caller) -> op.Response:

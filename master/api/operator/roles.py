@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from functools import partial
 
-from master.api.operator import convert
+from master.api.operator import convert, past_usage
 from master.api.operator.durable_changes import DurableChanges
 from master.api.operator.visibility import Visibility
 from master.api.runtime.shell import Shell
@@ -29,6 +29,9 @@ class RoleCalls:
     def get_roles(self, view: Visibility) -> op.Response:
         c = self._shell.core.cluster
         roles = view.roles(c, convert.role_messages(c, c.allocator.shares(c.ledger)))
+        past = past_usage.by_role(c, (each.name for each in roles), view)
+        for role in roles if past else ():
+            role.past_usage.CopyFrom(past[role.name])
         return op.Response(type=op.Response.GET_ROLES, get_roles=op.Response.GetRoles(roles=roles))
 
     def get_weights(self, view: Visibility) -> op.Response:

@@ -10,6 +10,7 @@ import grpc
 import grpc.aio
 
 from master.api.operator.agent_client import UsageRelay
+from master.api.operator.calendar import CalendarCalls
 from master.api.operator.call_table import spec_of, unsupported
 from master.api.operator.changes import Changes
 from master.api.operator.durable_changes import DurableChanges
@@ -63,11 +64,12 @@ class OperatorService:
         self.changes = Changes(shell)
         self._durable = DurableChanges(shell)
         self.maintenance = MaintenanceCalls(shell, self._durable)
+        self.calendar = CalendarCalls(shell, self._durable)
         self.roles = RoleCalls(shell, self._durable)
         self.plans = PlanCalls(shell, self._durable)
         self.security_policy = SecurityPolicyCalls(shell, self._durable)
         self.events = EventPublisher(lambda: self.cluster)
-        self.snapshots = Snapshots(lambda: self.cluster)
+        self.snapshots = Snapshots(lambda: self.cluster, now_s=lambda: shell.now().monotonic_s)
 
     @property
     def cluster(self) -> Cluster:

@@ -7,6 +7,7 @@ conversion time. Agents removed in the meantime are omitted.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Coroutine, Iterable
 from typing import Any, TypeVar
 
@@ -26,8 +27,14 @@ PendingResponse = Coroutine[Any, Any, op.Response]
 class Snapshots:
     """Builders that capture a list of records when called and return an awaitable response."""
 
-    def __init__(self, cluster: Callable[[], Cluster], slice_s: float = SLICE_S) -> None:
+    def __init__(
+        self,
+        cluster: Callable[[], Cluster],
+        slice_s: float = SLICE_S,
+        now_s: Callable[[], float] = lambda: -math.inf,
+    ) -> None:
         self._cluster = cluster
+        self._now_s = now_s
         self._slice_s = slice_s
 
     def agents(self, view: Visibility = EVERYTHING) -> PendingResponse:
@@ -104,9 +111,11 @@ class Snapshots:
         ended = [task for each in owners for task in wanted(each, each.completed_tasks)]
 
         async def response() -> op.Response:
-            found = op.Response.GetTasks()
+            found, now_s = op.Response.GetTasks(), self._now_s()
             # Append directly, because an intermediate list would double the memory use.
-            await self._sliced(lambda each: found.tasks.append(convert.task_message(each)), live)
+            await self._sliced(
+                lambda each: found.tasks.append(convert.task_message(each, now_s)), live
+            )
             await self._sliced(
                 lambda each: found.unreachable_tasks.append(convert.task_message(each)), away
             )

@@ -13,6 +13,7 @@ from master.core.state.cluster import Cluster
 from mesos_py.http.json_models import reserved_by_role
 from mesos_py.policy import ancestors
 from mesos_py.resources import Resources, ranges
+from mesos_py.resources.overlap import without
 
 
 @dataclass(slots=True)
@@ -46,7 +47,8 @@ class RoleUsages:
                 if plain.ranges or plain.sets:
                     held.setdefault(holder.role, Counter()).update(_item_counts(plain))
             if agent.total.has_reserved and agent.unreachable is None:
-                unused = agent.total - c.ledger.allocated(agent.agent_id)
+                # With paused tasks, more CPUs can be allocated than the agent has.
+                unused = without(agent.total, c.ledger.allocated(agent.agent_id))
                 self._reserve(agent.total, unused)
 
         for role, counted in held.items():

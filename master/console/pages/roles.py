@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import Any, TypeAlias
 
 from master.allocator.quantities import dominant
+from master.api.operator import past_usage
 from master.api.operator import plans as plan_calls
 from master.console import revisions, wording
 from master.console.cache import Pacer
 from master.console.pages.explanations import first_findings
 from master.console.pages.names import amounts
-from master.console.paging import Json, Query, searchable
+from master.console.paging import MAX_PAGE_SIZE, Json, Query, searchable
 from master.core import explain
 from master.core.roles import plans
 from master.plans.reports import as_dict
@@ -21,6 +22,7 @@ from mesos_py.policy import DEFAULT_POLICY, RolePolicy, ancestors
 from mesos_py.resources.vector import MILLI
 from mesos_py.security.authorization.actions import Action
 from mesos_py.v1 import plan_pb2 as pl
+from mesos_py.v1 import types_pb2 as pb
 
 _Policies: TypeAlias = dict[str, RolePolicy]
 
@@ -40,7 +42,7 @@ async def roles(query: Query) -> Json:
             if query.view.framework(framework.info) and explain.is_waiting(c, framework, now):
                 waiting.update(dict.fromkeys(framework.roles, framework.framework_id))
             await pacer.step()
-        for role in [*policies, *members]:
+        for role in [*policies, *members, *c.roles_with_past_usage()]:
             policies.update(
                 {each: DEFAULT_POLICY for each in ancestors(role) if each not in policies}
             )
@@ -66,7 +68,7 @@ async def roles(query: Query) -> Json:
     exact = query.text("name")
     names = [each for each in policies if exact in ("", each)]
     found, page = await searchable(query, names, str, orders, "name").records(query)
-    pacer, rows = Pacer(), []
+    pacer, rows, past = Pacer(), [], past_usage.by_role(c, found, query.view)
     for role in found:
         policy = policies[role]
         sees_quota = caller.may(Action.GET_QUOTAS, role)
@@ -80,6 +82,7 @@ async def roles(query: Query) -> Json:
                 "limit": {n: m / MILLI for n, m in policy.limit.items()} if sees_quota else {},
                 "held": amounts(c.ledger.held_under(role)),
                 "share": share(role),
+                "past": _past(past[role], with_users=bool(exact)) if past else None,
                 "frameworks": members[role],
                 "planned": c.plans.plan is not None and role in c.plans.plan.consumers,
                 "waiting": await first_findings(query, waiting[role]) if role in waiting else None,
@@ -87,6 +90,18 @@ async def roles(query: Query) -> Json:
         )
         await pacer.step()
     return {**page, "rows": rows}
+
+
+def _past(past: pb.PastUsage, *, with_users: bool) -> Json:
+    def mean(resources: Iterable[pb.Resource]) -> dict[str, float]:
+        return {each.name: each.scalar.value for each in resources}
+
+    users = past.users[:MAX_PAGE_SIZE] if with_users else []
+    return {
+        "half_life": past.half_life_seconds,
+        "mean": mean(past.resources),
+        "users": [{"name": each.name, "mean": mean(each.resources)} for each in users],
+    }
 
 
 async def plan(query: Query) -> Json:

@@ -55,6 +55,7 @@ def _row(c: Cluster, task: Task) -> Json:
     framework = find_framework(c, task.framework_id)
     notes: list[str] = []
     if framework is not None and not is_terminal(task.state):
+        notes += map(wording.sentence, explain.pause_findings(task))
         notes += map(wording.sentence, explain.task_connection_findings(c, framework, task))
     if task.statuses and task.state not in (TASK_RUNNING, TASK_FINISHED):
         latest = task.statuses[-1]
@@ -67,7 +68,7 @@ def _row(c: Cluster, task: Task) -> Json:
         "framework": framework_ref(c, task.framework_id),
         "agent": agent_ref(c, task.agent_id),
         "role": task.role,
-        "state": short_name(task.state),
+        "state": "PAUSED" if task.is_paused else short_name(task.state),
         "ended": task.ended_wall_s,
         "started": task.launched_wall_s,
         "active": not is_terminal(task.state),
@@ -140,7 +141,7 @@ def _recent_task(query: Query) -> Json:
         for each in c.revocations.accounts[key].revocations
         if key.framework_id == framework_id and task_id in each.plan.task_ids
     ]
-    message = task_message(found)
+    message = task_message(found, query.operator.now().monotonic_s)
     message.user = framework.user_of(found)
     live = {"reclaim": notices[0] if notices else None, "revision": revisions.of_task(found)}
     return _row(c, found) | _details(message) | live
@@ -161,6 +162,8 @@ def _details(task: pb.Task) -> Json:
         ],
         "precedence": precedence_of(task.labels),
         "reclaim": None,
+        "paused_seconds": task.pause.total_seconds,
+        "resumes_in": task.pause.left_seconds if task.pause.paused else None,
         "history": [_status(each) for each in task.statuses],
     }
 

@@ -189,6 +189,7 @@ def _on_unreachable_stored(c: Cluster, agent_id: str, why: str, since: Now, now:
         agent = add_unreachable(c, expected, since)
         _count_unreachable(c, agent, why)
         _broadcast_failure(c, agent)
+        c.review_calendar(now)
         prune(c, now)
         return
     agent = c.agents[agent_id]
@@ -340,6 +341,7 @@ def _detach(c: Cluster, agent: Agent, why: str, now: Now) -> list[tuple[Framewor
         c.ledger.remove_agent(agent_id)
     c.allocator.tell(alloc.AgentRemoved(agent_id))
     c.recheck_earmarks(agent_id, now)
+    c.review_calendar(now)
     c.request_allocation(now)
     lost: list[tuple[Framework, Task]] = []
     for framework_id, task_id in sorted(agent.tasks):

@@ -8,21 +8,25 @@ Offers are paused until most agents are back, because shares are wrong before th
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import replace
 from typing import Final
 
 from google.protobuf.message import DecodeError
 
 from master.core.agents import liveness, registry_record
+from master.core.roles import past_usage
 from master.core.roles.policies import read_role
+from master.core.state import calendar
 from master.core.state.cluster import Cluster
 from master.core.state.machines import Machines
 from master.core.state.records import ExpectedAgent, Recovery
 from master.core.state.registry import (
     AGENT,
+    CALENDAR,
     FRAMEWORK_OWNER,
     MAINTENANCE,
+    PAST_USAGE,
     PLAN,
     PLAN_CLOCK,
     ROLE,
@@ -35,6 +39,7 @@ from mesos_py.base.ids import check_id, check_role
 from mesos_py.errors import InvalidValue, MesosPyError
 from mesos_py.policy import DEFAULT_POLICY, RolePolicy, check_weight
 from mesos_py.resources import Resources
+from mesos_py.v1 import calendar_pb2 as cal
 from mesos_py.v1 import registry_pb2 as reg
 from mesos_py.v1 import security_pb2
 from mesos_py.v1 import types_pb2 as pb
@@ -45,6 +50,13 @@ _QUIET_S: Final = 1.0
 # The share of its timeout that a peer still has after the last arrival. The default of 30 s covers
 # two connection attempts with their backoff.
 _GRACE_SHARE: Final = 0.4
+# Key -> a function that decodes the record, and raises if it is damaged.
+_SINGLE_RECORDS: Final[dict[str, Callable[[bytes], object]]] = {
+    SECURITY_POLICY: security_pb2.Revision.FromString,
+    PLAN_CLOCK: pb.TimeInfo.FromString,
+    MAINTENANCE: lambda value: Machines(reg.Maintenance.FromString(value)),
+    PAST_USAGE: lambda value: past_usage.read(reg.PastUsage.FromString(value)),
+}
 
 
 def recover(c: Cluster, records: Mapping[str, bytes], now: Now) -> None:
@@ -64,6 +76,11 @@ def recover(c: Cluster, records: Mapping[str, bytes], now: Now) -> None:
             found[key.removeprefix(AGENT)] = agent
     c.registry.load(valid)
     c.machines = c.latest_machines = Machines(c.registry.read(MAINTENANCE, reg.Maintenance()))
+    stored = c.registry.encoded(CALENDAR).items()
+    reservations = [_read_reservation(key, value) for key, value in stored]
+    c.calendar = c.latest_calendar = calendar.Calendar({each.name: each for each in reservations})
+    c.review_calendar(now)
+    past_usage.start(c, now)
     _restore_policies(c)
     _restore_agents(c, found, now)
     c.owners.restore(now)
@@ -90,13 +107,18 @@ def _read(key: str, value: bytes) -> reg.Agent | None:
     elif key.startswith(PLAN):
         if key != f"{PLAN}{Revision.FromString(value).version}":
             raise InvalidValue("key", key, "does not match the version of the plan")
-    elif key == SECURITY_POLICY:
-        security_pb2.Revision.FromString(value)
-    elif key == PLAN_CLOCK:
-        pb.TimeInfo.FromString(value)
-    elif key == MAINTENANCE:
-        Machines(reg.Maintenance.FromString(value))
+    elif key.startswith(CALENDAR):
+        _read_reservation(key, value)
+    elif key in _SINGLE_RECORDS:
+        _SINGLE_RECORDS[key](value)
     return None
+
+
+def _read_reservation(key: str, value: bytes) -> calendar.Reservation:
+    reservation = calendar.parse(cal.Reservation.FromString(value))
+    if key != CALENDAR + reservation.name:
+        raise InvalidValue("key", key, "does not match the name of the reservation")
+    return reservation
 
 
 def _restore_policies(c: Cluster) -> None:

@@ -2,21 +2,30 @@
 
 from __future__ import annotations
 
+import math
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
+from typing import TypeAlias
 
 from master.allocator.needs import allows
 from master.allocator.placement import exclusion, usable_by
-from master.allocator.quantities import count_fitting
+from master.allocator.quantities import count_fitting, subtract
 from master.allocator.reservations import Reservations
 from master.allocator.roles import Contender
+from master.allocator.scheduler.windows import amounts_of, describe, in_the_way
 from master.core.roles.needs import need_of
 from master.core.state.cluster import Cluster
 from master.core.state.records import Framework
-from mesos_py.allocation import AgentRow, Need
+from mesos_py.allocation import AgentRow, Need, Window
+from mesos_py.base.clock import Now
 from mesos_py.resources import Resources
+from mesos_py.resources.gpu_surplus import kept_for_gpus
+from mesos_py.resources.overlap import without
 from mesos_py.resources.vector import milli_text, total
+
+# By agent ID.
+_Amounts: TypeAlias = Mapping[str, Resources]
 
 
 def uncovered(c: Cluster, framework: Framework) -> list[Need]:
@@ -38,7 +47,7 @@ def uncovered(c: Cluster, framework: Framework) -> list[Need]:
     return found
 
 
-def unmet(c: Cluster, framework: Framework, need: Need) -> list[str]:
+def unmet(c: Cluster, framework: Framework, need: Need, now: Now) -> list[str]:
     """Explain why a need does not fit; return [] if it does."""
     wanted = need.resources
     what = f"{need.name!r} needs" if need.name else "it needs"
@@ -49,6 +58,7 @@ def unmet(c: Cluster, framework: Framework, need: Need) -> list[str]:
             c.capacity(agent),
             not agent.why_inactive,
             agent.why_inactive,
+            windows=c.windows.of(agent, c.calendar, now),
         )
         for agent in c.agents.values()
         if agent.connected
@@ -58,7 +68,11 @@ def unmet(c: Cluster, framework: Framework, need: Need) -> list[str]:
     contender = Contender(framework.framework_id, need.role)
     contender.update(c.framework_row(framework), ())
     reservations = Reservations(c.policies)
-    codes = {agent.agent_id: exclusion(contender, agent, reservations) for agent in agents}
+    on_surplus = c.is_kept_to_gpu_surplus(framework) and "gpus" not in wanted.scalars
+    codes = {
+        agent.agent_id: exclusion(contender, agent, reservations, with_surplus=on_surplus)
+        for agent in agents
+    }
     matching = [a for a in agents if allows(need, a) and contender.allows(a.agent_id, a.host)]
     if not matching:
         rules = (f"the ID {need.agent_id}" * bool(need.agent_id), need.where, contender.constraint)
@@ -79,17 +93,61 @@ def unmet(c: Cluster, framework: Framework, need: Need) -> list[str]:
     if not allowed:
         return [f"{what} {wanted}, and every agent with that much is closed to it: {closed}"]
     note = f"; closed to it: {closed}" if closed else ""
-    count = need.count if need.gang else 1
-    gang = f"{what} room for a gang of {count} x {wanted}"
-    gang += f", at most {need.per_agent} per agent" if need.per_agent else ""
-    if (room := _room(need, (totals[agent.agent_id] for agent in allowed))) < count:
-        return [f"{gang}, and the agents that it can use fit only {room}{note}"]
-    free = [usable_by(contender, _free_for(c, framework, agent.agent_id)) for agent in allowed]
-    if (room := _room(need, free)) >= count:
-        return []
-    if count > 1:
-        return [f"{gang}, and there is room for {room} now{note}"]
-    return [f"{what} {_not_free(wanted, free)}{note}"]
+    if (room := _room(need, allowed, totals)) < _together(need):
+        return [f"{what} {_gang(need)}, and the agents that it can use fit only {room}{note}"]
+    free = {a.agent_id: usable_by(contender, _free_for(c, framework, a.agent_id)) for a in allowed}
+    why = _why_no_room(need, allowed, free, on_surplus, now)
+    return [f"{what} {why}{note}"] if why else []
+
+
+def _why_no_room(
+    need: Need, agents: Sequence[AgentRow], free: _Amounts, on_surplus: bool, now: Now
+) -> str:
+    """Say what keeps a need from starting on the agents that could hold it, or return ""."""
+    count = _together(need)
+    wanted = _gang(need) if count > 1 else str(need.resources)
+    if (room := _room(need, agents, free)) < count:
+        if count > 1:
+            return f"{wanted}, and there is room for {room} now"
+        return _not_free(need.resources, list(free.values()))
+    if on_surplus:
+        free = {agent.agent_id: _surplus(agent, free[agent.agent_id]) for agent in agents}
+        if _room(need, agents, free) < count:
+            return f"{wanted}, and what is free is kept for the free GPUs of its agents (gpu-only)"
+    ends_s = math.inf if need.max_task_s is None else now.monotonic_s + need.max_task_s
+    reached = {a.agent_id: in_the_way(a, need.role, ends_s, now.monotonic_s) for a in agents}
+    left = {a.agent_id: _beside(a, reached[a.agent_id], free[a.agent_id]) for a in agents}
+    if _room(need, agents, left) >= count:
+        return ""
+    windows = [each for name in free if left[name] != free[name] for each in reached[name]]
+    return f"{wanted}, and what is free is booked: {describe(windows, now.monotonic_s)} (booked)"
+
+
+def _together(need: Need) -> int:
+    return need.count if need.gang else 1
+
+
+def _gang(need: Need) -> str:
+    text = f"room for a gang of {_together(need)} x {need.resources}"
+    text += f", at most {need.per_agent} per agent" if need.per_agent else ""
+    is_bound = need.same and not need.same_is_preferred
+    return text + (f", on agents with one value of attribute {need.same!r}" if is_bound else "")
+
+
+def _surplus(agent: AgentRow, free: Resources) -> Resources:
+    kept = kept_for_gpus(agent.total.plain.scalars, free.scalars.get("gpus", 0))
+    return without(free, Resources({name: milli for name, milli in kept.items() if milli}))
+
+
+def _beside(agent: AgentRow, windows: Sequence[Window], free: Resources) -> Resources:
+    """Return at least what some windows leave of the free resources.
+
+    The allocator may leave less, because it also counts the tasks that will still be running.
+    """
+    for window in windows:
+        most = subtract(agent.total.plain.scalars, amounts_of(window, agent))
+        free = without(free, Resources(subtract(free.scalars, most)))
+    return free
 
 
 def _free_for(c: Cluster, framework: Framework, agent_id: str) -> Resources:
@@ -101,11 +159,17 @@ def _free_for(c: Cluster, framework: Framework, agent_id: str) -> Resources:
     return c.ledger.free(agent_id) + total(each.resources for each in own)
 
 
-def _room(need: Need, amounts: Iterable[Resources]) -> int:
+def _room(need: Need, agents: Iterable[AgentRow], amounts: _Amounts) -> int:
+    """Count the units that fit together, on agents with one value of `same` if it is required."""
     if not need.resources:
         return need.count
-    fitting = (count_fitting(each, need.resources) for each in amounts)
-    return sum(min(count, need.per_agent or count) for count in fitting)
+    by_value: Counter[str] = Counter()
+    for agent in agents:
+        value = agent.host.value_of(need.same) if need.same and not need.same_is_preferred else ""
+        if value is not None:
+            count = count_fitting(amounts[agent.agent_id], need.resources)
+            by_value[value] += min(count, need.per_agent or count)
+    return max(by_value.values(), default=0)
 
 
 def _closed(agents: Sequence[AgentRow], codes: dict[str, str], reservations: Reservations) -> str:

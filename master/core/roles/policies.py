@@ -279,6 +279,7 @@ def take_effect(c: Cluster, changed: Mapping[str, RolePolicy], now: Now) -> None
     if any(policy.agents != before[role].agents for role, policy in changed.items()):
         for watcher in c.transactions.watchers.values():
             watcher.describe(c.agents)
+        c.review_calendar(now)
     if c.offers:
         _rescind_reserved(c, before, now)
         offers = _offers_by_role(c)

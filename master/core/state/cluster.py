@@ -8,12 +8,14 @@ from typing import Final
 
 from master.core.state.address_index import AddressIndex
 from master.core.state.archive import Archive
+from master.core.state.calendar import Calendar
 from master.core.state.cluster_view import TenantLedger
 from master.core.state.ledger import Holder
 from master.core.state.machines import Machines
 from master.core.state.observer import Observer
 from master.core.state.outbox import Decoder, EncodedOutbox, Outbox
 from master.core.state.owners import Owners
+from master.core.state.past_usage import UsageMeans
 from master.core.state.plans import Plans
 from master.core.state.records import (
     Admission,
@@ -36,7 +38,7 @@ from master.core.state.registry import AGENT, Registry
 from master.core.state.removal_limiter import RemovalLimiter
 from master.core.state.revocations import Revocations
 from master.core.state.transactions import TransactionLimits, Transactions
-from master.core.state.windows import Windows
+from master.core.state.windows import Windows, has_windows
 from mesos_py import allocation as alloc
 from mesos_py.allocation import AgentRow, Allocator, FrameworkRow
 from mesos_py.base.clock import Now
@@ -93,6 +95,8 @@ class Options:
     allocation_window_s: float = 0.01
     # Maximum fraction of time spent on allocation.
     allocation_load: float = 0.4
+    # The half-life of past usage; 0 means that it is not tracked.
+    usage_half_life_s: float = 0.0
     protocol_version: int = 1
     # Whether the registry survives a restart.
     durable: bool = False
@@ -193,11 +197,13 @@ class Cluster:
         self._lingering_on: dict[str, set[tuple[str, str, str, str]]] = {}
         # The durable maintenance schedule, and the latest one including pending writes.
         self.machines = self.latest_machines = Machines()
+        # Likewise for advance reservations.
+        self.calendar = self.latest_calendar = Calendar()
         self.windows = Windows()
+        self.past_usage = UsageMeans(half_s) if (half_s := options.usage_half_life_s) else None
         self.inverse = InverseOfferState()
         self.needs, self.guarantees = NeedsState(), GuaranteeThrottle()
-        self.revocations = Revocations()
-        self.plans = Plans()
+        self.revocations, self.plans = Revocations(), Plans()
         self.security = PolicyDistribution()
         self.transactions = Transactions(f"{info.id}-{epoch}")
         # Pending registry writes for operator requests, by agent ID.
@@ -226,6 +232,9 @@ class Cluster:
         """Return the policy that the flags give a role that operators have not configured."""
         weight = self.flag_weights.get(role)
         return DEFAULT_POLICY if weight is None else RolePolicy(weight=weight)
+
+    def roles_with_past_usage(self) -> set[str]:
+        return {role for role, _ in self.past_usage.published} if self.past_usage else set()
 
     @property
     def weights(self) -> dict[str, float]:
@@ -352,7 +361,9 @@ class Cluster:
         """Publish the agent's current state to the allocator and the observer."""
         why = agent.why_inactive
         reachable = agent.connected and not agent.leaving
-        windows = self.windows.of(agent, now)
+        windows = self.windows.of(agent, self.calendar, now)
+        if windows or self.windows.awaits_agents:
+            self.review_calendar(now)
         capacity = self.capacity(agent)
         row = AgentRow(agent.agent_id, agent.host, capacity, not why, why, reachable, windows)
         self.allocator.tell(alloc.AgentChanged(row, attributes_changed))
@@ -367,11 +378,17 @@ class Cluster:
         self.recheck_earmarks(agent.agent_id, now)
         self.request_allocation(now)
 
+    def review_calendar(self, now: Now, within_s: float = 1.0) -> None:
+        """Have the advance reservations checked. The delay lets one review cover many changes."""
+        at_s, known_s = now.monotonic_s + within_s, self.timers.at_s(("calendar", ""))
+        if self.latest_calendar and (known_s is None or at_s < known_s):
+            self.timers.set(("calendar", ""), at_s)
+
     def follow_wall_clock(self, now: Now) -> None:
         """Publish all windows again if the wall clock has jumped."""
         if self.windows.synchronize(now):
             for agent in self.agents.values():
-                if self.windows.covers(agent) and self.ledger.has(agent.agent_id):
+                if has_windows(agent, self.calendar) and self.ledger.has(agent.agent_id):
                     self.publish_agent(agent, now)
 
     def user_of(self, framework: Framework) -> str:

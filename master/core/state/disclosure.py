@@ -1,7 +1,9 @@
 """Hide the names of other tenants' frameworks and roles in explanations and reasons.
 
 The allocator writes its messages without knowing their reader, so they are masked on the way out.
-A message must therefore name a framework as `framework 'NAME' (ID)` and a role as `role 'NAME'`.
+A message must therefore name a framework as `framework 'NAME' (ID)`, a role as `role 'NAME'` and
+an advance reservation as `advance reservation 'NAME'`.
+
 A name is kept only if it is known to be visible, so masking does not reveal which names exist.
 """
 
@@ -26,6 +28,7 @@ _QUOTED: Final = r"""(?:'(?:[^'\\]|\\.)*'|"(?:[^"\\]|\\.)*")"""
 _NAMES: Final = re.compile(
     rf"(?<=framework ){_QUOTED} \((?P<framework>[^)]*)\)"
     rf"|(?<=role )(?P<role>{_QUOTED})"
+    rf"|(?<=advance reservation )(?P<reservation>{_QUOTED})"
     # The messages of the plan allocator, whose consumers are roles.
     r"|(?P<consumer>(?<=reclaimed for )\S+(?= \(owns )|(?<=, and )\S+(?= lends at most | has not\b)"
     r"|(?<=the plan puts consumer )\S+)"
@@ -88,6 +91,9 @@ class Disclosure:
     def _replacement(self, match: re.Match[str]) -> str:
         if match["role"] is not None:
             is_visible = self.role(match["role"][1:-1])
+        elif match["reservation"] is not None:
+            found = self._c.calendar.by_name.get(match["reservation"][1:-1])
+            is_visible = found is not None and self.role(found.role)
         elif match["consumer"] is not None:
             is_visible = self.role(match["consumer"].removesuffix("/."))
         else:

@@ -115,6 +115,10 @@ class Ledger:
     def held(self, framework_id: str, role: str) -> Mapping[str, int]:
         return self._held.get((framework_id, role), _NOTHING)
 
+    def held_by_framework(self) -> Mapping[tuple[str, str], Mapping[str, int]]:
+        """Return every non-empty result of `held`, by framework and role."""
+        return self._held
+
     def held_by_role(self, role: str) -> Mapping[str, int]:
         return self._held_by_role.get(role, _NOTHING)
 

@@ -32,8 +32,11 @@ PLAN_CLOCK: Final = "plan-clock"
 SECURITY_POLICY: Final = "security-policy"
 # The job scheduler's records, which are opaque here. Storage uses format 5 once it holds one.
 JOBS: Final = "jobs/"
+# Advance reservations. Storage uses format 6 once it holds one, which older masters would ignore.
+CALENDAR: Final = "calendar/"
+PAST_USAGE: Final = "past-usage"
 # By key, or by prefix up to the first slash.
-_FORMATS: Final = {OWNERS: 2, PLAN: 3, SECURITY_POLICY: 4, JOBS: 5}
+_FORMATS: Final = {OWNERS: 2, PLAN: 3, SECURITY_POLICY: 4, JOBS: 5, CALENDAR: 6}
 
 # ZooKeeper transactions are limited to 1 MB. Without this bound, one oversized record would end the
 # term of every master that tried to store it.

@@ -45,6 +45,7 @@ class PauseState:
 
     def describe(self, now_s: float) -> pb.TaskPause:
         """Build the message that schedulers and operators get."""
+        now_s = now_s if self.since_s is None else max(now_s, self.since_s)
         found = pb.TaskPause(paused=self.since_s is not None, total_seconds=self.total_s(now_s))
         if self.since_s is not None:
             found.current_seconds = self.current_s(now_s)

@@ -10,6 +10,7 @@ from __future__ import annotations
 import math
 from typing import Final
 
+from master.core.state.calendar import Calendar
 from master.core.state.records import Agent
 from mesos_py.allocation import Window
 from mesos_py.base.clock import Now
@@ -32,6 +33,8 @@ class Windows:
     def __init__(self) -> None:
         # Wall-clock time minus monotonic time.
         self._offset_s = math.inf
+        # Whether a reservation lacks agents, so that a change of any agent is worth a review.
+        self.awaits_agents = False
 
     def synchronize(self, now: Now) -> bool:
         """Follow a jump of the wall clock. Return whether there was one."""
@@ -41,15 +44,30 @@ class Windows:
         self._offset_s = offset_s
         return True
 
-    def of(self, agent: Agent, now: Now) -> tuple[Window, ...]:
+    def of(self, agent: Agent, calendar: Calendar, now: Now) -> tuple[Window, ...]:
         """Return the agent's windows."""
-        if agent.unavailability is None:
+        if not has_windows(agent, calendar):
             return ()
         if self._offset_s == math.inf:
             self.synchronize(now)
-        start_s, end_s = maintenance_times(agent.unavailability)
-        return (Window("", "", start_s - self._offset_s, end_s - self._offset_s),)
+        offset_s = self._offset_s
+        found = [
+            Window(
+                each.name,
+                each.role,
+                each.start_s - offset_s,
+                each.end_s - offset_s,
+                resources,
+                each.closed_s - offset_s,
+            )
+            for each, resources in calendar.on(agent)
+        ]
+        if agent.unavailability is not None:
+            start_s, end_s = maintenance_times(agent.unavailability)
+            found.append(Window("", "", start_s - offset_s, end_s - offset_s))
+        return tuple(sorted(found, key=lambda each: each.start_s))
 
-    def covers(self, agent: Agent) -> bool:
-        """Return whether the agent has any window."""
-        return agent.unavailability is not None
+
+def has_windows(agent: Agent, calendar: Calendar) -> bool:
+    """Return whether an agent has maintenance or an advance reservation."""
+    return agent.unavailability is not None or bool(calendar.on(agent))

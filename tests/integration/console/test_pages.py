@@ -1,6 +1,7 @@
 """The console's pages in a browser, against one running cluster."""
 
 import re
+import time
 from urllib.parse import urlencode
 
 import pytest
@@ -8,9 +9,12 @@ from playwright.sync_api import expect
 
 from mesos_py.resources import Resources
 from mesos_py.security.identity import Identity
+from mesos_py.v1.maintenance_pb2 import Schedule
 from mesos_py.v1.operator_pb2 import Call
 from tests.kit.cluster import Cluster
 from tests.kit.framework import Framework
+from tests.kit.master.calendar import reservation
+from tests.kit.master.operators import window
 from tests.kit.security import request
 from tests.kit.waiting import until
 
@@ -68,6 +72,7 @@ def pages(cluster, framework):
         "": ["Failed tasks0", "Unhealthy agents0"],
         "reservations": ["No reservations"],
         "volumes": ["No persistent volumes"],
+        "calendar": ["No advance reservations"],
         "agents": ["north", "south"],
         f"agent?id={cluster.north_id}": ["north", MARKUP],
         "frameworks": [f"shop {MARKUP}"],
@@ -187,3 +192,28 @@ def test_cross_site_console_requests_are_refused_even_with_authentication_off(cl
     assert status("/ui/api/call", {"type": Call.Type.Name(Call.GET_STATE)}, SCRIPT) == 400
     assert status("/ui/..%2fserver.py", None, {}) == 404
     assert cluster.task(framework.id, "server") is not None
+
+
+def test_calendar_draws_reservations_and_maintenance_and_keeps_host_names_as_text(
+    tab, cluster, violations
+):
+    operator, now_s = cluster.operator, time.time()
+    hosts = reservation(now_s, hosts=["north", MARKUP], in_s=86400, for_s=86400)
+    bundles = reservation(now_s, "course", resources="cpus:1", hosts=["south"], for_s=2 * 86400)
+    for each in (hosts, bundles):
+        operator.create_advance_reservation(each, force=True)
+    maintenance = window("north", start_s=int(now_s) + 4 * 86400, duration_s=86400)
+    operator.update_maintenance_schedule(Schedule(windows=[maintenance]))
+    try:
+        tab.open("calendar").shows(f"{MARKUP} has no reachable agent", "In the way: server")
+        expect(tab.main.get_by_role("img", name="demo: whole host for ml")).to_have_count(2)
+        expect(tab.main.get_by_role("img", name="course: 1 cpus for ml")).to_have_count(1)
+        expect(tab.main.get_by_role("img", name="Maintenance")).to_have_count(1)
+        expect(tab.page.locator("#injected")).to_have_count(0)
+        assert violations(tab) == []
+        tab.follow("6 hours")
+        expect(tab.main.get_by_role("img")).to_have_count(1)
+    finally:
+        operator.update_maintenance_schedule(Schedule())
+        for each in (hosts, bundles):
+            operator.delete_advance_reservation(each.name)

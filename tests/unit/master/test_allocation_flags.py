@@ -171,3 +171,13 @@ def test_make_allocator_passes_the_seed_and_weights():
     made = make_allocator(flags(allocator_seed="5"), {"web": 2.0})
     assert isinstance(made, DrfAllocator)
     assert (made.options.seed, made.options.policies) == (5, {"web": RolePolicy(weight=2.0)})
+
+
+def test_usage_half_life_reaches_the_core_and_is_refused_by_the_lottery():
+    made = flags(usage_half_life="7d")
+    assert options_of(MasterFlags(usage_half_life_s=60.0), durable=False).usage_half_life_s == 60
+    require_consistent(made, "plan", 30.0)
+    with pytest.raises(InvalidValue, match="has no effect with --allocator lottery"):
+        require_consistent(made, "lottery", 30.0)
+    with pytest.raises(InvalidValue, match="must be 0 or at least 1s"):
+        flags(usage_half_life="10ms")

@@ -15,6 +15,7 @@ export const MENU = [
   { page: "reservations", label: "Reservations", key: "s" },
   { page: "volumes", label: "Volumes", key: "v" },
   { page: "maintenance", label: "Maintenance", key: "m" },
+  { page: "calendar", label: "Calendar", key: "l" },
 ];
 
 function moveToRow(step: number): void {

@@ -10,6 +10,7 @@ import { MENU, useShortcuts } from "./keyboard";
 import { useLeader } from "./leader";
 import { Maintenance, Offers, Reclaims } from "./pages/activity";
 import { AgentPage, Agents } from "./pages/agents";
+import { Calendar } from "./pages/calendar";
 import { FrameworkPage, Frameworks } from "./pages/frameworks";
 import { Login } from "./pages/login";
 import { Overview } from "./pages/overview";
@@ -43,6 +44,7 @@ const PAGES = new Map<string, ComponentType<{ session: Session }>>([
   ["reservations", Reservations],
   ["volumes", Volumes],
   ["maintenance", Maintenance],
+  ["calendar", Calendar],
   ["search", SearchPage],
 ]);
 

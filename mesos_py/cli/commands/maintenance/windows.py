@@ -81,8 +81,8 @@ def _matches(wanted: MachineID, entry: MachineID) -> bool:
 # ---- Windows -----------------------------------------------------------------------
 
 
-def when(text: str | None, now: float) -> float:
-    """Parse a --start value into a Unix timestamp. Raises InvalidValue."""
+def when(text: str | None, now: float, field: str = "start") -> float:
+    """Parse a --start or --end value into a Unix timestamp. Raises InvalidValue."""
     if text is None or text == "now":
         return now
     try:
@@ -92,10 +92,10 @@ def when(text: str | None, now: float) -> float:
             start_s = datetime.datetime.fromisoformat(text).timestamp()
     except (ValueError, OverflowError, InvalidValue):
         raise InvalidValue(
-            "start", text, "must be +DURATION from now, or a time such as 2026-03-01T22:00"
+            field, text, "must be +DURATION from now, or a time such as 2026-03-01T22:00"
         ) from None
     if abs(start_s) * 1e9 > MAX_INTEGER:
-        raise InvalidValue("start", text, "must be between 1677-09-22 and 2262-04-11")
+        raise InvalidValue(field, text, "must be between 1677-09-22 and 2262-04-11")
     return start_s
 
 

@@ -20,6 +20,7 @@ from mesos_py.cli.options import (
 )
 from mesos_py.cli.output import Column, Row
 from mesos_py.cli.summaries import SUMMARIES
+from mesos_py.config.types import duration_s
 from mesos_py.errors import InvalidValue, NotFound
 from mesos_py.resources.names import STANDARD, likely_meant
 
@@ -45,6 +46,7 @@ def command(ctx: click.Context, *, as_json: bool, master: str | None, timeout_s:
     Without a subcommand, list the roles that have a framework or a policy, and their ancestors.
     HELD is what is allocated or offered to a role and its descendants. USAGE is the largest
     fraction of any cluster resource in HELD, divided by the weight. Its JSON key is `share`.
+    With the master's --usage-half-life, PAST-USAGE is the weighted mean of what its tasks held.
 
     \b
     mesos-py roles
@@ -63,7 +65,12 @@ def command(ctx: click.Context, *, as_json: bool, master: str | None, timeout_s:
 
     with open_master(master, timeout_s) as client, naming_the_default(master):
         listed = [rows.role_row(each) for each in client.roles()]
-    output.show(listed, columns(), as_json=as_json, empty="no roles")
+    shown = columns()
+    if any(row["past_usage"] for row in listed):
+        shown.append(
+            Column("PAST-USAGE", lambda row: output.amounts(row["past_usage"]["resources"]))
+        )
+    output.show(listed, shown, as_json=as_json, empty="no roles")
 
 
 def columns() -> list[Column]:
@@ -273,6 +280,11 @@ def show(client: OperatorClient, *, role: str, as_json: bool) -> None:
     click.secho(f"role {row['name']}", bold=True)
     for name, text in lines.items():
         click.echo(f"  {name + ':':<12} {text or output.NOTHING}")
+    if (past := row["past_usage"]) is not None:
+        mean = output.amounts(past["resources"]) or output.NOTHING
+        click.echo(f"  {'past usage:':<12} {mean} (half-life {duration_s.show(past['half_life'])})")
+        for user, amounts in past["users"].items():
+            click.echo(output.printable(f"    {user or output.NOTHING}: {output.amounts(amounts)}"))
 
 
 def _find(client: OperatorClient, role: str) -> Role:

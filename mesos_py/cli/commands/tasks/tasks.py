@@ -43,7 +43,8 @@ SINCE_LIMIT = 100_000
     "--state",
     "states",
     metavar="STATE[,...]",
-    help="Only tasks in these states, such as RUNNING,FAILED. Implies --all.",
+    help="Only tasks in these states, such as RUNNING,FAILED. RUNNING includes paused tasks. "
+    "Implies --all.",
 )
 @click.option(
     "--all/--active",
@@ -191,7 +192,7 @@ def columns(listed: Sequence[Row], now: float) -> list[Column]:
     devices = [Column("DEVICES", _devices, _short_devices)] if any(map(_devices, listed)) else []
     return [
         Column("ID", lambda row: row["id"]),
-        Column("STATE", lambda row: row["state"].removeprefix(_PREFIX)),
+        Column("STATE", _state),
         *health,
         Column(
             "AGENT",
@@ -202,9 +203,22 @@ def columns(listed: Sequence[Row], now: float) -> list[Column]:
         Column("MEM", lambda row: output.amount(row["resources"].get("mem")), right=True),
         *devices,
         Column("AGE", lambda row: output.age(row["started"] or row["launched"], now), right=True),
+        *([Column("PAUSED-FOR", _paused, right=True)] if any(map(_paused, listed)) else []),
         Column("EXIT", _exit, right=True),
-        Column("MESSAGE", lambda row: row["message"] or "", loose=True),
+        Column("MESSAGE", _message, loose=True),
     ]
+
+
+def _state(row: Row) -> str:
+    return "PAUSED" if row.get("paused") else str(row["state"].removeprefix(_PREFIX))
+
+
+def _message(row: Row) -> str:
+    return (row["pause_message"] if row.get("paused") else row["message"]) or ""
+
+
+def _paused(row: Row) -> str:
+    return output.age(0, row["paused_seconds"]) if row.get("paused_seconds") else ""
 
 
 def _devices(row: Row) -> str:

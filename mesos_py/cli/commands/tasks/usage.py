@@ -20,6 +20,8 @@ if TYPE_CHECKING:
 
 _HOURS = ("cpu_hours", "mem_gb_hours", "gpu_hours")
 _LOSSES: Final = ("preempted_tasks", "lost_cpu_hours", "lost_mem_gb_hours", "lost_gpu_hours")
+_PAUSES: Final = ("paused_hours", "paused_cpu_hours")
+_PAST: Final = {"past_cpus": "cpus", "past_mem_mb": "mem", "past_gpus": "gpus"}
 
 
 @click.command(short_help=SUMMARIES["usage"])
@@ -47,10 +49,14 @@ def command(
     """Report the CPU, memory and GPU hours allocated to each role or user.
 
     The LOST columns show the part that preempted tasks had used, and that has to be repeated.
+    CPU-HOURS exclude the time that tasks were paused, which PAUSED-HOURS show. With the master's
+    --usage-half-life, PAST-USAGE is the current mean that affects shares, whatever the window.
+
     Running tasks and executors' own resources count, and only time within the window does. If
     the history lacks part of the window, the command says why and exits with status 5.
     """
     from mesos_py.cli import history
+    from mesos_py.cli.rows import resources
 
     if as_csv and as_json:
         raise click.UsageError("specify --csv or --json, but not both")
@@ -64,7 +70,7 @@ def command(
         if error.field == "type":
             raise Refused(history.TOO_OLD) from None
         raise
-    complete = not report.coverage.gaps
+    complete, has_past = not report.coverage.gaps, report.HasField("usage_half_life_seconds")
     rows: list[Row] = [
         {
             by: each.name,
@@ -72,13 +78,18 @@ def command(
             **{name: round(getattr(each, name), 9) for name in _HOURS},
             # In each row, so that a saved report still shows it.
             "complete": complete,
-            # Older masters do not report losses.
+            # Older masters do not report losses or pauses.
             **{n: round(getattr(each, n), 9) if each.HasField(n) else None for n in _LOSSES},
+            **{n: round(getattr(each, n), 9) if each.HasField(n) else None for n in _PAUSES},
+            **{
+                key: resources(each.past_usage).get(name, 0.0) if has_past else None
+                for key, name in _PAST.items()
+            },
         }
         for each in report.rows
     ]
     if as_csv:
-        output.show_csv(rows, [by, "tasks", *_HOURS, "complete", *_LOSSES])
+        output.show_csv(rows, [by, "tasks", *_HOURS, "complete", *_LOSSES, *_PAUSES, *_PAST])
     else:
         columns = [
             Column(by.upper(), lambda row: row[by]),
@@ -89,6 +100,10 @@ def command(
         ]
         if any(row["gpu_hours"] for row in rows):
             columns.append(_hours_column("lost_gpu_hours"))
+        if any(row["paused_hours"] for row in rows):
+            columns.append(_hours_column("paused_hours"))
+        if has_past:
+            columns.append(Column("PAST-USAGE", _past_usage))
         output.show(rows, columns, as_json=as_json, empty="no allocations in this window")
     history.report("usage", report.coverage)
     return Exit.OK if complete else Exit.INCOMPLETE
@@ -96,6 +111,10 @@ def command(
 
 def _hours_column(name: str) -> Column:
     return Column(name.upper().replace("_", "-"), lambda row: _shown(row[name]), right=True)
+
+
+def _past_usage(row: Row) -> str:
+    return output.amounts({name: row[key] for key, name in _PAST.items() if row[key]})
 
 
 def _shown(value: float | None, spec: str = ".3f") -> str:

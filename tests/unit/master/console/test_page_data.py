@@ -11,7 +11,8 @@ from mesos_py.security.authorization.actions import Action
 from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1.history_pb2 import TaskDetails
 from mesos_py.v1.operator_pb2 import Call
-from mesos_py.v1.types_pb2 import Task
+from mesos_py.v1.types_pb2 import TASK_RUNNING, Task
+from tests.kit.master.calendar import book
 from tests.kit.master.operators import machine, window
 
 
@@ -71,3 +72,34 @@ async def test_view_executors_shows_only_the_quoted_command():
 async def test_view_containers_shows_only_the_usage_on_the_masters_clock():
     usage = {"time": [102, 106], "cpus": [1, 0.5], "mem": [3, 4], "cpu_seconds": 4}
     assert await details_for(Action.VIEW_CONTAINERS) == {"command": None, "usage": usage}
+
+
+async def test_timeline_has_the_reservations_and_maintenance_of_its_period(scene):
+    scene.world.agent("north")
+    scene.world.agent("south")
+    book(scene.world, "soon", hosts=["north"], in_s=3600)
+    book(scene.world, "later", resources="cpus:1", count=2, hosts=["north"], in_s=2 * 86400)
+    schedule = {"schedule": {"windows": [window("south", start_s=int(scene.world.clock.wall_s))]}}
+    await scene.ask(Call.UPDATE_MAINTENANCE_SCHEDULE, update_maintenance_schedule=schedule)
+
+    async def spans(**parameters):
+        rows = (await scene.page("timeline", **parameters))["rows"]
+        return {row["id"]: [(s["name"], s["resources"]) for s in row["spans"]] for row in rows}
+
+    assert await spans(range="1d") == {"north": [("soon", None)], "south": [("", None)]}
+    assert await spans(q="later") == {"north": [("soon", None), ("later", {"cpus": 2})]}
+    rows = (await scene.page("advance-reservations"))["rows"]
+    assert [(row["id"], row["hosts"]) for row in rows] == [
+        ("soon", ["north"]),
+        ("later", ["north"]),
+    ]
+
+
+async def test_paused_task_is_shown_as_paused_with_the_reason(scene):
+    agent, framework = scene.world.agent(), scene.world.framework()
+    framework.start("t")
+    pause = {"paused": True, "left_seconds": 60, "total_seconds": 5, "message": "for short work"}
+    agent.register([agent.task("t", framework, TASK_RUNNING, pause=pause)])
+    page = await scene.page("task", framework=framework.id, id="t")
+    assert (page["state"], page["paused_seconds"], page["resumes_in"]) == ("PAUSED", 5, 60)
+    assert page["note"] == "It is paused and keeps its memory: for short work."

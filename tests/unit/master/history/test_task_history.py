@@ -210,6 +210,22 @@ async def test_usage_reports_the_hours_of_preempted_batch_tasks_as_lost(lead, is
     assert (row.cpu_hours, *found) == pytest.approx((8, 1, 4, 4, 2), abs=0.01)
 
 
+@pytest.mark.parametrize("has_ended", [True, False])
+async def test_usage_does_not_bill_the_cpus_of_a_paused_task(lead, has_ended):
+    m = await lead()
+    (framework := m.framework()).start("t", text="cpus:2;mem:1024")
+    task = m.agent.task("t", framework, pb.TASK_RUNNING, "cpus:2;mem:1024")
+    task.pause.total_seconds = HOUR
+    m.wait(4)
+    m.agent.register([task])
+    if has_ended:
+        m.finish(framework, "t")
+        assert (await m.tasks()).records[0].task.pause.total_seconds == HOUR
+    [row] = (await m.usage()).rows
+    found = row.cpu_hours, row.mem_gb_hours, row.paused_hours, row.paused_cpu_hours
+    assert found == pytest.approx((6, 4, 1, 2), abs=0.01)
+
+
 async def test_usage_stops_when_a_task_ends_not_when_it_is_acknowledged(lead):
     m = await lead()
     (framework := m.framework()).start("t")

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from master.core.state import calendar
 from master.core.state.registry import OWNERS, PLAN, SECURITY_POLICY
 from master.plans import parser
 from master.registry import sqlite
@@ -15,6 +16,7 @@ from master.registry.sqlite import NAME, SqliteStorage
 from mesos_py.errors import InvalidValue, Unavailable
 from mesos_py.security.policy import contents
 from mesos_py.v1 import security_pb2
+from mesos_py.v1.calendar_pb2 import Reservation
 from mesos_py.v1.plan_pb2 import Revision
 from tests.kit.master.storage_contract import StorageContract
 
@@ -113,7 +115,7 @@ def test_registry_refuses_a_foreign_sqlite_database(tmp_path):
 async def test_newer_registry_format_is_refused_naming_its_version(tmp_path):
     await filled(tmp_path, {})
     damage(tmp_path, "PRAGMA user_version = 99")
-    refused(tmp_path, "has format 99, and this version supports up to 5")
+    refused(tmp_path, "has format 99, and this version supports up to 6")
 
 
 @pytest.mark.parametrize("text", [b"rubbish " * 1000, b"SQLite format 3\0" + b"\xff" * 5000])
@@ -203,6 +205,17 @@ async def test_sqlite_registry_wal_size_stays_bounded(storage, tmp_path):
 
 # ---- Formats -----------------------------------------------------------------------------
 
+RESERVATION = Reservation(
+    name="demo",
+    role="eng",
+    start={"nanoseconds": 4 * 10**18},
+    end={"nanoseconds": 5 * 10**18},
+    lead={"nanoseconds": 10**12},
+    resources=[{"name": "cpus", "type": "SCALAR", "scalar": {"value": 2}}],
+    count=3,
+    placements=[{"agent_id": "S1", "hostname": "host", "count": 3}],
+)
+
 
 @pytest.mark.parametrize("format", range(1, sqlite.FORMAT + 1))
 async def test_a_registry_of_each_format_is_readable(tmp_path, format):
@@ -223,6 +236,7 @@ async def test_a_registry_of_each_format_is_readable(tmp_path, format):
         **({"plan/1": REVISION.SerializeToString()} if format > 2 else {}),
         **({SECURITY_POLICY: POLICY} if format > 3 else {}),
         **({f"jobs/upload/{'0' * 64}/ann": b""} if format > 4 else {}),
+        **({"calendar/demo": RESERVATION.SerializeToString()} if format > 5 else {}),
     }
 
 
@@ -271,6 +285,20 @@ async def test_first_job_record_upgrades_the_registry_format_to_5(tmp_path):
     for key, expected in (("role/jobs/a", 4), ("jobs/a", 5), (OWNERS, 5)):
         await filled(tmp_path, {key: b""})
         assert format_of(tmp_path) == expected, key
+
+
+async def test_first_advance_reservation_upgrades_the_registry_format_to_6(tmp_path):
+    shutil.copy(FIXTURES / "registry-format-5.sqlite", tmp_path / NAME)
+    for key, expected in (("past-usage", 5), ("calendar/a", 6), (OWNERS, 6)):
+        await filled(tmp_path, {key: b""})
+        assert format_of(tmp_path) == expected, key
+
+
+async def test_advance_reservation_in_a_format_6_registry_still_parses(tmp_path):
+    shutil.copy(FIXTURES / "registry-format-6.sqlite", tmp_path / NAME)
+    assert format_of(tmp_path) == 6
+    found = calendar.parse(Reservation.FromString((await read(tmp_path))["calendar/demo"]))
+    assert (found.role, str(found.bundle), found.placed) == ("eng", "cpus:2", {"S1": 3})
 
 
 async def test_restored_registry_becomes_private_to_its_owner(tmp_path):

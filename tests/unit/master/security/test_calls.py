@@ -50,6 +50,7 @@ NEEDS = [
     ("MARK_AGENT_GONE", None, [Action.MARK_AGENTS_GONE], None),
     ("UPDATE_MAINTENANCE_SCHEDULE", None, [Action.UPDATE_MAINTENANCE_SCHEDULES], None),
     ("START_MAINTENANCE", None, [Action.START_MAINTENANCES], None),
+    ("CREATE_ADVANCE_RESERVATION", {"reservation": {"role": "a"}}, [Action.UPDATE_QUOTAS], "a"),
     ("STOP_MAINTENANCE", None, [Action.STOP_MAINTENANCES], None),
 ]
 

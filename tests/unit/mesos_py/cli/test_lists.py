@@ -76,6 +76,9 @@ def test_task_json_row_contains_all_fields(master, cli):
             "user": "ann",
             "role": "*",
             "executor_id": None,
+            "paused": False,
+            "paused_seconds": 0.0,
+            "pause_message": None,
             "hostname": None,
         }
     ]
@@ -90,13 +93,20 @@ def test_tasks_show_the_host_name_or_the_id_of_an_unknown_agent(master, cli):
     assert (row["agent_id"], row["hostname"]) == (A0, "host0")
 
 
+def test_paused_task_is_listed_as_paused_with_the_reason(master, cli):
+    master.tasks.append(task := fake.task("t"))
+    task.pause.paused, task.pause.total_seconds, task.pause.message = True, 45, "for-short-work"
+    row = cli("tasks").table[1]
+    assert (row[1], row[-3], row[-1]) == ("PAUSED", "45s", "for-short-work")
+
+
 def test_unknown_task_fields_are_null_in_json(master, cli):
     master.tasks.append(fake.task("t", state=TASK_STAGING, statuses=[]))
     (row,) = cli("tasks", "--json").json
     nulls = {key for key, value in row.items() if value is None}
     assert nulls == {
         "source", "reason", "message", "exit_code", "signal", "pid", "launched", "started",
-        "ended", "user", "role", "executor_id", "healthy", "check", "hostname",
+        "ended", "user", "role", "executor_id", "healthy", "check", "hostname", "pause_message",
     }  # fmt: skip
 
 
@@ -228,6 +238,7 @@ def test_agent_json_row_contains_all_fields(master, cli):
             "allocated": {"cpus": 1.5, "ports": "[1000-1001]"},
             "offered": {"cpus": 1.0},
             "free": {"cpus": 1.5, "mem": 1024.0, "ports": "[1002-1009]"},
+            "lent_cpus": 0.0,
             "tasks": 2,
             "registered": 1.5,
             "reregistered": None,

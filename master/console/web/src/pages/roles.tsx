@@ -12,8 +12,8 @@ import {
 } from "../components/basics";
 import { Action, Field } from "../components/dialog";
 import { Explanation, waitingNote } from "../components/explanation";
-import { PagedTable, useListParams, type Column } from "../components/table";
-import { amounts, number } from "../format";
+import { PagedTable, Table, useListParams, type Column } from "../components/table";
+import { amounts, duration, number } from "../format";
 import { href, route } from "../router";
 import type { Amounts, Page } from "../types";
 import { FrameworkTable, USAGE_TERMS } from "./frameworks";
@@ -27,6 +27,8 @@ export interface Role {
   limit: Amounts;
   held: Amounts;
   share: number;
+  /** Null without `--usage-half-life`. Only the page of one role has `users`. */
+  past: { half_life: number; mean: Amounts; users: { name: string; mean: Amounts }[] } | null;
   frameworks: number;
   planned: boolean;
   waiting: string[] | null;
@@ -168,6 +170,26 @@ export function Roles() {
   );
 }
 
+const PastUsage = ({ past }: { past: NonNullable<Role["past"]> }) => (
+  <Card title="Past usage">
+    <Facts
+      items={[
+        ["Mean with subroles", amounts(past.mean)],
+        ["Half-life", duration(past.half_life)],
+      ]}
+    />
+    {past.users.length > 0 && (
+      <Table
+        rows={past.users}
+        columns={[
+          { title: "User", cell: (row) => row.name || "–" },
+          { title: "Mean", cell: (row) => amounts(row.mean) },
+        ]}
+      />
+    )}
+  </Card>
+);
+
 export function RolePage() {
   const { name = "" } = route.use().params;
   return (
@@ -194,6 +216,7 @@ export function RolePage() {
                   ]}
                 />
               </Card>
+              {role.past && <PastUsage past={role.past} />}
               <Explanation role={name} />
               <Card title="Frameworks">
                 <FrameworkTable role={name} />

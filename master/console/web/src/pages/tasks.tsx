@@ -41,6 +41,8 @@ interface Details extends Task {
   devices: string[];
   labels: [string, string][];
   reclaim: { deadline: number } | null;
+  paused_seconds: number;
+  resumes_in: number | null;
   history: {
     time: number;
     state: string;
@@ -231,6 +233,8 @@ const Summary = ({ task, where }: { task: Details; where: Where }) => (
           ["User", task.user],
           ["Started", <Time at={task.started} />],
           ["Run time", runTime(task)],
+          ["Paused for", task.paused_seconds > 0 && duration(task.paused_seconds)],
+          ["Resumes within", task.resumes_in !== null && duration(task.resumes_in)],
           ["Resources", task.all_resources],
           ["Devices", task.devices.join(", ")],
           ["Executor", task.executor],

@@ -4,22 +4,10 @@ import math
 
 import pytest
 
-from master.core.agents import maintenance
 from master.core.state.cluster import Options
 from mesos_py.allocation import AgentChanged, Window
-from mesos_py.v1 import maintenance_pb2 as mt
+from tests.kit.master.calendar import maintain
 from tests.kit.master.scripted import Scripted, ScriptedWorld
-
-
-def schedule(world, hostname, in_s, for_s=None):
-    plan = mt.Schedule()
-    window = plan.windows.add()
-    window.machine_ids.add(hostname=hostname)
-    window.unavailability.start.nanoseconds = int((world.clock.wall_s + in_s) * 1e9)
-    if for_s is not None:
-        window.unavailability.duration.nanoseconds = int(for_s * 1e9)
-    maintenance.update_schedule(world.cluster, plan, lambda _: None, world.clock.now())
-    world.stored()
 
 
 def windows(script):
@@ -30,18 +18,18 @@ def windows(script):
 def test_maintenance_is_published_as_a_window(for_s, length_s):
     world = ScriptedWorld()
     world.agent("a")
-    schedule(world, "a", 100, for_s)
+    maintain(world, "a", 100, for_s)
     start_s = world.clock.monotonic_s + 100
     expected = Window("", "", pytest.approx(start_s), pytest.approx(start_s + length_s))
     assert windows(world.script) == (expected,)
-    schedule(world, "b", 100)
+    maintain(world, "b", 100)
     assert windows(world.script) == ()
 
 
 def test_window_follows_a_jump_of_the_wall_clock():
     world = ScriptedWorld()
     world.agent("a")
-    schedule(world, "a", 1000)
+    maintain(world, "a", 1000)
     [before] = windows(world.script)
     world.clock.wall_s += 600
     world.advance(20)
@@ -51,7 +39,7 @@ def test_window_follows_a_jump_of_the_wall_clock():
 def test_new_leader_publishes_the_window_on_its_own_clock():
     world = ScriptedWorld(Options(durable=True))
     agent = world.agent("a")
-    schedule(world, "a", 1000)
+    maintain(world, "a", 1000)
     script = Scripted()
     agent.world = successor = world.successor(allocator=script)
     successor.clock.monotonic_s = 5.0

@@ -58,6 +58,7 @@ def test_roles_are_listed_with_their_policies(master, cli):
             "limit": {"cpus": 4.0, "mem": 0.0},
             "need_limit": {"cpus": 1.0},
             "agents": ["host0", "host9"],
+            "past_usage": None,
         },
         {
             "name": "idle",
@@ -70,6 +71,7 @@ def test_roles_are_listed_with_their_policies(master, cli):
             "limit": {},
             "need_limit": {},
             "agents": [],
+            "past_usage": None,
         },
     ]
     heads = ["ROLE", "WEIGHT", "PRIORITY", "GUARANTEE", "LIMIT", "AGENTS", "USAGE", "HELD"]

@@ -1,0 +1,1 @@
+"""Advance reservations: where they are placed, how they are stored, and their status."""

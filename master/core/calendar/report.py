@@ -1,0 +1,89 @@
+"""Describe advance reservations: what they lack, and which tasks are in their way."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from typing import Final, NamedTuple
+
+from master.core.calendar.reservations import usable_bundles
+from master.core.calendar.room import Obstacle, Room, agents_by_name
+from master.core.state.calendar import Reservation
+from master.core.state.cluster import Cluster
+from master.core.state.records import Agent
+from mesos_py.base.clock import Now
+from mesos_py.v1 import calendar_pb2 as cal
+
+MAX_LISTED: Final = 20
+_MAX_TIME_S: Final = 9e9
+
+
+class _Part(NamedTuple):
+    """One host of a reservation: its agents, and its bundles (or 1) that are usable or not."""
+
+    hostname: str
+    agents: Sequence[Agent]
+    usable: int
+    missing: int
+    why: str
+
+
+def status(
+    c: Cluster,
+    reservation: Reservation,
+    agents: Mapping[str, Sequence[Agent]],
+    now: Now,
+    may_name: Callable[[Obstacle], bool] = lambda _: True,
+) -> cal.Status:
+    """Describe one reservation. `agents` is the result of `room.agents_by_name`."""
+    found = cal.Status(reservation=reservation.message, active=reservation.start_s <= now.wall_s)
+    room, obstacles = Room(c, c.calendar, reservation, now), list[Obstacle]()
+    for part in _parts(c, room, agents):
+        found.missing += part.missing
+        if part.missing and len(found.problems) < MAX_LISTED:
+            found.problems.append(f"{part.hostname} {part.why}")
+        for agent in part.agents if part.usable else ():
+            obstacles += room.obstacles(agent, part.usable)
+    found.obstacle_count = len(obstacles)
+    for each in [each for each in obstacles if may_name(each)][:MAX_LISTED]:
+        item = found.obstacles.add(
+            framework_id=each.holder.framework_id,
+            id=each.holder.name,
+            executor=each.task is None,
+            hostname=each.agent.host.hostname,
+        )
+        if each.until_s < math.inf:
+            item.until.nanoseconds = int(min(each.until_s, _MAX_TIME_S) * 1e9)
+    return found
+
+
+def count_short(c: Cluster) -> int:
+    """Count the reservations that lack a host or a bundle."""
+    agents = agents_by_name(c) if c.calendar else {}
+    # Whole periods are checked, which needs no clock.
+    rooms = (Room(c, c.calendar, each, Now(0.0, 0.0)) for each in c.calendar)
+    return sum(any(part.missing for part in _parts(c, room, agents)) for room in rooms)
+
+
+def _parts(c: Cluster, room: Room, agents: Mapping[str, Sequence[Agent]]) -> Iterator[_Part]:
+    reservation = room.reservation
+    for host in () if reservation.bundle else sorted(reservation.where.hosts):
+        here = agents.get(host, ())
+        reasons = (_why_unusable(room, agent) for agent in here)
+        why = next(filter(None, reasons), "" if here else "has no reachable agent")
+        yield _Part(host, here, int(not why), int(bool(why)), why)
+    for each in reservation.message.placements:
+        agent = c.agents.get(each.agent_id)
+        if agent is None:
+            is_expected = each.agent_id in c.expected
+            why = "has not re-registered yet" if is_expected else "has left the cluster"
+            yield _Part(each.hostname, (), 0, each.count, why)
+            continue
+        why = _why_unusable(room, agent)
+        usable = 0 if why else usable_bundles(c, room, each.agent_id)
+        why = why or "has too few resources"
+        yield _Part(each.hostname, (agent,), usable, each.count - usable, why)
+
+
+def _why_unusable(room: Room, agent: Agent) -> str:
+    return room.why_unfit(agent) or agent.why_inactive.removeprefix("the agent ")

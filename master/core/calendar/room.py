@@ -1,0 +1,190 @@
+"""Work out what one agent can contribute to an advance reservation. Nothing here changes state."""
+
+from __future__ import annotations
+
+import datetime
+import math
+from collections import Counter
+from collections.abc import Iterable, Mapping
+from typing import NamedTuple
+
+from master.allocator.reservations import Reservations, may_use
+from master.core.state.calendar import Booked, Calendar, Reservation
+from master.core.state.cluster import Cluster
+from master.core.state.ledger import Holder
+from master.core.state.records import Agent, Task
+from master.core.state.windows import maintenance_times
+from mesos_py.allocation import AgentRow
+from mesos_py.base.clock import Now
+from mesos_py.base.local_hosts import agent_names
+from mesos_py.policy import is_under
+from mesos_py.v1 import types_pb2 as pb
+
+
+class Obstacle(NamedTuple):
+    """A task or executor of another role that would still run at a reservation's start.
+
+    `task` is None for an executor, and `until_s` is on the wall clock.
+    """
+
+    agent: Agent
+    holder: Holder
+    task: Task | None
+    scalars: Mapping[str, int]
+    until_s: float
+
+
+def format_time(wall_s: float) -> str:
+    """Format a time for messages."""
+    return f"{datetime.datetime.fromtimestamp(wall_s, datetime.UTC):%Y-%m-%d %H:%M:%S} UTC"
+
+
+def peak(periods: Iterable[tuple[Reservation, Mapping[str, int]]], from_s: float) -> Counter[str]:
+    """Return the most of each scalar that reservations hold at one time, from `from_s` on."""
+    steps: list[tuple[float, bool, Mapping[str, int]]] = []
+    for each, scalars in periods:
+        steps += (max(each.start_s, from_s), True, scalars), (each.end_s, False, scalars)
+    found, held = Counter[str](), Counter[str]()
+    # At equal times, ends come first.
+    for _, starts, scalars in sorted(steps, key=lambda step: step[:2]):
+        if starts:
+            held.update(scalars)
+            found |= held
+        else:
+            held.subtract(scalars)
+    return found
+
+
+def agents_by_name(c: Cluster) -> dict[str, list[Agent]]:
+    """Index the reachable agents by each name of their host."""
+    found: dict[str, list[Agent]] = {}
+    for agent in c.agents.values():
+        for name in agent_names(agent.host.hostname) if agent.unreachable is None else ():
+            found.setdefault(name, []).append(agent)
+    return found
+
+
+class Room:
+    """The room that agents have for one reservation, beside the others of a calendar."""
+
+    def __init__(self, c: Cluster, calendar: Calendar, reservation: Reservation, now: Now) -> None:
+        self._c, self._calendar, self._now = c, calendar, now
+        self.reservation = reservation
+        # What lies in the past does not matter.
+        self.start_s = max(reservation.start_s, now.wall_s)
+        self._dedicated = Reservations(c.latest_policies)
+
+    def capacity(self, agent: Agent) -> Mapping[str, int]:
+        """Return the scalars of an agent that can be booked."""
+        return self._c.capacity(agent).unreserved.scalars
+
+    def others(self, booked: Iterable[Booked]) -> list[Booked]:
+        """Select the other reservations that overlap this one."""
+        return [
+            each
+            for each in booked
+            if each.reservation.name != self.reservation.name
+            and each.reservation.overlaps(self.start_s, self.reservation.end_s)
+        ]
+
+    def why_maintained(self, times: pb.Unavailability | None) -> str:
+        """Describe maintenance if it overlaps the reservation, or return ""."""
+        if times is None:
+            return ""
+        start_s, end_s = maintenance_times(times)
+        overlaps = start_s < self.reservation.end_s and self.start_s < end_s
+        return f"has maintenance from {format_time(start_s)}" if overlaps else ""
+
+    def why_unfit(self, agent: Agent) -> str:
+        """Say what rules an agent out whatever else is booked, as in "is drained", or return ""."""
+        c = self._c
+        if agent.unreachable is not None:
+            return "is unreachable"
+        if agent.deactivated:
+            return "is deactivated" if agent.drain is None else "is drained"
+        times = c.latest_machines.unavailability_of(agent.info) if c.latest_machines else None
+        if why := self.why_maintained(times):
+            return why
+        if not self.reservation.where.allows(agent.agent_id, agent.host):
+            return "does not have the attributes"
+        return self._why_owned(AgentRow(agent.agent_id, agent.host, agent.total))
+
+    def _why_owned(self, agent: AgentRow) -> str:
+        role, allocator = self.reservation.role, self._c.plans.allocator
+        if (owners := self._dedicated.owners(agent)) and not may_use(role, owners):
+            return f"is dedicated to role {min(owners)!r}"
+        state = allocator.state if allocator is not None else None
+        if state is None or not (owner := state.host_owners.of(agent)):
+            return ""
+        is_own = is_under(state.plan.leaf_of(role), owner)
+        return "" if is_own else f"belongs to role {owner!r} under the plan"
+
+    def bundles(self, agent: Agent, held: Iterable[Obstacle] = ()) -> int:
+        """Count the bundles that fit beside the agent's other reservations and `held`."""
+        left = self._left(agent, held)
+        size = self.reservation.bundle.scalars
+        return max(0, min(left[name] // milli for name, milli in size.items()))
+
+    def _left(self, agent: Agent, held: Iterable[Obstacle]) -> Counter[str]:
+        capacity = self.capacity(agent)
+        others = self.others(self._calendar.on(agent))
+        left = Counter(capacity)
+        booked = ((each.reservation, each.resources.scalars or capacity) for each in others)
+        left.subtract(peak(booked, self.start_s))
+        for each in held:
+            left.subtract(each.scalars)
+        return left
+
+    def staying(self, agent: Agent) -> list[Obstacle]:
+        """Return what other roles would still hold at the start, youngest first.
+
+        The part that lies within another reservation on the agent is left out.
+        """
+        c, now, found = self._c, self._now, []
+        for holder, resources in c.ledger.allocations(agent.agent_id).items():
+            framework = c.frameworks.get(holder.framework_id)
+            is_ending = c.lingers(agent.agent_id, holder.framework_id, holder.kind, holder.name)
+            if framework is None or is_ending or is_under(holder.role, self.reservation.role):
+                continue
+            task = framework.tasks.get(holder.name) if holder.kind == "task" else None
+            if holder.kind == "earmark" or (task is not None and task.is_terminating):
+                continue
+            until_s = math.inf if task is None else now.wall_s + _left_s(task, now)
+            if until_s > self.start_s and (scalars := resources.unreserved.scalars):
+                found.append(Obstacle(agent, holder, task, scalars, until_s))
+        found.sort(key=lambda each: -each.task.launched_s if each.task is not None else math.inf)
+        for other, resources in self.others(self._calendar.on(agent)):
+            if other.start_s <= self.start_s:
+                found = _beyond(found, other.role, resources.scalars or self.capacity(agent))
+        return found
+
+    def obstacles(self, agent: Agent, count: int = 0) -> list[Obstacle]:
+        """Return what must leave to make room for `count` bundles, or for the whole agent."""
+        staying, size = self.staying(agent), self.reservation.bundle.scalars
+        if not size:
+            return staying
+        left, found = self._left(agent, staying), []
+        for each in staying:
+            if any(left[name] < count * size.get(name, 0) for name in each.scalars if name in size):
+                found.append(each)
+                left.update(each.scalars)
+        return found
+
+
+def _left_s(task: Task, now: Now) -> float:
+    """Return how long a task may still run, if its current pause lasts as long as it can."""
+    pause = task.pause
+    paused_s = 0.0 if pause is None else pause.current_s(math.inf)
+    return task.until_s + paused_s - now.monotonic_s
+
+
+def _beyond(held: list[Obstacle], role: str, booked: Mapping[str, int]) -> list[Obstacle]:
+    """Remove from `held` the part that `role` has within what is booked for it."""
+    left, found = Counter(booked), []
+    for each in held:
+        rest = Counter(each.scalars)
+        if is_under(each.holder.role, role):
+            rest, left = rest - left, left - rest
+        if rest:
+            found.append(each._replace(scalars=rest))
+    return found
