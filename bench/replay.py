@@ -19,8 +19,9 @@ from bench.processes import BenchFailed
 from bench.report import Result, Row
 from bench.stats import Spread
 from master.simulator.replay.formats import read_trace
+from master.simulator.replay.outcome import Outcome, Start
 from master.simulator.replay.scenario import multiple
-from master.simulator.replay.summary import Outcome, Start, summarize
+from master.simulator.replay.summary import summarize
 from master.simulator.replay.trace import TraceJob
 from mesos_py.resources import Resources
 

@@ -12,8 +12,9 @@ from bench.replay import first_come_first_served, timed_replay
 from bench.report import Result, Row
 from bench.stats import Spread
 from master.simulator.replay.formats import read_trace
+from master.simulator.replay.outcome import Outcome
 from master.simulator.replay.scenario import multiple
-from master.simulator.replay.summary import Outcome, summarize
+from master.simulator.replay.summary import summarize
 from mesos_py.resources import Resources
 
 # The target is the NASA Ames iPSC/860 log in 20 s.

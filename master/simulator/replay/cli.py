@@ -13,14 +13,12 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from master.simulator.progress import progress_bar
-from master.simulator.table import number_column, show_rows
+from master.simulator.replay.tables import show_reservations, show_roles, show_users
 from mesos_py.base.exit_codes import Exit
 from mesos_py.cli.options import F
-from mesos_py.cli.output import Column
 from mesos_py.errors import InvalidValue, MesosPyError
 
 if TYPE_CHECKING:
-    from master.simulator.metrics import Json
     from master.simulator.replay.scenario import Scenario
     from master.simulator.replay.trace import Trace
     from mesos_py.policy import RolePolicy
@@ -60,6 +58,12 @@ def _role_option(name: str, metavar: str, text: str) -> Callable[[F], F]:
     help="Resources of each agent, such as 'cpus:16;mem:65536'.  [default: 8 CPUs or more]",
 )
 @click.option(
+    "--rack-size",
+    type=click.IntRange(1, 100_000),
+    metavar="N",
+    help="Number of agents in each rack, for gangs that must run in one.  [default: no racks]",
+)
+@click.option(
     "--allocator",
     multiple=True,
     metavar="NAME",
@@ -81,6 +85,21 @@ def _role_option(name: str, metavar: str, text: str) -> Callable[[F], F]:
     help="A scheduling flag of the master, such as fair-share-wait=1h. Repeatable.",
 )
 @click.option(
+    "--reservation",
+    nargs=4,
+    multiple=True,
+    metavar="ROLE WHAT START DURATION",
+    help="Book resources or agents for a role, such as: lab 4xcpus:8 2h 30m. Repeatable.",
+)
+@click.option(
+    "--maintenance",
+    nargs=3,
+    multiple=True,
+    metavar="AGENTS START DURATION",
+    help="Take agents down as scheduled, such as: machine-0,machine-1 2h 30m. Repeatable.",
+)
+@click.option("--no-pause", is_flag=True, help="Compare with a cluster that never pauses tasks.")
+@click.option(
     "--scheduler",
     type=click.Choice(["jobs", "queue"]),
     help="What runs the jobs: the real job scheduler, or a faster model with one queue per role "
@@ -98,12 +117,12 @@ def command(
 ) -> int:
     """Replay TRACE on the real master and job scheduler in virtual time.
 
-    Reports waits and utilization by role, and turnaround, kills and lost work by user.
+    Reports waits and utilization by role, and turnaround, kills, lost work and pauses by user.
 
     TRACE is the output of `mesos-py tasks --all --json` or Slurm's `sacct -P`, a Standard Workload
     Format file, or a CSV file. CSV needs the fields submit, duration or end, and cpus or gpus, and
-    may have start, mem, disk, role, user, job, kind, count, gang and time_limit. The first
-    scenario is the baseline: drf on the first size, with default flags and without a policy.
+    may have start, mem, disk, role, user, job, kind, count, gang, time_limit, pausable and same.
+    The first scenario is the baseline: drf on the first size, with default flags and no policy.
 
     \b
     mesos-py simulate replay log.csv --column submit=Queued --html report.html
@@ -115,6 +134,7 @@ def command(
     """
     from master.simulator.replay import job_player, queue_player, summary
     from master.simulator.replay.formats import read_trace
+    from master.simulator.replay.outcome import Outcome
 
     if html is not None:
         _check_report(html, trace)
@@ -129,7 +149,7 @@ def command(
         outcomes = {
             each.name: job_player.play(jobs, each, advance)
             if scheduler == "jobs"
-            else summary.Outcome(queue_player.play(jobs, each, advance))
+            else Outcome(queue_player.play(jobs, each, advance))
             # The baseline is last, so that an invalid plan or flag fails at once.
             for each in reversed(scenarios)
         }
@@ -143,9 +163,10 @@ def command(
         click.echo(json.dumps(output | {"scheduler": scheduler}, indent=2))
     else:
         click.echo(f"Each agent has {scenarios[0].each}.")
-        _show_roles(compared)
+        show_roles(compared)
         click.echo()
-        _show_users(summary.user_rows(compared))
+        show_users(summary.user_rows(compared))
+        show_reservations(summary.reservation_rows(results))
     if html is not None:
         from master.simulator.replay.report import render
 
@@ -179,6 +200,11 @@ def _facts(trace: Trace, baseline: Scenario, options: dict[str, Any]) -> dict[st
         "Policy": " ".join(f"--{name} {item}" for name in fields for item in options[name])
         or "none",
         **plan,
+        **{
+            name.capitalize(): "; ".join(map(" ".join, options[name]))
+            for name in ("reservation", "maintenance")
+            if options[name]
+        },
         "Master flags": " ".join(options["master_flag"]) or "defaults",
         "Seed": str(options["seed"]),
     }
@@ -199,13 +225,25 @@ def _scheduler(trace: Trace, scenarios: Sequence[Scenario], options: dict[str, A
         if chosen == "jobs":
             raise InvalidValue("--scheduler", chosen, f"cannot run this replay: {obstacle}")
     reason = "requires --scheduler jobs" + (f", but {obstacle}" if obstacle else "")
-    if options["master_flag"]:
-        raise InvalidValue("--master-flag", options["master_flag"][0], reason)
-    if options["plan"]:
-        raise InvalidValue("--plan", str(options["plan"]), reason)
+    _reject_job_settings(trace, options, reason)
     if obstacle:
         trace.notes[f"used --scheduler queue, which never preempts, because {obstacle}"] = 0
     return "queue"
+
+
+def _reject_job_settings(trace: Trace, options: dict[str, Any], reason: str) -> None:
+    """Raise InvalidValue for the first setting that the queue model would ignore."""
+    if options["master_flag"]:
+        raise InvalidValue("--master-flag", options["master_flag"][0], reason)
+    for name in ("reservation", "maintenance"):
+        if options[name]:
+            raise InvalidValue(f"--{name}", " ".join(options[name][0]), reason)
+    if options["no_pause"]:
+        raise InvalidValue("--no-pause", True, reason)
+    if job := next((job for job in trace.jobs if job.same_rack), None):
+        raise InvalidValue(f"{job.where}: same", "rack", reason)
+    if options["plan"]:
+        raise InvalidValue("--plan", str(options["plan"]), reason)
 
 
 def _scenarios(trace: Trace, options: dict[str, Any]) -> list[Scenario]:
@@ -218,8 +256,10 @@ def _scenarios(trace: Trace, options: dict[str, Any]) -> list[Scenario]:
         default_agents,
         smallest_offer,
     )
+    from master.simulator.replay.windows import parse_maintenance, parse_reservations
     from mesos_py.allocation import AllocatorOptions
     from mesos_py.config.textfiles import read_text
+    from mesos_py.policy import ancestors
     from mesos_py.resources import Resources
 
     jobs, text = trace.jobs, options["agent_resources"]
@@ -243,11 +283,18 @@ def _scenarios(trace: Trace, options: dict[str, Any]) -> list[Scenario]:
     if options["priority"] and set(allocators) <= {"drf", "lottery"}:
         raise InvalidValue("--priority", options["priority"][0], "requires --allocator priority")
     plain = AllocatorOptions(min_offer=smallest_offer(jobs), seed=options["seed"])
-    changed = replace(plain, policies=_policies({job.role for job in jobs}, options, each.scalars))
-    scenarios = [Scenario(sizes[0], each, "drf", plain)]
-    flags = parse_master_flags(options["master_flag"])
-    scenarios += [
-        Scenario(size, each, name, changed, flags=flags, plan=plan if name == "plan" else None)
+    roles = {name for job in jobs for name in ancestors(job.role)}
+    baseline = Scenario(sizes[0], each, "drf", plain, rack_size=options["rack_size"] or 0)
+    changed = replace(
+        baseline,
+        options=replace(plain, policies=_policies(roles, options, each.scalars)),
+        flags=parse_master_flags(options["master_flag"]),
+        can_pause=not options["no_pause"],
+        reservations=parse_reservations(options["reservation"], roles, min(sizes)),
+        maintenance=parse_maintenance(options["maintenance"], min(sizes)),
+    )
+    scenarios = [baseline] + [
+        replace(changed, agents=size, allocator=name, plan=plan if name == "plan" else None)
         for size in sizes
         for name in allocators
     ]
@@ -257,9 +304,8 @@ def _scenarios(trace: Trace, options: dict[str, Any]) -> list[Scenario]:
 def _policies(
     roles: Collection[str], options: dict[str, Any], resources: Collection[str]
 ) -> dict[str, RolePolicy]:
-    from mesos_py.policy import DEFAULT_POLICY, ancestors, parse_amounts
+    from mesos_py.policy import DEFAULT_POLICY, parse_amounts
 
-    known = {name for role in roles for name in ancestors(role)}
     policies: dict[str, RolePolicy] = {}
     for field, parse in (
         ("weight", float),
@@ -268,7 +314,7 @@ def _policies(
         ("limit", None),
     ):
         option = f"--{field}"
-        for role, text in _assignments(option, options[field], known):
+        for role, text in _assignments(option, options[field], roles):
             try:
                 value: Any = parse(text) if parse else parse_amounts(option, text)
             except ValueError:
@@ -297,58 +343,3 @@ def _assignments(
             raise InvalidValue(option, item, "names a role twice")
         seen.add(role)
         yield role, text
-
-
-def _show_roles(results: Sequence[Json]) -> None:
-    """Print each role's scenarios next to each other, and then the totals."""
-    roles = sorted({role for result in results for role in result["roles"]})
-    rows = [
-        {**result["roles"][role], "role": role, "name": result["name"]}
-        for role in (roles if len(roles) > 1 else ())
-        for result in results
-        if role in result["roles"]
-    ]
-    rows += [{**result, "role": "(all)" if len(roles) > 1 else roles[0]} for result in results]
-    for row in rows:
-        row["cpu"], row["gpu"] = map(row["utilization"].get, ("cpus", "gpus"))
-    never = number_column("NEVER STARTED", "never_started", "d")
-    columns = [
-        Column("ROLE", lambda row: row["role"]),
-        Column("SCENARIO", lambda row: row["name"]),
-        number_column("TASKS", "tasks", "d"),
-        *([never] if any(row["never_started"] for row in rows) else []),
-        number_column("WAIT S", "wait_mean_s", ".1f"),
-        number_column("P90 S", "wait_p90_s", ".1f"),
-        number_column("MAX S", "wait_max_s", ".1f"),
-        number_column("CPU USE", "cpu", ".1%"),
-        *([number_column("GPU USE", "gpu", ".1%")] if any(row["gpu"] for row in rows) else []),
-        number_column("MAKESPAN S", "makespan_s", ".1f"),
-    ]
-    show_rows(rows, columns)
-
-
-def _show_users(rows: Sequence[Json]) -> None:
-    """Print the turnaround and the lost work of each row."""
-    from mesos_py.base.human_units import format_duration
-
-    def duration(title: str, key: str) -> Column:
-        return Column(
-            title, lambda row: "-" if row[key] is None else format_duration(row[key]), right=True
-        )
-
-    columns = [
-        Column("USER", lambda row: row["user"]),
-        Column("SCENARIO", lambda row: row["name"]),
-        number_column("JOBS", "jobs", "d"),
-        duration("TURNAROUND", "turnaround_mean_s"),
-        duration("DELAY", "delay_mean_s"),
-        duration("MAX DELAY", "delay_max_s"),
-        number_column("KILLS", "kills", "d"),
-    ]
-    for name, title in (("cpus", "CPU"), ("gpus", "GPU")):
-        if any(name in row["lost_hours"] for row in rows):
-            for row in rows:
-                row[name], row[title] = row["lost_hours"].get(name), row["lost_fraction"].get(name)
-            columns.append(number_column(f"LOST {title}-HOURS", name, ".1f"))
-            columns.append(number_column("LOST", title, ".2%"))
-    show_rows(rows, columns)

@@ -16,7 +16,7 @@ AMOUNTS: Final = ("cpus", "gpus", "mem", "disk")
 # The three ways to give the number of tasks, of which a file uses one.
 COUNTS: Final = ("count", "nodes", "processors")
 _SCALABLE: Final = (*TIMES, "duration", "time_limit", *AMOUNTS)
-FIELDS: Final = (*_SCALABLE, *COUNTS, "role", "gang", "user", "job", "kind")
+FIELDS: Final = (*_SCALABLE, *COUNTS, "role", "gang", "user", "job", "kind", "pausable", "same")
 _SCALED: Final = re.compile(r"(.+)([*/]) *([0-9]{1,15}(?:\.[0-9]{1,15})?(?:e-?[0-9]{1,2})?)")
 
 # Column names by field, in the syntax of --column. Known names are separated by spaces.
@@ -89,7 +89,7 @@ def note_columns(table: Table, sources: Mapping[str, Source], notes: Counter[str
     ignored = [name for at, name in enumerate(table.first) if name and at not in used]
     if ignored:
         notes[f"ignored the columns {shortened(', '.join(map(shown, ignored)), 300)}"] = 0
-    for field in (*AMOUNTS, "start", "time_limit", "role", "count", "gang", "user"):
+    for field in (*AMOUNTS, "start", "time_limit", "role", "count", "gang", "user", "pausable"):
         for name in ignored if field not in sources else ():
             key, wanted = key_of(name), key_of(field)
             if key.startswith(wanted) or closest(key, [wanted], cutoff=0.85):

@@ -31,6 +31,8 @@ NAMES: Final = {
     "user": "user",
     "job": "job",
     "kind": "kind",
+    "pausable": "pausable",
+    "same": "same",
 }
 _OWN_NAMES: Final = {field: field for field, names in NAMES.items() if field in names.split()}
 

@@ -13,6 +13,8 @@ from dataclasses import replace
 from functools import partial
 from typing import Final, NamedTuple, Protocol
 
+from master.core.agents import maintenance
+from master.core.calendar import reservations
 from master.core.master import Master
 from master.core.roles import plans
 from master.flags import options_of
@@ -21,16 +23,18 @@ from master.plans.problems import raise_first
 from master.simulator.cluster import NEVER_S
 from master.simulator.events import EventLoop
 from master.simulator.replay.scenario import Scenario
+from master.simulator.replay.trace import RACK
+from master.simulator.replay.windows import Window, hostname
 from master.term import make_allocator
 from mesos_py.base import plugins
 from mesos_py.base.clock import Clock, Now
 from mesos_py.base.ids import MasterIds
-from mesos_py.errors import InternalError
+from mesos_py.errors import Conflict, InternalError, InvalidValue
 from mesos_py.model.task_states import TASK_FINISHED, TASK_KILLED, TASK_RUNNING, TaskState
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import MILLI
 from mesos_py.security.caller import JOB_LOGIN, Caller, Login, Policy
-from mesos_py.v1 import agent_pb2
+from mesos_py.v1 import agent_pb2, calendar_pb2, maintenance_pb2
 from mesos_py.v1 import types_pb2 as pb
 from mesos_py.v1.plan_pb2 import Revision
 from mesos_py.v1.scheduler_pb2 import Calls, Event
@@ -85,6 +89,14 @@ def _with_ports(each: Resources) -> Resources:
     return each + Resources.parse(f"ports:[2000-{2000 + count}]")
 
 
+def _wall_ns(window: Window) -> tuple[int, int]:
+    return int((START_WALL_S + window.start_s) * 1e9), int((START_WALL_S + window.end_s) * 1e9)
+
+
+def _machines(window: Window) -> list[pb.MachineID]:
+    return [pb.MachineID(hostname=hostname(number)) for number in window.hosts]
+
+
 class Launch(NamedTuple):
     """A task on a simulated agent."""
 
@@ -101,6 +113,12 @@ class Workload(Protocol):
 
     def kill(self, task_id: str) -> bool:
         """Stop a task. Return False if it has ended, or is about to end by itself."""
+
+    def pause(self, task_id: str, lease_s: float) -> pb.TaskPause | None:
+        """Pause a task, or resume it if `lease_s` is 0. Return its state, or None if it ended."""
+
+    def lose(self, link: int) -> None:
+        """Stop the tasks of an agent that has shut down."""
 
 
 class _Alarm:
@@ -128,9 +146,11 @@ class JobCluster:
     """
 
     def __init__(self, loop: EventLoop, scenario: Scenario, workload: Workload) -> None:
-        self._loop, self._workload = loop, workload
+        self._loop, self._scenario, self._workload = loop, scenario, workload
         self._numbers = itertools.count(1)
         self._agent_ids: dict[int, str] = {}
+        # The number of the latest PAUSE_TASK of each task that is paused.
+        self._sequences: dict[str, int] = {}
         # The job scheduler's streams and the master's links, by each other.
         self._links: dict[int, int] = {}
         self._streams: dict[int, int] = {}
@@ -142,12 +162,16 @@ class JobCluster:
         self._jobs_alarm = _Alarm(loop, self._run_jobs)
         self._jobs = job_service(self)
         self.core = self._new_master(scenario)
-        for _ in range(scenario.agents):
-            self._add_agent(_with_ports(scenario.each))
+        for number in range(scenario.agents):
+            self._add_agent(number)
         for role, policy in scenario.options.policies.items():
             self.core.set_policy(role, policy, self.now())
         if scenario.plan is not None:
             self._apply_plan(scenario.plan)
+        if scenario.maintenance:
+            self._schedule_maintenance(scenario.maintenance)
+        for number, window in enumerate(scenario.reservations):
+            self._reserve(f"reservation-{number}", window)
 
     def now(self) -> Now:
         """Return the virtual time."""
@@ -167,14 +191,20 @@ class JobCluster:
         core.cluster.guarantees.muted = True
         return core
 
-    def _add_agent(self, resources: Resources) -> None:
-        call = agent_pb2.Call(type=agent_pb2.Call.REGISTER)
+    def _add_agent(self, number: int) -> None:
+        scenario, call = self._scenario, agent_pb2.Call(type=agent_pb2.Call.REGISTER)
+        call.register.can_pause = scenario.can_pause
         call.register.protocol_version = self.core.cluster.options.protocol_version
         info = call.register.agent_info
-        info.hostname, info.port = f"machine-{len(self._agent_ids)}", 5051
-        info.resources.extend(resources.to_proto())
+        info.hostname, info.port = hostname(number), 5051
+        info.resources.extend(_with_ports(scenario.each).to_proto())
+        if scenario.rack_size:
+            rack = info.attributes.add(name=RACK, type=pb.Value.TEXT)
+            rack.text.value = f"{RACK}-{number // scenario.rack_size}"
         self.core.agent_call(next(self._numbers), call, self.now())
         self._run_pending()
+
+    # --- The operator ----------------------------------------------------------------------------
 
     def _apply_plan(self, text: str) -> None:
         c, plan = self.core.cluster, parser.load(text)
@@ -183,6 +213,42 @@ class JobCluster:
         raise_first(cluster_checks.check_roles(c, plan, ()))
         plans.apply(c, plan, Revision(text=text), lambda: None, self.now())
         self._run_pending()
+
+    def _reserve(self, name: str, window: Window) -> None:
+        booked = calendar_pb2.Reservation(name=name, role=window.role)
+        booked.start.nanoseconds, booked.end.nanoseconds = _wall_ns(window)
+        booked.hosts.extend(map(hostname, window.hosts))
+        if window.count:
+            booked.resources.extend(window.bundle.to_proto())
+            booked.count = window.count
+        create = calendar_pb2.Create(reservation=booked)
+        try:
+            reservations.create(self.core.cluster, create, lambda _: None, self.now())
+        except (Conflict, InvalidValue) as error:
+            raise InvalidValue("--reservation", window.role, str(error)) from None
+        self._run_master()
+
+    def _schedule_maintenance(self, windows: Sequence[Window]) -> None:
+        schedule = maintenance_pb2.Schedule()
+        for window in windows:
+            times = schedule.windows.add(machine_ids=_machines(window)).unavailability
+            start_ns, end_ns = _wall_ns(window)
+            times.start.nanoseconds, times.duration.nanoseconds = start_ns, end_ns - start_ns
+            self._loop.at(window.start_s, self._take_down, window)
+            self._loop.at(window.end_s, self._bring_up, window)
+        maintenance.update_schedule(self.core.cluster, schedule, lambda _: None, self.now())
+        self._run_pending()
+
+    def _take_down(self, window: Window) -> None:
+        maintenance.start(self.core.cluster, _machines(window), lambda _: None, self.now())
+        self._run_master()
+
+    def _bring_up(self, window: Window) -> None:
+        maintenance.stop(self.core.cluster, _machines(window), lambda _: None, self.now())
+        self._run_pending()
+        for number in window.hosts:
+            self._add_agent(number)
+        self._run_master()
 
     # --- Users and their tasks -------------------------------------------------------------------
 
@@ -199,6 +265,11 @@ class JobCluster:
     def finish(self, launch: Launch) -> None:
         """Report that a task has exited with 0."""
         self._report(launch, TASK_FINISHED)
+        self._master_alarm.set(self._loop.now_s)
+
+    def end_lease(self, launch: Launch) -> None:
+        """Resume a task whose pause the master has not prolonged."""
+        self._set_pause(launch, 0.0, self._sequences[launch.task_id])
         self._master_alarm.set(self._loop.now_s)
 
     # --- The two cores ---------------------------------------------------------------------------
@@ -254,6 +325,21 @@ class JobCluster:
         if self._workload.kill(launch.task_id):
             self._report(launch, TASK_KILLED, command)
 
+    def _pause(self, link: int, command: agent_pb2.Event.PauseTask) -> None:
+        launch = Launch(link, command.framework_id.value, command.task_id.value)
+        self._set_pause(launch, command.seconds, command.sequence)
+
+    def _set_pause(self, launch: Launch, lease_s: float, sequence: int) -> None:
+        self._sequences.pop(launch.task_id, None)
+        if (pause := self._workload.pause(launch.task_id, lease_s)) is None:
+            return
+        if pause.paused:
+            self._sequences[launch.task_id] = sequence
+        update = agent_pb2.Call.UpdatePause(pause=pause, sequence=sequence)
+        update.framework_id.value, update.task_id.value = launch.framework_id, launch.task_id
+        call = agent_pb2.Call(type=agent_pb2.Call.UPDATE_PAUSE, update_pause=update)
+        self.core.agent_call(launch.link, call, self.now())
+
     def _report(
         self,
         launch: Launch,
@@ -283,6 +369,10 @@ class JobCluster:
             self._pending.append(partial(self._launch, link, event.run_tasks))
         elif event.HasField("kill_task"):
             self._pending.append(partial(self._kill, link, event.kill_task))
+        elif event.HasField("pause_task"):
+            self._pending.append(partial(self._pause, link, event.pause_task))
+        elif event.type == agent_pb2.Event.SHUTDOWN:
+            self._pending.append(partial(self._workload.lose, link))
         elif event.HasField("registered"):
             self._agent_ids[link] = event.registered.agent_id.value
 
@@ -294,7 +384,8 @@ class JobCluster:
 
     def close(self, link: int, reason: str) -> None:
         # The job scheduler tears down a framework that has been idle for a minute.
-        self._closed[link] = reason
+        if link in self._streams:
+            self._closed[link] = reason
 
     def newer_epoch(self, epoch: int) -> None:
         raise InternalError("a simulated agent reported an epoch")

@@ -3,23 +3,26 @@
 from __future__ import annotations
 
 import gc
+import math
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
+from functools import partial
 from typing import Final, NamedTuple
 
 from master.simulator.events import EventLoop
 from master.simulator.replay.job_cluster import JobCluster, Launch, job_service
+from master.simulator.replay.outcome import Kill, Outcome, Pause, Start
 from master.simulator.replay.scenario import Scenario
-from master.simulator.replay.summary import Kill, Outcome, Start
-from master.simulator.replay.trace import MAX_LIMIT_S, TraceJob
+from master.simulator.replay.trace import MAX_LIMIT_S, RACK, TraceJob
+from master.simulator.task_clock import TaskClock
 from mesos_py.base.clock import ManualClock
 from mesos_py.base.gc_tuning import THRESHOLDS
 from mesos_py.resources.vector import MILLI
-from mesos_py.v1.types_pb2 import TaskInfo
+from mesos_py.v1.types_pb2 import TaskInfo, TaskPause
 
 # A task whose duration equals its time limit must finish despite rounding.
 _TOLERANCE_S: Final = 0.001
-# Every pause of the master and the job scheduler is shorter.
+# Every delay of the master and the job scheduler is shorter.
 _IDLE_S: Final = 900.0
 # The intervals of a plan repeat within this time.
 _WEEK_S: Final = 7 * 86_400.0
@@ -36,6 +39,7 @@ class _Submission:
         rows: The trace's row for each instance. They differ only in their durations.
         left: The instances that have not finished.
         is_intact: Whether none of a gang's members was killed since the last one started.
+        paused: The number of tasks that are paused.
         uptimes: The first start and the total running time of a service's instances, by index.
     """
 
@@ -44,13 +48,15 @@ class _Submission:
     left: int = 0
     is_intact: bool = True
     is_deleted: bool = False
+    paused: int = 0
     uptimes: dict[int, tuple[float, float]] = field(default_factory=dict)
 
 
 class _Running(NamedTuple):
     submission: _Submission
     instance: int
-    start_s: float
+    link: int
+    clock: TaskClock
 
     @property
     def row(self) -> TraceJob:
@@ -61,7 +67,7 @@ def _groups(jobs: Sequence[TraceJob]) -> Iterator[list[TraceJob]]:
     """Yield the rows that one job file can describe."""
     groups: dict[object, list[TraceJob]] = {}
     for number, job in enumerate(jobs):
-        shared = job.name, job.user, job.role, job.submit_s, job.each, job.limit_s
+        shared = job.name, job.user, job.role, job.submit_s, job.each, job.limit_s, job.pausable
         is_array = job.name and not (job.gang or job.service)
         groups.setdefault(shared if is_array else number, []).append(job)
     yield from groups.values()
@@ -91,7 +97,9 @@ class _Player:
         self._users: dict[str, str] = {}
         for number, rows in enumerate(_groups(jobs)):
             self._loop.at(rows[0].submit_s, self._submit, (f"job-{number:07}", rows))
-        self._last_submit_s = self._progress_s = max(job.submit_s for job in jobs)
+        self._last_submit_s = max(job.submit_s for job in jobs)
+        windows = *scenario.reservations, *scenario.maintenance
+        self._progress_s = max([self._last_submit_s, *(window.end_s for window in windows)])
         self._idle_s = _IDLE_S + (_WEEK_S if scenario.plan is not None else 0.0)
         longest_s = max(job.duration_s for job in jobs) + scenario.flags.fair_share_wait_s
         self._futile_s = self._idle_s + _MAX_RESTARTS * longest_s
@@ -131,7 +139,9 @@ class _Player:
             "resources": amounts,
         }
         if job.gang:
-            document["gang"] = True
+            document["gang"] = {"same": RACK} if job.same_rack else True
+        if job.pausable is not None:
+            document["pausable"] = job.pausable
         if job.limit_s <= MAX_LIMIT_S and not job.service:
             document["timeout"] = max(job.limit_s, _TOLERANCE_S)
         return document
@@ -144,23 +154,59 @@ class _Player:
         """Start the clock of a task."""
         submission, now_s = self._submissions[task.name], self._loop.now_s
         instance = 0 if submission.rows[0].gang else _instance_of(task)
-        running = self._running[launch.task_id] = _Running(submission, instance, now_s)
-        if running.row.service:
+        row = submission.rows[instance]
+        clock = TaskClock(
+            self._loop,
+            math.inf if row.service else row.duration_s,
+            partial(self._finish, launch),
+            partial(self._cluster.end_lease, launch),
+        )
+        self._running[launch.task_id] = _Running(submission, instance, launch.link, clock)
+        if row.service:
             if not submission.uptimes:
-                self._loop.after(running.row.duration_s, self._end_service, submission)
+                self._loop.after(row.duration_s, self._end_service, submission)
             submission.uptimes.setdefault(instance, (now_s, 0.0))
         else:
             submission.is_intact = True
-            self._loop.after(running.row.duration_s, self._finish, launch)
+
+    def pause(self, task_id: str, lease_s: float) -> TaskPause | None:
+        """Stop the clock of a task for `lease_s`, or start it again if that is 0."""
+        if (running := self._running.get(task_id)) is None:
+            return None
+        if lease_s:
+            running.submission.paused += not running.clock.is_paused
+            running.clock.pause(lease_s)
+        else:
+            self._resume(running)
+        return running.clock.report()
+
+    def _resume(self, running: _Running) -> None:
+        if running.clock.is_paused:
+            running.submission.paused -= 1
+            if not (running.row.gang and running.submission.paused):
+                self.outcome.pauses.append(Pause(running.row, running.clock.current_pause_s))
+            running.clock.resume()
+
+    def lose(self, link: int) -> None:
+        """Stop the tasks of an agent."""
+        for task_id in [key for key, each in self._running.items() if each.link == link]:
+            self._stop(task_id)
 
     def kill(self, task_id: str) -> bool:
         """Stop a task, and record the work that is lost with it."""
         if (running := self._running.get(task_id)) is None:
             return False
-        submission, row, ran_s = running.submission, running.row, self._loop.now_s - running.start_s
-        if not row.service and ran_s >= row.duration_s - _TOLERANCE_S:
+        self._resume(running)
+        if not running.row.service and running.clock.ran_s >= running.row.duration_s - _TOLERANCE_S:
             return False
-        del self._running[task_id]
+        self._stop(task_id)
+        return True
+
+    def _stop(self, task_id: str) -> None:
+        running = self._running.pop(task_id)
+        submission, row, ran_s = running.submission, running.row, running.clock.ran_s
+        self._resume(running)
+        running.clock.stop()
         self._ended_s = self._loop.now_s
         if row.service:
             first_s, uptime_s = submission.uptimes[running.instance]
@@ -170,17 +216,17 @@ class _Player:
         elif not row.gang or submission.is_intact:
             submission.is_intact = False
             lost_s = 0.0 if row.service else ran_s
-            self.outcome.kills.append(Kill(row, row.count if row.gang else 1, lost_s))
-        return True
+            count = row.count if row.gang else 1
+            self.outcome.kills.append(Kill(row, count, lost_s, self._loop.now_s))
 
     def _finish(self, launch: Launch) -> None:
-        if (running := self._running.pop(launch.task_id, None)) is None:
-            return
-        submission, row = running.submission, running.row
+        running = self._running.pop(launch.task_id)
+        submission, row, clock = running.submission, running.row, running.clock
         self._cluster.finish(launch)
         submission.left -= 1
         if not (row.gang and submission.left):
-            self._record(Start(row, row.count if row.gang else 1, running.start_s - row.submit_s))
+            count = row.count if row.gang else 1
+            self._record(Start(row, count, clock.started_s - row.submit_s, clock.paused_s))
         if not submission.left:
             self._unfinished.remove(submission)
             # The scheduler must see the end first, or it would try to kill the task.

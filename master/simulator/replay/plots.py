@@ -11,7 +11,7 @@ from matplotlib.axes import Axes
 from matplotlib.figure import Figure
 
 from master.simulator.replay import timeline
-from master.simulator.replay.summary import Start
+from master.simulator.replay.outcome import Start
 
 _RESOURCES: Final = {"cpus": "CPUs", "gpus": "GPUs", "mem": "memory (MB)"}
 _UNITS: Final = ((86_400, "days"), (3600, "hours"), (60, "minutes"))

@@ -19,9 +19,9 @@ from master.core.roles.guarantees import PUSH_INTERVAL_S
 from master.simulator.cluster import VirtualCluster, VirtualFramework
 from master.simulator.events import EventLoop
 from master.simulator.replay.free_pool import FreePool
+from master.simulator.replay.outcome import Start
 from master.simulator.replay.role_queue import RoleQueue
 from master.simulator.replay.scenario import Scenario
-from master.simulator.replay.summary import Start
 from master.simulator.replay.trace import TraceJob
 from mesos_py.allocation import AllocatorOptions
 from mesos_py.errors import InvalidValue

@@ -76,6 +76,9 @@ def render(
         for row in summary.user_rows(results)
     ]
     page += ["<h2>Turnaround and lost work</h2>", _table("roles", rows)]
+    if reserved := summary.reservation_rows(results):
+        rows = [_reservation_cells(row) for row in reserved]
+        page += ["<h2>Advance reservations</h2>", _table("roles", rows)]
     if notes:
         page += ["<h2>Notes on the trace</h2><ul>", *(_tag("li", note) for note in notes), "</ul>"]
     if len(roles) > 1:
@@ -94,6 +97,9 @@ def _cells(part: Json, resources: Sequence[str]) -> dict[str, str]:
     for title, key in _DURATIONS.items():
         if key in part:
             cells[title] = "-" if part[key] is None else format_duration(part[key])
+    if "gpus" in resources and "idle_gpu_fraction" in part:
+        idle = part["idle_gpu_fraction"]
+        cells["gpus idle while work waits"] = "-" if idle is None else f"{idle:.1%}"
     used = part["utilization"]
     return cells | {f"{n} used": f"{used[n]:.1%}" if n in used else "-" for n in resources}
 
@@ -103,7 +109,19 @@ def _user_cells(part: Json) -> dict[str, str]:
     for title, key in _JOB_DURATIONS.items():
         cells[title] = "-" if part[key] is None else format_duration(part[key])
     lost = (f"{name}: {share:.1%}" for name, share in part["lost_fraction"].items() if share)
-    return cells | {"Kills": f"{part['kills']:,}", "Lost work": ", ".join(lost) or "-"}
+    cells |= {"Kills": f"{part['kills']:,}", "Lost work": ", ".join(lost) or "-"}
+    paused = format_duration(part["paused_s"]) if part["pauses"] else "-"
+    return cells | {"Pauses": f"{part['pauses']:,}", "Paused": paused}
+
+
+def _reservation_cells(row: Json) -> dict[str, str]:
+    return {
+        "Role": row["role"],
+        "Scenario": row["name"],
+        "Start": format_duration(row["start_s"]),
+        "Delay": "-" if row["delay_s"] is None else format_duration(row["delay_s"]),
+        "Kills": f"{row['kills']:,}",
+    }
 
 
 def _table(kind: str, rows: Sequence[Mapping[str, str]]) -> str:

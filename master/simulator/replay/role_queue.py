@@ -12,8 +12,8 @@ from typing import Final
 
 from master.simulator.cluster import VirtualCluster, VirtualFramework
 from master.simulator.replay.free_pool import FreePool
+from master.simulator.replay.outcome import Start
 from master.simulator.replay.scenario import count_fitting, multiple
-from master.simulator.replay.summary import Start
 from master.simulator.replay.trace import MAX_LIMIT_S, TraceJob
 from mesos_py.errors import InternalError
 from mesos_py.model.task_units import UnitLabels

@@ -11,7 +11,7 @@ from master.simulator.replay.cells import Cells, Dialect
 from master.simulator.replay.columns import COUNTS, TIMES, Source
 from master.simulator.replay.dates import DateReader
 from master.simulator.replay.delimited import Table
-from master.simulator.replay.trace import MAX_COUNT, Trace, TraceJob, checked_resources
+from master.simulator.replay.trace import MAX_COUNT, RACK, Trace, TraceJob, checked_resources
 from mesos_py.base.ids import check_role
 from mesos_py.resources.vector import MILLI
 
@@ -58,7 +58,24 @@ class JobRow(Cells):
         if gang and kind == "service":
             raise self.invalid("gang", "must be false for a service")
         job = role, submit_s, run_s, each, count, gang, wait_s, limit_s
-        return TraceJob(self.where, *job, self.raw("user"), self.raw("job"), kind == "service")
+        names, is_service = (self.raw("user"), self.raw("job")), kind == "service"
+        wishes = self._pausable(is_service=is_service), self._same_rack(is_gang=gang)
+        return TraceJob(self.where, *job, *names, is_service, *wishes)
+
+    def _pausable(self, *, is_service: bool) -> bool | None:
+        if not self.text("pausable"):
+            return None
+        pausable = self.boolean("pausable", default=False)
+        if pausable and is_service:
+            raise self.invalid("pausable", "must be false for a service")
+        return None if is_service else pausable
+
+    def _same_rack(self, *, is_gang: bool) -> bool:
+        if (attribute := self.text("same").lower()) not in ("", RACK):
+            raise self.invalid("same", f"must be {RACK} or empty")
+        if attribute and not is_gang:
+            raise self.invalid("same", "applies only to a gang")
+        return bool(attribute)
 
     def _kind(self, notes: Counter[str]) -> str:
         """Return "task", "gang", "service", or "" if the row does not say."""

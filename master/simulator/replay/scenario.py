@@ -10,7 +10,8 @@ from functools import lru_cache, reduce
 from typing import Final
 
 from master.flags import MasterFlags
-from master.simulator.replay.trace import TraceJob
+from master.simulator.replay.trace import RACK, TraceJob
+from master.simulator.replay.windows import Window
 from mesos_py.allocation import AllocatorOptions
 from mesos_py.errors import InvalidValue
 from mesos_py.resources import Resources
@@ -31,6 +32,8 @@ class Scenario:
             count, and `flags` supply the rest.
         offers_only: Whether the queue model avoids transactions, for experiments on offers.
         plan: The text of a resource plan.
+        rack_size: The number of agents in each rack, or 0 if the agents have no racks.
+        can_pause: Whether the agents can pause tasks.
     """
 
     agents: int
@@ -40,12 +43,22 @@ class Scenario:
     offers_only: bool = False
     flags: MasterFlags = _DEFAULT_FLAGS
     plan: str | None = None
+    rack_size: int = 0
+    can_pause: bool = True
+    reservations: tuple[Window, ...] = ()
+    maintenance: tuple[Window, ...] = ()
 
     @property
     def name(self) -> str:
         """A short description for tables."""
         agents = "1 agent" if self.agents == 1 else f"{self.agents} agents"
-        changes = {"policy": self.options.policies, "flags": self.flags != _DEFAULT_FLAGS}
+        changes = {
+            "policy": self.options.policies,
+            "flags": self.flags != _DEFAULT_FLAGS,
+            "reservations": self.reservations,
+            "maintenance": self.maintenance,
+            "no pausing": not self.can_pause,
+        }
         return ", ".join([self.allocator, agents, *filter(changes.get, changes)])
 
     def require_fit(self, jobs: Sequence[TraceJob]) -> None:
@@ -59,6 +72,11 @@ class Scenario:
                 raise InvalidValue(job.where, str(job.each), reason)
             if job.gang and job.count > fitting * self.agents:
                 reason = f"does not fit on {self.agents} agents with {self.each} (--agents)"
+                raise InvalidValue(job.where, f"{job.count} x {job.each}", reason)
+            if job.same_rack and not self.rack_size:
+                raise InvalidValue(f"{job.where}: same", RACK, "requires --rack-size")
+            if job.same_rack and job.count > fitting * self.rack_size:
+                reason = f"does not fit in a rack of {self.rack_size} agents (--rack-size)"
                 raise InvalidValue(job.where, f"{job.count} x {job.each}", reason)
 
 

@@ -4,57 +4,16 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass, field
 from operator import attrgetter
 from statistics import fmean
 
 from master.simulator.metrics import Json, percentile
+from master.simulator.replay.occupancy import idle_gpu_fraction, reservation_result
+from master.simulator.replay.outcome import Outcome, Start
 from master.simulator.replay.scenario import Scenario, multiple
 from master.simulator.replay.trace import TraceJob
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import MILLI
-
-
-@dataclass(frozen=True, slots=True)
-class Start:
-    """The start of `count` tasks of a job that then ran to their end.
-
-    A gang's wait counts once, and other waits per task. It includes any runs that were killed.
-    """
-
-    job: TraceJob
-    count: int
-    wait_s: float
-
-    @property
-    def start_s(self) -> float:
-        return self.job.submit_s + self.wait_s
-
-    @property
-    def end_s(self) -> float:
-        return self.start_s + self.job.duration_s
-
-    @property
-    def weight(self) -> int:
-        """The number of times that the wait counts."""
-        return 1 if self.job.gang else self.count
-
-
-@dataclass(frozen=True, slots=True)
-class Kill:
-    """The preemption of a task or a whole gang, whose `count` tasks each lost `lost_s` of work."""
-
-    job: TraceJob
-    count: int
-    lost_s: float
-
-
-@dataclass(slots=True)
-class Outcome:
-    """What happened to the tasks of a trace."""
-
-    starts: list[Start] = field(default_factory=list)
-    kills: list[Kill] = field(default_factory=list)
 
 
 def summarize(jobs: Sequence[TraceJob], outcome: Outcome, total: Resources | None) -> Json:
@@ -70,6 +29,7 @@ def summarize(jobs: Sequence[TraceJob], outcome: Outcome, total: Resources | Non
     return {
         "makespan_s": makespan_s,
         **_summarize_part(jobs, outcome, total, makespan_s),
+        "idle_gpu_fraction": idle_gpu_fraction(outcome, total) if total else None,
         "roles": by(attrgetter("role")),
         "users": by(attrgetter("owner")),
         "wide": _summarize_part(*parts["wide"], total, makespan_s) if wide else None,
@@ -92,6 +52,8 @@ def _partition(
         parts[key(start.job)][1].starts.append(start)
     for kill in outcome.kills:
         parts[key(kill.job)][1].kills.append(kill)
+    for pause in outcome.pauses:
+        parts[key(pause.job)][1].pauses.append(pause)
     return parts
 
 
@@ -114,6 +76,8 @@ def _summarize_part(
         "wait_max_s": waits[-1] if waits else None,
         **_turnaround(jobs, starts),
         "kills": len(outcome.kills),
+        "pauses": len(outcome.pauses),
+        "paused_s": sum(pause.length_s for pause in outcome.pauses),
         "lost_hours": {name: lost.get(name, 0.0) / MILLI / 3600 for name in amounts},
         "lost_fraction": {
             name: lost.get(name, 0.0) / useful[name] if useful.get(name) else 0.0
@@ -166,6 +130,9 @@ def replayed(jobs: Sequence[TraceJob], scenario: Scenario, outcome: Outcome) -> 
         "agents": scenario.agents,
         "agent_resources": scenario.each.to_json(),
         **summarize(jobs, outcome, multiple(scenario.each, scenario.agents)),
+        "reservations": [
+            reservation_result(window, scenario.each, outcome) for window in scenario.reservations
+        ],
     }
 
 
@@ -189,3 +156,8 @@ def user_rows(results: Sequence[Json]) -> list[Json]:
     parts += [("(wide jobs)", each, each["wide"]) for each in results]
     parts += [("(all)" if len(users) > 1 else users[0], each, each) for each in results]
     return [{**part, "user": user, "name": each["name"]} for user, each, part in parts if part]
+
+
+def reservation_rows(results: Sequence[Json]) -> list[Json]:
+    """Return the advance reservations of all scenarios."""
+    return [{**row, "name": r["name"]} for r in results for row in r.get("reservations", ())]

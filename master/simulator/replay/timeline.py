@@ -7,7 +7,7 @@ from collections.abc import Iterable, Sequence
 from itertools import accumulate
 from typing import Final
 
-from master.simulator.replay.summary import Start
+from master.simulator.replay.outcome import Start
 from mesos_py.resources.vector import MILLI
 
 BINS: Final = 200

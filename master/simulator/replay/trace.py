@@ -15,6 +15,8 @@ MAX_SECONDS: Final = 1e11
 # Job files accept no longer timeout.
 MAX_LIMIT_S: Final = 3650 * 86_400.0
 MAX_COUNT: Final = 1_000_000
+# The only attribute that simulated agents have.
+RACK: Final = "rack"
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,6 +31,8 @@ class TraceJob:
         user: Who submitted the job, if known.
         name: A name that the user's rows share if they are parts of one job.
         service: Whether the tasks are instances of a service, which is stopped after the duration.
+        pausable: Whether the tasks may be paused, or None for the default of a job file.
+        same_rack: Whether all members of a gang must run in one rack.
     """
 
     where: str
@@ -43,6 +47,8 @@ class TraceJob:
     user: str = ""
     name: str = ""
     service: bool = False
+    pausable: bool | None = None
+    same_rack: bool = False
 
     @property
     def owner(self) -> str:

@@ -7,8 +7,11 @@ import pytest
 from master.allocator.engine import Engine
 from master.simulator.replay import job_player
 from master.simulator.replay.formats import read_trace
-from master.simulator.replay.summary import Kill, Outcome, Start, summarize
+from master.simulator.replay.occupancy import reservation_result
+from master.simulator.replay.outcome import Kill, Outcome, Start
+from master.simulator.replay.summary import summarize
 from master.simulator.replay.trace import TraceJob
+from master.simulator.replay.windows import Window
 from mesos_py.cli.main import run as main
 from mesos_py.errors import InvalidValue
 from mesos_py.resources import Resources
@@ -230,3 +233,124 @@ def test_table_shows_turnaround_and_lost_work_by_user(write, capsys):
     header, *rows = capsys.readouterr().out.split("\n\n")[1].splitlines()
     assert header.split()[-6:] == ["MAX", "DELAY", "KILLS", "LOST", "CPU-HOURS", "LOST"]
     assert [row.split("  ")[0] for row in rows] == ["ann", "bo", "(wide jobs)", "(all)"]
+
+
+# --- Pausing, racks, GPUs, windows and past usage ------------------------------------------------
+
+FULL = "submit,user,cpus,duration,time_limit,count,pausable\n0,ann,1,1000,1000,8,{}\n"
+BURST = "300,bo,1,40,60,2,\n"
+
+
+def test_paused_tasks_finish_later_by_their_pause_and_lose_no_work(replay):
+    pausing, waiting = replay(FULL.format("") + BURST, *ONE_AGENT, "--no-pause")["scenarios"]
+    ann, bo = pausing["users"].values()
+    assert (ann["pauses"], ann["paused_s"], ann["kills"]) == (2, about(80, 4), 0)
+    assert (ann["delay_max_s"], bo["delay_max_s"]) == (about(40, 3), about(0))
+    assert (waiting["name"], waiting["pauses"]) == ("drf, 1 agent, no pausing", 0)
+    assert waiting["users"]["bo"]["delay_max_s"] == about(700)
+
+
+def test_tasks_that_the_trace_marks_as_not_pausable_are_not_paused(replay):
+    [scenario] = replay(FULL.format("false") + BURST, *ONE_AGENT)["scenarios"]
+    assert (scenario["pauses"], scenario["users"]["bo"]["delay_max_s"]) == (0, about(700))
+
+
+def test_paused_gang_counts_as_one_pause(replay):
+    header = "submit,user,cpus,duration,time_limit,count,pausable,gang\n"
+    rows = "0,ann,1,1000,,4,true,true\n" * 2 + "300,bo,1,40,60,4,,\n"
+    [scenario] = replay(header + rows, *ONE_AGENT)["scenarios"]
+    assert (scenario["pauses"], scenario["paused_s"]) == (1, about(40, 2))
+
+
+def test_table_shows_pauses_if_there_were_any(write, capsys):
+    assert main(["simulate", "replay", str(write(FULL.format("") + BURST)), *ONE_AGENT]) == 0
+    assert capsys.readouterr().out.split("\n\n")[1].splitlines()[0].endswith("PAUSES      PAUSED")
+
+
+RACKS = "submit,duration,cpus,count,gang,same\n0,100,8,2,true,rack\n"
+
+
+def test_gang_waits_for_a_whole_rack_although_other_agents_are_free(replay):
+    args = "--agents", "3", "--rack-size", "2", "--maintenance", "machine-0", "1s", "500s"
+    free, blocked = replay(RACKS.replace("0,100", "0,1,1,1,,\n10,100"), *args)["scenarios"]
+    assert (free["delay_max_s"], blocked["delay_max_s"]) == (about(0), about(491, 5))
+
+
+def test_gpus_count_as_idle_only_while_gpu_work_waits():
+    one, two = Resources.of(gpus=1), Resources.of(gpus=2)
+    small, large = TraceJob("1", "*", 0, 300, one), TraceJob("2", "*", 200, 900, two)
+    alone = summarize([small], Outcome([Start(small, 1, 0.2)]), two)
+    both = summarize([small, large], Outcome([Start(small, 1, 0), Start(large, 1, 100)]), two)
+    assert (alone["idle_gpu_fraction"], both["idle_gpu_fraction"]) == (None, 0.5)
+
+
+RESERVED = "submit,role,cpus,duration,time_limit,count,gang\n0,a,1,700,{},24,\n990,b,1,50,,8,true\n"
+
+
+def test_reservation_among_limited_tasks_starts_on_time_without_a_kill(replay):
+    args = *ONE_AGENT, "--reservation", "b", "machine-0", "1000s", "10m"
+    baseline, reserved = replay(RESERVED.format(700), *args)["scenarios"]
+    assert baseline["roles"]["b"]["delay_max_s"] > 400
+    assert reserved["reservations"] == [
+        {"role": "b", "start_s": 1000, "end_s": 1600, "delay_s": about(0), "kills": 0}
+    ]
+    assert reserved["never_started"] == 0
+
+
+def test_reservation_reports_its_delay_and_the_kills_of_other_roles():
+    one, two = Resources.of(cpus=1), Resources.of(cpus=2)
+    own, other = TraceJob("1", "b/x", 50, 100, one, 3), TraceJob("2", "a", 0, 900, one)
+    starts = [Start(own, 1, 50), Start(own, 1, 57), Start(own, 1, 400)]
+    outcome = Outcome(starts, [Kill(other, 1, 10, 10), Kill(other, 1, 90, 100)])
+    found = reservation_result(Window("b", 100, 500, bundle=one, count=2), two, outcome)
+    assert (found["delay_s"], found["kills"]) == (7, 1)
+
+
+def test_maintenance_kills_unlimited_tasks_and_keeps_limited_ones_away(replay):
+    rows = "0,a,ann,task,1,200,\n0,b,bo,task,1,200,200\n"
+    args = *ONE_AGENT, "--maintenance", "machine-0", "100s", "1h"
+    ann, bo = replay(HEADER + rows, *args)["scenarios"][1]["users"].values()
+    assert (ann["kills"], ann["delay_max_s"]) == (1, about(3700, 5))
+    assert (bo["kills"], bo["delay_max_s"]) == (0, about(3700, 5))
+
+
+def test_usage_half_life_favours_the_user_who_has_used_less(replay):
+    trace = "submit,user,cpus,duration,count\n0,ann,2,200,32\n700,bo,2,200,8\n"
+    plain, fair = replay(trace, *ONE_AGENT, "--master-flag", "usage-half-life=10m")["scenarios"]
+    assert fair["users"]["bo"]["delay_max_s"] < plain["users"]["bo"]["delay_max_s"] - 100
+
+
+def test_owner_of_a_host_reclaims_it_from_old_tasks(replay, write):
+    plan = """schema = 1
+consumer = [{ path = "a", borrow = true }, { path = "b", owned_hosts = ["machine-1"], lend = true }]
+plan = { name = "p", timezone = "UTC" }
+group = [{ name = "all", default = true, slot = "cpus:1" }]
+"""
+    trace = "submit,duration,cpus,role,count\n0,5000,1,a,16\n500,100,1,b,8\n"
+    args = "--agents", "2", "--plan", str(write(plan, "plan.toml"))
+    baseline, owned = replay(trace, *args)["scenarios"]
+    assert (baseline["kills"], owned["kills"]) == (0, 8)
+    assert owned["roles"]["b"]["delay_max_s"] < 60
+
+
+@pytest.mark.parametrize(
+    ("trace", "args", "message"),
+    [
+        (RACKS, "", "line 2: same: 'rack': requires --rack-size"),
+        (RACKS, "--rack-size 1", "does not fit in a rack of 1"),
+        (RACKS, "--rack-size 2 --scheduler queue", "requires --scheduler jobs"),
+        (RACKS.replace("rack", "zone"), "", "same: 'zone': must be rack or empty"),
+        (RACKS.replace("true", "false"), "", "applies only to a gang"),
+        (FULL.format("maybe"), "", "pausable: 'maybe'"),
+        ("submit,duration,cpus,kind,pausable\n0,1,1,service,yes\n", "", "false for a service"),
+        (TWO_ROLES, "--no-pause --scheduler queue", "requires --scheduler jobs"),
+        (TWO_ROLES, "--reservation c machine-0 1h 1h", "'c': must be a role of the trace"),
+        (TWO_ROLES, "--reservation a machine-2 1h 1h", "from machine-0 to machine-1"),
+        (TWO_ROLES, "--reservation a machine-0 soon 1h", "--reservation: 'soon'"),
+        (TWO_ROLES, "--reservation a machine-0 1h 0s", "must be a positive duration"),
+        (TWO_ROLES, "--reservation a 3xcpus:8 1h 1h", "--reservation"),
+        (TWO_ROLES, "--maintenance machine-0 1h 1h " * 2, "is in more than one window"),
+    ],
+)
+def test_invalid_rack_pause_or_window_exits_with_a_specific_error(replay, trace, args, message):
+    assert message in replay(trace, "--agents", "2", *args.split(), code=2)

@@ -12,10 +12,10 @@ import pytest
 from master.allocator.engine import Engine
 from master.simulator.replay import timeline
 from master.simulator.replay.formats import read_trace
+from master.simulator.replay.outcome import Start
 from master.simulator.replay.queue_player import play
 from master.simulator.replay.role_queue import RoleQueue
 from master.simulator.replay.scenario import Scenario
-from master.simulator.replay.summary import Start
 from master.simulator.replay.trace import TraceJob
 from mesos_py.cli.main import run as main
 from mesos_py.errors import InvalidValue

@@ -1,0 +1,77 @@
+"""Measure what was held over time in a replay: idle GPUs, and the starts of reservations."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from master.simulator.metrics import Json
+from master.simulator.replay.outcome import Outcome, Start
+from master.simulator.replay.scenario import multiple
+from master.simulator.replay.windows import Window
+from mesos_py.policy import ancestors
+from mesos_py.resources import Resources
+
+# Even on an idle cluster a start takes a moment, which is not a wait for resources.
+_MIN_WAIT_S: Final = 5.0
+# The victims of a reservation get their notice before it starts, and may exit early.
+_NOTICE_S: Final = 60.0
+
+
+def idle_gpu_fraction(outcome: Outcome, total: Resources) -> float | None:
+    """Return the mean part of the GPUs that is idle while GPU work waits, or None if none did."""
+    changes: list[tuple[float, int, int]] = []
+    for start in outcome.starts:
+        if gpus := start.count * start.job.each.scalars.get("gpus", 0):
+            changes += [(start.start_s, gpus, 0), (start.end_s, -gpus, 0)]
+            if start.wait_s > _MIN_WAIT_S:
+                changes += [(start.job.submit_s, 0, 1), (start.start_s, 0, -1)]
+    held = waiting = 0
+    last_s = waited_s = used = 0.0
+    for at_s, gpus, waits in sorted(changes):
+        if waiting:
+            waited_s, used = waited_s + at_s - last_s, used + held * (at_s - last_s)
+        last_s, held, waiting = at_s, held + gpus, waiting + waits
+    if not waited_s:
+        return None
+    # A run that was killed is part of its task's wait, but its GPUs were not idle.
+    used += sum(k.count * k.lost_s * k.job.each.scalars.get("gpus", 0) for k in outcome.kills)
+    return max(0.0, 1 - used / (waited_s * total.scalars["gpus"]))
+
+
+def reservation_result(window: Window, agent: Resources, outcome: Outcome) -> Json:
+    """Return how long a role waited for its reservation, and the kills that made room for it."""
+    booked = multiple(agent, len(window.hosts)) + multiple(window.bundle, window.count)
+    own = [
+        start
+        for start in outcome.starts
+        if window.role in ancestors(start.job.role)
+        and start.job.submit_s < window.end_s
+        and start.end_s > window.start_s
+    ]
+    result = {"role": window.role, "start_s": window.start_s, "end_s": window.end_s}
+    if not own:
+        return result | {"delay_s": None, "kills": 0}
+    due_s = max(window.start_s, min(start.job.submit_s for start in own))
+    times = sorted({due_s, *(start.start_s for start in own if start.start_s > due_s)})
+    served_s = next(at_s for at_s in times if _is_served(own, booked, at_s))
+    kills = sum(
+        due_s - _NOTICE_S <= kill.at_s <= served_s and window.role not in ancestors(kill.job.role)
+        for kill in outcome.kills
+    )
+    return result | {"delay_s": served_s - due_s, "kills": kills}
+
+
+def _is_served(starts: Sequence[Start], booked: Resources, at_s: float) -> bool:
+    """Return whether no waiting task or gang fits in what the running ones leave of `booked`."""
+    left = dict(booked.scalars)
+    for start in starts:
+        if start.start_s <= at_s < start.end_s:
+            for name in left:
+                left[name] -= start.count * start.job.each.scalars.get(name, 0)
+    units = {
+        multiple(start.job.each, start.count if start.job.gang else 1)
+        for start in starts
+        if start.job.submit_s <= at_s < start.start_s
+    }
+    return not any(all(unit.scalars.get(n, 0) <= left[n] for n in left) for unit in units)

@@ -1,0 +1,60 @@
+"""The record of what happened to the tasks of a replay."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+
+from master.simulator.replay.trace import TraceJob
+
+
+@dataclass(frozen=True, slots=True)
+class Start:
+    """The start of `count` tasks of a job that then ran to their end.
+
+    A gang's wait counts once, and other waits per task. It includes any runs that were killed.
+    """
+
+    job: TraceJob
+    count: int
+    wait_s: float
+    paused_s: float = 0.0
+
+    @property
+    def start_s(self) -> float:
+        return self.job.submit_s + self.wait_s
+
+    @property
+    def end_s(self) -> float:
+        return self.start_s + self.job.duration_s + self.paused_s
+
+    @property
+    def weight(self) -> int:
+        """The number of times that the wait counts."""
+        return 1 if self.job.gang else self.count
+
+
+@dataclass(frozen=True, slots=True)
+class Kill:
+    """The preemption of a task or a whole gang, whose `count` tasks each lost `lost_s` of work."""
+
+    job: TraceJob
+    count: int
+    lost_s: float
+    at_s: float = 0.0
+
+
+@dataclass(frozen=True, slots=True)
+class Pause:
+    """One pause of a task or a whole gang."""
+
+    job: TraceJob
+    length_s: float
+
+
+@dataclass(slots=True)
+class Outcome:
+    """What happened to the tasks of a trace."""
+
+    starts: list[Start] = field(default_factory=list)
+    kills: list[Kill] = field(default_factory=list)
+    pauses: list[Pause] = field(default_factory=list)
