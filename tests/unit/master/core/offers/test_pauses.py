@@ -207,6 +207,15 @@ def test_kill_ends_the_loan(scene, killer):
     assert scene.free_cpus == 1
 
 
+def test_lost_work_excludes_the_cpus_of_a_pause(scene):
+    scene.pause()
+    scene.world.advance(100)
+    reason = pb.TaskStatus.REASON_CONTAINER_PREEMPTED
+    scene.agent.report("long", TASK_KILLED, scene.owner, reason=reason)
+    lost = scene.world.cluster.revocations.lost_seconds
+    assert (lost["cpus"], lost["mem"] / 1024) == pytest.approx((0, 100), abs=0.1)
+
+
 def test_failed_pause_ends_the_loan_and_is_not_retried_soon(scene):
     [command] = scene.pause()
     scene.agent.report_pause(command, failed=True, message="no freezer", total_seconds=0)
