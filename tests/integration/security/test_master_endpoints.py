@@ -85,6 +85,8 @@ def operator_calls(agent, spare, framework, task):
     quota = {"role": "other", "force": True, "guarantee": [scalar("cpus", 0.1)]}
     limits = {"role": ROLE, "limits": {"cpus": {"value": 9}}}
     role_change = {"role": ROLE, "policy": {"weight": 2}, "fields": ["weight"]}
+    period = {"start": {"nanoseconds": 4 * 10**18}, "end": {"nanoseconds": 5 * 10**18}}
+    booking = {"name": "demo", "role": ROLE, "resources": [scalar("mem", 1)], **period}
     return {
         "GET_HEALTH": (OPEN, None),
         "GET_VERSION": (OPEN, None),
@@ -115,6 +117,9 @@ def operator_calls(agent, spare, framework, task):
         "GET_MAINTENANCE_STATUS": (FILTERED, None),
         "GET_USAGE": (FILTERED, None),
         "EXPLAIN": (FILTERED, None),
+        "CREATE_ADVANCE_RESERVATION": (DENIED, {"reservation": booking}),
+        "GET_ADVANCE_RESERVATIONS": (FILTERED, None),
+        "DELETE_ADVANCE_RESERVATION": (UNKNOWN, {"name": "demo"}),
         "START_MAINTENANCE": (DENIED, {"machines": MACHINES}),
         "STOP_MAINTENANCE": (DENIED, {"machines": MACHINES}),
         "RESERVE_RESOURCES": (DENIED, {**agent, "resources": dynamic(None)}),
@@ -347,6 +352,8 @@ def test_every_master_operator_call_enforces_its_access_rule(scene, running, tra
             message = from_object(op.Call, call)
             scene.check(name, expected, partial(scene.rpc, path=EXECUTE, message=message))
     assert scene.cluster.audit(action="mark_agent_gone", principal="admin", request=spare)
+    deleted = {"action": "delete_advance_reservation", "request": {"name": "demo"}}
+    assert scene.cluster.audit(principal="admin", **deleted)
     assert scene.cluster.audit(action="login", outcome="denied", principal=None)
 
 

@@ -58,7 +58,7 @@ VALUES: Final = (
 )
 # The acceptable statuses. 501 is acceptable only where docs/reference/http-api.md documents it.
 ALLOWED: Final = frozenset(
-    {200, 202, 206, 302, 304, 307, 400, 401, 403, 404, 405, 406, 409, 413, 415, 416, 417, 501}
+    {200, 201, 202, 206, 302, 304, 307, 400, 401, 403, 404, 405, 406, 409, 413, 415, 416, 417, 501}
 )
 _DOCS: Final = Path(__file__).parents[3] / "docs/reference/http-api.md"
 
