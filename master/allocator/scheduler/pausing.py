@@ -34,8 +34,6 @@ ALLOWANCE_S: Final = 60.0
 # A pause lasts at least this much longer than the time limit of the work, which has to start and to
 # exit. Its lease has twice the margin, so that it is not renewed in every pass.
 _MARGIN_S: Final = 90.0
-# How soon a unit that allows pausing, but cannot be paused now, is examined again.
-_RETRY_S: Final = 15.0
 # In a large cluster, a search reads this many agents, and a pass this many different samples.
 _SAMPLE_SIZE: Final = 500
 _MAX_SAMPLES: Final = 8
@@ -81,13 +79,29 @@ class Pauser:
         for site in sites:
             model.recall(site, lent[site.agent.agent_id])
         debts = {site.agent.agent_id: -site.spare["cpus"] for site in sites}
-        for unit in _enough(order, debts):
-            model.pause(unit, lends=self._may_prolong(unit))
+        spent = [u for u in order if not self._may_prolong(u) and self._pays_old_debt(u, debts)]
+        for unit in (*_enough([each for each in order if each not in spent], debts), *spent):
+            if any(model.site(task.agent_id).spare.get("cpus", 0) < 0 for task in unit.tasks):
+                model.pause(unit, lends=self._may_prolong(unit))
         for unit in (each for each in order if each not in model.paused):
             self._keep_for_headroom(unit)
         for site in sites:
             # An agent is overdrawn if it has resumed a task whose CPUs are still in use.
             site.spare["cpus"] = max(0, site.spare["cpus"])
+
+    def _pays_old_debt(self, unit: Unit, debts: dict[str, int]) -> bool:
+        """Charge a unit that is past its bound with the work that started before it got there.
+
+        Later work has other units to borrow from. Returns whether the unit must stay paused.
+        """
+        since_s, is_needed = unit.first.paused_since_s or 0.0, False
+        for task in unit.tasks:
+            others = (t for t in self._model.units.tasks_on(task.agent_id) if t.since_s >= since_s)
+            later = cpus_of(each for each in others if not _is_within_bound(unit, each.since_s))
+            if (owed := min(cpus_of([task]), debts.get(task.agent_id, 0) - later)) > 0:
+                debts[task.agent_id] -= owed
+                is_needed = True
+        return is_needed
 
     def _keep_for_headroom(self, unit: Unit) -> None:
         """Keep a unit paused if short work would otherwise have used up a guarantee's free CPUs."""
@@ -243,9 +257,7 @@ class Pauser:
         if unit in model.paused or unit in model.stopped or unit.is_leaving or unit.noticed_for:
             return False
         if unit.has_paused_tasks != unit.is_paused or not self._may_prolong(unit):
-            if unit.first.unit.pausable:
-                is_starting = model.now_s - unit.since_s < _RETRY_S
-                self.wake_s = min(self.wake_s, model.now_s + (1.0 if is_starting else _RETRY_S))
+            self.wake_s = min(self.wake_s, self._retry_s(unit))
             return False
         # The end of a paused task already allows for the rest of its lease.
         since_s = unit.first.resumes_s if unit.is_paused else model.now_s
@@ -266,7 +278,17 @@ class Pauser:
         now_s = self._model.now_s
         if not all(task.can_pause and not task.unit.service for task in unit.tasks):
             return False
-        return unit.paused_s(now_s) <= max(ALLOWANCE_S, MAX_PAUSED_PART * (now_s - unit.since_s))
+        return _is_within_bound(unit, now_s)
+
+    def _retry_s(self, unit: Unit) -> float:
+        """Return when a running unit that cannot be paused now may have become pausable."""
+        now_s, labels = self._model.now_s, unit.first.unit
+        if unit.has_paused_tasks or labels.service or not labels.pausable:
+            return math.inf
+        if not _is_within_bound(unit, now_s):
+            return unit.since_s + unit.paused_s(now_s) / MAX_PAUSED_PART + 1.0
+        # It is probably still starting. The steps grow in case its agent cannot pause it at all.
+        return now_s + max(1.0, (now_s - unit.since_s) / 4)
 
     def _paused_part(self, unit: Unit) -> float:
         """Return the part of a unit's life that it would have been paused for after a minute."""
@@ -282,6 +304,11 @@ class Pauser:
 
     def _lease_end_s(self, wait: Wait) -> float:
         return self._model.ends_s(wait) + 2 * _MARGIN_S
+
+
+def _is_within_bound(unit: Unit, time_s: float) -> bool:
+    """Return whether a unit could lend its CPUs now, or at an earlier time of its current pause."""
+    return unit.paused_s(time_s) <= max(ALLOWANCE_S, MAX_PAUSED_PART * (time_s - unit.since_s))
 
 
 def _enough(units: Sequence[Unit], debts: dict[str, int]) -> list[Unit]:

@@ -236,6 +236,19 @@ class ShareTree:
                 plain = each.share
                 each.protected = plain | {n: max(m, plain.get(n, 0)) for n, m in share.items()}
                 each.share = dict.fromkeys(plain, 0) | least(plain, share)
+            for user in (each for each in _below(node) if each.key.kind == "user"):
+                # One user's frameworks have the same past, and share what the user may keep.
+                kept = {n: min(m, user.protected_share(n)) for n, m in user.held.items()}
+                own = {name: max(m, kept.get(name, 0)) for name, m in user.share.items()}
+                for each, share in _shares(user, own, keep_idle=keep_idle, with_past=False):
+                    if each is not user:
+                        each.share, each.protected = share, None
+
+
+def _below(node: Node) -> Iterator[Node]:
+    for child in node.children:
+        yield child
+        yield from _below(child)
 
 
 def _shares(

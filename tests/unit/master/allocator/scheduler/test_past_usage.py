@@ -63,3 +63,13 @@ def test_guarantee_and_reported_share_ignore_past_usage():
     used(h, "a", "alice", 8)
     assert cpus_of(h.cycle()) == {"alice": 3, "bob": 5}
     assert h.guaranteed("alice") == h.guaranteed("bob") == 4
+
+
+def test_heavy_users_engines_still_share_what_the_user_holds():
+    h = cluster(SIZE)
+    for user in ("alice", "bob"):
+        h.framework(user, user=user, needs=(need(SLOT, 8, preemptible=True),))
+        h.fill(user, "a0", SLOT, 4, cost=0.0 if user == "alice" else None)
+    used(h, "*", "alice", 8)
+    h.framework("second", user="alice", needs=(need(SLOT, 8, preemptible=True),))
+    assert [(each.framework_id, len(each.task_ids)) for each in h.round()] == [("alice", 2)]

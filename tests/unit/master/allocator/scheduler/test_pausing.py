@@ -256,3 +256,30 @@ def test_short_task_leaves_a_guarantee_its_free_cpu_on_the_same_agent_until_it_e
     h.end(short)
     settle(h)
     assert paused(h) == []
+
+
+def test_task_past_its_bound_stays_paused_only_for_the_work_that_started_before():
+    h = busy(tasks=2, size="cpus:2;mem:64", ran_s=100.0)
+    (early,) = start_short(h, size="cpus:2;mem:64", limit_s=600.0)
+    (first,) = paused(h)
+    h.advance(200.0)
+    h.rule("s", weight=100.0)
+    h.framework("late", "s", needs=(need(SLOT, role="s", max_task_s=600.0),))
+    (offer,) = settle(h)
+    h.launch(offer, SLOT, limit_s=600.0)
+    settle(h)
+    assert len(paused(h)) == 2
+    h.change_framework("f", needs=())
+    h.end(early)
+    settle(h)
+    assert paused(h) == list({"t1", "t2"} - {first})
+
+
+def test_short_need_that_only_services_block_causes_no_polling():
+    h = busy(service="web")
+    wants(h, 1, max_task_s=300.0)
+    h.advance(1000.0)
+    settle(h)
+    h.advance(1000.0)
+    settle(h)
+    assert h.allocator.scheduler.wake_s > h.now_s + 60.0
