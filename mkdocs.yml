@@ -62,6 +62,8 @@ nav:
       - tasks/secrets.md
       - tasks/images.md
       - tasks/gpus.md
+      - tasks/placement.md
+      - tasks/pausing.md
       - tasks/health-checks.md
       - tasks/volumes.md
       - tasks/task-groups.md
@@ -89,6 +91,7 @@ nav:
       - operations/history.md
       - operations/troubleshooting.md
       - operations/maintenance.md
+      - operations/reservations.md
       - operations/upgrade.md
       - operations/backup.md
       - operations/simulator.md

@@ -155,7 +155,7 @@ def _add_placement(request: Request, need: Need) -> None:
 
 
 def _add_topology(request: Request, need: Need) -> None:
-    if not isinstance(need.same, str) or (need.same and not need.gang):
+    if need.same != "" and not (_is_name(need.same) and need.gang):
         raise InvalidValue("same", need.same, "must name an attribute, and applies only to a gang")
     if need.same_is_preferred and not need.same:
         raise InvalidValue("same_is_preferred", need.same_is_preferred, "requires `same`")

@@ -8,6 +8,7 @@ from types import ModuleType
 
 import pytest
 
+from agent.isolation.cgroups import cpuset
 from tests.compat import interfaces, python_api, snapshot
 from tests.compat.release import RELEASES
 
@@ -59,6 +60,8 @@ def test_env_vars_labels_metrics_routes_and_json_keys_of_earlier_releases_still_
     # The frameworks read this variable through the one module that names it.
     for name in (name for name in recorded if name.endswith(" environment")):
         current[name] |= _literals("mesos_py") & {"MESOS_PY_MASTER"}
+    # The agent shares the definition of this label with the master.
+    current["agent labels"].add(cpuset.LABEL)
     lost = snapshot.missing(recorded, current)
     assert not lost, "\n".join(lost)
 
