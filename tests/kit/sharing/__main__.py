@@ -49,9 +49,7 @@ def main():
     which.add_argument("--range", nargs=2, type=int, metavar=("A", "B"), help="seeds A to B - 1")
     which.add_argument(
         "--quick",
-        dest="range",
-        action="store_const",
-        const=(QUICK_SEEDS.start, QUICK_SEEDS.stop),
+        action="store_true",
         help="the seeds of `make test`",
     )
     parser.add_argument("--shrink", action="store_true", help="simplify a failing seed's scenario")
@@ -60,14 +58,15 @@ def main():
     args = parser.parse_args()
     if args.processes is not None and args.processes < 1:
         parser.error(f"--processes must be at least 1, not {args.processes}")
-    if args.range is None:
+    if args.seed is not None:
         if args.processes or args.stop:
             parser.error("--processes and --stop need --range")
         text, failed = _run_one(args.seed, args.shrink)
     else:
-        if args.shrink or args.range[0] >= args.range[1]:
+        seeds = QUICK_SEEDS if args.quick else range(*args.range)
+        if args.shrink or not seeds:
             parser.error("--range needs A < B, and cannot be combined with --shrink")
-        text, failed = _run_range(range(*args.range), args.processes or 1, args.stop)
+        text, failed = _run_range(seeds, args.processes or 1, args.stop)
     sys.stdout.write(text + "\n")
     return int(failed)
 

@@ -1,13 +1,17 @@
 """The real master core on its default flags, with model agents and a simulated operator."""
 
-import math
+from dataclasses import replace
 
 from master.core import explain
+from master.core.agents import maintenance
+from master.core.calendar import reservations
 from master.core.roles import policies
 from master.core.state.cluster import Options
 from master.simulator.cluster import NEVER_S, allocator_factory
+from master.simulator.task_clock import TaskClock
 from mesos_py.allocation import AllocatorOptions
 from mesos_py.resources import Resources
+from mesos_py.v1 import calendar_pb2, maintenance_pb2
 from mesos_py.v1 import types_pb2 as pb
 from mesos_py.v1.agent_pb2 import Call, Event
 from tests.kit.master.virtual import VirtualMaster
@@ -24,6 +28,8 @@ RECOVERY_S = 3.0
 _OPTIONS = Options(durable=True, heartbeat_s=NEVER_S, agent_ping_s=NEVER_S)
 # With more timers and calls than this while nothing changes, the master or a scheduler is polling.
 _MAX_IDLE_INPUTS = 500
+# With a usage half-life, the master samples, publishes and stores usage this often in all.
+_USAGE_SAMPLE_S = 4
 _PORTS = Resources.parse("ports:[31000-31099]").to_proto()
 
 
@@ -35,10 +41,11 @@ class Cluster(VirtualMaster):
         self.schedulers = {}
         self.agents = {host: ModelAgent(self, host) for host in state.agents}
         self._revocations = []
-        self._idle_inputs = state.version, 0
+        self._idle_inputs = state.version, 0.0, 0
         factory = allocator_factory("plan" if state.scenario.plan else "drf")
+        options = replace(_OPTIONS, usage_half_life_s=state.scenario.half_life_s)
         super().__init__(
-            state.loop, _OPTIONS, lambda: factory(AllocatorOptions(**allocator_options))
+            state.loop, options, lambda: factory(AllocatorOptions(**allocator_options))
         )
         for agent in self.agents.values():
             agent.register()
@@ -65,6 +72,43 @@ class Cluster(VirtualMaster):
         self.agents.pop(host).leave()
         self.state.fault(host)
 
+    def book(self, window):
+        """Create an advance reservation, or schedule maintenance without ever starting it."""
+        c, state = self.core.cluster, self.state
+        hosts = [f"h{host}" for host in window.hosts if host in state.agents]
+        start_ns, end_ns = (
+            int((self.start_wall_s + x) * 1e9) for x in (window.start_s, window.end_s)
+        )
+        if not hosts:
+            return
+        if window.role:
+            # One reservation for each host, so that the master has no choice of agents.
+            for host in hosts if window.size else hosts[:1]:
+                booked = calendar_pb2.Reservation(name=f"r-{host}", role=window.role)
+                booked.start.nanoseconds, booked.end.nanoseconds = start_ns, end_ns
+                booked.lead.nanoseconds = int(window.lead_s * 1e9)
+                booked.hosts.extend([host] if window.size else hosts)
+                booked.resources.extend(sizes.to_proto(window.size) if window.size else ())
+                create = calendar_pb2.Create(reservation=booked, force=True)
+                reservations.create(c, create, lambda _: None, self.now())
+        else:
+            schedule = maintenance_pb2.Schedule()
+            machines = [pb.MachineID(hostname=host) for host in hosts]
+            times = schedule.windows.add(machine_ids=machines).unavailability
+            times.start.nanoseconds, times.duration.nanoseconds = start_ns, end_ns - start_ns
+            self._set_schedule(schedule)
+            self.loop.at(window.end_s, self._set_schedule, maintenance_pb2.Schedule())
+        state.announce(window)
+        changes = {"closes": window.start_s - window.lead_s, "starts": window.start_s}
+        for text, at_s in (changes | {"ends": window.end_s}).items():
+            if at_s > state.now_s:
+                self.loop.at(at_s, state.window_changed, f"the window {text}")
+        self._deliver()
+
+    def _set_schedule(self, schedule):
+        maintenance.update_schedule(self.core.cluster, schedule, lambda _: None, self.now())
+        self._deliver()
+
     def framework_of(self, work):
         """Return the master's record of the framework that runs a job."""
         frameworks = self.core.cluster.frameworks.values()
@@ -80,9 +124,14 @@ class Cluster(VirtualMaster):
         super().framework_call(link, call)
 
     def _count_input(self):
-        version, count = self._idle_inputs
-        self._idle_inputs = self.state.version, count + 1 if version == self.state.version else 0
-        if count > _MAX_IDLE_INPUTS:
+        state, (version, since_s, count) = self.state, self._idle_inputs
+        if version != state.version:
+            since_s, count = state.now_s, 0
+        self._idle_inputs = state.version, since_s, count + 1
+        samples = (state.now_s - since_s) / _USAGE_SAMPLE_S if state.scenario.half_life_s else 0
+        # The master repeats the inverse offers for maintenance, as Mesos does.
+        is_repeating = any(not each.role for each in state.windows())
+        if count > _MAX_IDLE_INPUTS + samples and not is_repeating:
             raise Violation("polling", f"{count} timers and calls, although nothing has changed")
 
     def _tick(self, argument):
@@ -115,14 +164,19 @@ class ModelAgent:
         self.link = None
         resources = [*sizes.to_proto(self.state.agents[host]), *_PORTS]
         self.info = pb.AgentInfo(hostname=f"h{host}", port=5051, resources=resources)
+        if rack := self.state.rack(host):
+            self.info.attributes.add(name="rack", type=pb.Value.TEXT).text.value = rack
         # The TaskInfo and FrameworkInfo of each task that runs.
         self._running = {}
 
     def register(self):
         self.link = self.cluster.connect(self)
+        # The number of each task's latest PAUSE_TASK on this stream.
+        self._sequences = {}
         register = Call.Register(
             agent_info=self.info,
             protocol_version=1,
+            can_pause=True,
             tasks=[self._report(task) for task in self._running],
             frameworks={info.id.value: info for _, info in self._running.values()}.values(),
         )
@@ -151,6 +205,8 @@ class ModelAgent:
             report.max_completion_time.CopyFrom(info.max_completion_time)
         if info.HasField("revocation_cost"):
             report.revocation_cost = info.revocation_cost
+        if task.is_paused or task.paused_s:
+            report.pause.CopyFrom(task.clock.report())
         return report
 
     def receive(self, event):
@@ -164,7 +220,13 @@ class ModelAgent:
             if task is not None and not task.dying:
                 self.state.notify("on_kill", task)
                 task.dying, reason = True, event.kill_task.reason or None
+                self.state.resume(task)
                 self.cluster.after(EXIT_S, lambda: self._end(task, pb.TASK_KILLED, reason))
+        elif event.type == Event.PAUSE_TASK:
+            task = self.state.tasks.get(event.pause_task.task_id.value)
+            if task is not None and not task.dying:
+                self._sequences[task] = event.pause_task.sequence
+                self._pause(task, event.pause_task.seconds)
         else:
             assert event.type != Event.REFUSED, event
 
@@ -172,14 +234,30 @@ class ModelAgent:
         variables = {each.name: each.value for each in info.command.environment.variables}
         name = variables.get("MESOS_PY_JOB", info.name)
         work = next(each for each in self.state.works if each.name == name)
-        task = Task(info.task_id.value, work, self.host, self.state.now_s)
+        run_s = work.job.run_s[0 if work.job.gang else (work.launches + 1) % len(work.job.run_s)]
+        loop = self.state.loop
+        clock = TaskClock(loop, run_s, lambda: self._finish(task), lambda: self._pause(task, 0))
+        task = Task(info.task_id.value, work, self.host, self.state.now_s, clock)
         self._running[task] = info, framework
         self.state.launch(task)
-        if work.job.min_ready or work.job.scheduler == "jobs":
+        if work.job.min_ready or work.job.pausable or work.job.scheduler == "jobs":
             self._update(info, framework, pb.TASK_RUNNING)
-        run_s = work.job.run_s[0 if work.job.gang else work.launches % len(work.job.run_s)]
-        if run_s < math.inf:
-            self.cluster.after(run_s, lambda: self._finish(task))
+
+    def _pause(self, task, lease_s):
+        """Pause a task, or resume it if `lease_s` is 0, and report that."""
+        if lease_s:
+            self.state.pause(task, lease_s)
+        else:
+            self.state.resume(task)
+        if self.link is not None:
+            info, framework = self._running[task]
+            update = Call.UpdatePause(
+                framework_id=framework.id,
+                task_id=info.task_id,
+                pause=task.clock.report(),
+                sequence=self._sequences.get(task, 0),
+            )
+            self.cluster.agent_call(self.link, Call(type=Call.UPDATE_PAUSE, update_pause=update))
 
     def _finish(self, task):
         # A gang that has lost a member cannot succeed.
@@ -216,7 +294,7 @@ def _all_roles(state):
     roles = []
     for node in sorted({path[: depth + 1] for path in paths for depth in range(len(path))}):
         role = state.role(node)
-        below = (each for key, each in state.guarantees.items() if key[: len(node)] == node)
+        below = (each.guarantee for key, each in state.roles.items() if key[: len(node)] == node)
         roles.append(Role(**vars(role) | {"guarantee": sizes.total(below)}))
     return roles
 
@@ -259,6 +337,8 @@ def _plan_file(state):
         ]
         if role.guarantee != NOTHING:
             lines.append(f"owned = {amount(role.guarantee)}")
+        if role.hosts:
+            lines.append(f"owned_hosts = {[f'h{host}' for host in role.hosts]}")
         if role.limit != UNLIMITED:
             lines.append(f"limit = {amount(role.limit)}")
         lines += [f"{key} = true" for key in ("lend", "borrow") if getattr(role, key)]

@@ -9,7 +9,7 @@ from functools import partial
 
 from master.simulator.events import EventLoop
 from tests.kit.sharing import schedulers
-from tests.kit.sharing.checks import kills, usage, waits
+from tests.kit.sharing.checks import kills, pauses, placement, usage, waits, windows
 from tests.kit.sharing.cluster import RECOVERY_S, Cluster
 from tests.kit.sharing.scenario import Scenario, describe
 from tests.kit.sharing.shares import Shares
@@ -24,6 +24,15 @@ _CHECKS = (
     waits.BookingsAreKept,
     waits.OwnWorkIsOrdered,
     waits.WaitsAreExplained,
+    pauses.PausesAreJustified,
+    pauses.LoansAreRepaid,
+    pauses.ShortWorkStarts,
+    windows.WindowsAreRespected,
+    windows.ReservationsStart,
+    placement.GangsStayTogether,
+    placement.GpusAreKeptUsable,
+    placement.OwnedHostsAreKept,
+    usage.PastUsageEvensOut,
     usage.LimitsHold,
     usage.FiniteJobsFinish,
     usage.UsageFollowsShares,
@@ -86,6 +95,8 @@ def _play(state, allocator_options):
             at_s += 1
         cluster.after(at_s, action)
 
+    for window in scenario.windows:
+        at(window.announced_s, partial(cluster.book, window))
     for work in state.works:
         at(work.job.start_s, partial(schedulers.submit, cluster, work))
     for fault in scenario.faults:

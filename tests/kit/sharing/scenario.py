@@ -10,7 +10,11 @@ HOUR_S = 3600
 
 @dataclass(frozen=True)
 class Role:
-    """A role's policy. Under a plan, `weight` is its ratio and `guarantee` is what it owns."""
+    """A role's policy. Under a plan, `weight` is its ratio and `guarantee` is what it owns.
+
+    Attributes:
+        hosts: The numbers of the agents that it owns under a plan, instead of a quantity.
+    """
 
     name: str
     weight: int = 1
@@ -18,6 +22,7 @@ class Role:
     limit: tuple = UNLIMITED
     lend: bool = False
     borrow: bool = False
+    hosts: tuple = ()
 
 
 @dataclass(frozen=True)
@@ -40,6 +45,8 @@ class Job:
         repeats: Whether a finished task is replaced, so that the demand stays constant.
         min_ready: If positive, the job is a service that must keep this many instances.
         hosts: The numbers of the agents that the job is pinned to.
+        same: "require" or "prefer", if the members of a gang should run in one rack.
+        surplus: Whether a model scheduler asks for the surplus of GPU agents, as jobs always do.
     """
 
     user: str
@@ -56,6 +63,9 @@ class Job:
     priority: int = 0
     preemptible: bool = False
     hosts: tuple = ()
+    pausable: bool = False
+    same: str = ""
+    surplus: bool = False
 
     @property
     def is_finite(self):
@@ -71,6 +81,28 @@ class Fault:
 
 
 @dataclass(frozen=True)
+class Window:
+    """An advance reservation for `role`, or else scheduled maintenance.
+
+    Attributes:
+        announced_s: When the operator books it.
+        size: What is reserved on each of the hosts, or None for all of it.
+        lead_s: For how long before a reservation tasks without a time limit are kept away.
+    """
+
+    hosts: tuple
+    start_s: float
+    end_s: float
+    role: str = ""
+    announced_s: float = 0
+    size: tuple | None = None
+    lead_s: float = 7 * 24 * HOUR_S
+
+    def admits(self, role):
+        return bool(self.role) and f"{role}/".startswith(f"{self.role}/")
+
+
+@dataclass(frozen=True)
 class Scenario:
     """The input of one run.
 
@@ -80,6 +112,8 @@ class Scenario:
         steady: Whether all tasks have one size and the demand is constant, so that the average
             usage must equal the shares.
         twin: A variant to compare the usage with: "without-guarantee" or "split".
+        racks: The rack of each agent, or "" for one without.
+        half_life_s: The master's `--usage-half-life`, or 0.
     """
 
     agents: tuple
@@ -90,6 +124,9 @@ class Scenario:
     length_s: float = 72 * HOUR_S
     steady: bool = False
     twin: str = ""
+    windows: tuple = ()
+    racks: tuple = ()
+    half_life_s: float = 0
 
 
 def describe(item):

@@ -37,6 +37,8 @@ class ModelScheduler(Check):
         )
         if work.size[2]:
             self._info.capabilities.add(type=pb.FrameworkInfo.Capability.GPU_RESOURCES)
+        if work.uses_surplus:
+            self._info.uses_gpu_surplus = True
 
     def submit(self, work):
         self.state.observers.append(self)
@@ -113,14 +115,22 @@ class ModelScheduler(Check):
             service=job.min_ready > 0,
             preemptible=job.preemptible,
         )
+        if job.same:
+            request.same, request.same_is_preferred = "rack", job.same == "prefer"
         if job.limit_s < math.inf:
             request.max_task_duration.nanoseconds = int(job.limit_s * 1e9)
         return request
 
     def place(self, seats):
         """Return (key, TaskInfo) for the waiting tasks that fit in seats of (key, host, count)."""
-        usable = self.state.hosts(self.work)
+        state = self.state
+        # The master has to keep the tasks out of windows, owned hosts and what GPUs keep.
+        usable = state.hosts(self.work) if self.job.hosts else set(state.agents)
         chosen = [(key, host) for key, host, count in seats if host in usable for _ in range(count)]
+        if self.job.same:
+            racks = [[x for x in chosen if state.rack(x[1]) == rack] for rack in state.racks()]
+            anywhere = chosen if self.job.same == "prefer" else []
+            chosen = next((each for each in racks if len(each) >= self.waiting), anywhere)
         if self.job.gang and len(chosen) < self.waiting:
             return []
         gang = f"attempt{next(self._numbers)}" if self.job.gang else ""
@@ -137,7 +147,7 @@ class ModelScheduler(Check):
             info.revocation_cost = 0
         if self.work.declares_needs:
             service = name if job.min_ready else ""
-            UnitLabels(name, gang, service, job.min_ready, job.priority).add_to(info)
+            UnitLabels(name, gang, service, job.min_ready, job.priority, job.pausable).add_to(info)
         self.task_ids.add(info.task_id.value)
         return info
 
@@ -304,8 +314,10 @@ def _definition(work):
         update = {"unavailable": job.count - job.min_ready}
         return definition | {"type": "service", "update": update}
     definition |= {"type": "batch", "retries": 1000, "preemptible": job.preemptible}
+    definition["pausable"] = job.pausable
     if job.gang:
-        definition["gang"] = True
+        racks = {"require": {"same": "rack"}, "prefer": {"prefer_same": "rack"}}
+        definition["gang"] = racks.get(job.same, True)
     if job.repeats:
         definition |= {"instances": 10_000, "parallel": job.count}
     if job.limit_s < math.inf:

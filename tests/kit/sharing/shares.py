@@ -50,7 +50,9 @@ class Shares:
         self._refresh()
         if ("low", node) not in self._cache:
             demand = self._demand(node, own=self._least_demand)
-            share = _bound(sizes.least, (self._share(node, demand, r) for r in self._readings))
+            rest = sizes.minus(sizes.total(self._state.agents.values()), self._reserved())
+            parts = (self._share(node, demand, r, rest) for r in self._readings)
+            share = _bound(sizes.least, parts)
             if self._state.scenario.plan and node in demand:
                 share = sizes.least(share, self._part_of_consumer(node, demand))
             # Dominant resource fairness gives no more of a resource than the node can use.
@@ -68,7 +70,7 @@ class Shares:
             demand = self._demand(node, others=self.low)
             parts = (self._share(node, demand, r, is_usable=False) for r in self._readings)
             share = _bound(sizes.most, parts)
-            share = sizes.plus(share, self._loans())
+            share = sizes.total([share, self._loans(), self._reserved()])
             self._cache["high", node] = self._rounded(share, math.ceil)
         return self._cache["high", node]
 
@@ -94,11 +96,27 @@ class Shares:
 
     def _refresh(self):
         state = self._state
-        key = len(state.agents), [(work.wanted, self._certain_tasks(work)) for work in state.works]
+        tasks = [(x.wanted, self._certain_tasks(x), self._certain_hosts(x)) for x in state.works]
+        key = len(state.agents), tasks, state.reservations()
         if key != self._key:
             self._key, self._cache = key, {}
             self._works = [work for work in state.works if work.wanted]
             self._owners = list(dict.fromkeys(work.owner for work in self._works))
+
+    def _certain_hosts(self, work):
+        """Return the agents that the work can use and no window closes to it, even in part."""
+        state = self._state
+        closed = (each.hosts for each in state.windows() if state.keeps_away(each, work))
+        return state.hosts(work).difference(*closed)
+
+    def _reserved(self):
+        """Return what reservations add to their roles' shares, at the expense of all others."""
+        state = self._state
+        return sizes.total(
+            state.booked(window, host)
+            for window in state.reservations()
+            for host in state.agents.keys() & window.hosts
+        )
 
     def _certain_tasks(self, work):
         """Return the number of tasks that every reading counts as demand."""
@@ -128,14 +146,16 @@ class Shares:
         """Return an owner's demand if work that is confined to some agents first shares those."""
         state, anywhere, confined = self._state, NOTHING, NOTHING
         for work in (each for each in self._works if each.owner == owner):
-            hosts, wanted = state.hosts(work), sizes.times(work.size, self._certain_tasks(work))
+            hosts = self._certain_hosts(work)
+            wanted = sizes.times(work.size, self._certain_tasks(work))
             if len(hosts) == len(state.agents):
                 anywhere = sizes.plus(anywhere, wanted)
             elif hosts:
                 demand = {
                     each.owner: self._most_demand(each.owner)
                     for each in self._works
-                    if hosts & state.hosts(each) and len(state.hosts(each)) < len(state.agents)
+                    if hosts & state.hosts(each)
+                    if len(self._certain_hosts(each)) < len(state.agents)
                 } | {owner: wanted}
                 capacity = sizes.total(state.agents[host] for host in hosts)
                 parts = (self._share(owner, demand, r, capacity) for r in (None, *self._readings))
@@ -203,9 +223,8 @@ class Shares:
         roles = self._state.roles
         if not any(each.borrow for each in roles.values()):
             return NOTHING
-        return sizes.total(
-            sizes.excess(role.guarantee, self.low(key)) for key, role in roles.items() if role.lend
-        )
+        owned = self._state.guarantees.items()
+        return sizes.total(sizes.excess(x, self.low(key)) for key, x in owned if roles[key].lend)
 
     def _rounded(self, share, direction):
         """Round to whole slots under a plan that counts slots."""

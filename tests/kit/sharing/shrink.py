@@ -5,7 +5,7 @@ from dataclasses import MISSING, fields, is_dataclass, replace
 from tests.kit.sharing.runner import run
 
 # The generator chooses these to agree with the rest of the scenario.
-_KEPT = ("length_s", "steady", "repeats", "host")
+_KEPT = ("length_s", "steady", "repeats", "host", "half_life_s", "racks")
 
 
 def shrink(result):
@@ -37,7 +37,7 @@ def _simpler(item):
             yield replace(item, run_s=value[:1])
         elif each.name == "agents":
             yield replace(item, agents=value[:-1])
-        elif each.name in ("jobs", "roles", "faults"):
+        elif each.name in ("jobs", "roles", "faults", "windows"):
             for index in range(len(value)):
                 yield replace(item, **{each.name: value[:index] + value[index + 1 :]})
             for index, part in enumerate(value):
@@ -58,7 +58,11 @@ def _is_valid(scenario):
         and all(max(job.run_s) < float("inf") for job in jobs if job.repeats)
         and all(each.host is None or each.host in hosts for each in scenario.faults)
         and (scenario.plan or not any(each.lend or each.borrow for each in scenario.roles))
-        and all(any(each.guarantee) for each in scenario.roles if each.lend)
+        and all(any(each.guarantee) or each.hosts for each in scenario.roles if each.lend)
+        and all(set(each.hosts) <= set(hosts) for each in (*scenario.roles, *scenario.windows))
+        and (scenario.plan or not any(each.hosts for each in scenario.roles))
+        and all(each.role or not each.size for each in scenario.windows)
+        and all(job.gang for job in jobs if job.same)
         and (not scenario.steady or _is_steady(scenario))
     )
 

@@ -4,12 +4,17 @@ import math
 from collections import Counter
 from dataclasses import dataclass
 
+from master.simulator.task_clock import TaskClock
 from tests.kit.sharing import sizes
 from tests.kit.sharing.scenario import Role
 from tests.kit.sharing.sizes import NOTHING, UNLIMITED
 
 CHEAP_AGE_S = 60
 FAIR_SHARE_WAIT_S = 12 * 3600
+# Ten minutes, and the default grace period that a job adds to its timeout.
+SHORT_LIMIT_S = 610
+# The victims of a reservation get their notice at most this long before it starts.
+_EARLY_NOTICE_S = 60
 
 
 class Violation(Exception):
@@ -40,6 +45,8 @@ class Work:
         self.owner = (*path_of(job.role), "", job.user)
         self.rank = job.priority, job.min_ready > 0
         self.declares_needs = job.scheduler != "no-needs"
+        self.is_short = job.limit_s <= SHORT_LIMIT_S
+        self.uses_surplus = not job.size[2] and (job.surplus or job.scheduler == "jobs")
         self.unit_tasks = job.count if job.gang else 1
         self.unit_size = sizes.times(job.size, self.unit_tasks)
         self.wanted, self.launches, self.tasks = 0, 0, []
@@ -64,14 +71,24 @@ class Task:
     work: Work
     host: int
     started_s: float
+    clock: TaskClock
     dying: bool = False
 
     def __repr__(self):
         return f"{self.work} on h{self.host}"
 
     @property
+    def is_paused(self):
+        return self.clock.is_paused
+
+    @property
+    def paused_s(self):
+        return self.clock.paused_s
+
+    @property
     def deadline_s(self):
-        return self.started_s + self.work.job.limit_s
+        """When the time limit ends if the task runs from now on."""
+        return self.started_s + self.paused_s + self.work.job.limit_s
 
 
 class State:
@@ -82,7 +99,9 @@ class State:
         observers: The checks, which are notified of every change.
         reached: How often each check had something to judge.
         version: Changes whenever the tasks, the demand or the agents do.
-        disturbed_s: The last time at which a job arrived or a fault happened.
+        disturbed_s: The last time at which a job arrived, a fault happened or a window changed.
+        faulted_s, ended_s: The times of the last fault and of the last end of a task.
+        owners: The role that owns each owned host. Its hosts count as its guarantee.
     """
 
     def __init__(self, scenario, loop):
@@ -91,11 +110,15 @@ class State:
         self.works = [Work(*each) for each in enumerate(scenario.jobs)]
         self.roles = {path_of(each.name): each for each in scenario.roles}
         self.guarantees = {k: v.guarantee for k, v in self.roles.items() if any(v.guarantee)}
+        self.owners = {host: k for k, v in self.roles.items() for host in v.hosts}
+        for node in set(self.owners.values()):
+            self.guarantees[node] = sizes.total(self.agents[x] for x in self.roles[node].hosts)
         self.limits = {k: v.limit for k, v in self.roles.items() if v.limit != UNLIMITED}
         self.tasks, self.observers, self.timeline = {}, [], []
         self.reached = Counter()
         self.version, self.disturbed_s = 0, 0.0
-        self._hosts = {}
+        self.faulted_s = self.ended_s = -math.inf
+        self._hosts, self._windows = {}, []
 
     @property
     def now_s(self):
@@ -116,7 +139,7 @@ class State:
         self.notify("on_arrival", work)
 
     def fault(self, lost_host):
-        self.disturbed_s = self.now_s
+        self.disturbed_s = self.faulted_s = self.now_s
         if lost_host is None:
             self._changed("the master fails over")
         else:
@@ -124,6 +147,30 @@ class State:
             self._hosts.clear()
             self._changed(f"h{lost_host} is lost")
         self.notify("on_fault")
+
+    def announce(self, window):
+        self._windows.append(window)
+        self.window_changed(f"{window} is booked")
+
+    def window_changed(self, text):
+        self.disturbed_s = self.now_s
+        self._changed(text)
+        self.notify("on_window")
+
+    def pause(self, task, lease_s):
+        """Begin or prolong a pause."""
+        was_paused = task.is_paused
+        task.clock.pause(lease_s)
+        if not was_paused:
+            self._changed(f"{task} is paused")
+            self.notify("on_pause", task)
+
+    def resume(self, task):
+        if task.is_paused:
+            length_s = task.clock.current_pause_s
+            task.clock.resume()
+            self._changed(f"{task} resumes")
+            self.notify("on_resume", task, length_s)
 
     def launch(self, task):
         work = task.work
@@ -136,6 +183,8 @@ class State:
     def end(self, task, finished):
         work = task.work
         del self.tasks[task.task_id]
+        task.clock.stop()
+        self.ended_s = self.now_s
         work.tasks.remove(task)
         work.wanted -= finished and not work.job.repeats
         self._changed(f"{task} {'finishes' if finished else 'is gone'}", work)
@@ -157,6 +206,47 @@ class State:
     def waiting(self):
         return [work for work in self.works if work.waiting_units]
 
+    def paused(self):
+        return {task for task in self.tasks.values() if task.is_paused}
+
+    def rack(self, host):
+        return self.scenario.racks[host] if self.scenario.racks else ""
+
+    def racks(self):
+        return sorted(set(self.scenario.racks) - {""})
+
+    def windows(self):
+        """Return the windows that are booked and have not ended."""
+        return [each for each in self._windows if self.now_s < each.end_s]
+
+    def booked(self, window, host):
+        return window.size or self.agents[host]
+
+    def keeps_away(self, window, work):
+        """Return whether a task of the work that starts now may not use what a window books."""
+        if window.admits(work.job.role):
+            return False
+        if work.job.limit_s < math.inf:
+            return self.now_s + work.job.limit_s > window.start_s
+        return bool(window.role) and self.now_s >= window.start_s - window.lead_s
+
+    def reservations(self):
+        """Return the reservations that have started, or whose victims may have their notice."""
+        return [x for x in self.windows() if x.role and x.start_s <= self.now_s + _EARLY_NOTICE_S]
+
+    def reservation_against(self, work, unit):
+        """Return a reservation of the work's role that a unit of another role is in the way of."""
+        for window in self.reservations():
+            is_rival = window.admits(work.job.role) and not window.admits(unit[0].work.job.role)
+            if is_rival and any(task.host in window.hosts for task in unit):
+                return window
+        return None
+
+    def open_hosts(self, work):
+        """Return the work's agents without those that a window closes to it."""
+        closed = (x for x in self.windows() if not x.size and self.keeps_away(x, work))
+        return self.hosts(work).difference(*(window.hosts for window in closed))
+
     def hosts(self, work):
         """Return the agents that are large enough for the work's tasks, and open to them."""
         if work not in self._hosts:
@@ -167,8 +257,15 @@ class State:
                 and (not work.job.hosts or host in work.job.hosts)
                 # By default, agents with GPUs are only for frameworks that ask for GPUs.
                 and (work.size[2] or not size[2])
+                and (work.job.same != "require" or self.rack(host))
+                and self._may_use_owned(work, host)
             )
         return self._hosts[work]
+
+    def _may_use_owned(self, work, host):
+        if (owner := self.owners.get(host)) is None or work.is_under(owner):
+            return True
+        return self.roles[owner].lend and self.role(work.owner[:-2]).borrow
 
     def usage(self, node, without=()):
         """Return what the tasks under a node of the share tree hold."""
@@ -178,11 +275,14 @@ class State:
             if work.tasks and work.is_under(node)
         )
 
-    def free(self, without=()):
+    def free(self, without=(), lent=()):
+        """Return what is free on each agent. The CPUs of paused tasks count only if `lent`."""
         free = dict(self.agents)
         for task in self.tasks.values():
             if task not in without:
                 free[task.host] = sizes.minus(free[task.host], task.work.size)
+        for task in lent:
+            free[task.host] = sizes.plus(free[task.host], (task.work.size[0], 0, 0))
         return free
 
     def units(self, tasks):
@@ -193,26 +293,39 @@ class State:
             found[members[0]] = tuple(members)
         return list(found.values())
 
-    def room(self, work, without=(), *, headroom=True, rivals=()):
+    def allowances(self, work, without=()):
+        """Return what is left under each limit that applies to the work."""
+        limits = self.limits.items()
+        return [sizes.minus(x, self.usage(k, without)) for k, x in limits if work.is_under(k)]
+
+    def room(self, work, without=(), *, headroom=True, rivals=(), lent=(), in_one_rack=False):
         """Return how many of the work's units could start if the tasks in `without` were gone.
 
         Args:
-            headroom: Whether the idle guarantees of other roles have to stay free.
+            headroom: Whether the idle guarantees of other roles have to stay free, and also what
+                they have reserved of an agent.
             rivals: Other waiting work. The most that it could have booked is set aside.
+            lent: Tasks that lend their CPUs, which no rival can have booked.
+            in_one_rack: Whether to treat the preference for one rack as a requirement.
         """
-        free = self.free(without)
-        allowances = [
-            sizes.minus(limit, self.usage(node, without))
-            for node, limit in self.limits.items()
-            if work.is_under(node)
-        ]
+        free, allowances = self.free(without, lent), self.allowances(work, without)
         if headroom and (idle := self._idle_guarantees(work, without)) != NOTHING:
             allowances.append(sizes.minus(sizes.total(free.values()), idle))
+        for window in self.windows() if headroom else ():
+            if window.size and self.keeps_away(window, work):
+                for host in free.keys() & window.hosts:
+                    free[host] = sizes.minus(free[host], window.size)
         for rival in rivals:
+            booked = (0, *rival.unit_size[1:]) if lent else rival.unit_size
             allowances = [sizes.minus(each, rival.unit_size) for each in allowances]
             for host in self.hosts(rival):
-                free[host] = sizes.minus(free[host], rival.unit_size)
-        count = sum(sizes.fitting(free[host], work.size) for host in self.hosts(work))
+                spare = max(0, self.free(without)[host][0]) if lent else 0
+                free[host] = sizes.minus(free[host], sizes.plus(booked, (spare, 0, 0)))
+        counts, by_rack = Counter(), in_one_rack or work.job.same == "require"
+        for host in self.open_hosts(work):
+            if not by_rack or self.rack(host):
+                counts[by_rack and self.rack(host)] += sizes.fitting(free[host], work.size)
+        count = max(counts.values(), default=0)
         count = min([count, *(sizes.fitting(each, work.size) for each in allowances)])
         return count // work.unit_tasks
 

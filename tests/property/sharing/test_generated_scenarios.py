@@ -4,7 +4,7 @@ from collections import Counter
 
 import pytest
 
-from tests.kit.sharing.generator import QUICK_SEEDS, generate
+from tests.kit.sharing.generator import FIRST_FEATURE_SEED, QUICK_SEEDS, generate
 from tests.kit.sharing.runner import run
 
 CHUNK = 250
@@ -44,6 +44,30 @@ REACHED = (
     "usage-follows-shares without needs",
     "guarantee-is-a-floor",
     "splitting-gains-nothing",
+    "pause-is-permitted",
+    "gang-pauses-whole",
+    "pause: share",
+    "pause-is-used",
+    "fault during a pause",
+    "loan-is-short",
+    "agent-is-not-overdrawn",
+    "pause-is-bounded",
+    "paused-unit-resumes",
+    "short work could pause",
+    "short-work-starts",
+    "backfill before a window",
+    "window-is-respected",
+    "reservation-starts",
+    "cause: reservation",
+    "reservation-spares-limited-tasks",
+    "gang-has-one-rack",
+    "gang-prefers-one-rack",
+    "free-gpus-keep-their-part",
+    "gpu-surplus-is-used",
+    "gpu-work-is-packed",
+    "owned-host-is-respected",
+    "cause: owned host",
+    "past-usage-evens-out",
 )
 
 
@@ -66,6 +90,8 @@ def test_quick_seeds_break_no_rule_and_reach_every_check():
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("first", range(QUICK_SEEDS.stop, 5000, CHUNK))
+@pytest.mark.parametrize(
+    "first", [*range(180, 5000, CHUNK), *range(FIRST_FEATURE_SEED + 100, 501_100, CHUNK)]
+)
 def test_further_seeds_break_no_rule(first):
     assert run_seeds(range(first, first + CHUNK))["kill-has-cause"]

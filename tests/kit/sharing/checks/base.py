@@ -27,6 +27,9 @@ class Check:
     def on_fault(self):
         """Handle a failover or the loss of an agent."""
 
+    def on_window(self):
+        """Handle a window that was booked, or has closed its agents, started or ended."""
+
     def on_launch(self, task):
         """Handle a task that has started."""
 
@@ -35,6 +38,12 @@ class Check:
 
     def on_kill(self, task):
         """Handle a kill that has reached the task's agent."""
+
+    def on_pause(self, task):
+        """Handle a task that its agent has paused."""
+
+    def on_resume(self, task, length_s):
+        """Handle the end of a pause."""
 
     def on_end(self, task, finished):
         """Handle a task that has released its resources."""

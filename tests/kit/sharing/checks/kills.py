@@ -21,9 +21,12 @@ from tests.kit.sharing.state import FAIR_SHARE_WAIT_S, Violation
 _SETTLE_S = 0.005
 # The time from a kill until the claimant must have started a task.
 _USE_S = 20
+# The default notice, and the time that the master allows for an exit.
+_GRACE_S = 5 + 2
 # A kill may lose this many times the work of the cheapest choice, plus this age for each task.
 _COST_FACTOR, _COST_SLACK_S = 1.5, 5
 _GUARANTEE, _OWN_RANK, _OWN_CHEAP = "guarantee", "own rank", "own cheap work"
+_RESERVATION, _OWNED_HOST = "reservation", "owned host"
 _CHEAP, _WAITED = "fair share, cheap", "fair share, waited"
 
 
@@ -78,6 +81,9 @@ class KillsAreJustified(Check):
         if work in self._broken_gangs or (work.job.gang and any(x.dying for x in work.tasks)):
             return
         round_ = self._last_round.get(task)
+        is_scheduled = any(not x.role and task.host in x.hosts for x in state.windows())
+        if is_scheduled and work.job.min_ready and work.job.scheduler == "jobs" and not round_:
+            return  # The job scheduler moves services away from scheduled maintenance.
         self.require("kill-has-notice", round_ is not None, f"{task} had no notice")
         if not round_.has_killed:
             round_.has_killed = True
@@ -135,6 +141,8 @@ class KillsAreJustified(Check):
             self.require("kill-has-cause", cause, message)
             self.reach(f"cause: {cause}")
             self._causes.update(dict.fromkeys(unit, cause))
+            if cause == _RESERVATION:
+                self._check_reservation(fitting, unit, round_)
         for unit in units:
             if self._causes[unit[0]] in (_CHEAP, _WAITED):
                 self._check_victim_keeps_share(fitting, unit, gone)
@@ -142,6 +150,15 @@ class KillsAreJustified(Check):
         # With several claims at once, the oracle cannot tell which resources are meant for which.
         if len(round_.claimants) == 1 and not leaving:
             self._check_choice(fitting[0], units, ending)
+
+    def _check_reservation(self, claimants, unit, round_):
+        """Require that the victim could not have been kept out of the reservation."""
+        state, task = self.state, unit[0]
+        window = next(filter(None, (state.reservation_against(x, unit) for x in claimants)))
+        is_avoidable = task.deadline_s < math.inf and task.started_s > window.announced_s + 0.01
+        if not window.size and round_.deadline_s >= window.start_s:
+            message = f"{unit} has a time limit, and started after {window} was booked"
+            self.require("reservation-spares-limited-tasks", not is_avoidable, message)
 
     def _describe(self, *works):
         return "; ".join(
@@ -154,6 +171,14 @@ class KillsAreJustified(Check):
         """Return the rule that lets the claimant preempt a unit, or ""."""
         state, victim = self.state, unit[0].work
         role, guarantee = victims.guarantee_of(state, claimant)
+        window = state.reservation_against(claimant, unit)
+        if window and noticed_s + _GRACE_S >= window.start_s:
+            return _RESERVATION
+        if role in state.owners.values():
+            # An owner of hosts reclaims those, and has no guarantee on other agents.
+            if not victim.is_under(role) and any(state.owners.get(x.host) == role for x in unit):
+                return _OWNED_HOST
+            guarantee = NOTHING
         # A guarantee that names no GPUs does not restrict them.
         guarantee = *guarantee[:2], guarantee[2] or math.inf
         if not victim.is_under(role) and victims.units_within(
@@ -271,6 +296,10 @@ class KillsAreJustified(Check):
                 return work.owner == claimant.owner and work.rank <= lowest
             if work.owner == claimant.owner or (cause == _GUARANTEE and work.is_under(role)):
                 return False
+            if cause == _RESERVATION and not state.reservation_against(claimant, unit):
+                return False
+            if cause == _OWNED_HOST and any(state.owners.get(x.host) != role for x in unit):
+                return False
             is_cheap = cause != _CHEAP or victims.is_cheap(unit, now_s + 10)
             return is_cheap and victims.is_lowest_batch(work, state)
 
@@ -305,6 +334,9 @@ class KillsStop(Check):
         self._placements.clear()
 
     def on_fault(self):
+        self._placements.clear()
+
+    def on_window(self):
         self._placements.clear()
 
     def on_end(self, task, finished):

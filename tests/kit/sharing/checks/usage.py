@@ -70,3 +70,37 @@ class UsageFollowsShares(Check):
             self.require(
                 rule, low - task_cpus - 0.01 <= average <= high + task_cpus + 0.01, message
             )
+
+
+class PastUsageEvensOut(Check):
+    """With a half-life, a newcomer gets more than the user who has had the cluster alone.
+
+    The check applies to two users of one role who both have a backlog of equal tasks. It compares
+    them for half of a half-life, once the tasks from before the arrival have ended.
+    """
+
+    def __init__(self, cluster, shares):
+        super().__init__(cluster, shares)
+        scenario, self._cpu_s = self.state.scenario, Counter()
+        self._from_s = self._until_s = 0
+        if scenario.half_life_s and scenario.steady and len(scenario.jobs) == 2:
+            old, new = scenario.jobs
+            is_comparable = old.role == new.role and old.user != new.user
+            is_greedy = min(old.count, new.count) > sum(x[0] for x in scenario.agents) / old.size[0]
+            if (
+                is_comparable
+                and is_greedy
+                and new.start_s >= old.start_s + 2 * scenario.half_life_s
+            ):
+                self._from_s = new.start_s + max(old.run_s)
+                self._until_s = self._from_s + scenario.half_life_s / 2
+
+    def on_end(self, task, finished):
+        held_s = min(self._until_s, self.state.now_s) - max(self._from_s, task.started_s)
+        self._cpu_s[task.work] += task.work.size[0] * max(0, held_s)
+
+    def on_finish(self):
+        if 0 < self._until_s < self.state.now_s:
+            old, new = (self._cpu_s[work] for work in self.state.works)
+            message = f"the newcomer got {new:.0f} CPU seconds, and the other user {old:.0f}"
+            self.require("past-usage-evens-out", new > 1.2 * old, message)

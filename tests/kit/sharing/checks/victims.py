@@ -52,22 +52,23 @@ def is_lowest_batch(work, state):
     return not work.job.min_ready and work.rank <= min(ranks)
 
 
-def keeps_shares(state, shares, claimant, tasks):
+def keeps_shares(state, shares, claimant, tasks, kinds=KINDS):
     """Return whether the owners and roles of these tasks keep their whole shares without them."""
     for node in {x for task in tasks for x in branch(task.work.owner, claimant.owner)}:
         usage, share = state.usage(node, tasks), shares.high(node)
-        if any(usage[k] < share[k] - EPSILON for k in KINDS if claimant.size[k]):
+        if any(usage[k] < share[k] - EPSILON for k in kinds if claimant.size[k]):
             return False
     return True
 
 
-def search(state, claimant, count, units, is_allowed, rivals=()):
+def search(state, claimant, count, units, is_allowed, rivals=(), is_enough=None):
     """Return a set of the units that makes room for `count` units of the claimant, or None.
 
     `is_allowed` takes a list of units. Once it rejects a list, it must reject every longer one.
+    `is_enough` replaces the test of whether such a list makes room.
     """
 
-    def is_enough(chosen):
+    def makes_room(chosen):
         return state.room(claimant, tasks_of(chosen), rivals=rivals) >= count
 
     def extend(chosen, rest):
@@ -86,7 +87,7 @@ def search(state, claimant, count, units, is_allowed, rivals=()):
                     return found
         return None
 
-    steps = 0
+    steps, is_enough = 0, is_enough or makes_room
     hosts = state.hosts(claimant)
     useful = [unit for unit in units if any(task.host in hosts for task in unit)]
     useful.sort(key=lambda unit: lost_work(unit, state.now_s))

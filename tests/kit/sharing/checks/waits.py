@@ -32,6 +32,11 @@ def earliest_start_s(state, work, end_of):
     return math.inf
 
 
+def _are_ends_binding(state):
+    """Return whether the time limits of the running tasks alone determine the next start."""
+    return not (state.guarantees or state.limits or state.windows() or state.paused())
+
+
 class QuietCheck(Check):
     """A check that looks at the cluster once nothing has changed for each of `delays_s`."""
 
@@ -127,6 +132,8 @@ class OwedWorkStarts(QuietCheck):
         role, guarantee = victims.guarantee_of(state, work)
         if not self._is_within(work, role, guarantee):
             return None
+        if role in state.owners.values():
+            units = [x for x in units if all(state.owners.get(task.host) == role for task in x)]
         if any(x.is_under(role) and x.owner != work.owner for x in state.waiting()):
             return None
 
@@ -142,6 +149,11 @@ class OwedWorkStarts(QuietCheck):
 
     def _for_share(self, work, units):
         state, shares = self.state, self.shares
+        # Past usage can only favour a user without any, if there is one other user.
+        if state.scenario.half_life_s:
+            owners = {each.owner for each in state.works if each.wanted or each.launches}
+            if len(owners) > 2 or any(x.launches for x in state.works if x.owner == work.owner):
+                return None
         others = [
             unit
             for unit in units
@@ -161,7 +173,8 @@ class OwedWorkStarts(QuietCheck):
         """Return victims for the first task of an owner's second engine."""
         state = self.state
         own = [x for x in state.works if x.owner == work.owner and x.wanted and x is not work]
-        if work.tasks or work.job.gang or len(own) != 1:
+        # Past usage may leave the owner a share that is too small for two tasks.
+        if work.tasks or work.job.gang or len(own) != 1 or state.scenario.half_life_s:
             return None
         [other] = own
         if not other.job.preemptible or (other.rank, other.size) != (work.rank, work.size):
@@ -225,7 +238,9 @@ class BookingsAreKept(QuietCheck):
 
     def on_quiet(self, quiet_s):
         state = self.state
-        if self._starts or state.guarantees or state.limits or state.disturbed_s > state.now_s - 2:
+        if not _are_ends_binding(state):
+            return
+        if self._starts or state.disturbed_s > state.now_s - 2:
             return
         waiting = [work for work in state.waiting() if state.could_run(work)]
         starts = {x: earliest_start_s(state, x, lambda task: task.deadline_s) for x in waiting}
@@ -258,6 +273,9 @@ class BookingsAreKept(QuietCheck):
         return is_above and victims.units_claimed(state, shares, work, booked, without)
 
     def on_fault(self):
+        self._starts = {}
+
+    def on_window(self):
         self._starts = {}
 
     def on_launch(self, task):
@@ -325,7 +343,7 @@ class WaitsAreExplained(QuietCheck):
 
     def _has_certain_start(self, work):
         state = self.state
-        if state.waiting() != [work] or state.guarantees or state.limits:
+        if state.waiting() != [work] or not _are_ends_binding(state):
             return False
         start_s = earliest_start_s(state, work, lambda task: task.deadline_s)
         return state.now_s + self.start_s < start_s < math.inf

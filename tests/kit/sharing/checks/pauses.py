@@ -1,0 +1,242 @@
+"""Checks of pausing: who may be paused, for whom, for how long, and who must not wait."""
+
+import math
+from functools import partial
+
+from tests.kit.sharing import sizes
+from tests.kit.sharing.checks import victims
+from tests.kit.sharing.checks.base import Check
+from tests.kit.sharing.checks.victims import tasks_of
+from tests.kit.sharing.checks.waits import START_S, QuietCheck, rivals_of
+from tests.kit.sharing.sizes import EPSILON
+from tests.kit.sharing.state import SHORT_LIMIT_S
+
+_PROMPT_S = 3
+# The events of one decision have all reached their agents after this time.
+_SETTLE_S = 0.005
+# Short work may start while a unit has been paused for no more than the larger of these.
+_ALLOWED_S, _ALLOWED_PART = 60, 0.2
+
+
+def allowance_s(task, now_s):
+    """Return how much longer short work may be started on a task's CPUs."""
+    return max(_ALLOWED_S, _ALLOWED_PART * (now_s - task.started_s)) - task.paused_s
+
+
+def _running_cpus(state, host):
+    tasks = (x for x in state.tasks.values() if x.host == host and not x.is_paused)
+    # A kill resumes a task, so that it can handle its signal.
+    return sum(x.work.size[0] for x in tasks if not (x.paused_s and _is_ending(x.work, x)))
+
+
+def _is_ending(work, task=None):
+    """Return whether the task, or any member of a gang, has been killed or lost."""
+    if not work.job.gang:
+        return task.dying
+    return len(work.tasks) < work.wanted or any(each.dying for each in work.tasks)
+
+
+class PausesAreJustified(Check):
+    """Only permitted units are paused, whole, and for short work that is entitled to their CPUs."""
+
+    def on_pause(self, task):
+        state, work = self.state, task.work
+        is_permitted = work.job.pausable and not work.job.min_ready
+        self.require("pause-is-permitted", is_permitted, f"{task} does not allow pausing")
+        self._require_whole_gang(work)
+        [unit] = state.units([task])
+        if sum(each.is_paused for each in unit) > 1:
+            return
+        hosts = {each.host for each in unit}
+        short = [x for x in state.works if x.is_short and x.wanted > len(x.tasks)]
+        causes = (self._cause(each, unit) for each in short if hosts & state.open_hosts(each))
+        cause = next(filter(None, causes), "")
+        share = self.shares.low(work.owner)[0]
+        self.cluster.after(_SETTLE_S, partial(self._judge, unit, cause, share, short))
+
+    def _judge(self, unit, cause, share, short):
+        """Judge a pause once the master has resumed the units whose turn is over."""
+        state, task = self.state, unit[0]
+        # Of the owner's units that were paused together, the largest may have been chosen last.
+        paused = (x for x in state.paused() if x.work.owner == task.work.owner)
+        recent = (x.work for x in paused if x.clock.current_pause_s < 2 * _SETTLE_S)
+        last = max((work.unit_size[0] for work in recent), default=0)
+        running = state.usage(task.work.owner, state.paused())[0] + last
+        if cause == "share" and running <= share + EPSILON:
+            cause = ""
+        message = f"no rule lets {short} pause {unit}"
+        if cause:
+            self.reach(f"pause: {cause}")
+            self.cluster.after(START_S, partial(self._require_use, short, state.now_s - _SETTLE_S))
+        elif state.ended_s > state.now_s - 1:
+            # A need counts a finished task until its scheduler has withdrawn it.
+            def require_resumed():
+                self.require("pause-has-cause", not task.is_paused, message)
+
+            self.cluster.after(_PROMPT_S, require_resumed)
+        else:
+            self.require("pause-has-cause", False, message)
+
+    def on_resume(self, task, length_s):
+        self._require_whole_gang(task.work)
+
+    def on_fault(self):
+        if self.state.paused():
+            self.reach("fault during a pause")
+
+    def _require_whole_gang(self, work):
+        def look():
+            if work.tasks and not _is_ending(work):
+                is_whole = len({each.is_paused for each in work.tasks}) == 1
+                self.require("gang-pauses-whole", is_whole, f"only a part of {work} is paused")
+
+        if work.job.gang:
+            # After a failover, the members' agents return one by one.
+            is_recovering = self.state.now_s - self.state.faulted_s < _PROMPT_S
+            self.cluster.after(_PROMPT_S if is_recovering else _SETTLE_S, look)
+
+    def _require_use(self, works, paused_s):
+        if self.state.disturbed_s <= paused_s:
+            started = any(each.last_launch_s >= paused_s - _SETTLE_S for each in works)
+            self.require("pause-is-used", started, f"{works} started no task")
+
+    def _cause(self, claimant, unit):
+        """Return the rule that lets the claimant pause a unit above its share, or ""."""
+        state, victim = self.state, unit[0].work
+        if claimant.owner == victim.owner:
+            return "own priority" if claimant.job.priority > victim.job.priority else ""
+        if state.reservation_against(claimant, unit):
+            return "reservation"
+        node, protected = victims.guarantee_of(state, victim)
+        if not claimant.is_under(node) and not any(sizes.excess(state.usage(node), protected)):
+            return ""
+        role, guarantee = victims.guarantee_of(state, claimant)
+        guarantee = *guarantee[:2], math.inf
+        if not victim.is_under(role) and victims.units_within(state, claimant, role, guarantee):
+            return "guarantee"
+        paused = state.paused() - set(unit)
+        return (
+            "share" if victims.units_claimed(state, self.shares, claimant, victim, paused) else ""
+        )
+
+
+class LoansAreRepaid(Check):
+    """Lent CPUs go to short work only, within the bound, and return when that work ends."""
+
+    def on_launch(self, task):
+        state, work, host = self.state, task.work, task.host
+        self._require_capacity(host)
+        lenders = [each for each in state.paused() if each.host == host]
+        cpus, *others = state.free()[host]
+        self.require("agent-is-not-overdrawn", min(others) >= 0, f"h{host} lacks memory or GPUs")
+        if not lenders or cpus >= 0:
+            return
+        if not work.is_short:
+            # The short tasks that already run may be the ones on the lent CPUs.
+            short = {x for x in state.tasks.values() if x.work.is_short and not x.is_paused}
+            cpus = state.free(short)[host][0]
+        self.require("loan-is-short", work.is_short or cpus >= 0, f"{task} uses lent CPUs")
+        is_within = any(allowance_s(each, state.now_s) > -_PROMPT_S for each in lenders)
+        message = f"{task} starts, although {lenders} were paused for long enough"
+        self.require("pause-is-bounded", is_within or not work.is_short, message)
+
+    def on_resume(self, task, length_s):
+        self.cluster.after(_SETTLE_S, partial(self._require_capacity, task.host))
+        self._require_bound(task)
+
+    def on_finish(self):
+        for task in self.state.paused():
+            self._require_bound(task)
+
+    def _require_bound(self, task):
+        is_within = allowance_s(task, self.state.now_s) > -SHORT_LIMIT_S - START_S
+        self.require("pause-is-bounded", is_within, f"{task} was paused for {task.paused_s:.0f} s")
+
+    def _require_capacity(self, host):
+        if host in self.state.agents:
+            cpus = _running_cpus(self.state, host)
+            is_within = cpus <= self.state.agents[host][0]
+            self.require("agent-is-not-overdrawn", is_within, f"h{host} runs {cpus} CPUs")
+
+    def on_change(self):
+        if self.state.paused():
+            for delay_s in (_PROMPT_S, START_S):
+                self.cluster.after(delay_s, partial(self._look, self.state.version, delay_s))
+
+    def _look(self, version, quiet_s):
+        state = self.state
+        if state.version != version:
+            return
+        may_be_claimed = any(work.is_short for work in state.waiting())
+        if quiet_s < START_S and (may_be_claimed or state.now_s - state.faulted_s < START_S):
+            return
+        for unit in state.units(sorted(state.paused(), key=lambda task: task.task_id)):
+            hosts, cpus = [task.host for task in unit], unit[0].work.size[0]
+            fits = all(
+                _running_cpus(state, host) + cpus * hosts.count(host) <= state.agents[host][0]
+                for host in hosts
+            )
+            # Short work may not use an idle guarantee, so the free CPUs may be the guarantee's.
+            idle = (sizes.excess(x, state.usage(node)) for node, x in state.guarantees.items())
+            free = sum(size[0] - _running_cpus(state, host) for host, size in state.agents.items())
+            is_lent = any(x.work.is_short and not x.is_paused for x in state.tasks.values())
+            fits = fits and (not is_lent or free - sizes.total(idle)[0] >= cpus * len(unit))
+            self.require("paused-unit-resumes", not fits, f"the CPUs of {unit} are free")
+
+
+class ShortWorkStarts(QuietCheck):
+    """Short work that can pause others starts within 3 s, and nothing is killed for it."""
+
+    def __init__(self, cluster, shares):
+        super().__init__(cluster, shares)
+        plan = self.state.scenario.plan
+        self.delays_s = [_PROMPT_S + (plan.delay_s if plan else 0), self.start_s]
+
+    def on_arrival(self, work):
+        if self._pausable_for(work):
+            self.reach("short work could pause")
+
+    def on_quiet(self, quiet_s):
+        if self.state.now_s - self.state.faulted_s < START_S:
+            return
+        for work in (each for each in self.state.waiting() if each.is_short):
+            units = self._pausable_for(work)
+            findings = self.cluster.explain(work) if units else []
+            message = f"{work} still waits, but could pause {units}. explain: {findings}"
+            self.require("short-work-starts", not units, message)
+
+    def _pausable_for(self, work):
+        """Return units that every reading of the rules lets the work's next unit pause."""
+        state, shares = self.state, self.shares
+        if not (work.is_short and work.declares_needs) or state.scenario.half_life_s:
+            return None
+        rivals = rivals_of(state, work)
+        # Other work of the same user, or other short work, may be first in line.
+        if state.room(work) or any(x.is_short or x.owner == work.owner for x in rivals):
+            return None
+        units = [x for x in state.units(state.tasks.values()) if self._may_pause(work, x, rivals)]
+
+        def keeps_shares(chosen):
+            paused = tasks_of(chosen) | state.paused()
+            return victims.keeps_shares(state, shares, work, paused, kinds=(0,))
+
+        def is_enough(chosen):
+            return state.room(work, lent=tasks_of(chosen), rivals=rivals) > 0
+
+        return victims.search(state, work, 1, units, keeps_shares, is_enough=is_enough)
+
+    def _may_pause(self, work, unit, rivals):
+        state, victim, task = self.state, unit[0].work, unit[0]
+        if not victim.job.pausable or victim.owner == work.owner or _is_ending(victim, task):
+            return False
+        if task.is_paused or allowance_s(task, state.now_s) < START_S:
+            return False
+        # A pause postpones the end of a limited task, on which a booking or a window may count.
+        if task.deadline_s < math.inf and (rivals or state.windows()):
+            return False
+        if any(window.role for window in state.windows()):
+            return False
+        return victims.is_lowest_batch(victim, state) and all(
+            victims.units_within(state, work, node, self.shares.low(node))
+            for node in victims.branch(work.owner, victim.owner)
+        )

@@ -1,0 +1,118 @@
+"""The oracle's checks of pausing, windows, placement and past usage detect a faulty master."""
+
+from dataclasses import replace
+
+import pytest
+
+from master.core.agents import maintenance
+from master.core.calendar import reservations
+from master.core.roles import past_usage
+from mesos_py.v1.agent_pb2 import Event
+from tests.kit.sharing import cluster, schedulers
+from tests.kit.sharing.runner import run
+from tests.kit.sharing.scenario import HOUR_S, Job, Plan, Role, Scenario, Window
+
+MEDIUM, LARGE, ROOMY = (2, 4, 0), (4, 8, 0), (4, 16, 0)
+SHORT = Job("bob", 2, start_s=600, run_s=(40,), limit_s=60)
+BURST = Scenario((ROOMY,), (Job("ann", 4, scheduler="jobs", pausable=True), SHORT))
+UNPAUSABLE = Scenario((ROOMY,), (Job("ann", 4, scheduler="jobs"), SHORT))
+BACKLOG = Job("ann", 9, run_s=(1000,), limit_s=1001)
+MAINTENANCE = Scenario((LARGE,), (BACKLOG,), windows=(Window((0,), 1500, 2000),))
+RESERVATION = Scenario(
+    (LARGE,),
+    (Job("ann", 4), Job("bob", 2, role="lab", start_s=HOUR_S - 100)),
+    windows=(Window((0,), HOUR_S, 2 * HOUR_S, "lab", announced_s=100),),
+)
+RACKS = Scenario(
+    (MEDIUM,) * 4,
+    (Job("ann", 2, MEDIUM, gang=True, same="require", scheduler="jobs", hosts=(0, 1, 3)),),
+    racks=("r1", "r2", "r1", "r2"),
+)
+GPUS = Scenario(
+    ((8, 16, 4),),
+    (Job("ann", 1, (2, 4, 2)), Job("bob", 4, start_s=9, surplus=True, scheduler="transactions")),
+)
+OWNED = Scenario((LARGE, LARGE), (Job("ann", 8),), (Role("web", hosts=(1,)),), plan=Plan())
+STREAM = Job("ann", 5, MEDIUM, run_s=(210, 250, 290), repeats=True)
+NEWCOMER = Scenario(
+    (LARGE, LARGE),
+    (STREAM, replace(STREAM, user="bob", start_s=2000)),
+    length_s=6000,
+    steady=True,
+    half_life_s=900,
+)
+
+
+def do_nothing(*_):
+    pass
+
+
+def submitting(**fields):
+    def apply(patch):
+        def definition(work, original=schedulers._definition):
+            return original(work) | fields
+
+        patch.setattr(schedulers, "_definition", definition)
+
+    return apply
+
+
+def dropping_pauses(is_dropped):
+    def apply(patch):
+        def receive(agent, event, original=cluster.ModelAgent.receive):
+            if event.type != Event.PAUSE_TASK or not is_dropped(event.pause_task):
+                original(agent, event)
+
+        patch.setattr(cluster.ModelAgent, "receive", receive)
+
+    return apply
+
+
+def with_gpu_capability(patch):
+    def subscribe(scheduler, original=schedulers.ModelScheduler.subscribe):
+        capabilities = scheduler._info.capabilities
+        capabilities.add(type=scheduler._info.Capability.GPU_RESOURCES)
+        original(scheduler)
+
+    patch.setattr(schedulers.ModelScheduler, "subscribe", subscribe)
+
+
+def without_owned_hosts(patch):
+    def plan_file(state, original=cluster._plan_file):
+        return original(state).replace("owned_hosts", "# owned_hosts")
+
+    patch.setattr(cluster, "_plan_file", plan_file)
+
+
+FAULTS = {
+    "short-work-starts": (BURST, submitting(pausable=False)),
+    "pause-is-permitted": (UNPAUSABLE, submitting(pausable=True)),
+    "agent-is-not-overdrawn": (BURST, dropping_pauses(lambda pause: pause.seconds)),
+    "paused-unit-resumes": (BURST, dropping_pauses(lambda pause: not pause.seconds)),
+    "window-is-respected": (
+        MAINTENANCE,
+        lambda patch: patch.setattr(maintenance, "update_schedule", do_nothing),
+    ),
+    "reservation-starts": (
+        RESERVATION,
+        lambda patch: patch.setattr(reservations, "create", do_nothing),
+    ),
+    "gang-has-one-rack": (RACKS, submitting(gang=True)),
+    "free-gpus-keep-their-part": (GPUS, with_gpu_capability),
+    "owned-host-is-respected": (OWNED, without_owned_hosts),
+    "past-usage-evens-out": (
+        NEWCOMER,
+        lambda patch: patch.setattr(past_usage, "start", do_nothing),
+    ),
+}
+
+
+@pytest.mark.parametrize("rule", FAULTS)
+def test_scenario_passes_but_fails_its_check_once_the_feature_is_broken(rule, monkeypatch):
+    scenario, break_feature = FAULTS[rule]
+    intact = run(scenario)
+    break_feature(monkeypatch)
+    broken = run(scenario)
+
+    assert not intact.violation, intact.report()
+    assert getattr(broken.violation, "rule", None) == rule, broken.report()
