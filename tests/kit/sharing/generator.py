@@ -12,7 +12,11 @@ from tests.kit.sharing.themes import Themes
 
 FIRST_FEATURE_SEED = 500_000
 # The seeds of `make test`, which must also catch every mutation of the allocator.
-QUICK_SEEDS = (*range(180), *range(FIRST_FEATURE_SEED, FIRST_FEATURE_SEED + 100))
+# They alternate between the two ranges, so that a mutation fails early in either.
+QUICK_SEEDS = sorted(
+    (*range(180), *range(FIRST_FEATURE_SEED, FIRST_FEATURE_SEED + 100)),
+    key=lambda seed: seed % FIRST_FEATURE_SEED,
+)
 
 
 def generate(seed):

@@ -129,7 +129,11 @@ class KillsAreJustified(Check):
     def _judge_round(self, round_, units, leaving):
         state = self.state
         ending = {task for task in state.tasks.values() if task.deadline_s <= round_.deadline_s}
-        gone = leaving | ending | tasks_of(units)
+        # When some notices are withdrawn, the master may count on a later time limit instead.
+        until_s = state.now_s + round_.deadline_s - round_.began_s
+        gone = (
+            leaving | tasks_of(units) | {x for x in state.tasks.values() if x.deadline_s <= until_s}
+        )
         fitting = [each for each in round_.claimants if state.room(each, gone, headroom=False)]
         self.require("kill-makes-room", fitting, f"{round_.claimants} cannot run without {units}")
         for unit in units:

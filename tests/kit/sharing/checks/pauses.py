@@ -14,6 +14,9 @@ from tests.kit.sharing.state import SHORT_LIMIT_S
 _PROMPT_S = 3
 # The events of one decision have all reached their agents after this time.
 _SETTLE_S = 0.005
+# A claim can take the CPUs of a task that has just ended before the master has paused the next
+# unit in place of the one that lent them.
+_HANDOVER_S = 0.1
 # Short work may start while a unit has been paused for no more than the larger of these.
 _ALLOWED_S, _ALLOWED_PART = 60, 0.2
 
@@ -48,18 +51,25 @@ class PausesAreJustified(Check):
         if sum(each.is_paused for each in unit) > 1:
             return
         hosts = {each.host for each in unit}
-        short = [x for x in state.works if x.is_short and x.wanted > len(x.tasks)]
+        short = [
+            each
+            for each in state.works
+            if each.is_short and (each.wanted > len(each.tasks) or self._new_tasks(each))
+        ]
         causes = (self._cause(each, unit) for each in short if hosts & state.open_hosts(each))
         cause = next(filter(None, causes), "")
         share = self.shares.low(work.owner)[0]
-        self.cluster.after(_SETTLE_S, partial(self._judge, unit, cause, share, short))
+        self.cluster.after(_HANDOVER_S, partial(self._judge, unit, cause, share, short))
+
+    def _new_tasks(self, work):
+        return {task for task in work.tasks if task.started_s > self.state.now_s - _HANDOVER_S}
 
     def _judge(self, unit, cause, share, short):
         """Judge a pause once the master has resumed the units whose turn is over."""
         state, task = self.state, unit[0]
         # Of the owner's units that were paused together, the largest may have been chosen last.
         paused = (x for x in state.paused() if x.work.owner == task.work.owner)
-        recent = (x.work for x in paused if x.clock.current_pause_s < 2 * _SETTLE_S)
+        recent = (x.work for x in paused if x.clock.current_pause_s < 2 * _HANDOVER_S)
         last = max((work.unit_size[0] for work in recent), default=0)
         running = state.usage(task.work.owner, state.paused())[0] + last
         if cause == "share" and running <= share + EPSILON:
@@ -67,7 +77,9 @@ class PausesAreJustified(Check):
         message = f"no rule lets {short} pause {unit}"
         if cause:
             self.reach(f"pause: {cause}")
-            self.cluster.after(START_S, partial(self._require_use, short, state.now_s - _SETTLE_S))
+            self.cluster.after(
+                START_S, partial(self._require_use, short, state.now_s - _HANDOVER_S)
+            )
         elif state.ended_s > state.now_s - 1:
             # A need counts a finished task until its scheduler has withdrawn it.
             def require_resumed():
@@ -97,7 +109,7 @@ class PausesAreJustified(Check):
 
     def _require_use(self, works, paused_s):
         if self.state.disturbed_s <= paused_s:
-            started = any(each.last_launch_s >= paused_s - _SETTLE_S for each in works)
+            started = any(each.last_launch_s >= paused_s - _HANDOVER_S for each in works)
             self.require("pause-is-used", started, f"{works} started no task")
 
     def _cause(self, claimant, unit):
@@ -111,10 +123,12 @@ class PausesAreJustified(Check):
         if not claimant.is_under(node) and not any(sizes.excess(state.usage(node), protected)):
             return ""
         role, guarantee = victims.guarantee_of(state, claimant)
-        guarantee = *guarantee[:2], math.inf
-        if not victim.is_under(role) and victims.units_within(state, claimant, role, guarantee):
+        guarantee, new = (*guarantee[:2], math.inf), self._new_tasks(claimant)
+        if not victim.is_under(role) and victims.units_within(
+            state, claimant, role, guarantee, new
+        ):
             return "guarantee"
-        paused = state.paused() - set(unit)
+        paused = state.paused() - set(unit) | new
         return (
             "share" if victims.units_claimed(state, self.shares, claimant, victim, paused) else ""
         )
@@ -136,9 +150,16 @@ class LoansAreRepaid(Check):
             short = {x for x in state.tasks.values() if x.work.is_short and not x.is_paused}
             cpus = state.free(short)[host][0]
         self.require("loan-is-short", work.is_short or cpus >= 0, f"{task} uses lent CPUs")
-        is_within = any(allowance_s(each, state.now_s) > -_PROMPT_S for each in lenders)
-        message = f"{task} starts, although {lenders} were paused for long enough"
-        self.require("pause-is-bounded", is_within or not work.is_short, message)
+        if work.is_short:
+            self.cluster.after(_HANDOVER_S, partial(self._require_fresh_lender, task))
+
+    def _require_fresh_lender(self, task):
+        state = self.state
+        lenders = [each for each in state.paused() if each.host == task.host]
+        if lenders and task.task_id in state.tasks and state.free()[task.host][0] < 0:
+            is_within = any(allowance_s(each, state.now_s) > -_PROMPT_S for each in lenders)
+            message = f"{task} started, although {lenders} were paused for long enough"
+            self.require("pause-is-bounded", is_within, message)
 
     def on_resume(self, task, length_s):
         self.cluster.after(_SETTLE_S, partial(self._require_capacity, task.host))

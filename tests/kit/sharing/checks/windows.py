@@ -51,10 +51,14 @@ class ReservationsStart(QuietCheck):
 
     def __init__(self, cluster, shares):
         super().__init__(cluster, shares)
+        self._ended_s = {}
         for window in self.state.scenario.windows:
             if window.role:
                 delay_s = window.start_s + _PUNCTUAL_S
                 cluster.after(delay_s, partial(self._require_start, window, window.start_s))
+
+    def on_end(self, task, finished):
+        self._ended_s[task.work] = self.state.now_s
 
     def on_quiet(self, quiet_s):
         since_s = self.state.now_s - quiet_s
@@ -70,6 +74,9 @@ class ReservationsStart(QuietCheck):
         waiting = [x for x in own if x.waiting_units]
         if any(work.job.start_s < due_s for work in own):
             self.reach("reservation-starts")
+        # Until a moment ago, the role's own tasks may have been in the way.
+        if any(self._ended_s.get(work, -math.inf) > due_s - START_S + 1 for work in own):
+            return
         # The role's other work may be first in line, so each of its waiting units has to fit.
         if not waiting or not all(self._fits(window, work) for work in waiting):
             return
