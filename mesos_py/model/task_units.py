@@ -30,6 +30,8 @@ LABELS: Final = (
 # Work with a time limit of at most this may pause other tasks. It is ten minutes plus the default
 # `kill_grace`, which is part of the limit of a job's tasks.
 MAX_PAUSING_LIMIT_S: Final = 610.0
+# The longest lease on a pause that the master grants and an agent accepts.
+MAX_LEASE_S: Final = 3600.0
 MAX_PRIORITY: Final = 1000
 _MAX_READY: Final = 2**31 - 1
 

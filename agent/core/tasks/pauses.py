@@ -20,12 +20,12 @@ from agent.core.state.records import Executor, Task
 from agent.core.tasks import check_schedule
 from mesos_py.base.clock import Now
 from mesos_py.errors import shortened
+from mesos_py.model.task_units import MAX_LEASE_S
 from mesos_py.model.whole_cores import WHOLE_CORES_LABEL, has_whole_cores
 from mesos_py.resources import Resources
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import types_pb2 as pb
 
-MAX_LEASE_S: Final = 3600.0
 # How long the agent waits for a master before it resumes tasks whose CPUs are free.
 MASTER_WAIT_S: Final = 10.0
 # How often a pause is reviewed.

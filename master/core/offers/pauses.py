@@ -23,11 +23,10 @@ from mesos_py import allocation as alloc
 from mesos_py.base.clock import Now
 from mesos_py.errors import shortened
 from mesos_py.model.task_states import is_terminal
+from mesos_py.model.task_units import MAX_LEASE_S
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import types_pb2 as pb
 
-# The longest lease, whatever the allocator asks for.
-MAX_LEASE_S: Final = 3600.0
 # How long a task is left alone after its agent has failed to pause it.
 RETRY_S: Final = 3600.0
 _MAX_TOTAL_S: Final = 1e10
@@ -62,7 +61,8 @@ def _apply(c: Cluster, task: Task, plan: alloc.Pause, now: Now) -> bool:
             Disclosure.to(c, c.frameworks[task.framework_id]).text(plan.reason)
         )
     _lend(c, task, state, min(plan.until_s, now.monotonic_s + MAX_LEASE_S), now)
-    _command(c, task, state, state.resumes_s - now.monotonic_s)
+    # Rounding can make the difference exceed the maximum, and the agent would refuse that.
+    _command(c, task, state, min(state.resumes_s - now.monotonic_s, MAX_LEASE_S))
     if not was_paused:
         c.counters["pauses/begun"] += 1
         _announce(c, task, now)
@@ -132,7 +132,9 @@ def on_update(c: Cluster, agent: Agent, call: agent_pb2.Call.UpdatePause, now: N
     if was_paused and call.pause.paused and not call.failed:
         # A confirmation. The master's own times stand, since the allocator has planned with them.
         return
-    end_loan(c, task, now)
+    if was_paused:
+        # After a failure, the agent also reports the thaw, which must not end the wait for a retry.
+        end_loan(c, task, now)
     if not call.pause.paused:
         _adopt_total(task, state, call.pause)
     if call.failed:

@@ -303,3 +303,18 @@ def test_unreachable_agent_ends_its_pauses(scene):
     assert scene.world.cluster.ledger.paused() == []
     scene.agent.register(**scene.reported(paused=True, left_seconds=400))
     assert scene.free_cpus == 1
+
+
+def test_report_of_the_thaw_after_a_failed_pause_does_not_allow_another_attempt(scene):
+    [command] = scene.pause()
+    scene.agent.report_pause(command, failed=True, message="process 7 did not stop")
+    scene.agent.report_pause(command, paused=False, message="process 7 did not stop")
+    assert not scene.tenant.can_pause
+    scene.world.advance(RETRY_S + 1)
+    assert scene.tenant.can_pause
+
+
+def test_longest_lease_is_never_rounded_beyond_what_the_agent_accepts(scene):
+    for _ in range(50):
+        scene.world.advance(161.7)
+        assert scene.pause(1e9)[-1].seconds <= MAX_LEASE_S
