@@ -130,7 +130,7 @@ REVOCATION: Final = {
         "how long they had run. Divide by 3600 for resource hours"
     ),
     "tasks_paused": "Tasks that are paused now",
-    "lent_cpus": "CPUs of paused tasks, which count as allocated and may be allocated again",
+    "lent_cpus": "CPUs of paused tasks, which other tasks may use meanwhile",
     "pauses_total{stage}": (
         "Pauses that have begun or ended. Of those that ended, some failed on the agent, and some "
         "expired with their lease"

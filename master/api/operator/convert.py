@@ -79,7 +79,7 @@ def agent_message(c: Cluster, agent: Agent) -> op.Response.GetAgents.Agent:
         state=state,
         running_tasks=sum(_is_active_task(c, *key) for key in agent.tasks),
     )
-    if lent := sum(c.ledger.loans().get(agent.agent_id, {}).values()):
+    if lent := c.ledger.lent(agent.agent_id):
         message.lent_cpus = lent / MILLI
     for device in agent.devices:
         message.devices.add(**device._asdict())

@@ -126,11 +126,17 @@ class Ledger:
         return self._held_under.get(role, _NOTHING)
 
     def held_in_total(self) -> dict[str, int]:
-        """Sum what all roles hold. Takes time linear in the number of roles."""
+        """Sum what is offered or allocated. The CPUs that paused tasks lend are counted once.
+
+        Takes time linear in the number of roles and agents.
+        """
         found: dict[str, int] = {}
         for role, amounts in self._held_under.items():
             for name, milli in amounts.items() if "/" not in role else ():
                 found[name] = found.get(name, 0) + milli
+        lent = sum(map(self.lent, self._loans))
+        if excess := lent + sum(row.overdrawn for row in self._rows.values()):
+            found["cpus"] -= excess
         return found
 
     def held_for_long(self, agent_id: str) -> Mapping[str, int]:
@@ -166,6 +172,10 @@ class Ledger:
     def loans(self) -> Mapping[str, Mapping[Holder, int]]:
         """Return the thousandths of CPUs that each paused task lends, by agent."""
         return self._loans
+
+    def lent(self, agent_id: str) -> int:
+        """Return the thousandths of CPUs that an agent's paused tasks lend."""
+        return sum(self._loans.get(agent_id, {}).values())
 
     def overdrawn(self, agent_id: str) -> int:
         """Return the thousandths of CPUs that must be released before any become free."""

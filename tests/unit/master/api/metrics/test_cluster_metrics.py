@@ -5,12 +5,15 @@ from master.api.metrics.discovery import agent_targets
 from master.api.metrics.exporter import PREFIX, families
 from master.api.metrics.visibility import hide_series, metrics_disclosure
 from master.core.state.cluster import Options
+from mesos_py.model.task_states import TASK_RUNNING
+from mesos_py.model.task_units import UnitLabels
 from mesos_py.resources import Resources
 from mesos_py.security.authorization.authorizer import Authorizer
 from mesos_py.security.caller import UNRESTRICTED, Caller, Policy
 from mesos_py.v1 import agent_pb2
 from tests.kit.master.core import FakeAgent, World
 from tests.kit.master.plan_world import need
+from tests.kit.master.scripted import ScriptedWorld
 
 
 def series(world, name, caller=UNRESTRICTED):
@@ -124,3 +127,17 @@ def test_agent_stays_a_target_across_a_failover_until_it_is_unreachable():
     world.advance(600)
     world.stored()
     assert agent_targets(world.cluster) == []
+
+
+def test_resource_states_count_the_cpus_of_a_paused_task_once():
+    world = ScriptedWorld()
+    agent, _ = world.agent("a"), world.agent("b")
+    framework, long = world.framework(), world.task("long", text="cpus:4;mem:32")
+    UnitLabels(pausable=True).add_to(long)
+    framework.launch(world.grant(framework, agent), long)
+    agent.report("long", TASK_RUNNING, framework)
+    world.pause(framework, agent, "long", 60)
+    framework.launch(world.grant(framework, agent, "cpus:3"), world.task("short", text="cpus:3"))
+    assert cpus(world) == [3, 0, 5, 0]
+    world.pause(framework, agent, "long", None)
+    assert cpus(world) == [4, 0, 4, 0]
