@@ -43,13 +43,8 @@ def plan(
     """
     gang, size = version.spec.task.gang, version.spec.instances
     assert gang is not None
-
-    def placer_for(scope: Mapping[str, int] | None) -> Placer:
-        placer = Placer(s, job, version, room.copy(), ended)
-        placer.confine(scope)
-        return placer
-
-    seed, anywhere = f"{job.id} {s.now.wall_s}", placer_for(booked)
+    seed, anywhere = f"{job.id} {s.now.wall_s}", Placer(s, job, version, room.copy(), ended)
+    anywhere.confine(booked)
     if not gang.attribute:
         return _fill(anywhere, version.spec, seed)
     rows = [
@@ -61,9 +56,11 @@ def plan(
         key=lambda group: sum(anywhere.slots(a) for a in group if anywhere.is_safe(a)) < size
     )
     for group in groups:
-        found = _fill(placer_for({a.id: anywhere.slots(a) for a in group}), version.spec, seed)
-        if found.members:
-            return found
+        # There can be as many groups as agents, so no step here may read the whole cluster.
+        placer = Placer(s, job, version, room.copy(group), ended)
+        placer.confine({agent.id: anywhere.slots(agent) for agent in group})
+        if len(members := _take_members(placer, version.spec, seed)) == size:
+            return Plan(members)
     if gang.prefer_same:
         return _fill(anywhere, version.spec, seed)
     if room.view.agents and all(host_of(a.info).value_of(gang.same) is None for a in room.view):
@@ -75,16 +72,25 @@ def plan(
 
 
 def _fill(placer: Placer, spec: JobSpec, seed: str) -> Plan:
+    """Place all members, or explain why the next one does not fit."""
+    members = _take_members(placer, spec, seed)
+    if len(members) == spec.instances:
+        return Plan(members)
+    fitting = f"{len(members)} of the gang's {spec.instances} instances fit"
+    return Plan([], f"{fitting}; {placer.explain(Slot(len(members)))}")
+
+
+def _take_members(placer: Placer, spec: JobSpec, seed: str) -> list[tuple[CellAgent, Claim]]:
+    """Place members until one does not fit, and return them in rank order."""
     fills = not (spec.task.volume or spec.spread)
     members: list[tuple[CellAgent, Claim]] = []
     for slot in map(Slot, range(spec.instances)):
         same = placer.choose(Slot(slot.instance, members[-1][0].id)) if fills and members else None
         if (agent := same or placer.choose(slot)) is None:
-            fitting = f"{len(members)} of the gang's {spec.instances} instances fit"
-            return Plan([], f"{fitting}; {placer.explain(slot)}")
+            break
         members.append((agent, placer.take(agent, slot, seed)))
     if not spec.task.volume:
         # Give each agent consecutive ranks. The leader stays first.
         order = {agent_id: position for position, agent_id in enumerate(Plan(members).counts)}
         members.sort(key=lambda each: order[each[0].id])
-    return Plan(members)
+    return members

@@ -40,10 +40,10 @@ class Room:
                 if agent_id in view.agents:
                     self.take(view.agents[agent_id], claimed)
 
-    def copy(self) -> Room:
-        """Return a room for tentative claims."""
+    def copy(self, agents: Iterable[CellAgent] | None = None) -> Room:
+        """Return a room for tentative claims. With `agents`, it is valid only for those agents."""
         other = Room(self.view, self.role, (), self)
-        other._free = dict(self._free)
+        other._free = dict(self._free) if agents is None else {a.id: self.free(a) for a in agents}
         return other
 
     def idle(self) -> Room:

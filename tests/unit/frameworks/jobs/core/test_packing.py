@@ -2,6 +2,7 @@
 
 import pytest
 
+from frameworks.jobs.core.placement.placer import Placer
 from frameworks.jobs.core.spec import parse_job
 from mesos_py.allocation import Outlook
 from mesos_py.errors import InvalidValue
@@ -80,6 +81,17 @@ def test_gang_follows_its_booking_to_a_larger_rack():
     c.allocator.outlooks = lambda: dict.fromkeys(c.frameworks, outlook)
 
     assert placed(world, batch(instances=2, gang={"same": "rack"})) == "h1 h1"
+
+
+def test_gang_that_fits_no_value_explains_itself_once_and_not_for_each_value(monkeypatch):
+    world, explained = cluster(*[2] * 6), []
+    explain = Placer.explain
+    monkeypatch.setattr(Placer, "explain", lambda *args: explained.append(1) or explain(*args))
+    job = batch(instances=2, gang={"same": "hostname"}, max_per={"hostname": 1})
+
+    world.apply(job, dry_run=True)
+
+    assert len(explained) <= 1
 
 
 def test_gang_says_that_no_agent_has_its_attribute():
