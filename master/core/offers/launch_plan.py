@@ -58,6 +58,11 @@ class ValidTask:
     executor: Executor | None
     needed: Resources
 
+    @property
+    def starts_executor(self) -> bool:
+        """Whether `needed` includes the resources of a new executor."""
+        return self.executor is not None and bool(self.executor.resources)
+
 
 class LaunchPlan:
     """The claims, agent commands, errors and unused resources of one call on one agent."""

@@ -148,6 +148,7 @@ class Task:
             and not self.kill_pending
             and (self.pause is None or not self.pause.has_failed)
             and agent.can_pause
+            and not agent.is_preempting
             and agent.link is not None
             and not agent.leaving
         )
@@ -575,6 +576,8 @@ class Agent:
     # Whether it handles PAUSE_TASK, and the number of the last one.
     can_pause: bool = False
     pause_sequence: int = 0
+    # Whether a claim waits for victims here. A pause would give their CPUs to other work.
+    is_preempting: bool = False
     # The cores and MB that its containers used at its last ping reply.
     usage: tuple[float, float] | None = None
     # Both are set by `set_info`. A message object would take ten times the memory.

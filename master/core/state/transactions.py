@@ -100,6 +100,8 @@ class Earmark:
     tasks: dict[str, tuple[pb.TaskInfo, Resources]]
     wanted: Resources
     revocations: list[ActiveRevocation] = field(default_factory=list)
+    # Whether `wanted` includes the resources of a new executor.
+    starts_executor: bool = False
 
     @property
     def holder(self) -> Holder:

@@ -49,11 +49,14 @@ def launch_claims(c: Cluster, plan: LaunchPlan, now: Now) -> Resources:
     return taken
 
 
-def describe_tasks(gate: ClaimGate, tasks: Sequence[pb.TaskInfo]) -> None:
-    """Tell a gate the time limit and the need of claimed tasks, which decide what they may take."""
+def describe_tasks(gate: ClaimGate, tasks: Sequence[pb.TaskInfo], starts_executor: bool) -> None:
+    """Tell a gate the time limit and the need of claimed tasks, which decide what they may take.
+
+    A new executor holds its resources without a time limit, whatever the limits of its tasks.
+    """
     # Gates written for earlier releases lack these methods.
     if (limit := getattr(gate, "limit_duration", None)) is not None:
-        limit(max(map(time_limit_s, tasks)))
+        limit(math.inf if starts_executor else max(map(time_limit_s, tasks)))
     if (serve_need := getattr(gate, "serve_need", None)) is not None:
         serve_need(unit_labels(tasks[0].labels).need if tasks[0].HasField("labels") else "")
 
@@ -91,7 +94,10 @@ def _victims(c: Cluster, agent_id: str) -> list[Resources]:
 
 
 def expected_free(c: Cluster, agent_id: str, free: Resources) -> Resources:
-    """Return what will be free once offers and victims are gone and older earmarks are served."""
+    """Return what will be free once offers and victims are gone and older earmarks are served.
+
+    The agent's overdraft has yet to be deducted from the result.
+    """
     expected = free + c.ledger.offered(agent_id) + total(_victims(c, agent_id))
     for earmark in c.transactions.earmarks.get(agent_id, ()):
         expected = without(expected, lacking(c, earmark))
@@ -227,7 +233,7 @@ def _collect(c: Cluster, earmark: Earmark, now: Now) -> Why | None:
     if gate is None:
         return Why(Rejection.NOT_ALLOWED, f"the framework is no longer in role {pending.role!r}")
     held = _held(c, earmark)
-    describe_tasks(gate, [info for info, _ in earmark.tasks.values()])
+    describe_tasks(gate, [info for info, _ in earmark.tasks.values()], earmark.starts_executor)
     # Ask for the whole, because a role at its CPU limit is not granted more memory.
     tenant = Tenant(pending.framework_id, pending.role, "", held.unreserved, now.monotonic_s)
     gate.release(agent_id, tenant)
@@ -314,7 +320,10 @@ def _remove(c: Cluster, earmark: Earmark, now: Now, *, hand_over: bool = False) 
 def _report_preemptors(c: Cluster, agent_id: str) -> None:
     """Tell the allocator whose earmarks on an agent have victims."""
     commits = (e.commit for e in c.transactions.earmarks.get(agent_id, ()) if e.revocations)
-    c.allocator.set_preempting(agent_id, {(each.framework_id, each.role) for each in commits})
+    claimants = {(each.framework_id, each.role) for each in commits}
+    c.allocator.set_preempting(agent_id, claimants)
+    if (agent := c.agents.get(agent_id)) is not None:
+        agent.is_preempting = bool(claimants)
 
 
 def _report(c: Cluster, pending: PendingCommit, now: Now) -> None:

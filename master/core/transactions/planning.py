@@ -22,7 +22,7 @@ from mesos_py.base.ids import check_id
 from mesos_py.errors import InvalidValue, MesosPyError
 from mesos_py.resources import Resources, reservation_keys
 from mesos_py.resources.overlap import overlap, without
-from mesos_py.resources.vector import milli_text, total
+from mesos_py.resources.vector import EMPTY, milli_text, total
 from mesos_py.v1.cell_pb2 import Claim, Commit, CommitResult, Rejection
 
 
@@ -30,7 +30,8 @@ from mesos_py.v1.cell_pb2 import Claim, Commit, CommitResult, Rejection
 class AgentClaims:
     """The accepted claims of a commit on one agent.
 
-    `waits` is true if they count on resources that are not free yet.
+    `waits` is true if they count on resources that are not free yet. `overdraft` has the CPUs that
+    must still be released before any become free, because a paused task has taken its CPUs back.
     """
 
     plan: LaunchPlan
@@ -38,6 +39,7 @@ class AgentClaims:
     tasks: list[ValidTask] = field(default_factory=list)
     victims: list[Tenant] = field(default_factory=list)
     waits: bool = False
+    overdraft: Resources = EMPTY
 
 
 class Planner:
@@ -106,6 +108,7 @@ class Planner:
             precedence=self._call.precedence,
         )
         claims = self.agents[agent_id] = AgentClaims(plan, blocked)
+        claims.overdraft = _cpus(c.ledger.overdrawn(agent_id))
         return claims
 
     def _require_own_reservations(self, needed: Resources) -> None:
@@ -133,12 +136,11 @@ class Planner:
         plan, needed, agent_id = claims.plan, valid.needed, valid.task.agent_id
         if self._allowance and (why := self._check_allowance(needed)):
             return why
-        earmarks.describe_tasks(self.gate, (valid.info,))
+        earmarks.describe_tasks(self.gate, (valid.info,), valid.starts_executor)
         if plan.remaining.contains(needed):
             skip = self.gate.check(agent_id, needed, plan.remaining)
             why = None if skip is None else results.why_skipped(skip)
-            if skip is not None and skip.code == "held" and plan.agent.offers and not claims.waits:
-                # What is free is held, but what is on offer is not.
+            if skip is not None and skip.code == "held" and self._may_find_more(claims):
                 why = self._make_room(claims, needed)
         else:
             why = self._make_room(claims, needed)
@@ -151,6 +153,12 @@ class Planner:
             self._allowance[name] -= needed.plain.scalars.get(name, 0)
         return None
 
+    def _may_find_more(self, claims: AgentClaims) -> bool:
+        """Return whether offers or victims could serve a claim although what is free is held."""
+        agent = claims.plan.agent
+        has_offers = bool(agent.offers) and not claims.waits
+        return has_offers or (self._call.preempt and self._c.ledger.lent(agent.agent_id) > 0)
+
     def _make_room(self, claims: AgentClaims, needed: Resources) -> Why | None:
         """Add offers and victims to the plan's resources, unless `needed` would still not fit."""
         agent_id, available = claims.plan.agent.agent_id, claims.plan.remaining
@@ -161,18 +169,25 @@ class Planner:
             available = earmarks.expected_free(self._c, agent_id, available)
         for tenant in offers:
             self.gate.release(agent_id, tenant)
-        if self._call.preempt and not available.contains(needed):
-            victims = self._choose_victims(claims, without(needed, available))
+        wanted = needed
+        if "cpus" in needed.scalars:
+            # The first CPUs that victims release go to the tasks that have lent theirs.
+            wanted = needed + claims.overdraft + _cpus(self._c.ledger.lent(agent_id))
+        if self._call.preempt and not available.contains(wanted):
+            victims = self._choose_victims(claims, without(wanted, available))
             available = available + total(tenant.reusable for tenant in victims)
+        repaid = overlap(claims.overdraft, available)
+        available = without(available, repaid)
         if available.contains(needed):
             why = self._check_rules(agent_id, needed, available)
         else:
-            name, wanted, left = available.shortfalls(needed)[0]
-            text = f"{reservation_keys.in_words(name)}: {wanted} wanted, {left} available"
+            name, amount, left = available.shortfalls(needed)[0]
+            text = f"{reservation_keys.in_words(name)}: {amount} wanted, {left} available"
             why = Why(Rejection.RESOURCES, text)
         if why is None:
             claims.plan.remaining, claims.waits = available, True
             claims.victims += victims
+            claims.overdraft = without(claims.overdraft, repaid)
         else:
             for tenant in (*offers, *victims):
                 self.gate.release(agent_id, tenant, -1)
@@ -234,3 +249,7 @@ class Planner:
                 text = f"a framework may hold {cap} {name} (--max-commit-resources)"
                 return Why(Rejection.LIMIT, text)
         return None
+
+
+def _cpus(milli: int) -> Resources:
+    return Resources({"cpus": milli}) if milli else EMPTY
