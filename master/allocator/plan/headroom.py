@@ -22,6 +22,7 @@ from master.allocator.plan import advance_reservations, reasons
 from master.allocator.plan.blocked import Blocked
 from master.allocator.plan.book import IDLE_OWNER, OWN, Book, Key
 from master.allocator.plan.demand import EVIDENCE_S
+from master.allocator.plan.loans import Loans
 from master.allocator.plan.state import PlanState
 from master.allocator.plan.survey import agents_of
 from master.allocator.quantities import Quantities, add, cap_scalars, covers
@@ -73,8 +74,7 @@ class PlanHeadroom(Headroom):
 
     def begin(self, view: ClusterView, changed: Iterable[str]) -> None:
         super().begin(view, changed)
-        # By agent, the CPUs of the tasks that are paused, or that a pass would pause.
-        self._lent = dict(self.holds.lent)
+        self._loans = Loans(self.holds.lent)
         # By book and framework, the last agent that had room, and the agents still to examine.
         self._searches: dict[tuple[str, Contender], tuple[str, Iterator[str]]] = {}
         if self.has_plan and self.state.touched:
@@ -96,12 +96,12 @@ class PlanHeadroom(Headroom):
         super().assume(pair, agent, amounts, sign, short=short)
         if self.has_plan and (book := self.state.book_of(agent.agent_id)) is not None:
             book.charge(agent.agent_id, pair, amounts, sign)
+            self._loans.touch(agent.agent_id)
             self.state.touched.setdefault(agent.agent_id, False)
 
     def lend(self, agent: AgentRow, cpus: int) -> None:
         super().lend(agent, cpus)
-        if lent := self._lent.pop(agent.agent_id, 0) + cpus:
-            self._lent[agent.agent_id] = lent
+        self._loans.add(agent.agent_id, cpus)
 
     def charge(self, contender: Contender, agent: AgentRow, part: Part, left: Resources) -> None:
         super().charge(contender, agent, part, left)
@@ -120,6 +120,7 @@ class PlanHeadroom(Headroom):
         """Account for a grant of unreserved resources in the plan's books only."""
         book = self.state.placed[agent.agent_id]
         leaf = book.grant(agent.agent_id, contender.pair, resources.scalars)
+        self._loans.touch(agent.agent_id)
         self.blocked[book.name].lower(self.state.members.get(leaf.index, ()))
 
     # --- Order -----------------------------------------------------------------------------------
@@ -158,7 +159,7 @@ class PlanHeadroom(Headroom):
         if only is not None and len(only) * _SPARSE < len(order):
             return sorted({book.key(book.leaf(one.role).index) for one in only if one.contending})
         # Reserved CPUs and those of paused tasks are not what the pools have left.
-        for room in () if agent.windows or self._lent else book.rooms:
+        for room in () if agent.windows or self._loans else book.rooms:
             name = room.column.name
             if name not in ESSENTIAL or not room.is_drained() or agent.total.has_reserved:
                 continue
@@ -238,8 +239,9 @@ class PlanHeadroom(Headroom):
         leaf = book.leaf(role)
         if book.is_closed(agent.agent_id, leaf):
             most = dict.fromkeys(book.names, 0)
-        elif self._lent:
-            most = book.available(leaf, self._lent_cpus(book, agent if may_borrow else None))
+        elif self._loans:
+            lender = agent.agent_id if may_borrow else ""
+            most = book.available(leaf, self._loans.extra_cpus(self.state.placed, book, lender))
         else:
             most = book.available(leaf)
         notice_s = self.options.revocation_grace_s
@@ -247,18 +249,6 @@ class PlanHeadroom(Headroom):
             for name, milli in advance_reservations.allowance(book, role, agent, own).items():
                 most[name] = max(most[name], milli)
         return most
-
-    def _lent_cpus(self, book: Book, agent: AgentRow | None) -> int:
-        """Return the CPUs of paused tasks that a book counts twice, and the idle ones on an agent.
-
-        Idle ones on other agents must not count: they would open up the CPUs that owners keep free.
-        """
-        here = agent.agent_id if agent is not None else ""
-        return sum(
-            cpus if each == here else min(cpus, max(0, -book.vacant(each, "cpus")))
-            for each, cpus in self._lent.items()
-            if each in book.sizes
-        )
 
     def _part(
         self, contender: Contender, agent: AgentRow, free: Resources, stage: Stage, taken: Resources

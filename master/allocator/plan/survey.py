@@ -60,16 +60,15 @@ class Retargeting(Policy):
         self.state = state
         self.now_s = now_s
         self.books = [book for book in state.books.values() if book.sizes] or [state.default_book]
+        self._reserved_agents: dict[str, Mask] = {}
         super().__init__(options, roster, view, reach, ranking, waits, now_s)
 
     def could_start(self, wait: Wait) -> bool:
         if not super().could_start(wait):
             return False
-        role, notice_s = wait.contender.role, self.options.revocation_grace_s
+        role = wait.contender.role
         mask = self.agents_for(wait) | self.reach.surplus_for(wait.contender, wait.need)
-        reserved = mask & self.reach.mask_of(
-            a for a in self.reach.with_windows if windows.open_to(a, role, self.now_s, notice_s)
-        )
+        reserved = mask & self._agents_reserved_for(role)
         counts, limits = Counter[str](), Counter[str]()
         for book in self.books:
             if agents := mask & agents_of(book, self.reach):
@@ -83,6 +82,15 @@ class Retargeting(Policy):
                 most = book.tasks_within_limit(leaf, wait.size) if is_shared else counts[group]
                 limits[group] = max(limits[group], most)
         return (counts & limits).total() >= wait.together or self.reach.has_reserved
+
+    def _agents_reserved_for(self, role: str) -> Mask:
+        """Return the agents on which an advance reservation of a role is due."""
+        if role not in self._reserved_agents:
+            notice_s = self.options.revocation_grace_s
+            self._reserved_agents[role] = self.reach.mask_of(
+                a for a in self.reach.with_windows if windows.open_to(a, role, self.now_s, notice_s)
+            )
+        return self._reserved_agents[role]
 
     def _make_pools(self) -> list[Pool]:
         self.state.refreshed_s, self.state.expiry_s, self.state.confined = self.now_s, math.inf, {}

@@ -6,6 +6,8 @@ from collections import Counter
 import pytest
 
 from master.allocator.plan.allocator import PlanAllocator
+from master.allocator.plan.book import Book
+from master.allocator.scheduler import windows
 from master.allocator.scheduler.calendar import State
 from mesos_py.allocation import PastUsage, Window
 from mesos_py.resources import Resources
@@ -374,3 +376,36 @@ def test_past_usage_does_not_change_the_targets_of_consumers():
     user_wanting(h, "alice", "a")
     user_wanting(h, "bob", "b")
     assert cpus_of(h.cycle()) == {"alice": 4, "bob": 4}
+
+
+# --- Large clusters ------------------------------------------------------------------------------
+
+
+def calls_of(monkeypatch, owner, name):
+    calls, function = [], getattr(owner, name)
+    monkeypatch.setattr(owner, name, lambda *args: calls.append(args) or function(*args))
+    return calls
+
+
+def test_pausing_on_many_agents_reads_each_agent_a_bounded_number_of_times(monkeypatch):
+    def reads(agents):
+        h = planned({"hog": "", "ci": ""}, agents=[AGENT] * agents)
+        for agent_id in h.agents:
+            hog(h, agent_id, SLOT, 4, pausable=True, **OLD)
+        wanting(h, "ci", 2 * agents, max_task_s=300.0)
+        calls = calls_of(monkeypatch, Book, "vacant")
+        h.cycle()
+        assert len(h.apply_pauses()) == 2 * agents
+        return len(calls)
+
+    assert reads(40) <= 5 * reads(10)
+
+
+def test_reservations_of_a_role_are_looked_up_once_for_all_of_its_needs(monkeypatch):
+    h = planned({"ci": ""}, agents=[AGENT] * 10)
+    for agent_id in h.agents:
+        h.change_agent(agent_id, windows=(Window("", "", h.now_s + HOUR_S, math.inf),))
+    h.framework("ci", "ci", needs=tuple(need("cpus:1", 1, "ci", name=f"n{n}") for n in range(30)))
+    calls = calls_of(monkeypatch, windows, "open_to")
+    h.cycle()
+    assert len(calls) < 10 * 30
