@@ -4,6 +4,10 @@ This is the reservation step of EASY backfilling (Lifka, JSSPP 1995). No task is
 
 Time limits give a certain start. If they do not suffice, the booking also counts on tasks without a
 limit, and expects each to run as long again as it has. It never counts on a service.
+
+A booking keeps later units from booking any agent that its unit could use. Tasks with several GPUs
+are the exception. Each of them needs one agent drained, and with one booking at a time, small tasks
+would scatter over all other agents faster than the wide tasks start.
 """
 
 from __future__ import annotations
@@ -25,10 +29,16 @@ from master.allocator.scheduler.vacancies import Vacancies
 from master.allocator.scheduler.verdicts import Verdict
 from master.allocator.scheduler.waits import Wait
 from mesos_py.allocation import Tenant
+from mesos_py.resources.vector import MILLI
 
 # In a large cluster, a search reads this many agents. One pass makes this many searches.
 _SAMPLE_SIZE: Final = 64
 _MAX_SEARCHES: Final = 8
+# Tasks with several GPUs book up to this many agents, and this part of those that they can use. An
+# estimated start leaves GPUs idle for longer, because only tasks with time limits can backfill.
+_MAX_WIDE: Final = 8
+_WIDE_PART: Final = 1 / 4
+_WIDE_PART_IF_ESTIMATED: Final = 1 / 8
 # An estimated start is reviewed this many times while the wait doubles.
 _REVIEWS: Final = 8
 # Work within its share counts on tasks of any age for this long after `--fair-share-wait`.
@@ -47,7 +57,9 @@ class Booker:
         self._model = model
         self._vacancies = vacancies
         self._searches = 0
-        # A part of each booking of agents, with all agents that its need could use.
+        # The bookings of tasks with several GPUs that have left the other agents to later units.
+        self._wide = 0
+        # A part of each booking of agents, with the agents that later units may not book.
         self._by_agents: list[tuple[Mask, Booking]] = []
         # A part of each booking that only waits for a limit or guarantee, by role.
         self._by_role: dict[str, Booking] = {}
@@ -61,10 +73,23 @@ class Booker:
         for agents, booking in self._by_agents:
             if agents & mask:
                 verdict.ahead, mask = verdict.ahead or booking, mask & ~agents
-        is_allowed = policy.options.hold_horizon_s and self._searches < _MAX_SEARCHES
+        is_allowed = policy.options.hold_horizon_s and self._searches < _MAX_SEARCHES + self._wide
         if is_allowed and policy.reach.can_fit(wait.contender, wait.need, wait.together, mask):
             self._searches += 1
             self._book_on(mask, wait, verdict)
+        elif self._wide and verdict.ahead is not None:
+            # It needs the booked agents too, so it must not wait for ever more such bookings.
+            self._by_agents.append((mask, verdict.ahead))
+
+    def _claim(self, mask: Mask, booking: Booking) -> Mask:
+        """Return the agents that a booking keeps later units from booking."""
+        wait, policy = booking.wait, self._model.policy
+        part = _WIDE_PART if booking.is_certain else _WIDE_PART_IF_ESTIMATED
+        most = min(_MAX_WIDE, part * policy.agents_for(wait).bit_count())
+        if wait.together > 1 or wait.size.get("gpus", 0) <= MILLI or self._wide + 2 > most:
+            return mask
+        self._wide += 1
+        return policy.reach.mask_of([self._model.site(booking.agent_id).agent])
 
     def _book_on(self, mask: Mask, wait: Wait, verdict: Verdict) -> None:
         model, policy = self._model, self._model.policy
@@ -93,7 +118,7 @@ class Booker:
             return
         verdict.future, verdict.turn = bookings[0], self._searches
         if not search.is_for_rule:
-            self._by_agents.append((mask, bookings[0]))
+            self._by_agents.append((self._claim(mask, bookings[0]), bookings[0]))
         elif search.may_be_overtaken():
             self._by_role[wait.contender.role] = bookings[0]
         else:

@@ -1,12 +1,13 @@
 """Where a pass puts work: packing, spreading, the surplus of GPU agents, and topology."""
 
+import math
 from collections import Counter
 
 import pytest
 
 from master.allocator.scheduler.calendar import State
 from mesos_py.resources import Resources
-from tests.kit.master.revocable import SLOT, RevocableHarness, cluster, hog, victims, wants
+from tests.kit.master.revocable import SLOT, RevocableHarness, cluster, hog, need, victims, wants
 
 GPU_AGENT = "cpus:8;mem:800;gpus:4"
 ONE_GPU = "cpus:1;mem:100;gpus:1"
@@ -144,3 +145,28 @@ def test_gang_that_no_single_value_can_hold_books_and_preempts_nothing(attribute
     hog(h, "a0", SLOT, 2)
     wants(h, 5, gang=True, same=attribute)
     assert (h.round(), h.bookings()) == ([], [])
+
+
+# ---- Bookings of tasks with several GPUs ---------------------------------------------------------
+
+
+def scattered(limit_s):
+    """Return 16 agents that each run one task of one GPU, and six users who want a whole agent."""
+    h = cluster(*[GPU_AGENT] * 16)
+    for agent_id in h.agents:
+        hog(h, agent_id, ONE_GPU, 1, cost=None, limit_s=limit_s)
+    for number in range(6):
+        h.framework(f"u{number}", gpu_capable=True, needs=(need("cpus:1;gpus:4"),))
+    return h
+
+
+@pytest.mark.parametrize(("limit_s", "agents"), [(3600.0, 4), (math.inf, 2)])
+def test_tasks_with_several_gpus_book_a_bounded_part_of_the_agents_at_once(limit_s, agents):
+    assert list(booked(scattered(limit_s), State.FUTURE).values()) == [1] * agents
+
+
+def test_gang_that_needs_all_agents_is_not_overtaken_by_further_tasks_with_several_gpus():
+    h = scattered(3600.0)
+    h.change_framework("u1", needs=(need("cpus:1;gpus:4", 16, gang=True),))
+    h.cycle()
+    assert {each.owner.framework_id for each in h.bookings()} == {"u0"}
