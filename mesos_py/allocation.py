@@ -384,6 +384,10 @@ class ClusterView(Protocol):
         """
         return ()
 
+    def overdrawn(self, agent_id: str) -> int:
+        """Return the CPUs that an agent's tasks use beyond its total, because a pause has ended."""
+        return 0
+
     def offers_to(self, framework_id: str) -> Sequence[Tenant]:
         """Return a framework's outstanding offers, with their agents. O(its offers)."""
         return ()

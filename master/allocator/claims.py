@@ -102,11 +102,13 @@ class Gate:
             headroom.discharge(opened)
             paid = (b.wait for b in opened if b.owner is self.contender and b.wait.paid)
             self._deficit = next((wait.deficit for wait in paid), {})
-        is_ready = any(
-            each.state is State.READY and each.kept and each.is_for(self.contender, self._need_name)
-            for each in headroom.calendar.on(agent_id)
+        own = (
+            b for b in headroom.calendar.on(agent_id) if b.is_for(self.contender, self._need_name)
         )
-        with headroom.relaxed(headroom.unready if is_ready else (), self._deficit):
+        ready = [each for each in own if each.state is State.READY and each.kept]
+        is_borrowing = any(each.is_borrowing and self.is_open(each) for each in ready)
+        deficit = headroom.tolerance(self._deficit, is_borrowing=is_borrowing)
+        with headroom.relaxed(headroom.unready if ready else (), deficit):
             part = headroom.part(self.contender, agent, available, "claim")
             if part.resources is available or part.resources.contains(resources):
                 return None

@@ -94,6 +94,8 @@ class Headroom:
         self.unready: Sequence[Booking] = ()
         self.may_claim: IsOpen = _is_never_open
         self.claim_ends_s = math.inf
+        # The free CPUs that belong to paused tasks, if any role has a guarantee.
+        self._on_loan = 0
         self._free_totals = FreeTotals()
         self._reserved = ReservedTotals()
         self._max_offer = dict(options.max_offer.scalars)
@@ -152,6 +154,13 @@ class Headroom:
 
     def load(self, calendar: Calendar) -> None:
         """Withhold the bookings, and charge them so that nobody uses up their limits elsewhere."""
+        self._on_loan = 0
+        for agent_id, cpus in self.holds.lent.items() if self.quota.guarantees else ():
+            if (agent := self._agents.get(agent_id)) and self._pool(agent) == SHARED:
+                self._on_loan += min(cpus, self._view.free(agent_id).scalars.get("cpus", 0))
+        if self._on_loan:
+            # The CPUs of paused tasks are no headroom for a guarantee.
+            self.quota.add_free("cpus", -self._on_loan)
         if calendar:
             self.calendar = calendar.copy()
             self.unready = [each for each in self.calendar if each.state is not State.READY]
@@ -219,6 +228,12 @@ class Headroom:
                 yield
         finally:
             self._charge_bookings(bookings, 1)
+
+    def tolerance(self, deficit: Quantities, *, is_borrowing: bool) -> Quantities:
+        """Add the CPUs of paused tasks to a tolerated deficit, for a task that may borrow them."""
+        if not (is_borrowing and self._on_loan):
+            return deficit
+        return {**deficit, "cpus": deficit.get("cpus", 0) + self._on_loan}
 
     def _charge_bookings(self, bookings: Iterable[Booking], sign: int) -> None:
         for each in bookings if self.has_rules else ():
@@ -410,7 +425,10 @@ class Headroom:
         rest = self.calendar.available(
             agent.agent_id, free.unreserved, lambda b: b is booking, held
         )
-        with self.relaxed([booking, *self.unready], wait.deficit if wait.paid else {}):
+        deficit = self.tolerance(
+            wait.deficit if wait.paid else {}, is_borrowing=booking.is_borrowing
+        )
+        with self.relaxed([booking, *self.unready], deficit):
             if not covers(rest.scalars, booking.kept) or self.refusal(owner, agent, booking.kept):
                 return NOTHING
             maximum = self.maxima(owner, agent)

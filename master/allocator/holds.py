@@ -51,7 +51,8 @@ class Holds:
         self._loads: dict[str, list[windows.Load]] = {}
 
     def may_apply(self, agent: AgentRow) -> bool:
-        return bool(agent.windows) or agent.agent_id in self.lent or "gpus" in agent.total.scalars
+        has_gpus = "gpus" in agent.total.plain.scalars
+        return has_gpus or bool(agent.windows) or agent.agent_id in self.lent
 
     def kept(
         self, contender: Contender, agent: AgentRow, in_the_way: Sequence[Window], now_s: float

@@ -116,6 +116,14 @@ class BookedCluster:
             if each.paused_since_s is not None
         ]
 
+    def overdrawn(self, agent_id: str) -> int:
+        """Return the borrowed CPUs that no paused task lends any more."""
+        if not self._borrowed.get(agent_id):
+            return 0
+        paused = (each for each in self.tenants(agent_id) if each.paused_since_s is not None)
+        lent = sum(each.resources.scalars.get("cpus", 0) for each in paused)
+        return max(0, self._borrowed[agent_id] - lent)
+
     def apply_pause(self, pause: Pause, now_s: float) -> None:
         """Pause or resume an entry of `tasks`, as the master does."""
         entries = self.tasks[pause.agent_id]

@@ -40,7 +40,8 @@ class Site:
         future: The future booking on the agent, if there is one.
         has_holds: Whether the agent has windows or GPUs, which may keep resources from a need.
         loan: The idle CPUs of paused units that short work may borrow.
-        borrowed: The CPUs of paused units that other tasks use.
+        borrowed: The CPUs of paused units that other tasks use, plus `overdrawn`.
+        overdrawn: The CPUs that are still borrowed although their lenders have resumed.
     """
 
     agent: AgentRow
@@ -56,6 +57,7 @@ class Site:
     has_holds: bool = False
     loan: int = 0
     borrowed: int = 0
+    overdrawn: int = 0
 
 
 class Model:
@@ -119,6 +121,9 @@ class Model:
             reserved = free - free.unreserved if free.has_reserved else EMPTY
             agent, pool = self._agents[agent_id], self.policy.pool_of(agent_id)
             site = Site(agent, pool, offers, free, dict(free.unreserved.scalars), reserved)
+            # Views written for earlier releases lack this method.
+            site.overdrawn = view.overdrawn(agent_id) if hasattr(view, "overdrawn") else 0
+            site.borrowed = site.overdrawn
             site.has_holds = bool(agent.windows) or "gpus" in agent.total.plain.scalars
             self._sites[agent_id] = site
         return site

@@ -325,6 +325,7 @@ class Pass:
             # If nothing is in the way on that agent, the framework has declined it.
             verdict.obstacle = self.model.obstacle(wait, site) or "filtered"
         self._blocked[wait.kind] = verdict
-        verdict.would_pause = self.preemptor.settings.is_thorough and self.pauser.would_lend(wait)
+        if self.preemptor.settings.is_thorough:
+            verdict.limit_to_borrow_s = self.pauser.limit_to_borrow_s(wait)
         if verdict.obstacle != "filtered" and not wait.is_guess:
             self._booker.book(wait, verdict)

@@ -79,7 +79,8 @@ class Pauser:
         for site in sites:
             model.recall(site, lent[site.agent.agent_id])
         debts = {site.agent.agent_id: -site.spare["cpus"] for site in sites}
-        spent = [u for u in order if not self._may_prolong(u) and self._pays_old_debt(u, debts)]
+        oldest_first = (unit for unit in reversed(order) if not self._may_prolong(unit))
+        spent = [unit for unit in oldest_first if self._pays_old_debt(unit, debts)]
         for unit in (*_enough([each for each in order if each not in spent], debts), *spent):
             if any(model.site(task.agent_id).spare.get("cpus", 0) < 0 for task in unit.tasks):
                 model.pause(unit, lends=self._may_prolong(unit))
@@ -145,15 +146,25 @@ class Pauser:
                 heapq.heappush(queue, (price, number, placed, units))
         return placed
 
-    def would_lend(self, wait: Wait) -> bool:
-        """Return whether a need would start now if it had the longest limit that allows pausing."""
+    def limit_to_borrow_s(self, wait: Wait) -> float:
+        """Return a time limit, shorter than its own, with which a need would start now, or 0."""
         model, mark = self._model, self._model.mark()
-        if wait.need.service or wait.need.same or is_short(wait):
-            return False
-        limited = replace(wait, need=replace(wait.need, max_task_s=MAX_PAUSING_LIMIT_S))
-        placed = self.lend(limited, wait.together, ())
-        model.undo(mark)
-        return placed == wait.together
+        if wait.need.service or (wait.need.same and not wait.need.same_is_preferred):
+            return 0.0
+        starts = (w.start_s for agent in model.policy.reach.with_windows for w in agent.windows)
+        gaps = sorted(
+            {gap_s for s in starts if 2 <= (gap_s := s - model.now_s) < MAX_PAUSING_LIMIT_S}
+        )
+        for limit_s in (MAX_PAUSING_LIMIT_S, *gaps[-1:], *gaps[:-1][:1]):
+            if limit_s < (wait.need.max_task_s or math.inf) and (
+                limit_s in gaps or not is_short(wait)
+            ):
+                limited = replace(wait, need=replace(wait.need, max_task_s=limit_s - 0.001))
+                placed = self.lend(limited, wait.together, ())
+                model.undo(mark)
+                if placed == wait.together:
+                    return limit_s
+        return 0.0
 
     def changes(self) -> Iterator[Pause]:
         """Yield the tasks to resume, and those whose pause is to begin or to last longer."""
@@ -202,7 +213,7 @@ class Pauser:
         if future is not None and is_late and (future.is_certain or future.kept.get("cpus")):
             return False
         is_owed = (b.wait is not wait and (b.wait.paid or b.wait.need.gang) for b in site.placed)
-        if site.stopped or any(is_owed) or model.in_the_way(wait, site):
+        if site.stopped or site.overdrawn or any(is_owed) or model.in_the_way(wait, site):
             return False
         others = {name: milli for name, milli in wait.size.items() if name != "cpus"}
         return covers(model.room(wait, site), others) and not model.is_declined(wait, site)

@@ -35,6 +35,7 @@ class Placer:
         # By task size: the agents that this pass has filled, and those that may still have room.
         self._full: dict[Resources, set[str]] = {}
         self._vacant: dict[tuple[Resources, Mask], list[str]] = {}
+        self._windows_ahead: dict[str, set[str]] = {}
 
     def fits(self, wait: Wait) -> bool:
         """Return whether the need's next unit could be placed now."""
@@ -141,8 +142,7 @@ class Placer:
     def _best_first(self, wait: Wait, agent_ids: Iterator[str]) -> Iterator[str]:
         model, role = self._model, wait.contender.role
         # A task without a limit may still run when a window starts, however late that is.
-        windowed = () if wait.need.max_task_s else model.policy.reach.with_windows
-        risky = {a.agent_id for a in windowed if windows.lie_ahead(a, role, model.now_s)}
+        risky = set() if wait.need.max_task_s else self._agents_with_windows_ahead(role)
 
         def fit(agent_id: str) -> tuple[int, ...]:
             free = model.spare(agent_id) or self._vacancies.unallocated(model.policy.view, agent_id)
@@ -154,6 +154,13 @@ class Placer:
 
         while batch := list(islice(agent_ids, _BATCH_SIZE)):
             yield from sorted(batch, key=fit)
+
+    def _agents_with_windows_ahead(self, role: str) -> set[str]:
+        if role not in self._windows_ahead:
+            agents, now_s = self._model.policy.reach.with_windows, self._model.now_s
+            ahead = {a.agent_id for a in agents if windows.lie_ahead(a, role, now_s)}
+            self._windows_ahead[role] = ahead
+        return self._windows_ahead[role]
 
     def _find_vacant(self, size: Resources, agents: Mask) -> Iterator[str]:
         """Yield the agents that had room when the pass began, and remember a complete list."""

@@ -158,8 +158,7 @@ class Policy:
 
     def could_start(self, wait: Wait) -> bool:
         """Return whether a need's next unit could start if the cluster were empty."""
-        fits = self.reach.can_fit(wait.contender, wait.need, wait.together)
-        if not (fits or self.reach.surplus_for(wait.contender, wait.need)):
+        if not self.reach.can_fit(wait.contender, wait.need, wait.together, with_surplus=True):
             return False
         role = wait.contender.role
         if role not in self._ceilings:

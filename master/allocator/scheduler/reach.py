@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from collections import Counter
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
 from itertools import compress
 from typing import Final, TypeAlias, TypeVar
@@ -45,7 +46,7 @@ class Reach:
         self._capacities: dict[Mask, Quantities] = {}
         self._positions = {agent.agent_id: number for number, agent in enumerate(self._agents)}
         self._bits: dict[Mask, str] = {}
-        self._rooms: dict[Hashable, int] = {}
+        self._rooms: dict[Hashable, Counter[str | None]] = {}
         self._areas: dict[str, dict[str, Mask]] = {}
         self.with_windows = [agent for agent in self._agents if agent.windows]
         self._by_owner: dict[str, Mask] | None = None
@@ -121,28 +122,34 @@ class Reach:
             mask |= self.of_need(contender, need)
         return mask
 
-    def can_fit(self, contender: Contender, need: Need, count: int, within: Mask = -1) -> bool:
+    def can_fit(
+        self,
+        contender: Contender,
+        need: Need,
+        count: int,
+        within: Mask = -1,
+        *,
+        with_surplus: bool = False,
+    ) -> bool:
         """Return whether `count` tasks would fit at once if the agents were empty."""
-        mask = self.of_need(contender, need) & within
-        if need.same and not need.same_is_preferred:
-            areas = (mask & each for each in self.areas(need.same).values())
-            return any(self._can_fit(contender, need, count, each) for each in areas if each)
-        return self._can_fit(contender, need, count, mask)
-
-    def _can_fit(self, contender: Contender, need: Need, count: int, mask: Mask) -> bool:
-        if mask.bit_count() >= count:
+        surplus = self.surplus_for(contender, need) if with_surplus else 0
+        mask = (self.of_need(contender, need) | surplus) & within
+        if not (need.same and not need.same_is_preferred) and mask.bit_count() >= count:
             return True
-        key = (
-            mask,
-            need.resources,
-            need.per_agent,
-            self.has_reserved and (contender.role, contender.refines),
-        )
+        return max(self.rooms(contender, need, mask).values(), default=0) >= count
+
+    def rooms(self, contender: Contender, need: Need, mask: Mask) -> Mapping[str | None, int]:
+        """Count the tasks that fit on some empty agents, by value if the need requires one."""
+        same = "" if need.same_is_preferred else need.same
+        owner = self.has_reserved and (contender.role, contender.refines)
+        key = mask, need.resources, need.per_agent, same, owner
         if key not in self._rooms:
-            totals = (usable_by(contender, agent.total) for agent in self.agents(mask))
-            counts = (count_fitting(total, need.resources) for total in totals)
-            _remember(self._rooms, key, sum(min(n, need.per_agent or n) for n in counts))
-        return self._rooms[key] >= count
+            found = _remember(self._rooms, key, Counter())
+            for agent in self.agents(mask):
+                count = count_fitting(usable_by(contender, agent.total), need.resources)
+                value = agent.host.value_of(same) if same else None
+                found[value] += min(count, need.per_agent or count)
+        return self._rooms[key]
 
     def has(self, mask: Mask, agent_id: str) -> bool:
         """Return whether an agent is in a set."""

@@ -12,6 +12,7 @@ from master.allocator.scheduler.passes import Pass
 from master.allocator.scheduler.verdicts import Verdict
 from master.allocator.scheduler.waits import Wait
 from mesos_py.base.human_units import format_duration
+from mesos_py.model.task_units import MAX_PAUSING_LIMIT_S
 from mesos_py.policy import ancestors
 from mesos_py.resources.vector import milli_text
 
@@ -47,10 +48,32 @@ def describe(done: Pass, wait: Wait) -> str:
         return f"it fits on {where}, and the framework has not used that room yet" if agents else ""
     if not done.model.policy.reach.can_fit(wait.contender, wait.need, wait.together):
         return "it can use only what busy GPUs leave of their agents' CPUs and memory (gpu-only)"
-    parts = list(filter(None, _blocked(done, wait, verdict)))
-    if verdict.would_pause and "early" not in verdict.refusals:
-        parts.append("--time-limit 10m would start it now, by pausing other tasks")
-    return "; ".join(parts)
+    parts = [_own_reservation(done, wait), *_blocked(done, wait, verdict), _pausing_advice(verdict)]
+    return "; ".join(filter(None, parts))
+
+
+def _own_reservation(done: Pass, wait: Wait) -> str:
+    """Name the next advance reservation of the need's role on agents that the need can use."""
+    policy, now_s = done.model.policy, done.model.now_s
+    reach, mask = policy.reach, policy.agents_for(wait)
+    found = (w for a in reach.with_windows if reach.has(mask, a.agent_id) for w in a.windows)
+    own = (w for w in found if w.start_s > now_s and windows.is_for(w, wait.contender.role))
+    if (first := min(own, key=lambda each: each.start_s, default=None)) is None:
+        return ""
+    left = format_duration(max(1.0, first.start_s - now_s))
+    return f"its role's advance reservation {first.name!r} starts in {left}"
+
+
+def _pausing_advice(verdict: Verdict) -> str:
+    if not verdict.limit_to_borrow_s or "early" in verdict.refusals:
+        return ""
+    if verdict.limit_to_borrow_s == MAX_PAUSING_LIMIT_S:
+        return "--time-limit 10m would start it now, by pausing other tasks"
+    left = format_duration(verdict.limit_to_borrow_s)
+    return (
+        f"a reservation or maintenance starts in {left}, and a shorter --time-limit than that "
+        "would start it now, by pausing other tasks"
+    )
 
 
 def _never(done: Pass, wait: Wait) -> str:

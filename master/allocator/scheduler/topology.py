@@ -42,6 +42,9 @@ def areas_to_free(model: Model, wait: Wait, seats: Counter[str | None], agents: 
     """Return the areas that could hold a gang: its last one, then those with the most `seats`."""
     reach, last = model.policy.reach, last_value(model, wait)
     areas = reach.areas(wait.need.same)
-    masks = (areas[v] & agents for v in sorted(areas, key=lambda v: (v != last, -seats[v])))
-    large = [m for m in masks if reach.can_fit(wait.contender, wait.need, wait.together, m)]
-    return large[:MAX_AREAS]
+    rooms = reach.rooms(wait.contender, wait.need, model.policy.agents_for(wait) & agents)
+    large = sorted(
+        (value for value in areas if rooms.get(value, 0) >= wait.together),
+        key=lambda value: (value != last, -seats[value]),
+    )
+    return [areas[value] & agents for value in large[:MAX_AREAS]]

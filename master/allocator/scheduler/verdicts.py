@@ -22,7 +22,7 @@ class Verdict:
         is_guaranteed: Whether a guarantee covers all of that unit.
         has_searched: Whether a search for victims has found all that it can.
         refusals: Why tasks were not preempted. See `Claim.obstacles`.
-        would_pause: Whether a short time limit would start the unit. Only `explain` finds out.
+        limit_to_borrow_s: A time limit that would start the unit, if `explain` has found one.
         future: One part of the need's future booking, if it has one.
         turn: The position of that booking among those of the pass.
         ahead: The future booking of another need, on agents that this need could use.
@@ -36,7 +36,7 @@ class Verdict:
     is_guaranteed: bool = False
     has_searched: bool = False
     refusals: set[str] = field(default_factory=set)
-    would_pause: bool = False
+    limit_to_borrow_s: float = 0.0
     victims: list[Choice] = field(default_factory=list)
     future: Booking | None = None
     turn: int = 0
@@ -47,5 +47,5 @@ class Verdict:
         """Take the reasons of an earlier, blocked need of the same kind."""
         self.obstacle, self.obstacle_at = same.obstacle, same.obstacle_at
         self.is_entitled, self.refusals = same.is_entitled, same.refusals
-        self.would_pause = same.would_pause
+        self.limit_to_borrow_s = same.limit_to_borrow_s
         self.ahead = same.future or same.ahead

@@ -63,10 +63,13 @@ def unused(
     for window in windows:
         add(by_role.setdefault(window.role, {}), amounts_of(window, agent))
     found: dict[str, int] = {}
-    for role, amounts in by_role.items():
-        for load in loads if role else ():
-            if load.until_s > time_s and is_under(load.role, role):
-                amounts = subtract(amounts, load.amounts)
+    left = {n: load.amounts for n, load in enumerate(loads) if load.until_s > time_s}
+    # Subroles go first, and a task that fills their window does not also fill an ancestor's.
+    for role in sorted(by_role, reverse=True):
+        amounts = by_role[role]
+        for number, held in left.items() if role else ():
+            if is_under(loads[number].role, role):
+                amounts, left[number] = subtract(amounts, held), subtract(held, amounts)
         add(found, amounts)
     return found
 

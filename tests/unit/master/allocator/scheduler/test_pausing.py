@@ -283,3 +283,33 @@ def test_short_need_that_only_services_block_causes_no_polling():
     h.advance(1000.0)
     settle(h)
     assert h.allocator.scheduler.wake_s > h.now_s + 60.0
+
+
+def test_need_preempts_on_another_agent_than_one_whose_cpus_are_overdrawn():
+    h = busy()
+    start_short(h, 2)
+    for name in paused(h):
+        h.change_task(name, paused_since_s=None)
+    for name in h.tasks:
+        h.change_task(name, can_pause=False, cost=1.0)
+    h.agent("a1", "cpus:4;mem:1024")
+    hog(h, "a1", SLOT, 4, cost=1.0)
+    h.framework("g", "g", needs=(need(SLOT, role="g"),))
+    assert [(each.agent_id, len(each.task_ids)) for each in h.round()] == [("a1", 1)]
+
+
+def test_idle_cpus_of_a_paused_task_are_no_headroom_for_a_guarantee():
+    h = busy(tasks=1, size="cpus:4;mem:64")
+    h.agent("spare", "cpus:1;mem:1024")
+    h.rule("idle", guarantee={"cpus": 1000})
+    start_short(h)
+    h.framework("other", "o")
+    assert settle(h) == []
+
+
+def test_explanation_gives_the_time_limit_that_ends_before_maintenance():
+    h = busy()
+    h.change_agent("a0", windows=(Window("", "", h.now_s + 300.0, math.inf),))
+    wants(h, 1, max_task_s=600.0)
+    settle(h)
+    assert "maintenance starts in 5 min 0 s, and a shorter --time-limit" in h.why("f")[0]

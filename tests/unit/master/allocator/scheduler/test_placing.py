@@ -170,3 +170,9 @@ def test_gang_that_needs_all_agents_is_not_overtaken_by_further_tasks_with_sever
     h.change_framework("u1", needs=(need("cpus:1;gpus:4", 16, gang=True),))
     h.cycle()
     assert {each.owner.framework_id for each in h.bookings()} == {"u0"}
+
+
+def test_reserved_gpus_keep_their_cpus_from_work_without_gpus():
+    h = cluster("cpus:8;mem:800;gpus(ml):4")
+    h.framework("f", uses_gpu_surplus=True)
+    assert h.allocator.allocate(h.cluster, h.now_s) == []

@@ -7,7 +7,7 @@ import pytest
 from mesos_py.allocation import Window
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import EMPTY
-from tests.kit.master.revocable import SLOT, cluster, cpus_of, hog, need, victims, wants
+from tests.kit.master.revocable import SLOT, cluster, cpus_of, hog, holder, need, victims, wants
 
 HOUR_S = 3600.0
 SIZE = "cpus:8;mem:1024"
@@ -175,3 +175,22 @@ def test_gang_that_cannot_end_before_maintenance_books_nothing_and_lets_short_wo
     h.framework("f")
     wants(h, 7, max_task_s=1800.0)
     assert cpus_of(h.cycle()) == {"f": 7}
+
+
+def test_task_of_a_subrole_does_not_fill_both_its_own_and_its_parents_reservation():
+    h = cluster(SIZE)
+    reserve(h, text="cpus:2", in_s=0.0, role="ml")
+    reserve(h, text="cpus:2", in_s=0.0, role="ml/train")
+    holder(h, "train", "ml/train")
+    h.task("train", "a0", "cpus:2", role="ml/train")
+    h.framework("f")
+    assert cpus_of(h.cycle()) == {"f": 4}
+
+
+def test_explanation_names_the_upcoming_reservation_of_the_needs_own_role():
+    h = cluster(SIZE)
+    hog(h, "a0", SLOT, 8, cost=None)
+    reserve(h)
+    course(h, 1)
+    h.cycle()
+    assert "its role's advance reservation 'exam' starts in 1 h" in h.why("course")[0]
