@@ -178,10 +178,10 @@ MUTATIONS: Final = (
         "    if is_within:\n        return True\n    if not is_within:\n",
     ),
     Mutation(
-        "a pause ignores its owner's priorities",
+        "a higher priority never pauses its owner's work",
         "scheduler/rights.py",
         "    if mine[-2] is theirs[-2]:\n        return unit.rank < wait.rank\n",
-        "    if mine[-2] is theirs[-2]:\n        return True\n",
+        "    if mine[-2] is theirs[-2]:\n        return False\n",
     ),
     Mutation(
         "paused units resume only when their leases end",

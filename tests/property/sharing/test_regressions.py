@@ -295,6 +295,11 @@ SEEDS = {
     "engines-share-while-their-user-is-below-its-share": 424812,
     "large-service-instance-spares-a-small-one": 424870,
     "user-loses-no-task-for-one-that-has-yet-to-start": 431866,
+    "unit-past-its-bound-lends-to-no-further-transaction": 500100,
+    "short-work-that-cannot-pause-does-not-poll": 500137,
+    "unit-past-its-bound-does-not-resume-on-a-new-loan": 500283,
+    "loan-beside-an-idle-guarantee-is-used": 500317,
+    "third-loan-on-an-agent-is-used": 500407,
 }
 
 

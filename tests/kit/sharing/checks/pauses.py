@@ -197,12 +197,25 @@ class LoansAreRepaid(Check):
                 _running_cpus(state, host) + cpus * hosts.count(host) <= state.agents[host][0]
                 for host in hosts
             )
+            fits = fits and not self._relieves_a_gang(unit)
             # Short work may not use an idle guarantee, so the free CPUs may be the guarantee's.
             idle = (sizes.excess(x, state.usage(node)) for node, x in state.guarantees.items())
             free = sum(size[0] - _running_cpus(state, host) for host, size in state.agents.items())
             is_lent = any(x.work.is_short and not x.is_paused for x in state.tasks.values())
             fits = fits and (not is_lent or free - sizes.total(idle)[0] >= cpus * len(unit))
             self.require("paused-unit-resumes", not fits, f"the CPUs of {unit} are free")
+
+    def _relieves_a_gang(self, unit):
+        """Return whether the unit lends to later work than a paused gang that is past its bound.
+
+        The idle CPUs are then the gang's, which must be able to resume when its own borrowers end.
+        """
+        state, hosts = self.state, {task.host for task in unit}
+        since_s = state.now_s - unit[0].clock.current_pause_s - _HANDOVER_S
+        others = [x for x in state.tasks.values() if x.host in hosts and x not in unit]
+        return any(x.work.is_short and x.started_s >= since_s for x in others) and any(
+            x.is_paused and x.work.job.gang and allowance_s(x, state.now_s) < 0 for x in others
+        )
 
 
 class ShortWorkStarts(QuietCheck):
@@ -248,7 +261,9 @@ class ShortWorkStarts(QuietCheck):
 
     def _may_pause(self, work, unit, rivals):
         state, victim, task = self.state, unit[0].work, unit[0]
-        if not victim.job.pausable or victim.owner == work.owner or _is_ending(victim, task):
+        if not victim.job.pausable or _is_ending(victim, task):
+            return False
+        if victim.owner == work.owner and victim.job.priority >= work.job.priority:
             return False
         if task.is_paused or allowance_s(task, state.now_s) < START_S:
             return False
