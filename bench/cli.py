@@ -34,6 +34,9 @@ BENCHES: Final = {
     "simulator": "bench.simulator",
     "replay": "bench.replay",
     "replay_queue": "bench.replay_queue",
+    "pausing": "bench.scheduling.pausing",
+    "advance_reservation": "bench.scheduling.reservation",
+    "gpu_packing": "bench.scheduling.gpus",
     "allocation": "bench.allocation",
     "plans": "bench.plans",
     "plan_figures": "bench.plans.figures",
@@ -101,7 +104,10 @@ def _warn_of_peer_load(_context: click.Context, _option: click.Parameter, path: 
 @click.option("--size-mb", type=click.IntRange(1), help="Input size in MB (mapreduce, rdd).")
 @click.option("--shuffle-mb", type=click.IntRange(1), help="Shuffle size in MB (rdd).")
 @click.option(
-    "--runs", type=click.IntRange(1), help="Number of runs per variant (mapreduce, rdd, failover)."
+    "--runs",
+    type=click.IntRange(1),
+    help="Number of runs per variant (mapreduce, rdd, failover, pausing, advance_reservation, "
+    "gpu_packing).",
 )
 @click.option(
     "--only",
@@ -127,6 +133,14 @@ def _warn_of_peer_load(_context: click.Context, _option: click.Parameter, path: 
     type=click.Path(path_type=Path, exists=True, dir_okay=False, resolve_path=True),
     help="Trace file to use instead of a generated one (replay, replay_queue).",
 )
+@click.option(
+    "--age", type=click.IntRange(1), help="Age of the running tasks in seconds (pausing)."
+)
+@click.option(
+    "--source",
+    type=click.Path(path_type=Path, exists=True, file_okay=False, resolve_path=True),
+    help="Checkout of another version to measure instead of this one (gpu_packing).",
+)
 def main(
     *,
     names: tuple[str, ...],
@@ -146,12 +160,13 @@ def main(
     mesos: str | None,
     dump: Path | None,
     trace: Path | None,
+    age: int | None,
+    source: Path | None,
 ) -> None:
     """Run the benchmarks NAMES (default: all) and compare them with their baselines."""
-    if dump is not None and names and "flow" not in names:
-        raise click.UsageError("--dump requires the flow benchmark")
-    if trace is not None and names and {"replay", "replay_queue"}.isdisjoint(names):
-        raise click.UsageError("--trace requires the replay or replay_queue benchmark")
+    _check_options(names, dump=dump, trace=trace, age=age)
+    if source is not None and names != ("gpu_packing",):
+        raise click.UsageError("--source applies only to the gpu_packing benchmark")
     if tls and not (names and {"scale", "failover"}.issuperset(names)):
         raise click.UsageError("--tls applies only to the scale and failover benchmarks")
     # Unwind on SIGTERM so that child processes are stopped too.
@@ -167,6 +182,9 @@ def main(
             "flow": (front, dump),
             "replay": (trace,),
             "replay_queue": (trace,),
+            "pausing": (age, runs),
+            "advance_reservation": (runs,),
+            "gpu_packing": (source, runs),
         }
         args: tuple[object, ...] = (quick, *extra.get(name, ()))
         if name == "scale":
@@ -201,6 +219,15 @@ def main(
         if hasattr(module, "draw"):
             module.draw(result, results)
         console.print(f"{path} and .png", style="dim", highlight=False)
+
+
+def _check_options(names: tuple[str, ...], **options: object) -> None:
+    """Reject an option that none of the chosen benchmarks reads."""
+    readers = {"dump": ["flow"], "trace": ["replay", "replay_queue"], "age": ["pausing"]}
+    for option, value in options.items():
+        if value is not None and names and set(readers[option]).isdisjoint(names):
+            wanted = " or ".join(readers[option])
+            raise click.UsageError(f"--{option} requires the {wanted} benchmark")
 
 
 def _on_sigterm(*_: object) -> None:

@@ -23,10 +23,14 @@ from master.simulator.replay.outcome import Outcome, Start
 from master.simulator.replay.scenario import multiple
 from master.simulator.replay.summary import summarize
 from master.simulator.replay.trace import TraceJob
+from mesos_py.model.task_units import MAX_PAUSING_LIMIT_S
 from mesos_py.resources import Resources
 
 MAX_LOST: Final = 0.005
 MAX_SECONDS: Final = 180
+MAX_BURST_S: Final = 180
+# How much later than without pausing the jobs of a paused user may finish.
+MAX_SLOWDOWN: Final = 0.02
 # For a trace that does not state the size of its cluster.
 AGENTS: Final = 8
 _HOUR_S: Final = 3600
@@ -41,6 +45,7 @@ def run(quick: bool, trace: Path | None = None) -> Result:
         size = [] if read.cpus else ["--agents", str(AGENTS)]
         shape = ["--agent-resources", "cpus:8"] if _needs_only_cpus(read.jobs) else []
         cpu_s, found = timed_replay(path, "--scheduler", "jobs", *size, *shape)
+        unpaused = timed_replay(path, "--no-pause", *size, *shape)[1] if found["pauses"] else None
     total = multiple(Resources.of(**found["agent_resources"]), found["agents"])
     plain = summarize(read.jobs, Outcome(first_come_first_served(read.jobs, total.scalars)), total)
     lost = found["lost_fraction"]["cpus"]
@@ -50,7 +55,7 @@ def run(quick: bool, trace: Path | None = None) -> Result:
     for what, hours in _hours(found).items():
         rows.append(Row(what, Spread.of([hours]), "h", digits=2))
         rows.append(Row("  bare FCFS queue", Spread.of([baselines[what]]), "h", True, digits=2))
-    return Result(
+    result = Result(
         name="replay",
         title=f"replay: {found['jobs']:,} jobs of {path.name} ({found['name']})",
         rows=[*rows, Row("CPU time", Spread.of([cpu_s]), "s")],
@@ -60,6 +65,32 @@ def run(quick: bool, trace: Path | None = None) -> Result:
         parameters={"trace": path.name, "jobs": found["jobs"]},
         details={"replay": found},
     )
+    if unpaused:
+        _add_pausing(result, read.jobs, found, unpaused)
+    return result
+
+
+def _add_pausing(
+    result: Result, jobs: Sequence[TraceJob], found: Mapping[str, Any], unpaused: Mapping[str, Any]
+) -> None:
+    """Compare the users who run only short work, and those who were paused, with `--no-pause`."""
+    short = set(found["users"]) - {j.owner for j in jobs if j.limit_s > MAX_PAUSING_LIMIT_S}
+    bursts_s, slowdowns = [0.0], [0.0]
+    for name, user in found["users"].items():
+        now_s, before_s = user["turnaround_mean_s"], unpaused["users"][name]["turnaround_mean_s"]
+        if name in short:
+            bursts_s.append(now_s)
+        elif user["pauses"]:
+            slowdowns.append(now_s / before_s - 1)
+        else:
+            continue
+        result.rows += [
+            Row(f"turnaround of {name}", Spread.of([now_s / 60]), "min"),
+            Row("  without pausing", Spread.of([before_s / 60]), "min", floor=True),
+        ]
+    result.aim += f"; bursts under {MAX_BURST_S} s, paused work at most {MAX_SLOWDOWN:.0%} later"
+    result.reached += f"; bursts {max(bursts_s):.0f} s, paused work {max(slowdowns):.1%} later"
+    result.met &= max(bursts_s) < MAX_BURST_S and max(slowdowns) <= MAX_SLOWDOWN
 
 
 def _hours(found: Mapping[str, Any]) -> dict[str, float]:
@@ -107,7 +138,7 @@ def _lab_rows(span_s: int, rng: random.Random) -> Iterator[tuple[object, ...]]:
 
 
 def timed_replay(path: Path, *options: str) -> tuple[float, Any]:
-    """Run `mesos-py simulate replay`, and return its CPU seconds and its scenario."""
+    """Run `mesos-py simulate replay`, and return its CPU seconds and its last scenario."""
     argv = [sys.executable, "-m", "mesos_py.cli", "simulate", "replay", "--json", str(path)]
     before = resource.getrusage(resource.RUSAGE_CHILDREN)
     done = subprocess.run([*argv, *options], capture_output=True, text=True, check=False)
@@ -115,7 +146,7 @@ def timed_replay(path: Path, *options: str) -> tuple[float, Any]:
     if done.returncode:
         raise BenchFailed(done.stderr.strip())
     cpu_s = after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime
-    return cpu_s, json.loads(done.stdout)["scenarios"][0]
+    return cpu_s, json.loads(done.stdout)["scenarios"][-1]
 
 
 def first_come_first_served(jobs: Sequence[TraceJob], total: Mapping[str, int]) -> list[Start]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Sequence
 from typing import Final
 
@@ -18,7 +19,9 @@ _MIN_WAIT_S: Final = 5.0
 _NOTICE_S: Final = 60.0
 
 
-def idle_gpu_fraction(outcome: Outcome, total: Resources) -> float | None:
+def idle_gpu_fraction(
+    outcome: Outcome, total: Resources, until_s: float = math.inf
+) -> float | None:
     """Return the mean part of the GPUs that is idle while GPU work waits, or None if none did."""
     changes: list[tuple[float, int, int]] = []
     for start in outcome.starts:
@@ -26,17 +29,16 @@ def idle_gpu_fraction(outcome: Outcome, total: Resources) -> float | None:
             changes += [(start.start_s, gpus, 0), (start.end_s, -gpus, 0)]
             if start.wait_s > _MIN_WAIT_S:
                 changes += [(start.job.submit_s, 0, 1), (start.start_s, 0, -1)]
+    for kill in outcome.kills:
+        if gpus := kill.count * kill.job.each.scalars.get("gpus", 0):
+            changes += [(kill.at_s - kill.lost_s, gpus, 0), (kill.at_s, -gpus, 0)]
     held = waiting = 0
     last_s = waited_s = used = 0.0
-    for at_s, gpus, waits in sorted(changes):
+    for at_s, gpus, waits in sorted((min(at_s, until_s), *rest) for at_s, *rest in changes):
         if waiting:
             waited_s, used = waited_s + at_s - last_s, used + held * (at_s - last_s)
         last_s, held, waiting = at_s, held + gpus, waiting + waits
-    if not waited_s:
-        return None
-    # A run that was killed is part of its task's wait, but its GPUs were not idle.
-    used += sum(k.count * k.lost_s * k.job.each.scalars.get("gpus", 0) for k in outcome.kills)
-    return max(0.0, 1 - used / (waited_s * total.scalars["gpus"]))
+    return 1 - used / (waited_s * total.scalars["gpus"]) if waited_s else None
 
 
 def reservation_result(window: Window, agent: Resources, outcome: Outcome) -> Json:

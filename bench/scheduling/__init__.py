@@ -1,0 +1,1 @@
+"""Benchmarks of pausing, advance reservations and GPU packing."""
