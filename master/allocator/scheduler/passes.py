@@ -13,7 +13,7 @@ from operator import attrgetter
 from typing import Final
 
 from master.allocator.cycle import diagnose_skip
-from master.allocator.quantities import scaled, withhold
+from master.allocator.quantities import covers, scaled, withhold
 from master.allocator.roles import Contender
 from master.allocator.scheduler import topology
 from master.allocator.scheduler.calendar import Booking
@@ -156,14 +156,12 @@ class Pass:
 
         The order alone may never reach them: others in their role can keep its usage high.
         """
-        latest_s = self.model.now_s - max(self._policy.options.fair_share_wait_s, _MIN_STARVING_S)
         firsts: dict[tuple[str, str], Wait] = {}
         for wait in sorted(self._policy.waits, key=attrgetter("since_s")):
             known = firsts.get(wait.contender.owner)
             if not wait.is_guess and (known is None or wait.rank > known.rank):
                 firsts[wait.contender.owner] = wait
-        starving = (w for w in firsts.values() if max(w.since_s, w.served_s) <= latest_s)
-        return list(islice(starving, _MAX_STARVING))
+        return list(islice(filter(self._is_starving, firsts.values()), _MAX_STARVING))
 
     def _owned_pools(self, wait: Wait) -> list[Pool]:
         """Return the pools in which an owner reclaims before it takes what is free in others."""
@@ -176,7 +174,8 @@ class Pass:
     def _passes_booking(self, other: Wait, holder: Wait) -> bool:
         """Return whether a need goes before the holder of a future booking.
 
-        It does if it could preempt the holder's unit as soon as that had started.
+        It does if it could preempt the holder's unit as soon as that had started, or if past usage
+        gives it the turn.
         """
         policy = self._policy
         if not (self.verdicts[other].left and policy.agents_for(other) & policy.agents_for(holder)):
@@ -185,7 +184,31 @@ class Pass:
             return True
         if other.contender.owner == holder.contender.owner:
             return other.rank > holder.rank
-        return could_preempt_at_once(self.model, other, holder)
+        return could_preempt_at_once(self.model, other, holder) or self._has_used_less(
+            other, holder
+        )
+
+    def _has_used_less(self, other: Wait, holder: Wait) -> bool:
+        """Return whether past usage puts a need before a booking that is no larger than its unit.
+
+        A booking is made while the resources are in use. Their user then ranks last, and would
+        never get them twice in a row, however little it had used before.
+        """
+        policy = self._policy
+        if not policy.roster.past or self._is_starving(holder):
+            return False
+        is_as_large = covers(
+            scaled(other.size, other.together), scaled(holder.size, holder.together)
+        )
+        return (
+            is_as_large
+            and Order(policy, (holder, other)).first() is other
+            and self._placer.fits(other)
+        )
+
+    def _is_starving(self, wait: Wait) -> bool:
+        patience_s = max(self._policy.options.fair_share_wait_s, _MIN_STARVING_S)
+        return max(wait.since_s, wait.served_s) <= self.model.now_s - patience_s
 
     def _serve_in_order(self, items: Iterable[Item], *, defers: bool) -> list[Wait]:
         """Serve one unit at a time. If `defers`, return the needs that fit but exceed their share.

@@ -9,13 +9,14 @@ from __future__ import annotations
 
 import heapq
 import math
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import Final, TypeAlias
 
 from master.allocator.needs import Rank
 from master.allocator.quantities import covers
-from master.allocator.scheduler import windows
+from master.allocator.scheduler import topology, windows
 from master.allocator.scheduler.entitlement import is_entitled
 from master.allocator.scheduler.model import Model, Site
 from master.allocator.scheduler.policy import Pool
@@ -148,23 +149,30 @@ class Pauser:
 
     def limit_to_borrow_s(self, wait: Wait) -> float:
         """Return a time limit, shorter than its own, with which a need would start now, or 0."""
-        model, mark = self._model, self._model.mark()
-        if wait.need.service or (wait.need.same and not wait.need.same_is_preferred):
-            return 0.0
+        model, own_s = self._model, wait.need.max_task_s or math.inf
         starts = (w.start_s for agent in model.policy.reach.with_windows for w in agent.windows)
-        gaps = sorted(
-            {gap_s for s in starts if 2 <= (gap_s := s - model.now_s) < MAX_PAUSING_LIMIT_S}
-        )
-        for limit_s in (MAX_PAUSING_LIMIT_S, *gaps[-1:], *gaps[:-1][:1]):
-            if limit_s < (wait.need.max_task_s or math.inf) and (
-                limit_s in gaps or not is_short(wait)
+        gaps = (start_s - model.now_s for start_s in starts)
+        limits = {each for each in gaps if 2 <= each < min(own_s, MAX_PAUSING_LIMIT_S)}
+        limits |= set() if is_short(wait) else {MAX_PAUSING_LIMIT_S}
+        for limit_s in (max(limits), min(limits)) if limits and not wait.need.service else ():
+            # The sum of the limit and the time must not round to later than the window's start.
+            if self._could_borrow(
+                replace(wait, need=replace(wait.need, max_task_s=limit_s - 1e-3))
             ):
-                limited = replace(wait, need=replace(wait.need, max_task_s=limit_s - 0.001))
-                placed = self.lend(limited, wait.together, ())
-                model.undo(mark)
-                if placed == wait.together:
-                    return limit_s
+                return limit_s
         return 0.0
+
+    def _could_borrow(self, wait: Wait) -> bool:
+        model, mark = self._model, self._model.mark()
+        areas = [model.policy.reach.everywhere]
+        if wait.need.same and not wait.need.same_is_preferred:
+            areas = topology.areas_to_free(model, wait, Counter(), areas[0])
+        for area in areas:
+            placed = self.lend(wait, wait.together, topology.within(model, wait, (), area))
+            model.undo(mark)
+            if placed == wait.together:
+                return True
+        return False
 
     def changes(self) -> Iterator[Pause]:
         """Yield the tasks to resume, and those whose pause is to begin or to last longer."""

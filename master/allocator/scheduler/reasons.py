@@ -47,7 +47,10 @@ def describe(done: Pass, wait: Wait) -> str:
         where = "1 agent" if agents == 1 else f"{agents} agents"
         return f"it fits on {where}, and the framework has not used that room yet" if agents else ""
     if not done.model.policy.reach.can_fit(wait.contender, wait.need, wait.together):
-        return "it can use only what busy GPUs leave of their agents' CPUs and memory (gpu-only)"
+        return (
+            "it can use only what busy GPUs leave of their agents' CPUs and memory, unless it asks "
+            "for a GPU or the master runs with --no-filter-gpu-resources (gpu-only)"
+        )
     parts = [_own_reservation(done, wait), *_blocked(done, wait, verdict), _pausing_advice(verdict)]
     return "; ".join(filter(None, parts))
 

@@ -73,3 +73,15 @@ def test_heavy_users_engines_still_share_what_the_user_holds():
     used(h, "*", "alice", 8)
     h.framework("second", user="alice", needs=(need(SLOT, 8, preemptible=True),))
     assert [(each.framework_id, len(each.task_ids)) for each in h.round()] == [("alice", 2)]
+
+
+def test_light_user_gets_the_only_slot_twice_in_a_row_although_the_heavy_user_has_booked_it():
+    h = cluster("cpus:1;mem:8000")
+    wanting(h, "bob")
+    task = h.task("bob", "a0", SLOT, ran_s=100.0, limit_s=3600.0)
+    wanting(h, "alice")
+    h.allocator.tell(PastUsage({("*", "alice"): {"cpus": 900}, ("*", "bob"): {"cpus": 100}}))
+    h.cycle()
+    assert [each.owner.framework_id for each in h.bookings()] == ["alice"]
+    h.end(task)
+    assert cpus_of(h.cycle()) == {"bob": 1}

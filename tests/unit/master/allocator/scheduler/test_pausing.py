@@ -313,3 +313,15 @@ def test_explanation_gives_the_time_limit_that_ends_before_maintenance():
     wants(h, 1, max_task_s=600.0)
     settle(h)
     assert "maintenance starts in 5 min 0 s, and a shorter --time-limit" in h.why("f")[0]
+
+
+@pytest.mark.parametrize(("count", "is_advised"), [(2, True), (4, False)])
+def test_explanation_suggests_a_time_limit_to_a_gang_that_could_borrow_on_one_host(
+    count, is_advised
+):
+    h = busy(agents=2)
+    for name in ("t1", "t5"):
+        h.change_task(name, can_pause=False)
+    wants(h, count, gang=True, same="hostname")
+    settle(h)
+    assert ("--time-limit 10m" in h.why("f")[0]) == is_advised
