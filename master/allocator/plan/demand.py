@@ -7,7 +7,7 @@ import math
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum, auto
-from itertools import count
+from itertools import count, takewhile
 from typing import Final
 
 from master.allocator.quantities import covers
@@ -16,6 +16,8 @@ from mesos_py.resources import Resources
 
 # How long a decline or a commit counts as evidence.
 EVIDENCE_S: Final = 30.0
+# For this long in each period of EVIDENCE_S, a need's claims may be rejected for their placement.
+STEERING_S: Final = 2.0
 
 
 class State(StrEnum):
@@ -43,6 +45,7 @@ class Evidence:
         launched: The tasks that it has launched.
         proven: Those of them that used reclaimed resources, since it last had its target.
         lapsed_until_s: Until when nothing is reclaimed for it, because it declined what was.
+        steered_s: By need, oldest first, when claims began to be rejected for their placement.
     """
 
     idle: dict[str, float] = field(default_factory=dict)
@@ -51,6 +54,7 @@ class Evidence:
     launched: int = 0
     proven: int = 0
     lapsed_until_s: float = -math.inf
+    steered_s: dict[str, float] = field(default_factory=dict)
 
 
 class Demand:
@@ -135,6 +139,13 @@ class Demand:
         evidence = self.of(contender)
         before, evidence.committing_until_s = evidence.committing_until_s, now_s + EVIDENCE_S
         return before <= now_s
+
+    def steer(self, contender: Contender, need_name: str, now_s: float) -> bool:
+        """Record a claim that skips a better agent. Return whether to reject the claim."""
+        began = self.of(contender).steered_s
+        for name in list(takewhile(lambda each: began[each] + EVIDENCE_S <= now_s, began)):
+            del began[name]
+        return now_s < began.setdefault(need_name, now_s) + STEERING_S
 
     def revive(self, contender: Contender) -> bool:
         """Forget a framework's declines. Return whether there were any."""

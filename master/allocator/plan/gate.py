@@ -5,11 +5,12 @@ from __future__ import annotations
 from master.allocator.claims import Gate
 from master.allocator.filters import blocked_until
 from master.allocator.placement import exclusion
+from master.allocator.plan import reasons
 from master.allocator.plan.book import Book
 from master.allocator.plan.demand import State
 from master.allocator.plan.headroom import PlanHeadroom
 from master.allocator.plan.tree import Node
-from mesos_py.allocation import Skip, Tenant
+from mesos_py.allocation import Need, Skip, Tenant
 from mesos_py.resources import Resources
 
 
@@ -17,7 +18,8 @@ class PlanGate(Gate):
     """A `Gate` that also keeps claims from racing past the offers of a plan.
 
     Frameworks with needs have bookings. For those without, a claim may exceed its consumer's target
-    only on an agent that no hungry consumer below its target could use.
+    only on an agent that no hungry consumer below its target could use. Claims for a named need also
+    follow the order of placement on owned hosts.
     """
 
     _headroom: PlanHeadroom
@@ -30,12 +32,31 @@ class PlanGate(Gate):
         if self._headroom.has_reservation(self.contender.role, self._agents[agent_id]):
             return None
         leaf, amounts = book.leaf(self.contender.role), resources.unreserved.scalars
+        if (better := self._fills_first(book, leaf, resources)) is not None:
+            text = f"consumer {leaf.path} {reasons.prefers(book, better, leaf)}"
+            return Skip("plan", text, agent_id)
         deficit = book.deficit(leaf)
         is_within = all(amounts.get(name, 0) <= max(0, milli) for name, milli in deficit.items())
         if is_within or (rival := self._rival(book, leaf, agent_id, available)) is None:
             return None
         text = f"consumer {leaf.path} has reached its target, and {rival.path} has not"
         return Skip("plan", text, agent_id)
+
+    def _fills_first(self, book: Book, leaf: Node, resources: Resources) -> Book | None:
+        """Return a book with room that comes first for a claim, such as the leaf's own hosts.
+
+        A framework cannot see who owns a host, and commits a new need before it has bookings. A
+        rejection makes it wait for them. Rejections soon stop, in case it cannot use that room.
+        """
+        if not (book.siblings and self._need_name) or resources.has_reserved:
+            return None
+        headroom, contender = self._headroom, self.contender
+        need = Need(contender.role, Resources(dict(resources.scalars)))
+        tier = book.tier(leaf)
+        better = (each for each in book.siblings if each.hosts and each.tier(leaf) < tier)
+        found = next((each for each in better if headroom.has_room(each, contender, need)), None)
+        may_reject = found and headroom.state.demand.steer(contender, self._need_name, self._now_s)
+        return found if may_reject else None
 
     def _rival(self, book: Book, leaf: Node, agent_id: str, free: Resources) -> Node | None:
         """Return another leaf below its target that would take the agent's free resources."""

@@ -336,7 +336,7 @@ class PlanHeadroom(Headroom):
                 is_idle = other.group is not book.group and self.state.demand.is_idle(
                     contender, other.group.name
                 )
-                if is_reclaiming or (not is_idle and self._has_room(other, contender)):
+                if is_reclaiming or (not is_idle and self.has_room(other, contender)):
                     return other
                 if (book.owner or other.owner) and self._has_offers_enough(other, contender):
                     return other
@@ -361,10 +361,11 @@ class PlanHeadroom(Headroom):
         counted = {name: wanted.get(name, 0) for name in book.names}
         return any(counted.values()) and covers(offered, counted)
 
-    def _has_room(self, book: Book, contender: Contender) -> bool:
-        """Return whether a book has free resources that a framework would take."""
-        guess = Need(contender.role, Resources(self.state.guessed_size(book, contender)))
-        need = contender.needs[-1] if contender.needs else guess
+    def has_room(self, book: Book, contender: Contender, need: Need | None = None) -> bool:
+        """Return whether a book has room for a need, by default the framework's last or a guess."""
+        if need is None:
+            guess = Need(contender.role, Resources(self.state.guessed_size(book, contender)))
+            need = contender.needs[-1] if contender.needs else guess
         size = need.resources
         if not size or _exceeds(size.scalars, book.available(book.leaf(contender.role))):
             return False
