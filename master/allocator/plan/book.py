@@ -452,20 +452,34 @@ class Book:
         Targets are rounded to `grains`. `first` is the size of one task of the unplanned roles.
         `floors` holds the advance reservations of the leaves.
         """
-        table = [[0] * len(self.tree.nodes) for _ in self.names]
-        for name, row in zip(self.names, table, strict=True):
-            for index, amounts in wants.items():
-                row[index] = amounts.get(name, 0)
         self._grains, self._first, self.unbounded = grains, first, unbounded
         self._floors = floors or {}
         if self.siblings and self.tree.limited:
             self._calculators = self._new_calculators([self._limited(c) for c in self.columns])
-        self.targets = self._compute(table, grains)
+        self.targets = self._compute(self._table(wants), grains)
         self._exact = None if self.in_slots else self.targets
         self.stale, self.drifted, self.changed = False, False, True
         self._keys = {index: self.key(index) for index in self._keys}
         self._order = sorted(self._keys.values())
         self._moved.clear()
+
+    @property
+    def grains(self) -> dict[str, int]:
+        """The amount of each resource that targets are rounded to."""
+        return dict(zip(self.names, self._grains, strict=True))
+
+    def exact_targets_for(self, wants: Mapping[int, Quantities]) -> dict[int, dict[str, int]]:
+        """Return the unrounded targets that another demand would give the leaves, by node index."""
+        targets = self._compute(self._table(wants), [1] * len(self.names))
+        pairs = list(zip(self.names, targets, strict=True))
+        return {index: {name: each.total[index] for name, each in pairs} for index in wants}
+
+    def _table(self, wants: Mapping[int, Quantities]) -> list[list[int]]:
+        table = [[0] * len(self.tree.nodes) for _ in self.names]
+        for name, row in zip(self.names, table, strict=True):
+            for index, amounts in wants.items():
+                row[index] = amounts.get(name, 0)
+        return table
 
     def _limited(self, column: Column) -> Column:
         """Reduce the limits by what is held in the group's other books."""

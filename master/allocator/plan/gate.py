@@ -18,8 +18,8 @@ class PlanGate(Gate):
     """A `Gate` that also keeps claims from racing past the offers of a plan.
 
     Frameworks with needs have bookings. For those without, a claim may exceed its consumer's target
-    only on an agent that no hungry consumer below its target could use. Claims for a named need also
-    follow the order of placement on owned hosts.
+    only on an agent that no hungry consumer below its target could use. Claims for a named need
+    also follow the order of placement on owned hosts.
     """
 
     _headroom: PlanHeadroom

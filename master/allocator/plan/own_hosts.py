@@ -40,20 +40,27 @@ class OwnHosts:
         """Return how many tasks of each wait fit, leaving out the waits of which none do."""
         found: dict[Wait, int] = {}
         exhausted: set[Hashable] = set()
+        too_large: list[Wait] = []
         # The needs with the fewest agents to choose from go first.
         for wait in sorted(waits, key=lambda each: self._policy.agents_for(each).bit_count()):
             need = wait.need
             key = self._policy.agents_for(wait), need.resources, need.per_agent, wait.together
             if key in exhausted or (need.same and not need.same_is_preferred):
                 continue
-            if count := self._take(wait):
+            if count := self._take(wait, at_least=wait.together):
                 found[wait] = count
+            elif wait.need.gang:
+                too_large.append(wait)
             if count < wait.count:
                 exhausted.add(key)
+        # A gang that also needs other agents may wait for long, so it gets only what is left.
+        for wait in too_large:
+            if count := self._take(wait, at_least=1):
+                found[wait] = count
         return found
 
-    def _take(self, wait: Wait) -> int:
-        """Use up room for the tasks of a wait, and return their number. A gang fits only whole."""
+    def _take(self, wait: Wait, *, at_least: int) -> int:
+        """Use up room for the tasks of a wait and return their number, or 0 if too few fit."""
         counts, left = dict[str, int](), wait.count
         for book, agents in self._books:
             for agent in self._policy.reach.agents(agents & self._policy.agents_for(wait)):
@@ -61,7 +68,7 @@ class OwnHosts:
                     break
                 counts[agent.agent_id] = count = min(left, self._fitting(book, agent, wait))
                 left -= count
-        if wait.need.gang and left:
+        if wait.count - left < at_least:
             return 0
         for agent_id, count in counts.items():
             if count:

@@ -8,9 +8,11 @@ from functools import cached_property
 
 from master.allocator.plan import reasons
 from master.allocator.plan.book import IDLE_OWNER, Book
+from master.allocator.plan.group_shares import GroupShares
 from master.allocator.plan.survey import Retargeting, Survey, agents_of
 from master.allocator.quantities import Quantities, add, covers, dominant, scaled
 from master.allocator.roles import Contender
+from master.allocator.scheduler.entitlement import units_within_guarantee
 from master.allocator.scheduler.policy import Cause, Policy, Pool, Spent, Terms
 from master.allocator.scheduler.shares import Node
 from master.allocator.scheduler.waits import Wait
@@ -34,7 +36,24 @@ class PlanPolicy(Retargeting):
         self.reclaims_first = rules.order == "reclaim-first"
         self._beyond_deadband: dict[tuple[str, Wait], bool] = {}
         self._pools = {each.book.name: self._divide(each) for each in self.surveys}
+        # By the name of a book with siblings, the shares of its group.
+        self._groups: dict[str, GroupShares] = {}
+        for group in self.state.plan.groups:
+            surveys = [each for each in self.surveys if each.book.group is group]
+            if len(surveys) > 1:
+                self._join(surveys)
         return list(self._pools.values())
+
+    def _join(self, surveys: Sequence[Survey]) -> None:
+        """Apply the shares of a whole group to each of its books."""
+        group = GroupShares(self, surveys)
+        for survey in surveys:
+            pool, self._groups[survey.book.name] = self._pools[survey.book.name], group
+            usable = (wait for wait in self.waits if self.agents_for(wait) & pool.agents)
+            # Ownership comes before shares. Protection would keep an owner from pausing tasks,
+            # and from reclaiming its hosts for a gang that also needs other agents.
+            if not any(units_within_guarantee(self, wait, [pool]) for wait in usable):
+                group.protect(survey)
 
     def _divide(self, survey: Survey) -> Pool:
         """Give each leaf its target and its ownership, and divide the target among its members."""
@@ -110,6 +129,9 @@ class PlanPolicy(Retargeting):
             return True
         if self._rules.order == "no-share-reclaim":
             return False
+        group = self._groups.get(pool.name)
+        if group and not group.covers(wait, _level(pool, wait, victim), rounds_up=rounds_up):
+            return False
         if victim.key.kind != "consumer":
             return True
         if not rounds_up and self._is_only_rounded_up(pool, wait):
@@ -180,4 +202,22 @@ class PlanPolicy(Retargeting):
             return "shares are not reclaimed (order), so it waits for tasks to end"
         if any(self._beyond_deadband.get((pool.name, wait)) is False for pool in self.pools):
             return "what it lacks is within the deadband, so it waits for tasks to end"
+        if not is_owner and self._is_beyond_group_shares(wait):
+            return "it would exceed its share of the whole group, so it waits for tasks to end"
         return ""
+
+    def _is_beyond_group_shares(self, wait: Wait) -> bool:
+        """Return whether a task exceeds its user's share of every group that it can use."""
+        user_level = len(self.pools[0].shares.path(*wait.contender.pair)) - 2
+        groups = {self._groups.get(p.name) for p in self.pools if p.agents & self.agents_for(wait)}
+        return bool(groups) and all(
+            group and not group.covers(wait, user_level, rounds_up=False) for group in groups
+        )
+
+
+def _level(pool: Pool, wait: Wait, rival: Node) -> int:
+    """Return the level of a need's path at which a rival node is its sibling."""
+    if rival.key.kind == "consumer":
+        return 0
+    path = pool.shares.path(*wait.contender.pair)
+    return next(level for level, node in enumerate(path, 1) if rival in node.children)

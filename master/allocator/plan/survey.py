@@ -119,6 +119,10 @@ class Retargeting(Policy):
         """Return whether some tasks of a wait fit on their consumer's hosts, outside a book."""
         return wait in self.at_home and book.owner != book.leaf(wait.contender.role).path
 
+    def declared_wants(self, agents: Mask, holdings: Mapping[Contender, Quantities]) -> list[Want]:
+        """Return all waiting work that can run on some agents, even if it fits at home."""
+        return self._waiting_wants(agents, holdings)
+
     def _wants_in(self, survey: Survey) -> list[Want]:
         """Return the waiting work in a book, without the tasks that fit on their own hosts."""
         waits = self.waits
@@ -141,6 +145,8 @@ class Survey:
     Attributes:
         holdings: What each framework holds, without its offers.
         wants: What the frameworks want beyond that.
+        inferred: The part of `wants` that comes from frameworks without needs.
+        ownerless: Unused reservations, and the tasks of frameworks that have left their role.
     """
 
     def __init__(self, policy: Retargeting, book: Book) -> None:
@@ -148,9 +154,9 @@ class Survey:
         self.agents = agents_of(book, policy.reach)
         self.holdings: dict[Contender, Quantities] = {}
         self.wants: list[Want] = []
+        self.inferred: dict[Contender, Quantities] = {}
+        self.ownerless: dict[Pair, Quantities] = {}
         self._policy = policy
-        # Unused reservations, and the tasks of frameworks that have left their role.
-        self._ownerless: dict[Pair, Quantities] = {}
         # The leaves that want everything, and the sizes of the tasks that each role waits for.
         self._unbounded: set[int] = set()
         self._sizes: list[tuple[str, Quantities]] = []
@@ -158,7 +164,7 @@ class Survey:
             if (contender := policy.roster.contender(*pair)) is not None:
                 self.holdings[contender] = held
             else:
-                self._ownerless[pair] = held
+                self.ownerless[pair] = held
         for wait in policy.waits:
             if policy.agents_for(wait) & self.agents:
                 self._sizes.append((wait.contender.role, wait.size))
@@ -196,6 +202,7 @@ class Survey:
             if everything:
                 more = subtract(everything, self.holdings.get(contender, {}))
                 self.wants.append(Want(contender, mask, more))
+                self.inferred[contender] = more
                 self._unbounded.add(book.leaf(contender.role).index)
                 self._sizes.append((contender.role, size))
 
@@ -219,13 +226,23 @@ class Survey:
         policy, book = self._policy, self.book
         capacity = policy.reach.capacity(self.agents)
         tree = ShareTree(policy.roster, capacity, policy.options.unfair, self._consumer_node)
-        for pair, held in self._ownerless.items():
+        for pair, held in self.ownerless.items():
             tree.add(*pair, held, held)
         confined = fill(tree, self.holdings, self.wants, policy.reach, self.agents)
         for contender, count in confined.items():
             key = book.name, book.leaf(contender.role).index
             policy.state.confined.setdefault(key, count)
         return tree
+
+    @cached_property
+    def held_by_leaf(self) -> Mapping[int, Quantities]:
+        """What each leaf holds without its offers, by node index."""
+        found: dict[int, dict[str, int]] = {}
+        parts = [(role, held) for (_, role), held in self.ownerless.items()]
+        parts += ((contender.role, held) for contender, held in self.holdings.items())
+        for role, held in parts:
+            add(found.setdefault(self.book.leaf(role).index, {}), held)
+        return found
 
     def _consumer_node(self, role: str) -> Node:
         leaf = self.book.leaf(role)
@@ -255,11 +272,9 @@ class Survey:
                 index = book.tree.by_path[node.key.consumer].index
                 found[index] = {name: node.demand(name) for name in book.names}
             return found
-        parts = [(role, held) for (_, role), held in self._ownerless.items()]
-        parts += ((contender.role, held) for contender, held in self.holdings.items())
-        parts += ((want.contender.role, want.amounts) for want in self.wants)
-        for role, amounts in parts:
-            add(found.setdefault(book.leaf(role).index, {}), amounts)
+        found = {index: dict(held) for index, held in self.held_by_leaf.items()}
+        for want in self.wants:
+            add(found.setdefault(book.leaf(want.contender.role).index, {}), want.amounts)
         return found
 
     def _unplanned_task(self) -> Vector:

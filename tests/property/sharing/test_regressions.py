@@ -6,7 +6,7 @@ import pytest
 
 from tests.kit.sharing.generator import generate
 from tests.kit.sharing.runner import run
-from tests.kit.sharing.scenario import Job, Role, Scenario
+from tests.kit.sharing.scenario import Job, Plan, Role, Scenario
 
 SMALL, MEDIUM, LARGE = (1, 2, 0), (2, 4, 0), (4, 8, 0)
 
@@ -300,6 +300,9 @@ SEEDS = {
     "unit-past-its-bound-does-not-resume-on-a-new-loan": 500283,
     "loan-beside-an-idle-guarantee-is-used": 500317,
     "third-loan-on-an-agent-is-used": 500407,
+    "gang-wants-other-agents-only-beyond-its-owned-hosts": 500245,
+    "borrower-with-its-share-of-the-group-does-not-preempt": 500425,
+    "share-of-the-group-does-not-keep-a-gang-off-its-owned-host": 500775,
 }
 
 
@@ -308,3 +311,13 @@ def test_generated_scenario_breaks_no_rule(seed):
     result = run(generate(seed))
 
     assert not result.violation, result.report()
+
+
+@pytest.mark.parametrize("gang", [False, True])
+@pytest.mark.parametrize("scheduler", ["jobs", "transactions"])
+def test_scheduler_that_places_its_own_tasks_fills_its_owned_host_first(scheduler, gang):
+    job = Job("eve", 6, role="web", scheduler=scheduler, gang=gang)
+    result = run(Scenario((LARGE,) * 3, (job,), (Role("web", hosts=(2,)),), plan=Plan()))
+
+    assert not result.violation, result.report()
+    assert [text for _, text in result.timeline].count("j0 on h2 starts") == 4

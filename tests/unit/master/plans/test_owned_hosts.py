@@ -3,11 +3,14 @@
 import pytest
 
 from bench.plans.virtual import Load, slots
+from master.allocator.plan.demand import STEERING_S
 from mesos_py.model.task_states import TASK_RUNNING
+from mesos_py.model.task_units import UnitLabels
 from mesos_py.resources import Resources
 from mesos_py.v1.scheduler_pb2 import Event
 from tests.kit.master.plan_world import apply, join, need, new_world, read, successor
 from tests.kit.master.plans import EAGER, GROUP, Placed, plan_text, planned, read_status
+from tests.kit.master.transactions import SharedFramework
 
 OWNER = 'owned_hosts = ["node1"], lend = true'
 LENDING = {"web": OWNER, "batch": "borrow = true"}
@@ -55,6 +58,31 @@ def test_borrower_with_needs_gets_no_offer_of_an_owned_host_while_its_other_offe
     batch.set_want(2)
     cluster.run_for(2)
     assert [offer.hostname for offer in batch.offers.values()] == ["node2"]
+
+
+@pytest.mark.parametrize(
+    ("role", "first", "last", "reason"),
+    [
+        ("web", "node1", "node2", "first uses the hosts of role 'web'"),
+        ("batch", "node2", "node1", "uses the hosts of role 'web' last"),
+    ],
+)
+def test_claim_that_skips_the_order_of_placement_is_rejected_briefly(role, first, last, reason):
+    world = new_world()
+    agents = {name: world.agent(name) for name in ("node1", "node2")}
+    apply(world, LENDING)
+    shared = SharedFramework(world, role=role)
+
+    def rejections(task_id, host):
+        claim = shared.claim(task_id, agents[host])
+        UnitLabels(need="job").add_to(claim.task)
+        return shared.commit(claim).rejections
+
+    (rejection,) = rejections("t1", last)
+    assert reason in rejection.message
+    assert not rejections("t2", first)
+    world.advance(STEERING_S)
+    assert not rejections("t3", last)
 
 
 @pytest.mark.parametrize(
@@ -186,6 +214,63 @@ def test_gang_can_span_owned_hosts_and_other_agents():
     cluster = planned([4, 4], LENDING)
     web = started(cluster, "web", 2, size=4, gang=True)
     assert web.hosts() == {"node1": 1, "node2": 1}
+
+
+# --- Shares of the whole group -------------------------------------------------------------------
+
+BORROWERS = {"web": OWNER, "a": "borrow = true", "b": "borrow = true"}
+
+
+@pytest.mark.parametrize("units", ["", RESOURCES])
+@pytest.mark.parametrize("stated", [True, False])
+@pytest.mark.parametrize("roles", [("a", "b"), ("a", "a")], ids=["consumers", "users"])
+def test_rivals_with_equal_parts_of_the_group_do_not_swap_places(roles, stated, units):
+    cluster = planned([4, 4], BORROWERS, units, flags=EAGER)
+    loads = [started(cluster, role, 4, stated=stated) for role in roles]
+    for load in loads:
+        load.set_want(20)
+    cluster.run_for(4 * RECLAIM_S)
+    assert [each.hosts() for each in loads] == [{"node2": 4}, {"node1": 4}]
+    assert [each.notices for each in loads] == [[], []]
+
+
+def test_need_that_only_the_share_of_the_group_holds_back_is_explained():
+    cluster = planned([4, 4], BORROWERS, flags=EAGER)
+    loads = [started(cluster, role, 4) for role in ("a", "b")]
+    for load in loads:
+        load.set_want(20)
+    cluster.run_for(RECLAIM_S)
+    c = cluster.core.cluster
+    (why,) = c.allocator.explain_needs(next(iter(c.frameworks)), c.ledger, cluster.loop.now_s)
+    assert "share of the whole group" in why
+
+
+def test_borrower_with_its_share_on_an_owned_host_does_not_preempt_the_owner_elsewhere():
+    cluster = planned([8, 4], LENDING, flags=EAGER)
+    batch = started(cluster, "batch", 3, hosts=["node1"])
+    web = started(cluster, "web", 10, wait_s=RECLAIM_S)
+    batch.need = {}  # The task that it has lost may now run anywhere.
+    batch.set_want(3)
+    cluster.run_for(4 * RECLAIM_S)
+    assert (web.hosts(), web.notices) == ({"node1": 6, "node2": 4}, [])
+    assert len(batch.killed) == 1
+
+
+@pytest.mark.parametrize("roles", [("a", "b", "c"), ("a", "a", "a")], ids=["consumers", "users"])
+def test_victim_keeps_its_share_of_the_group(roles):
+    cluster = planned([8, 4], BORROWERS | {"c": "borrow = true"}, flags=EAGER)
+    within, above = started(cluster, roles[0], 4), started(cluster, roles[1], 8)
+    late = started(cluster, roles[2], 2, wait_s=4 * RECLAIM_S)
+    assert (within.notices, len(above.killed), len(late.running)) == ([], 2, 2)
+
+
+def test_gang_claims_a_share_of_other_agents_only_for_members_that_do_not_fit_at_home():
+    cluster = planned([4, 8], LENDING, flags=EAGER)
+    started(cluster, "batch", 12)
+    web = started(cluster, "web", 3, size=2, gang=True)
+    assert row(cluster, "all", "web").target["slots"] == 2
+    cluster.run_for(RECLAIM_S)
+    assert web.hosts() == {"node1": 2, "node2": 1}
 
 
 # --- Nested consumers and ratios -----------------------------------------------------------------
