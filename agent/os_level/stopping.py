@@ -39,55 +39,87 @@ def _process(pid: int) -> Process | None:
     return Process(pid, int(fields[1]), int(fields[3]), int(fields[19]))
 
 
-def process_table() -> dict[int, Process]:
-    """Return all processes of the host by pid."""
-    with os.scandir("/proc") as entries:
-        pids = [int(each.name) for each in entries if each.name.isdigit()]
-    return {pid: found for pid in pids if (found := _process(pid)) is not None}
+class ProcessTable:
+    """One reading of all processes of the host, which can be searched for many containers."""
+
+    def __init__(self) -> None:
+        with os.scandir("/proc") as entries:
+            pids = [int(each.name) for each in entries if each.name.isdigit()]
+        self._by_pid = {each.pid: each for each in map(_process, pids) if each is not None}
+        self._children: defaultdict[int, list[Process]] = defaultdict(list)
+        for each in self._by_pid.values():
+            self._children[each.parent].append(each)
+        # The container id in each environment that was read. Reading one is slow, and every
+        # search asks for those of the other containers' main processes.
+        self._marks: dict[int, str] = {}
+
+    def generations(
+        self, container_id: str, main: int, ticks: int, known: Mapping[int, int]
+    ) -> list[list[Process]]:
+        """Return a container's processes, except its output relay, with parents before children.
+
+        `main` and `ticks` identify the main process. `known` has the start times of processes that
+        were found before, by pid. Such a process may since have lost the parent that led to it.
+        """
+        table, children = self._by_pid, self._children
+        # A pid is not reused while its session has members.
+        session = main if main not in table or table[main].ticks == ticks else None
+        found = [
+            each
+            for each in table.values()
+            if each.session == session
+            or known.get(each.pid) == each.ticks
+            or (each.ticks >= ticks and self._is_marked_orphan(each, container_id, ticks))
+        ]
+        members = {each.pid: each for each in found}
+        while found:
+            new = [each for each in children[found.pop().pid] if each.pid not in members]
+            members.update((each.pid, each) for each in new)
+            found += new
+        if main in members and _is_relay(main):
+            del members[main]
+        result = []
+        generation = [each for each in members.values() if each.parent not in members]
+        while generation:
+            result.append(generation)
+            generation = [child for each in generation for child in children[each.pid]]
+        return result
+
+    def _is_marked_orphan(self, process: Process, container_id: str, ticks: int) -> bool:
+        """Return whether a process has the container's id, and a parent older than the container.
+
+        The warden and init, which adopt orphans, are such parents.
+        """
+        parent = self._by_pid.get(process.parent)
+        if parent is not None and parent.ticks > ticks:
+            return False
+        if (marked := self._marks.get(process.pid)) is None:
+            marked = self._marks[process.pid] = marked_container(process.pid)
+        return marked == container_id or marked.startswith(f"{container_id}..")
 
 
-def generations(
-    table: Mapping[int, Process], container_id: str, main: int, ticks: int, known: Mapping[int, int]
-) -> list[list[Process]]:
-    """Return a container's processes, except its output relay, with parents before children.
+def first_generation(main: int, ticks: int) -> list[Process]:
+    """Return a container's main process, or its children if it is the output relay."""
+    process = _process(main)
+    if process is None or process.ticks != ticks:
+        return []
+    return children_of([process]) if _is_relay(main) else [process]
 
-    `main` and `ticks` identify the main process. `known` has the start times of processes that were
-    found before, by pid. Such a process may since have lost the parent through which it was found.
+
+def children_of(parents: Iterable[Process]) -> list[Process]:
+    """Return the children of some processes, without reading all processes of the host.
+
+    The result can be incomplete, and is empty on a kernel without CONFIG_PROC_CHILDREN.
     """
-    # A pid is not reused while its session has members.
-    session = main if main not in table or table[main].ticks == ticks else None
-    children: defaultdict[int, list[Process]] = defaultdict(list)
     found: list[Process] = []
-    for each in table.values():
-        children[each.parent].append(each)
-        if each.session == session or known.get(each.pid) == each.ticks:
-            found.append(each)
-        elif each.ticks >= ticks and _was_adopted(each, table, ticks):
-            marked = marked_container(each.pid)
-            if marked == container_id or marked.startswith(f"{container_id}.."):
-                found.append(each)
-    members = {each.pid: each for each in found}
-    while found:
-        new = [each for each in children[found.pop().pid] if each.pid not in members]
-        members.update((each.pid, each) for each in new)
-        found += new
-    if main in members and _is_relay(main):
-        del members[main]
-    result = []
-    generation = [each for each in members.values() if each.parent not in members]
-    while generation:
-        result.append(generation)
-        generation = [child for each in generation for child in children[each.pid]]
-    return result
-
-
-def _was_adopted(process: Process, table: Mapping[int, Process], ticks: int) -> bool:
-    """Return whether the parent is older than the container, as the warden and init are.
-
-    Only such processes need a look at their environment, which is slow.
-    """
-    parent = table.get(process.parent)
-    return parent is None or parent.ticks <= ticks
+    for parent in parents:
+        pids: list[bytes] = []
+        for thread in _threads(parent):
+            with contextlib.suppress(OSError):
+                pids += read_file(f"/proc/{parent.pid}/task/{thread}/children").split()
+        listed = (_process(int(pid)) for pid in pids)
+        found += (each for each in listed if each is not None and each.parent == parent.pid)
+    return found
 
 
 def _is_relay(pid: int) -> bool:
@@ -99,14 +131,15 @@ def _is_relay(pid: int) -> bool:
 
 def is_stopped(process: Process) -> bool:
     """Return whether all threads of a process have stopped or exited."""
-    if not _exists(process):
-        return True
-    try:
-        threads = os.listdir(f"/proc/{process.pid}/task")  # noqa: PTH208
-    except OSError:
-        return True
-    states = (stat_fields(f"{process.pid}/task/{thread}") for thread in threads)
+    states = (stat_fields(f"{process.pid}/task/{thread}") for thread in _threads(process))
     return all(not fields or fields[0] in _IDLE_STATES for fields in states)
+
+
+def _threads(process: Process) -> list[str]:
+    try:
+        return os.listdir(f"/proc/{process.pid}/task") if _exists(process) else []  # noqa: PTH208
+    except OSError:
+        return []
 
 
 def _exists(process: Process) -> bool:

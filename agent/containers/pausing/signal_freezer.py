@@ -2,15 +2,20 @@
 
 Parents are stopped before their children, one generation at a time. A shell with job control would
 otherwise see its child stop and move on, and a parent in vfork would wait forever for a child that
-was stopped before its exec. The search is repeated until it finds no process that still runs.
+was stopped before its exec.
+
+The descendants of the main process are stopped first, because finding them is cheap. Orphans can be
+found only by a search of all processes, which is repeated until it finds no new process.
 """
 
 from __future__ import annotations
 
 import asyncio
+import math
 import signal
 import time
 from collections.abc import Callable
+from dataclasses import dataclass
 from typing import Any, Final
 
 from agent.containers.pausing.freezer import FREEZE_TIMEOUT_S
@@ -20,27 +25,44 @@ from mesos_py.errors import Refused, Unavailable
 
 # One search can miss a process that is in the middle of an exec, or whose parent has just exited.
 _CLEAN_SEARCHES: Final = 2
+# On a busy machine, one search can outlast the timeout. A container counts as forking without end
+# only if this many searches have found new processes.
+_MIN_FORKING_SEARCHES: Final = 5
 _FIRST_POLL_S: Final = 0.001
 _MAX_POLL_S: Final = 0.1
 
 
+@dataclass(slots=True)
+class _Search:
+    run: Callable[[stopping.ProcessTable], list[list[Process]]]
+    found: list[list[Process]] | None = None
+
+
 class ProcessTables:
-    """Reads /proc in a thread. Containers that are paused together share each reading."""
+    """Searches /proc in a thread. Containers that are paused together share each reading."""
 
     def __init__(self) -> None:
         self._lock = asyncio.Lock()
-        self._readings = 0
-        self._table: dict[int, Process] = {}
+        self._waiting: list[_Search] = []
 
-    async def read(self) -> dict[int, Process]:
-        """Return a table whose reading began after this call."""
-        before = self._readings
+    async def search(
+        self, container_id: str, main: int, ticks: int, known: dict[int, int]
+    ) -> list[list[Process]]:
+        """Return `ProcessTable.generations` for a reading that began after this call."""
+        search = _Search(lambda table: table.generations(container_id, main, ticks, known))
+        self._waiting.append(search)
         async with self._lock:
-            if self._readings == before or not self._table:
-                self._readings += 1
-                self._table = {}
-                self._table = await asyncio.to_thread(stopping.process_table)
-            return self._table
+            while search.found is None:
+                batch = list(self._waiting)
+                await asyncio.to_thread(_run_searches, batch)
+                del self._waiting[: len(batch)]
+        return search.found
+
+
+def _run_searches(batch: list[_Search]) -> None:
+    table = stopping.ProcessTable()
+    for each in batch:
+        each.found = each.run(table)
 
 
 class SignalFreezer:
@@ -65,25 +87,34 @@ class SignalFreezer:
         return ["signals", *self._main, list(self._known.items())]
 
     async def freeze(self, is_wanted: Callable[[], bool]) -> None:
-        until_s, clean = time.monotonic() + self._timeout_s, 0
+        until_s = time.monotonic() + self._timeout_s
+        generation = await asyncio.to_thread(stopping.first_generation, *self._main)
+        while generation and is_wanted() and time.monotonic() < until_s:
+            await self._stop(generation, is_wanted)
+            generation = await asyncio.to_thread(stopping.children_of, generation)
+        clean = forking = 0
         while clean < _CLEAN_SEARCHES and is_wanted():
-            clean += 1
-            for generation in await self._search():
-                if any(self._known.get(each.pid) != each.ticks for each in generation):
-                    clean = 0
-                self._known.update((each.pid, each.ticks) for each in generation)
-                await self._stop(generation, until_s, is_wanted)
-            if not clean and time.monotonic() >= until_s:
+            found = await self._search()
+            has_new = any(self._known.get(each.pid) != each.ticks for one in found for each in one)
+            for generation in found:
+                await self._stop(generation, is_wanted)
+            clean, forking = (0, forking + 1) if has_new else (clean + 1, forking)
+            if has_new and forking >= _MIN_FORKING_SEARCHES and time.monotonic() >= until_s:
                 raise Unavailable(f"it still started processes after {self._timeout_s:g} s")
 
-    async def _stop(
-        self, processes: list[Process], until_s: float, is_wanted: Callable[[], bool]
-    ) -> None:
-        poll_s = _FIRST_POLL_S
-        while is_wanted() and (processes := await asyncio.to_thread(_signal_running, processes)):
-            if time.monotonic() >= until_s:
+    async def _stop(self, processes: list[Process], is_wanted: Callable[[], bool]) -> None:
+        """Stop some processes and wait for them. The timeout counts from the first signal."""
+        self._known.update((each.pid, each.ticks) for each in processes)
+        poll_s, until_s = _FIRST_POLL_S, math.inf
+        while is_wanted():
+            # Only a look that began after the timeout proves that a process is late.
+            is_late = time.monotonic() >= until_s
+            if not (processes := await asyncio.to_thread(_signal_running, processes)):
+                return
+            if is_late:
                 pid = processes[0].pid
                 raise Unavailable(f"process {pid} did not stop within {self._timeout_s:g} s")
+            until_s = min(until_s, time.monotonic() + self._timeout_s)
             await asyncio.sleep(poll_s)
             poll_s = min(2 * poll_s, _MAX_POLL_S)
 
@@ -91,11 +122,7 @@ class SignalFreezer:
         await asyncio.to_thread(stopping.continue_all, await self._search())
 
     async def _search(self) -> list[list[Process]]:
-        table = await self._tables.read()
-        pid, ticks = self._main
-        return await asyncio.to_thread(
-            stopping.generations, table, self._container_id, pid, ticks, self._known
-        )
+        return await self._tables.search(self._container_id, *self._main, self._known)
 
 
 def _signal_running(processes: list[Process]) -> list[Process]:

@@ -12,9 +12,11 @@ The warden imports this module, so it may only depend on the standard library.
 
 from __future__ import annotations
 
+import functools
 import os
 import socket
 import time
+from collections.abc import Callable
 from typing import Any, Final
 
 from agent.os_level import stopping
@@ -83,8 +85,11 @@ class Leases:
 
     def thaw_due(self) -> None:
         """Thaw the containers whose leases have ended. A failed attempt is repeated later."""
+        if not self._leases:
+            return
         now_s = time.monotonic()
-        table: dict[int, stopping.Process] = {}
+        # The processes are read at most once, and only if a lease needs them.
+        table = functools.cache(stopping.ProcessTable)
         for container_id, lease in self._leases.items():
             if lease.due_s is None or lease.due_s > now_s:
                 continue
@@ -96,7 +101,7 @@ class Leases:
             lease.due_s = None if done or now_s > lease.until_s + _GIVE_UP_S else now_s + _RETRY_S
 
 
-def _thaw(container_id: str, lease: _Lease, table: dict[int, stopping.Process]) -> bool:
+def _thaw(container_id: str, lease: _Lease, table: Callable[[], stopping.ProcessTable]) -> bool:
     """Try to thaw a container, and return whether that is done. Raises OSError."""
     kind, *details = lease.how
     if kind == "docker":
@@ -105,9 +110,7 @@ def _thaw(container_id: str, lease: _Lease, table: dict[int, stopping.Process]) 
         _write(*details)
     else:
         pid, ticks, stopped = details
-        if not table:
-            table.update(stopping.process_table())
-        stopping.continue_all(stopping.generations(table, container_id, pid, ticks, dict(stopped)))
+        stopping.continue_all(table().generations(container_id, pid, ticks, dict(stopped)))
     return True
 
 

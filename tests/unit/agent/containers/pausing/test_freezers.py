@@ -1,15 +1,18 @@
 """Stopping of real process trees with signals, and freezes that do not complete."""
 
+import asyncio
 import contextlib
 import os
 import signal
 import subprocess
 import uuid
 from pathlib import Path
+from types import SimpleNamespace
 
 import psutil
 import pytest
 
+from agent.containers.pausing import signal_freezer
 from agent.containers.pausing.cgroup_freezer import CgroupFreezer, find_freezer
 from agent.containers.pausing.signal_freezer import ProcessTables, SignalFreezer
 from agent.containers.warden.leases import Leases
@@ -24,7 +27,7 @@ from tests.kit.agent.fake_master import eventually
 @pytest.fixture
 def start(tmp_path):
     """Provide a function that starts a container, and returns its freezer and main process."""
-    started = []
+    started, tables = [], ProcessTables()
 
     def start(script, **options):
         name = uuid.uuid4().hex
@@ -33,7 +36,7 @@ def start(tmp_path):
             ["bash", "-c", script], cwd=tmp_path, env=environment, start_new_session=True
         )
         started.append(main)
-        freezer = SignalFreezer(ProcessTables(), name, main.pid, start_ticks(main.pid), **options)
+        freezer = SignalFreezer(tables, name, main.pid, start_ticks(main.pid), **options)
         return freezer, psutil.Process(main.pid)
 
     yield start
@@ -103,6 +106,60 @@ async def test_process_that_does_not_stop_fails_the_freeze(start, monkeypatch):
         await freezer.freeze(lambda: True)
     await freezer.thaw()
     assert not is_stopped(main)
+
+
+@pytest.mark.skipif(
+    not Path("/proc/thread-self/children").exists(), reason="needs CONFIG_PROC_CHILDREN"
+)
+async def test_descendants_are_stopped_before_the_first_search(start, monkeypatch):
+    freezer, main = start("sleep 600; :")
+    child, table, seen = await sleeper(main), stopping.ProcessTable, []
+
+    def read():
+        seen.append(is_stopped(main) and is_stopped(child))
+        return table()
+
+    monkeypatch.setattr(stopping, "ProcessTable", read)
+    await freezer.freeze(lambda: True)
+    assert seen == [True, True]
+
+
+async def test_simultaneous_searches_read_each_environment_at_most_twice(start, monkeypatch):
+    mains, read, tables = [start("exec sleep 600")[1].pid for _ in range(8)], [], ProcessTables()
+    monkeypatch.setattr(stopping, "marked_container", lambda pid: read.append(pid) or "")
+    searches = (tables.search("c", pid, start_ticks(pid), {}) for pid in mains)
+    found = await asyncio.gather(*searches)
+    assert [first.pid for [first], *_ in found] == mains
+    # The first search has a reading to itself, and the others share the second.
+    assert 1 <= max(map(read.count, mains)) <= 2
+
+
+async def test_searches_that_outlast_the_timeout_do_not_fail_the_freeze(start, monkeypatch):
+    freezer, main = start("sleep 600; :")
+    child, table, clock = await sleeper(main), stopping.ProcessTable, [0.0]
+
+    def read_slowly():
+        clock[0] += 60
+        return table()
+
+    monkeypatch.setattr(signal_freezer, "time", SimpleNamespace(monotonic=lambda: clock[0]))
+    monkeypatch.setattr(stopping, "ProcessTable", read_slowly)
+    monkeypatch.setattr(stopping, "children_of", lambda _: [])
+    await freezer.freeze(lambda: True)
+    assert is_stopped(child)
+
+
+async def test_container_in_which_every_search_finds_a_new_process_fails(start, monkeypatch):
+    freezer, main = start("exec sleep 600", timeout_s=0)
+    # No process has a negative start time, so these count as exited and get no signal.
+    ticks = iter(range(-1, -100, -1))
+    monkeypatch.setattr(
+        stopping.ProcessTable,
+        "generations",
+        lambda *_: [[stopping.Process(main.pid, 0, 0, next(ticks))]],
+    )
+    with pytest.raises(Unavailable, match="still started processes"):
+        await freezer.freeze(lambda: True)
 
 
 async def test_process_of_another_user_fails_the_freeze(start, monkeypatch):
