@@ -97,6 +97,8 @@ def _on_progress(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> No
     _track_pause(s, job, attempt, status)
     if attempt.paused:
         attempt.message = shortened(status.pause.message, MAX_MESSAGE)
+    elif status.pause.message and attempt.ready:
+        attempt.message = shortened(f"the last pause failed: {status.pause.message}", MAX_MESSAGE)
     elif status.reason != TaskStatus.REASON_RECONCILIATION or attempt.ready:
         attempt.message = "" if attempt.ready else shortened(status.message, MAX_MESSAGE)
     attempt.ready_since_s = min(attempt.ready_since_s, s.now_s) if attempt.ready else math.inf

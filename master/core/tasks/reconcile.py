@@ -84,19 +84,20 @@ def send_current_state(c: Cluster, framework: Framework, task: Task, now: Now) -
 
 
 def send_pause(c: Cluster, framework: Framework, task: Task, now: Now) -> None:
-    """Tell a scheduler that its task has been paused or resumed.
+    """Tell a scheduler that its task has been paused or resumed, or that the pause failed.
 
     The update repeats the latest health and container status. It never overtakes the agent's own
     TASK_RUNNING, which carries the pause too.
     """
     if task.pause is None or not task.state == task.reported_state == TASK_RUNNING:
         return
+    event = "Paused" if task.is_paused else "Pause failed" if task.pause.has_failed else "Resumed"
     status = pb.TaskStatus(
         task_id=pb.TaskID(value=task.task_id),
         agent_id=pb.AgentID(value=task.agent_id),
         state=TASK_RUNNING,
         source=pb.TaskStatus.SOURCE_MASTER,
-        message=f"Paused: {task.pause.message}".removesuffix(": ") if task.is_paused else "Resumed",
+        message=f"{event}: {task.pause.message}".removesuffix(": "),
         timestamp=now.wall_s,
     )
     for earlier in task.statuses:

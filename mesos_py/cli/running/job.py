@@ -505,6 +505,8 @@ class Job:
         self.paused.discard(instance.index)
         if not was_paused or status.state != TASK_RUNNING:
             return ""
+        if pause.message:
+            return f"the pause failed, so it runs on and shares its CPUs: {pause.message}"
         return f"resumed; paused for {format_duration(pause.total_seconds)} in total"
 
     def release(self, instance: Instance) -> None:

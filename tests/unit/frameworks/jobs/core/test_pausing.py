@@ -4,9 +4,11 @@ import pytest
 
 from frameworks.jobs.cli import display
 from frameworks.jobs.core.spec import parse_job
+from master.core.offers import pauses
 from mesos_py.allocation import Pause
 from mesos_py.errors import InvalidValue
 from mesos_py.model.task_units import is_short, unit_labels
+from mesos_py.v1.agent_pb2 import Call
 from tests.kit.job_world.world import World, batch, service, system
 
 
@@ -93,6 +95,25 @@ def test_status_and_listing_show_a_paused_instance(capsys):
     [task] = world.status("work")["tasks"]
     assert (task["state"], task["message"]) == ("running", "")
     assert task["paused_seconds"] == pytest.approx(30, abs=1)
+
+
+def test_status_shows_why_a_pause_failed(monkeypatch):
+    world, process = running()
+    pause(world, process, 30)
+    [task] = next(iter(world.core.cluster.frameworks.values())).tasks.values()
+    report = {"paused": False, "message": "process 7 did not stop"}
+    call = Call.UpdatePause(sequence=task.pause.sequence, failed=True, pause=report)
+    call.framework_id.value, call.task_id.value = task.framework_id, task.task_id
+
+    c = world.core.cluster
+    # This world treats every failure that the master logs as a bug.
+    monkeypatch.setattr(type(c.outbox), "dropped", lambda *_, **__: None)
+    pauses.on_update(c, c.agents[task.agent_id], call, world.now())
+    world.set_role("other")
+    world.run_for(1)
+
+    [task] = world.status("work")["tasks"]
+    assert task["message"] == "the last pause failed: process 7 did not stop"
 
 
 @pytest.mark.parametrize("event", ["none", "crash", "fail_over"])
