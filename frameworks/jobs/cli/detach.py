@@ -22,6 +22,7 @@ from mesos_py.cli.running.spec_options import spec_of
 from mesos_py.cli.upload_option import uploaded
 from mesos_py.config.types import duration_text, resource_size
 from mesos_py.errors import InvalidValue, Unavailable
+from mesos_py.model.task_units import is_short
 
 if TYPE_CHECKING:
     from mesos_py.cli.running.job import Spec
@@ -31,6 +32,8 @@ PROGRAM: Final = "mesos-py run"
 DELETE_AFTER: Final = "7d"
 _TIMEOUT_S: Final = 10.0
 _MAX_STEM: Final = 80
+# The reason for an agent that is large enough, but whose CPUs are in use.
+_LACKS_CPUS: Final = re.compile(r"cpus free(?! beyond)")
 
 # Any other option is refused, including one that `run` gains later.
 _MAPPED: Final = frozenset(
@@ -98,8 +101,17 @@ def submit(master: str | None, options: dict[str, Any]) -> None:
     if files.hint:
         _say(f"note: {files.hint}")
     if plan["unplaced"] >= job["instances"]:
-        _say(f"waiting: {plan['unplaced_reason']}")
+        _say(_without_room(plan["unplaced_reason"], options["time_limit_s"]))
     _say(f"see `mesos-py job status {name}` and `mesos-py job logs -f {name}`")
+
+
+def _without_room(reason: str, limit_s: float | None) -> str:
+    """Describe a job for which nothing is free. Only the master knows whether it pauses others."""
+    if not _LACKS_CPUS.search(reason):
+        return f"waiting: {reason}"
+    if is_short(limit_s):
+        return f"no room is free ({reason}), but the job may start now by pausing other tasks"
+    return f"waiting: {reason}; --time-limit 10m may start it now, by pausing other tasks"
 
 
 def _say(text: str) -> None:

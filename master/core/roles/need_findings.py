@@ -6,7 +6,7 @@ import math
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
-from typing import TypeAlias
+from typing import Final, TypeAlias
 
 from master.allocator.needs import allows
 from master.allocator.placement import exclusion, usable_by
@@ -24,6 +24,7 @@ from mesos_py.resources.gpu_surplus import kept_for_gpus
 from mesos_py.resources.overlap import without
 from mesos_py.resources.vector import milli_text, total
 
+_GPU_REMEDY: Final = "ask for a GPU (--gpus), or run the master with --no-filter-gpu-resources"
 # By agent ID.
 _Amounts: TypeAlias = Mapping[str, Resources]
 
@@ -113,7 +114,8 @@ def _why_no_room(
     if on_surplus:
         free = {agent.agent_id: _surplus(agent, free[agent.agent_id]) for agent in agents}
         if _room(need, agents, free) < count:
-            return f"{wanted}, and what is free is kept for the free GPUs of its agents (gpu-only)"
+            kept = "what is free is kept for the free GPUs of its agents (gpu-only)"
+            return f"{wanted}, and {kept}; {_GPU_REMEDY}"
     ends_s = math.inf if need.max_task_s is None else now.monotonic_s + need.max_task_s
     reached = {a.agent_id: in_the_way(a, need.role, ends_s, now.monotonic_s) for a in agents}
     left = {a.agent_id: _beside(a, reached[a.agent_id], free[a.agent_id]) for a in agents}
@@ -179,7 +181,8 @@ def _closed(agents: Sequence[AgentRow], codes: dict[str, str], reservations: Res
         if codes[agent.agent_id] == "reserved":
             reasons[f"dedicated to role {min(reservations.owners(agent))!r} (reserved)"] += 1
         elif codes[agent.agent_id] == "gpu-only":
-            reasons["with GPUs, which only GPU-capable frameworks may use (gpu-only)"] += 1
+            closed = "with GPUs, which only GPU-capable frameworks may use"
+            reasons[f"{closed} unless the master has --no-filter-gpu-resources (gpu-only)"] += 1
         else:
             reasons[f"because {agent.why_inactive} (inactive)"] += 1
     return ", ".join(f"{_agents(count)} {why}" for why, count in reasons.most_common(3))

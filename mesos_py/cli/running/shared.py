@@ -177,6 +177,10 @@ class SharedPlacement:
         self.wait_reason = self.too_large = ""
         if self._is_pinned:
             self.wait_reason = f"the gang stays on {topology.attribute} {self._value!r}"
+            own = (agent for agent in view if topology.value_of(agent) == self._value)
+            if closed := sorted((each.hostname, each.inactive) for each in own if each.inactive):
+                more = f" and {len(closed) - 1} more" if closed[1:] else ""
+                self.wait_reason += f", and cannot use {closed[0][0]} ({closed[0][1]}){more}"
         elif 0 < room < wanted:
             self.wait_reason = f"{self._demand()}, and there is room for {room} {where}"
         if self._started or not view.agents:

@@ -199,7 +199,8 @@ class Placer:
             name, wanted, _ = (too_small or free.shortfalls(size))[0]
             amount = f"{wanted} MB of {name}" if name in ("mem", "disk") else f"{wanted} {name}"
             if not too_small and self._room.view.is_surplus(agent) and "gpus" in free.scalars:
-                return f"less than {amount} free beyond what the free GPUs keep"
+                kept = "what the free GPUs keep for tasks that ask for a GPU"
+                return f"less than {amount} free beyond {kept}"
             return f"less than {amount} {'in total' if too_small else 'free'}"
         if agent.id in self._kept:
             return f"kept for job {self._kept[agent.id].name!r}"

@@ -6,6 +6,7 @@ from unittest import mock
 import pytest
 
 from frameworks.jobs.cli import detach
+from frameworks.jobs.core.api import dry_run
 from frameworks.jobs.core.control.tasks import template_of
 from mesos_py.cli.commands.tasks import run
 from mesos_py.model.task_output import PIPED_LABEL
@@ -52,6 +53,23 @@ def test_scheduling_options_become_job_fields(submit):
     wanted |= {"role": "r", "user": "u", "env": {"A": "b"}, "delete_after": "7d"}
     assert wanted.items() <= submit(line).document.items()
     assert submit("true").document["replace_after"] == "never"
+
+
+@pytest.mark.parametrize(
+    ("reason", "limit", "expected"),
+    [
+        ("less than 1 cpus free", "10m", "no room is free (REASON), but the job may start now by"),
+        ("less than 1 cpus free", "1h", "waiting: REASON; --time-limit 10m may start it now"),
+        ("less than 9 cpus in total", "10m", "waiting: REASON\n"),
+        ("less than 32 MB of mem free", "1h", "waiting: REASON\n"),
+    ],
+)
+def test_job_without_room_is_told_whether_pausing_can_help(
+    cli, monkeypatch, reason, limit, expected
+):
+    monkeypatch.setattr(dry_run, "unplaced", lambda *_: (1, reason))
+    ended = cli("run", "--detach", "--time-limit", limit, "true")
+    assert expected.replace("REASON", reason) in ended.err
 
 
 def test_priority_and_preemptible_become_job_fields(submit):

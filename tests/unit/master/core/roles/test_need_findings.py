@@ -75,3 +75,5 @@ def test_framework_on_the_gpu_surplus_is_told_what_the_free_gpus_keep():
     assert "kept for the free GPUs" in cause(world, info=info)
     assert "only GPU-capable frameworks" in cause(world, "gpus:1", info=info)
     assert "only GPU-capable frameworks" in cause(world)
+    assert "--gpus" in cause(world, info=info)
+    assert "--no-filter-gpu-resources" in cause(world)

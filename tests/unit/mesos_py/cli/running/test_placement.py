@@ -144,6 +144,19 @@ def test_preempted_member_of_a_plain_gang_returns_to_the_rack_of_the_others():
     assert run.place() == "a"
 
 
+def test_member_that_cannot_rejoin_its_gang_names_the_inactive_agent_of_the_rack():
+    a, b, c = racked(a=(1, "x"), b=(1, "x"), c=(1, "y"))
+    run = Run("--gang -n 2 --same rack", a, b, c)
+    assert run.start() == "ab"
+    run.update(1, PREEMPTED)
+    a, b = a._replace(free=Resources.of(mem=1)), b._replace(inactive="the agent is drained")
+    run.view = replace(run.view, agents={"a": a, "b": b, "c": c})
+
+    assert run.place() == ""
+    expected = f"the gang stays on rack 'x', and cannot use {b.hostname} (the agent is drained)"
+    assert run.placement.wait_reason == expected
+
+
 def test_restarted_gang_leaves_the_rack_on_which_it_failed():
     run = Run("--together -n 2 --same rack --retry 1", *racked(a=(2, "x"), b=(4, "y")))
     assert run.start() == "aa"
