@@ -20,6 +20,7 @@ from master.core.calendar.report import count_short
 from master.core.state.cluster import Cluster
 from master.core.state.machines import MODE
 from master.registry.registrar import Registrar, RegistrarStats
+from mesos_py.base.clock import Now
 from mesos_py.model.task_states import is_terminal
 from mesos_py.resources.vector import MILLI
 from mesos_py.security.caller import UNRESTRICTED, Caller
@@ -30,7 +31,7 @@ from mesos_py.v1 import types_pb2 as pb
 PREFIX: Final = catalog.PREFIX
 
 
-def gauges(c: Cluster, step_failures: int) -> dict[str, float]:
+def gauges(c: Cluster, step_failures: int, now: Now) -> dict[str, float]:
     """Return the current values of the cluster gauges."""
     tasks = [task for each in c.frameworks.values() for task in each.tasks.values()]
     return {
@@ -62,16 +63,16 @@ def gauges(c: Cluster, step_failures: int) -> dict[str, float]:
         "tasks_paused": sum(map(len, c.ledger.loans().values())),
         "lent_cpus": sum(sum(each.values()) for each in c.ledger.loans().values()) / MILLI,
         "advance_reservations": len(c.calendar.by_name),
-        "advance_reservations_short": count_short(c),
+        "advance_reservations_short": count_short(c, now),
         "allocation_seconds": c.allocation.seconds,
         "allocation_longest_seconds": c.allocation.longest_s,
     }
 
 
-def families(c: Cluster, step_failures: int) -> list[Metric]:
+def families(c: Cluster, step_failures: int, now: Now) -> list[Metric]:
     """Collect the cluster's metrics. Per-task series are omitted to bound cardinality."""
     return [
-        *unlabelled(gauges(c, step_failures)),
+        *unlabelled(gauges(c, step_failures, now)),
         *_counter_families(c),
         _lost_work(c),
         *unlabelled({"paused_seconds_total": c.paused_seconds}),
@@ -150,7 +151,7 @@ class MasterMetrics:
         found = [*unlabelled(self._gauges() | counters), *self._host.families()]
         shell = self._election.shell
         if shell is not None:
-            found.extend(families(shell.core.cluster, shell.failures))
+            found.extend(families(shell.core.cluster, shell.failures, shell.now()))
             found.extend(self.jobs.families(caller))
             hide_series(found, metrics_disclosure(shell.core.cluster, caller))
             found.extend(unlabelled({"held_total": shell.lease.held}))

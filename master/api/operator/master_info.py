@@ -33,7 +33,7 @@ class MasterCalls:
 
     def get_metrics(self) -> op.Response:
         c = self._shell.core.cluster
-        stats = gauges(c, self._shell.failures)
+        stats = gauges(c, self._shell.failures, self._shell.now())
         stats.update(c.counters)
         metrics = [pb.Metric(name=f"master/{n}", value=v) for n, v in sorted(stats.items())]
         return op.Response(

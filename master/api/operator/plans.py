@@ -18,6 +18,7 @@ from master.allocator.plan.tree import UNLIMITED, Node
 from master.api.operator.durable_changes import DurableChanges
 from master.api.operator.visibility import Visibility
 from master.api.runtime.shell import Shell
+from master.core.calendar.report import made_short
 from master.core.roles import plans
 from master.core.state.cluster import Cluster
 from master.core.state.disclosure import HIDDEN, Disclosure
@@ -132,6 +133,10 @@ class PlanCalls:
         if checked.plan is not None:
             dropped = {role.removeprefix("/") for role in proposal.drop_roles}
             checked.problems.extend(cluster_checks.check_roles(c, checked.plan, dropped))
+            checked.problems.extend(
+                Problem("W13", "owned_hosts", None, text)
+                for text in made_short(c, checked.plan, self._shell.now())
+            )
             if not c.options.durable:
                 reason = "has neither --work-dir nor --zk, so the plan is lost when it stops"
                 checked.problems.append(Problem("W09", "the master", None, reason))

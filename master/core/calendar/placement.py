@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Final
 
 from master.core.calendar.room import Obstacle, Room, agents_by_name, format_time, peak
@@ -11,26 +11,37 @@ from master.core.roles import plans
 from master.core.state.calendar import MAX_HOSTS, Booked, Reservation, times
 from master.core.state.cluster import Cluster
 from master.core.state.records import Agent
+from mesos_py.base.spelling import did_you_mean
 from mesos_py.errors import Conflict, InsufficientResources, InvalidValue
 from mesos_py.policy import ancestors, is_under
+from mesos_py.resources import Resources
 from mesos_py.resources.vector import milli_text
 from mesos_py.v1 import types_pb2 as pb
 
 _MAX_NAMED: Final = 3
+_NOT_IN_NAMES: Final = frozenset("[]{}*?|, ")
 
 # --- Hosts ---------------------------------------------------------------------------------------
 
 
-def check_hosts(c: Cluster, room: Room, force: bool) -> list[Obstacle]:
+def check_host_names(c: Cluster, hosts: Iterable[str], force: bool) -> None:
+    """Raise InvalidValue for a host without an agent. `force` accepts any plausible name."""
+    for host in sorted(set(hosts) - agents_by_name(c).keys()):
+        if not _NOT_IN_NAMES.isdisjoint(host):
+            reason = "is not a host name; list each host, without ranges or wildcards"
+            raise InvalidValue("hosts", host, reason)
+        if not force:
+            raise InvalidValue("hosts", host, "no reachable agent has this name (can be forced)")
+
+
+def check_hosts(c: Cluster, room: Room) -> list[Obstacle]:
     """Return what is in the way on the hosts of a reservation.
 
-    Raises Conflict if a host cannot be booked, and InvalidValue for an unknown one without `force`.
+    Raises Conflict if a host cannot be booked.
     """
     known, found = agents_by_name(c), []
     for host in sorted(room.reservation.where.hosts):
         agents = known.get(host, [])
-        if not agents and not force:
-            raise InvalidValue("hosts", host, "no reachable agent has this name (can be forced)")
         booked = [each for agent in agents for each in c.latest_calendar.on(agent)]
         reasons = [
             room.why_maintained(c.latest_machines.unavailability_of(pb.AgentInfo(hostname=host))),
@@ -61,7 +72,7 @@ def place(c: Cluster, room: Room, count: int, kept: Mapping[str, int]) -> Counte
     fitting = [
         (spare, agent)
         for agent in c.agents.values()
-        if not _why_not_chosen(c, room, agent)
+        if not _why_not_chosen(room, agent)
         and (spare := room.bundles(agent) - kept.get(agent.agent_id, 0)) > 0
     ]
     fitting.sort(key=lambda each: (-each[0], each[1].host.hostname, each[1].agent_id))
@@ -89,17 +100,17 @@ def place(c: Cluster, room: Room, count: int, kept: Mapping[str, int]) -> Counte
     return found
 
 
-def _why_not_chosen(c: Cluster, room: Room, agent: Agent) -> str:
+def _why_not_chosen(room: Room, agent: Agent) -> str:
     """Say why no new bundle may go to an agent, or return ""."""
-    reservation = room.reservation
-    if why := room.why_unfit(agent):
-        return why
-    if agent.why_inactive:
-        return "is not active"
-    lacks_gpus = "gpus" not in reservation.bundle.scalars and not reservation.where
-    if lacks_gpus and c.options.filter_gpu_resources and "gpus" in agent.total.plain.scalars:
-        return "has GPUs (name it or its attributes to book its other resources)"
-    return ""
+    return room.why_unfit(agent) or ("is not active" if agent.why_inactive else "")
+
+
+def check_resource_names(c: Cluster, bundle: Resources) -> None:
+    """Raise InvalidValue if there are agents, and none has a resource that the bundle names."""
+    known = {name for agent in c.agents.values() for name in agent.total.plain.scalars}
+    if known and (name := min(bundle.scalars.keys() - known, default="")):
+        reason = f"no agent has a resource named {name!r}{did_you_mean(name, known)}"
+        raise InvalidValue("resources", str(bundle), reason)
 
 
 def no_room(c: Cluster, room: Room, fitting: int) -> InsufficientResources:
@@ -109,7 +120,7 @@ def no_room(c: Cluster, room: Room, fitting: int) -> InsufficientResources:
         if not reservation.where.allows(agent.agent_id, agent.host):
             continue
         others = room.others(c.latest_calendar.on(agent))
-        why = _why_not_chosen(c, room, agent) or next(map(_why_booked, others), "")
+        why = _why_not_chosen(room, agent) or next(map(_why_booked, others), "")
         if why or not room.bundles(agent):
             reasons.append(f"{agent.host.hostname} {why or 'is too small'}")
     text = f"there is room for {fitting} of {reservation.count} x {reservation.bundle}"

@@ -6,7 +6,10 @@ import math
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
 
-from master.core.calendar.reservations import usable_bundles
+from master.allocator.plan import schedule
+from master.allocator.plan.groups import HostOwners
+from master.allocator.plan.model import Plan
+from master.core.calendar.reservations import relocated, usable_bundles
 from master.core.calendar.room import Obstacle, Room, agents_by_name
 from master.core.state.calendar import Reservation
 from master.core.state.cluster import Cluster
@@ -57,12 +60,38 @@ def status(
     return found
 
 
-def count_short(c: Cluster) -> int:
+def count_short(c: Cluster, now: Now) -> int:
     """Count the reservations that lack a host or a bundle."""
     agents = agents_by_name(c) if c.calendar else {}
-    # Whole periods are checked, which needs no clock.
-    rooms = (Room(c, c.calendar, each, Now(0.0, 0.0)) for each in c.calendar)
+    rooms = (Room(c, c.calendar, each, now) for each in c.calendar if each.end_s > now.wall_s)
     return sum(any(part.missing for part in _parts(c, room, agents)) for room in rooms)
+
+
+def made_short(c: Cluster, plan: Plan, now: Now) -> Iterator[str]:
+    """Describe each reservation that would lack more under a plan than it does now.
+
+    The plan's owners of hosts are checked at the reservation's start, or now if it has started.
+    Bundles that can move to other agents do not count.
+    """
+    calendar = c.latest_calendar
+    agents = agents_by_name(c) if calendar else {}
+    for each in (each for each in c.latest_calendar if each.end_s > now.wall_s):
+        interval = schedule.period_at(plan, max(each.start_s, now.wall_s)).name
+        room = Room(c, calendar, each, now, (plan, HostOwners(plan, interval)))
+        before = list(_parts(c, Room(c, calendar, each, now), agents))
+        after = list(_parts(c, room, agents))
+        lost = [new for old, new in zip(before, after, strict=True) if new.missing > old.missing]
+        missing = sum(part.missing for part in after)
+        if lost and each.bundle:
+            moved, missing = relocated(c, room)
+            # Later reservations cannot move to the same room.
+            calendar = calendar.changed(each.name, moved)
+        if lost and missing:
+            more = f", and {len(lost) - 1} more hosts are lost too" if lost[1:] else ""
+            yield (
+                f"advance reservation {each.name!r} would be short by {missing} of {each.count}: "
+                f"{lost[0].hostname} {lost[0].why}{more}"
+            )
 
 
 def _parts(c: Cluster, room: Room, agents: Mapping[str, Sequence[Agent]]) -> Iterator[_Part]:

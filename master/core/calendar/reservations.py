@@ -43,14 +43,16 @@ def create(
     new = calendar.parse(call.reservation)
     _check_new(c, new, call.force, now)
     room = Room(c, c.latest_calendar, new, now)
+    placement.check_host_names(c, new.where.hosts, call.force)
     if new.bundle:
+        placement.check_resource_names(c, new.bundle)
         placed = placement.place(c, room, new.count, {})
         if placed.total() < new.count:
             raise placement.no_room(c, room, placed.total())
         obstacles = [o for each, n in placed.items() for o in room.obstacles(c.agents[each], n)]
         new = _placed_on(c, new, placed)
     else:
-        obstacles = placement.check_hosts(c, room, call.force)
+        obstacles = placement.check_hosts(c, room)
     placement.check_limits(c, room)
     if obstacles and not call.force:
         raise placement.in_the_way(obstacles, may_name)
@@ -107,25 +109,36 @@ def usable_bundles(c: Cluster, room: Room, agent_id: str) -> int:
     return 0 if agent is None or room.why_unfit(agent) else min(count, room.bundles(agent))
 
 
-def _repair(c: Cluster, old: Reservation, now: Now) -> None:
-    room = Room(c, c.latest_calendar, old, now)
+def relocated(c: Cluster, room: Room) -> tuple[Reservation, int]:
+    """Return a reservation with its bundles moved off unusable agents, and how many have no room.
+
+    The reservation is `room.reservation` itself if no bundle moves. Nothing changes state.
+    """
+    old = room.reservation
     kept = +Counter({agent_id: usable_bundles(c, room, agent_id) for agent_id in old.placed})
     if (missing := old.count - kept.total()) <= 0:
-        return
+        return old, 0
     # Right after a failover, the best agents may not have re-registered yet.
     found = Counter() if c.recovery.held else placement.place(c, room, missing, kept)
-    unplaced = missing - found.total()
-    c.windows.awaits_agents |= unplaced > 0
     if not found:
-        return
+        return old, missing
     placed = kept + found
+    left = unplaced = missing - found.total()
     # Bundles that have nowhere to go keep their agent, which may come back.
     for agent_id, count in old.placed.items():
-        stranded = min(unplaced, count - kept[agent_id])
+        stranded = min(left, count - kept[agent_id])
         placed[agent_id] += stranded
-        unplaced -= stranded
+        left -= stranded
+    return _placed_on(c, old, +placed), unplaced
+
+
+def _repair(c: Cluster, old: Reservation, now: Now) -> None:
+    new, unplaced = relocated(c, Room(c, c.latest_calendar, old, now))
+    c.windows.awaits_agents |= unplaced > 0
+    if new is old:
+        return
     try:
-        _write(c, old.name, _placed_on(c, old, +placed), _noop, now)
+        _write(c, old.name, new, _noop, now)
     except TooLarge as error:
         c.drop("reservation-not-moved", reservation=old.name, why=error.message)
     else:

@@ -8,6 +8,8 @@ from collections import Counter
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
+from master.allocator.plan.groups import HostOwners
+from master.allocator.plan.model import Plan
 from master.allocator.reservations import Reservations, may_use
 from master.core.state.calendar import Booked, Calendar, Reservation
 from master.core.state.cluster import Cluster
@@ -65,14 +67,26 @@ def agents_by_name(c: Cluster) -> dict[str, list[Agent]]:
 
 
 class Room:
-    """The room that agents have for one reservation, beside the others of a calendar."""
+    """The room that agents have for one reservation, beside the others of a calendar.
 
-    def __init__(self, c: Cluster, calendar: Calendar, reservation: Reservation, now: Now) -> None:
+    `planned` is a plan and its owners of hosts, to assume instead of the plan in force.
+    """
+
+    def __init__(
+        self,
+        c: Cluster,
+        calendar: Calendar,
+        reservation: Reservation,
+        now: Now,
+        planned: tuple[Plan, HostOwners] | None = None,
+    ) -> None:
         self._c, self._calendar, self._now = c, calendar, now
         self.reservation = reservation
         # What lies in the past does not matter.
         self.start_s = max(reservation.start_s, now.wall_s)
         self._dedicated = Reservations(c.latest_policies)
+        state = c.plans.allocator.state if c.plans.allocator is not None else None
+        self._planned = planned or (None if state is None else (state.plan, state.host_owners))
 
     def capacity(self, agent: Agent) -> Mapping[str, int]:
         """Return the scalars of an agent that can be booked."""
@@ -107,16 +121,22 @@ class Room:
             return why
         if not self.reservation.where.allows(agent.agent_id, agent.host):
             return "does not have the attributes"
+        bundle, has_gpus = self.reservation.bundle, "gpus" in agent.total.plain.scalars
+        # Work without GPUs gets only the surplus of such an agent, even within a reservation.
+        if bundle and has_gpus and "gpus" not in bundle.scalars and c.options.filter_gpu_resources:
+            return "has GPUs, so only a bundle with GPUs can be booked there"
         return self._why_owned(AgentRow(agent.agent_id, agent.host, agent.total))
 
     def _why_owned(self, agent: AgentRow) -> str:
-        role, allocator = self.reservation.role, self._c.plans.allocator
+        role = self.reservation.role
         if (owners := self._dedicated.owners(agent)) and not may_use(role, owners):
             return f"is dedicated to role {min(owners)!r}"
-        state = allocator.state if allocator is not None else None
-        if state is None or not (owner := state.host_owners.of(agent)):
+        if self._planned is None:
             return ""
-        is_own = is_under(state.plan.leaf_of(role), owner)
+        plan, host_owners = self._planned
+        if not (owner := host_owners.of(agent)):
+            return ""
+        is_own = is_under(plan.leaf_of(role), owner)
         return "" if is_own else f"belongs to role {owner!r} under the plan"
 
     def bundles(self, agent: Agent, held: Iterable[Obstacle] = ()) -> int:

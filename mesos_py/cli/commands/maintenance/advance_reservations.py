@@ -3,16 +3,23 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any
+from typing import Any, Final
 
 import click
 
 from mesos_py.cli import rows
 from mesos_py.cli.commands.maintenance.windows import when
-from mesos_py.config.types import MAX_INTEGER
+from mesos_py.config.types import MAX_INTEGER, duration_s
 from mesos_py.errors import InvalidValue
 from mesos_py.resources import Resources
 from mesos_py.v1.calendar_pb2 import Reservation, Status
+
+# A start that has only just passed is meant as "now". An earlier one is probably mistyped.
+_START_TOLERANCE_S: Final = 300.0
+# The options of `calendar create` by the field of the reservation that they set.
+OPTIONS: Final = {"name": "NAME", "attributes": "--attribute"} | {
+    each: f"--{each}" for each in ("role", "start", "end", "lead", "hosts", "resources", "count")
+}
 
 
 def from_options(options: Mapping[str, Any], now: float) -> Reservation:
@@ -22,13 +29,17 @@ def from_options(options: Mapping[str, Any], now: float) -> Reservation:
     if not options["hosts"] and options["resources"] is None:
         raise click.UsageError("specify --hosts, --resources or both")
     found = Reservation(name=options["name"], role=options["role"], count=options["count"])
-    start_s = when(options["start"], now)
-    if options["end"] is None:
-        end_s, given = start_s + options["duration_s"], ("--duration", options["duration_s"])
+    start_s = when(options["start"], now, "--start")
+    if start_s < now - _START_TOLERANCE_S:
+        raise InvalidValue("--start", options["start"], "is in the past; omit it to start now")
+    if (length_s := options["duration_s"]) is not None:
+        end_s, given = start_s + length_s, ("--duration", duration_s.show(length_s))
     else:
-        end_s, given = when(options["end"], now, "end"), ("--end", options["end"])
-    if end_s <= start_s or end_s * 1e9 >= MAX_INTEGER:
-        raise InvalidValue(*given, "must put the end after the start, and before 2262-04-11")
+        end_s, given = when(options["end"], now, "--end"), ("--end", options["end"])
+    if end_s <= start_s:
+        raise InvalidValue(*given, "must put the end after the start")
+    if end_s * 1e9 >= MAX_INTEGER:
+        raise InvalidValue(*given, "must put the end before 2262-04-11")
     found.start.nanoseconds, found.end.nanoseconds = round(start_s * 1e9), round(end_s * 1e9)
     found.lead.nanoseconds = min(round(options["lead_s"] * 1e9), MAX_INTEGER)
     found.hosts.extend(host.strip() for text in options["hosts"] for host in text.split(","))

@@ -96,11 +96,17 @@ def create(client: OperatorClient, /, *, force: bool, as_json: bool, **options: 
       mesos-py calendar create course --role teaching --resources "cpus:8;mem:16384" --count 4 \\
           --attribute rack:r2 --start 2026-03-02T09:00 --end 2026-03-02T12:00
     """
+    from mesos_py.cli import reservation_notes
     from mesos_py.cli.commands.maintenance import advance_reservations as convert
 
     reservation = convert.from_options(options, time.time())
-    with _recent_master():
-        row = convert.row(client.create_advance_reservation(reservation, force=force))
+    try:
+        with _recent_master():
+            row = convert.row(client.create_advance_reservation(reservation, force=force))
+    except InvalidValue as error:
+        if error.field not in convert.OPTIONS:
+            raise
+        raise InvalidValue(convert.OPTIONS[error.field], error.value, error.reason) from None
     if as_json:
         output.show_json([row])
         return
@@ -108,6 +114,8 @@ def create(client: OperatorClient, /, *, force: bool, as_json: bool, **options: 
     period = f"from {_format_time(row['start'])} to {_format_time(row['end'])}"
     click.echo(output.printable(f"booked {what} for role {row['role']} {period}"))
     _print_notes(row)
+    if not row["resources"]:
+        reservation_notes.note_gpu_hosts(client, row["name"], row["hosts"])
 
 
 @command.command("list", short_help="List advance reservations.")

@@ -8,6 +8,7 @@ import click
 
 from mesos_py.cli import completers
 from mesos_py.cli.options import with_master
+from mesos_py.cli.reservation_notes import noting_short
 from mesos_py.cli.summaries import SUMMARIES
 
 if TYPE_CHECKING:
@@ -25,5 +26,6 @@ def command(client: OperatorClient, *, agent: str) -> None:
     from mesos_py.cli import find
 
     info = find.agent_entry(client, agent).agent_info
-    client.deactivate_agent(info.id.value)
+    with noting_short(client):
+        client.deactivate_agent(info.id.value)
     click.echo(f"deactivated agent {info.id.value} ({info.hostname})")

@@ -9,6 +9,7 @@ import click
 
 from mesos_py.cli import completers
 from mesos_py.cli.options import DURATION, with_master
+from mesos_py.cli.reservation_notes import noting_short
 from mesos_py.cli.summaries import SUMMARIES
 from mesos_py.errors import Conflict, MasterUnreachable, NotFound, NotLeader, Unavailable
 
@@ -44,7 +45,8 @@ def command(
 
     found = find.agent_entry(client, agent)
     agent_id, host = found.agent_info.id.value, found.agent_info.hostname
-    client.drain_agent(agent_id, max_grace_s=grace_s, mark_gone=mark_gone)
+    with noting_short(client):
+        client.drain_agent(agent_id, max_grace_s=grace_s, mark_gone=mark_gone)
     click.echo(f"draining agent {agent_id} ({host})")
     if wait:
         _wait(client, agent_id)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Iterable
 from typing import IO, TYPE_CHECKING
 
 import click
@@ -10,12 +11,15 @@ import click
 from mesos_py.cli import output
 from mesos_py.cli.options import DURATION, json_option, with_master
 from mesos_py.cli.output import Column, Row
+from mesos_py.cli.reservation_notes import noting_short
 from mesos_py.cli.summaries import SUMMARIES
 from mesos_py.config import textfiles
-from mesos_py.errors import InvalidValue
+from mesos_py.errors import InvalidValue, MesosPyError
 
 if TYPE_CHECKING:
     from mesos_py.operator import OperatorClient
+    from mesos_py.v1.maintenance_pb2 import Window
+    from mesos_py.v1.types_pb2 import MachineID
 
 
 @click.group(short_help=SUMMARIES["maintenance"])
@@ -72,8 +76,10 @@ def schedule(
             file.read(textfiles.MAX_BYTES + 1),
             lambda text: click.echo(f"mesos-py: warning: {text}", err=True),
         )
-        client.update_maintenance_schedule(wanted)
+        with noting_short(client):
+            client.update_maintenance_schedule(wanted)
         click.echo(f"scheduled {sum(len(each.machine_ids) for each in wanted.windows)} machines")
+        _note_mistakes(client, wanted.windows)
         return
     now = client.maintenance_schedule()
     if not machines:
@@ -81,8 +87,24 @@ def schedule(
         return
     named = [windows.machine_of(text) for text in machines]
     window = windows.window_of(named, windows.when(start, time.time()), duration_s)
-    client.update_maintenance_schedule(windows.with_window(now, window))
+    with noting_short(client):
+        client.update_maintenance_schedule(windows.with_window(now, window))
     click.echo(f"scheduled {', '.join(machines)}")
+    _note_mistakes(client, [window])
+
+
+def _note_mistakes(
+    client: OperatorClient, scheduled: Iterable[Window], down: Iterable[MachineID] = ()
+) -> None:
+    """Print notes about windows that have ended and host names that no agent has."""
+    from mesos_py.cli.commands.maintenance import windows
+
+    try:
+        hostnames = [each.agent_info.hostname for each in client.agents()]
+    except MesosPyError:
+        hostnames = None  # The caller may lack the right to list agents.
+    for text in windows.likely_mistakes(scheduled, down, hostnames, time.time()):
+        click.echo(output.printable(f"note: {text}"), err=True)
 
 
 @command.command(short_help="Remove machines from the schedule.")
@@ -136,6 +158,8 @@ def status(client: OperatorClient, *, as_json: bool) -> None:
     now, responses = client.maintenance_schedule(), client.maintenance_status()
     listed = windows.rows(now, responses)
     output.show(listed, columns(time.time()), as_json=as_json, empty="nothing is scheduled")
+    if listed and not as_json:
+        _note_mistakes(client, now.windows, responses.down_machines)
 
 
 def columns(now: float) -> list[Column]:

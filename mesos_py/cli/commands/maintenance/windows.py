@@ -5,11 +5,12 @@ from __future__ import annotations
 import datetime
 import ipaddress
 import warnings
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from typing import Any
 
 from google.protobuf import json_format
 
+from mesos_py.base.local_hosts import agent_names
 from mesos_py.base.spelling import did_you_mean
 from mesos_py.config import textfiles
 from mesos_py.config.types import MAX_INTEGER, duration_s
@@ -18,6 +19,7 @@ from mesos_py.http import jsonpb
 from mesos_py.v1.maintenance_pb2 import ClusterStatus, InverseOfferStatus, Schedule, Window
 from mesos_py.v1.types_pb2 import MachineID
 
+_MAX_NAMED = 10
 _RESPONSE_NAMES = {
     InverseOfferStatus.UNKNOWN: "has not answered",
     InverseOfferStatus.ACCEPT: "leaves",
@@ -123,6 +125,37 @@ def without(schedule: Schedule, machines: Collection[MachineID]) -> Schedule:
         if remaining:
             result.windows.add(machine_ids=remaining, unavailability=window.unavailability)
     return result
+
+
+def likely_mistakes(
+    scheduled: Iterable[Window],
+    down: Iterable[MachineID],
+    hostnames: Iterable[str] | None,
+    now: float,
+) -> Iterator[str]:
+    """Describe windows that have ended, and machines that match none of the agents' `hostnames`.
+
+    Machines that are `down` are skipped, and so are host names if `hostnames` is None.
+    """
+    known = {name for each in hostnames or () for name in agent_names(each.lower())}
+    skipped, unknown, ended = {_key(each) for each in down}, [], []
+    for window in scheduled:
+        times = window.unavailability
+        end_s = (times.start.nanoseconds + times.duration.nanoseconds) / 1e9
+        for machine in (each for each in window.machine_ids if _key(each) not in skipped):
+            if times.HasField("duration") and end_s <= now:
+                ended.append(text_of(machine))
+            if hostnames is not None and machine.hostname and _key(machine)[0] not in known:
+                unknown.append(machine.hostname)
+    if unknown:
+        yield f"no agent is known as {_some(unknown)} (it may register later)"
+    if ended:
+        yield f"the window of {_some(ended)} has already ended; see `mesos-py maintenance cancel`"
+
+
+def _some(names: list[str]) -> str:
+    more = f" and {len(names) - _MAX_NAMED} more" if len(names) > _MAX_NAMED else ""
+    return ", ".join(names[:_MAX_NAMED]) + more
 
 
 # --- JSON and table rows -------------------------------------------------------------------------

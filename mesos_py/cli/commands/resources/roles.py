@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any, Final
 
@@ -19,6 +20,7 @@ from mesos_py.cli.options import (
     with_master,
 )
 from mesos_py.cli.output import Column, Row
+from mesos_py.cli.reservation_notes import noting_short
 from mesos_py.cli.summaries import SUMMARIES
 from mesos_py.config.types import duration_s
 from mesos_py.errors import InvalidValue, NotFound
@@ -159,7 +161,8 @@ def set_(client: OperatorClient, /, *, role: str, force: bool, **options: Any) -
       mesos-py roles set web --no-limit
     """
     policy, fields = changes_of(options)
-    client.update_role(role, policy, fields, force=force)
+    with noting_short(client) if "agents" in fields else contextlib.nullcontext():
+        client.update_role(role, policy, fields, force=force)
     click.echo(f"{role}: {_summary(client, role)}")
     _warn_unknown_agents(client, policy.agents)
     _warn_unknown_resources(client, {*policy.guarantees, *policy.limits, *policy.need_limits})

@@ -13,6 +13,7 @@ from mesos_py.v1.operator_pb2 import Call
 from tests.kit.denials import caller_without
 from tests.kit.master.calendar import book, reservation
 from tests.kit.master.operator_service import Scene
+from tests.kit.master.plans import GROUP, plan_text
 
 
 @pytest.fixture
@@ -43,6 +44,14 @@ async def test_reservation_is_listed_only_with_its_role(master):
     book(master.world, hosts=["a"], force=True)
     assert "demo" in await listed(master, caller_without(Action.VIEW_ROLES, on=["web"]))
     assert "demo" not in await listed(master, caller_without(Action.VIEW_ROLES, on=["ml"]))
+
+
+async def test_plan_review_warns_about_a_reservation_that_it_makes_short(master):
+    book(master.world, hosts=["a"], force=True)
+    text = plan_text({"web": 'owned_hosts = ["a"]', "ml": ""}, tables=GROUP)
+    found = await master.ask(Call.CHECK_PLAN, check_plan={"text": text})
+    [warning] = [each.message for each in found.check_plan.problems if each.code == "W13"]
+    assert "advance reservation 'demo' would be short" in warning
 
 
 @pytest.mark.parametrize(

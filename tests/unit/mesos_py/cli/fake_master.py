@@ -9,7 +9,7 @@ import grpc
 from mesos_py.errors import MesosPyError, NotFound
 from mesos_py.resources import Resources
 from mesos_py.transport import rpc
-from mesos_py.v1 import agent_pb2, maintenance_pb2, types_pb2
+from mesos_py.v1 import agent_pb2, calendar_pb2, maintenance_pb2, types_pb2
 from mesos_py.v1 import operator_pb2 as pb
 from mesos_py.v1.operator_pb2_grpc import (
     OperatorServiceServicer,
@@ -85,6 +85,7 @@ class FakeMaster(OperatorServiceServicer):
         self.explained_roles: list[pb.Response.Explain.Role] = []
         self.schedule = maintenance_pb2.Schedule()
         self.maintenance = maintenance_pb2.ClusterStatus()
+        self.reservations: list[calendar_pb2.Status] = []
         self.files: dict[tuple[str, str], bytes] = {}
         self.calls: list[pb.Call] = []
         self.reads: list[agent_pb2.ReadLogRequest] = []
@@ -180,6 +181,13 @@ class FakeMaster(OperatorServiceServicer):
     _deactivate_agent = _reactivate_agent = _mark_agent_gone = _teardown
     _reserve_resources = _unreserve_resources = _teardown
     _create_volumes = _destroy_volumes = _grow_volume = _shrink_volume = _teardown
+
+    def _get_advance_reservations(self, _):
+        return pb.Response(get_advance_reservations={"statuses": self.reservations})
+
+    def _create_advance_reservation(self, call):
+        booked = call.create_advance_reservation.reservation
+        return pb.Response(create_advance_reservation={"reservation": booked})
 
     def _get_maintenance_schedule(self, _):
         answer = pb.Response.GetMaintenanceSchedule(schedule=self.schedule)

@@ -17,7 +17,7 @@ from tests.kit.master.scripted import ScriptedWorld
 
 
 def series(world, name, caller=UNRESTRICTED):
-    found = families(world.cluster, 0)
+    found = families(world.cluster, 0, world.clock.now())
     hide_series(found, metrics_disclosure(world.cluster, caller))
     samples = [s for each in found for s in each.samples if s.name == PREFIX + name]
     return {" ".join(each.labels.values()): each.value for each in samples}

@@ -40,7 +40,8 @@ def test_non_leader_exports_only_election_and_process_metrics():
 
 def test_leader_also_exports_term_and_registry_metrics():
     certainty = SimpleNamespace(held=5)
-    shell = SimpleNamespace(core=World().core, failures=1, lease=certainty)
+    world = World()
+    shell = SimpleNamespace(core=world.core, failures=1, lease=certainty, now=world.clock.now)
     figures = SimpleNamespace(batches=4, operations=9, bytes=100, seconds=0.5, last_seconds=0.125)
     registrar = SimpleNamespace(stats=figures, waiting=2)
     led = SimpleNamespace(elections=1, doubts=0, registrar=registrar, shell=shell, epoch=7)

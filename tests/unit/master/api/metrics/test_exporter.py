@@ -16,7 +16,7 @@ def test_cluster_gauges_and_labelled_counters_are_exported():
     cluster = world.core.cluster
     cluster.drop("update-unknown-framework", task="x")
     cluster.drop("update-unknown-framework", task="y")
-    text = rendered(families(cluster, 3)).decode()
+    text = rendered(families(cluster, 3, world.clock.now())).decode()
     found = {
         (sample.name, *sample.labels.values()): sample.value
         for family in text_string_to_metric_families(text)
@@ -27,7 +27,7 @@ def test_cluster_gauges_and_labelled_counters_are_exported():
     assert found["mesos_py_master_step_failures",] == 3
     assert found["mesos_py_master_tasks_launched_total",] == 1
     assert found["mesos_py_master_dropped_total", "update-unknown-framework"] == 2
-    assert gauges(cluster, 0)["frameworks"] == 1
+    assert gauges(cluster, 0, world.clock.now())["frameworks"] == 1
 
 
 def test_registry_write_statistics_are_exported():

@@ -6,6 +6,7 @@ from master.core.agents import draining
 from master.core.calendar import report, reservations
 from master.core.state import calendar
 from master.core.state.cluster import Options
+from master.plans import parser
 from mesos_py.allocation import Window
 from mesos_py.errors import Conflict, InvalidValue, NotFound
 from mesos_py.model.task_states import TASK_RUNNING
@@ -15,7 +16,7 @@ from mesos_py.v1 import calendar_pb2 as cal
 from tests.kit.master import plan_world
 from tests.kit.master.calendar import HOUR, book, maintain, reservation, status
 from tests.kit.master.core import World
-from tests.kit.master.plans import GROUP
+from tests.kit.master.plans import GROUP, plan_text
 from tests.kit.master.scripted import ScriptedWorld
 
 BUNDLE = "cpus:2;mem:512"
@@ -94,13 +95,37 @@ def test_bundles_keep_to_their_hosts_and_attributes(world, where):
         book(world, "more", resources=BUNDLE, **where)
 
 
-def test_bundles_without_gpus_avoid_gpu_agents_unless_they_are_named():
+@pytest.mark.parametrize("where", [{}, {"hosts": ["gpu"]}, {"attributes": {"rack": "1"}}])
+def test_bundle_without_gpus_is_refused_on_a_gpu_agent(where):
     world = World()
+    world.agent("gpu", "cpus:8;mem:4096;gpus:1", rack="1")
+    with pytest.raises(Conflict, match="gpu has GPUs, so only a bundle with GPUs"):
+        book(world, resources=BUNDLE, force=True, **where)
+    book(world, resources="cpus:1;gpus:1", **where)
+
+
+def test_bundle_without_gpus_fits_a_gpu_agent_if_gpu_agents_are_not_filtered():
+    world = World(Options(filter_gpu_resources=False))
     world.agent("gpu", "cpus:8;mem:4096;gpus:1")
-    with pytest.raises(Conflict, match="gpu has GPUs"):
-        book(world, resources=BUNDLE)
-    book(world, resources=BUNDLE, hosts=["gpu"])
-    book(world, "second", resources="gpus:1")
+    book(world, resources=BUNDLE)
+    assert placed(world) == {"gpu": 1}
+
+
+def test_unknown_resource_is_named_in_the_error(world):
+    with pytest.raises(InvalidValue, match=r"no agent has a resource named 'cpu'.*'cpus'"):
+        book(world, resources="cpu:1")
+
+
+@pytest.mark.parametrize("host", ["n[1-2]", "n[1", "n*"])
+def test_host_pattern_is_refused_even_with_force(world, host):
+    with pytest.raises(InvalidValue, match="without ranges or wildcards"):
+        book(world, hosts=[host], force=True)
+
+
+def test_unknown_host_to_choose_from_needs_force(world):
+    with pytest.raises(InvalidValue, match="'typo': no reachable agent"):
+        book(world, resources=BUNDLE, hosts=["a", "typo"])
+    book(world, resources=BUNDLE, hosts=["a", "typo"], force=True)
 
 
 def test_new_reservation_rescinds_only_offers_of_its_agents(world):
@@ -300,7 +325,7 @@ def test_reservation_is_short_until_an_agent_has_room(world):
     lose(world, "a")
     assert (placed(world), status(world).missing) == ({"a": 1, "b": 2, "c": 2}, 1)
     assert list(status(world).problems) == ["a is unreachable"]
-    assert report.count_short(world.cluster) == 1
+    assert report.count_short(world.cluster, world.clock.now()) == 1
     world.agent("d")
     settle(world)
     assert (placed(world), status(world).missing) == ({"b": 2, "c": 2, "d": 1}, 0)
@@ -311,6 +336,36 @@ def test_host_reservation_is_short_under_later_maintenance(world):
     maintain(world, "a", HOUR)
     [problem] = status(world).problems
     assert problem.startswith("a has maintenance from")
+
+
+def test_maintenance_that_has_ended_does_not_count_as_short(world):
+    book(world, hosts=["a"], in_s=0)
+    maintain(world, "a", 0, 60)
+    assert report.count_short(world.cluster, world.clock.now()) == status(world).missing == 1
+    world.advance(61)
+    assert report.count_short(world.cluster, world.clock.now()) == status(world).missing == 0
+
+
+def made_short(world, **consumers):
+    plan = parser.load(plan_text(consumers, tables=GROUP))
+    return list(report.made_short(world.cluster, plan, world.clock.now()))
+
+
+def test_plan_that_gives_a_booked_host_to_another_consumer_makes_the_reservation_short(world):
+    book(world, hosts=["a", "b"])
+    assert made_short(world, web='owned_hosts = ["a"]', ml="") == [
+        "advance reservation 'demo' would be short by 1 of 2: "
+        "a belongs to role 'web' under the plan"
+    ]
+    assert made_short(world, web='owned_hosts = ["c"]', ml='owned_hosts = ["a"]') == []
+
+
+def test_plan_makes_only_those_bundles_short_that_cannot_move(world):
+    book(world, "first", resources="cpus:4")
+    book(world, "second", resources="cpus:4")
+    [text] = made_short(world, web='owned_hosts = ["a", "b"]', ml="")
+    assert text.startswith("advance reservation 'second' would be short by 1 of 1: b belongs")
+    assert placed(world, "first") == {"a": 1}
 
 
 def test_new_leader_keeps_bundles_on_agents_that_have_yet_to_reregister(world):

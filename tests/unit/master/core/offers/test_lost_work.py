@@ -32,7 +32,8 @@ def is_own_kill_a_preemption(scene, task_id):
 
 def lost_seconds(scene):
     name = "mesos_py_master_preempted_resource_seconds"
-    [found] = (each for each in families(scene.world.cluster, 0) if each.name == name)
+    listed = families(scene.world.cluster, 0, scene.world.clock.now())
+    [found] = (each for each in listed if each.name == name)
     return {sample.labels["resource"]: sample.value for sample in found.samples}
 
 

@@ -10,6 +10,7 @@ from mesos_py.v1 import operator_pb2 as pb
 from mesos_py.v1.maintenance_pb2 import ClusterStatus, InverseOfferStatus, Schedule
 from mesos_py.v1.types_pb2 import FrameworkID, MachineID, TimeInfo
 from tests.kit.master.operators import machine, window
+from tests.unit.mesos_py.cli import fake_master as fake
 
 pytestmark = pytest.mark.long
 
@@ -52,6 +53,21 @@ def test_machine_is_added_to_the_maintenance_schedule(planned, cli):
     assert list(added.machine_ids) == [MachineID(hostname="a"), MachineID(ip="10.0.0.9")]
     assert added.unavailability.start.nanoseconds == 2_000_000_000 * 10**9
     assert added.unavailability.duration.nanoseconds == 7200 * 10**9
+
+
+@pytest.mark.parametrize(
+    ("words", "note"),
+    [
+        ("--machine typo", "note: no agent is known as typo (it may register later)\n"),
+        ("--machine host0 --start 2020-01-01T00:00 --duration 1h", "host0 has already ended"),
+        ("--machine HOST0 --machine 10.0.0.9 --start 2020-01-01T00:00", ""),
+    ],
+)
+def test_likely_mistake_is_scheduled_with_a_note_that_status_repeats(master, cli, words, note):
+    master.agents.append(fake.agent(0))
+    ended = cli("maintenance", "schedule", *words.split())
+    assert (ended.code, note in ended.err, bool(ended.err)) == (0, True, bool(note))
+    assert cli("maintenance", "status").err == ended.err
 
 
 def test_rescheduling_a_machine_moves_it_to_the_new_window(planned, cli):
