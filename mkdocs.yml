@@ -173,6 +173,7 @@ nav:
       - benchmarks/plans.md
       - benchmarks/scale.md
       - benchmarks/shared-state.md
+      - benchmarks/scheduling.md
       - benchmarks/flow.md
       - benchmarks/flow-figures.md
       - benchmarks/failover.md

@@ -106,8 +106,8 @@ class Gate:
             b for b in headroom.calendar.on(agent_id) if b.is_for(self.contender, self._need_name)
         )
         ready = [each for each in own if each.state is State.READY and each.kept]
-        is_borrowing = any(each.is_borrowing and self.is_open(each) for each in ready)
-        deficit = headroom.tolerance(self._deficit, is_borrowing=is_borrowing)
+        is_checked = any(map(self.is_open, ready))
+        deficit = headroom.tolerance(self._deficit) if is_checked else self._deficit
         with headroom.relaxed(headroom.unready if ready else (), deficit):
             part = headroom.part(self.contender, agent, available, "claim")
             if part.resources is available or part.resources.contains(resources):

@@ -229,9 +229,9 @@ class Headroom:
         finally:
             self._charge_bookings(bookings, 1)
 
-    def tolerance(self, deficit: Quantities, *, is_borrowing: bool) -> Quantities:
-        """Add the CPUs of paused tasks to a tolerated deficit, for a task that may borrow them."""
-        if not (is_borrowing and self._on_loan):
+    def tolerance(self, deficit: Quantities) -> Quantities:
+        """Return the deficit that a ready booking may leave. A pass has allowed for the loans."""
+        if not self._on_loan:
             return deficit
         return {**deficit, "cpus": deficit.get("cpus", 0) + self._on_loan}
 
@@ -425,9 +425,7 @@ class Headroom:
         rest = self.calendar.available(
             agent.agent_id, free.unreserved, lambda b: b is booking, held
         )
-        deficit = self.tolerance(
-            wait.deficit if wait.paid else {}, is_borrowing=booking.is_borrowing
-        )
+        deficit = self.tolerance(wait.deficit if wait.paid else {})
         with self.relaxed([booking, *self.unready], deficit):
             if not covers(rest.scalars, booking.kept) or self.refusal(owner, agent, booking.kept):
                 return NOTHING

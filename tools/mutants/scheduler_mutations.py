@@ -167,7 +167,7 @@ MUTATIONS: Final = (
     ),
     Mutation(
         "pauses have no bound",
-        "scheduler/pausing.py",
+        "scheduler/loans.py",
         "MAX_PAUSED_PART: Final = 0.2",
         "MAX_PAUSED_PART: Final = 1.0",
     ),

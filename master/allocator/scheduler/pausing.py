@@ -12,11 +12,11 @@ import math
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from typing import Final, TypeAlias
+from typing import Final, NamedTuple, TypeAlias
 
 from master.allocator.needs import Rank
 from master.allocator.quantities import covers
-from master.allocator.scheduler import topology, windows
+from master.allocator.scheduler import loans, topology, windows
 from master.allocator.scheduler.entitlement import is_entitled
 from master.allocator.scheduler.model import Model, Site
 from master.allocator.scheduler.policy import Pool
@@ -28,10 +28,6 @@ from master.allocator.scheduler.waits import Wait
 from mesos_py.allocation import Pause
 from mesos_py.model.task_units import MAX_PAUSING_LIMIT_S
 
-# No more work is started on the CPUs of a unit that has been paused for more than this part of its
-# life, and for longer than the allowance.
-MAX_PAUSED_PART: Final = 0.2
-ALLOWANCE_S: Final = 60.0
 # A pause lasts at least this much longer than the time limit of the work, which has to start and to
 # exit. Its lease has twice the margin, so that it is not renewed in every pass.
 _MARGIN_S: Final = 90.0
@@ -41,6 +37,11 @@ _MAX_SAMPLES: Final = 8
 
 # Lower is better: units that are not paused yet, idle GPUs, idle CPUs, and the paused part of life.
 _Price: TypeAlias = tuple[int, int, int, float]
+
+
+class _Borrower(NamedTuple):
+    ends_s: float
+    framework_id: str
 
 
 def is_short(wait: Wait) -> bool:
@@ -68,57 +69,7 @@ class Pauser:
 
     def begin(self) -> None:
         """Keep those units paused whose CPUs are in use."""
-        model, lent = self._model, self._model.rules.holds.lent
-        sites = [model.site(each) for each in lent if model.has_agent(each)]
-        units = dict.fromkeys(u for site in sites for u in model.units.on(site.agent.agent_id))
-        self._before = [unit for unit in units if unit.has_paused_tasks]
-        # Gangs, and the units whose leases end first, are the first to resume.
-        order = sorted(
-            (unit for unit in self._before if unit.is_paused),
-            key=lambda unit: (len(unit.tasks), -unit.first.resumes_s, self._paused_part(unit)),
-        )
-        for site in sites:
-            model.recall(site, lent[site.agent.agent_id])
-        debts = {site.agent.agent_id: -site.spare["cpus"] for site in sites}
-        oldest_first = (unit for unit in reversed(order) if not self._may_prolong(unit))
-        spent = [unit for unit in oldest_first if self._pays_old_debt(unit, debts)]
-        for unit in (*_enough([each for each in order if each not in spent], debts), *spent):
-            if any(model.site(task.agent_id).spare.get("cpus", 0) < 0 for task in unit.tasks):
-                model.pause(unit, lends=self._may_prolong(unit))
-        for unit in (each for each in order if each not in model.paused):
-            self._keep_for_headroom(unit)
-        for site in sites:
-            # An agent is overdrawn if it has resumed a task whose CPUs are still in use.
-            site.spare["cpus"] = max(0, site.spare["cpus"])
-
-    def _pays_old_debt(self, unit: Unit, debts: dict[str, int]) -> bool:
-        """Charge a unit that is past its bound with the work that started before it got there.
-
-        Later work has other units to borrow from. Returns whether the unit must stay paused.
-        """
-        since_s, is_needed = unit.first.paused_since_s or 0.0, False
-        for task in unit.tasks:
-            others = (t for t in self._model.units.tasks_on(task.agent_id) if t.since_s >= since_s)
-            later = cpus_of(each for each in others if not _is_within_bound(unit, each.since_s))
-            if (owed := min(cpus_of([task]), debts.get(task.agent_id, 0) - later)) > 0:
-                debts[task.agent_id] -= owed
-                is_needed = True
-        return is_needed
-
-    def _keep_for_headroom(self, unit: Unit) -> None:
-        """Keep a unit paused if short work would otherwise have used up a guarantee's free CPUs."""
-        model, first = self._model, unit.first
-        lacking = model.rules.quota.deficit().get("cpus", 0)
-        for site in (model.site(task.agent_id) for task in unit.tasks) if lacking else ():
-            borrowers = (
-                task
-                for task in model.units.tasks_on(site.agent.agent_id)
-                if (first.paused_since_s or 0.0) <= task.since_s and task.until_s <= first.resumes_s
-            )
-            if (owed := min(lacking, cpus_of(borrowers) - site.borrowed)) > 0:
-                model.pause(unit, lends=self._may_prolong(unit))
-                model.borrow(site, min(owed, site.loan))
-                return
+        self._before = loans.keep_paused(self._model)
 
     def lend(self, wait: Wait, count: int, pools: Sequence[Pool]) -> int:
         """Place up to `count` tasks of a short need on the CPUs of paused units."""
@@ -176,22 +127,36 @@ class Pauser:
 
     def changes(self) -> Iterator[Pause]:
         """Yield the tasks to resume, and those whose pause is to begin or to last longer."""
-        model, borrowers = self._model, dict[str, Wait]()
+        model, borrowers = self._model, dict[str, list[_Borrower]]()
         for unit in (each for each in self._before if each not in model.paused):
             for task in (each for each in unit.tasks if each.paused_since_s is not None):
                 yield Pause(task.framework_id, task.agent_id, task.task_id, None)
         for booking in (each for each in model.bookings if each.is_borrowing):
-            known = borrowers.setdefault(booking.agent_id, booking.wait)
-            borrowers[booking.agent_id] = max(known, booking.wait, key=model.ends_s)
-        for unit in filter(self._may_prolong, model.paused):
-            waits = (borrowers[t.agent_id] for t in unit.tasks if t.agent_id in borrowers)
-            if (wait := max(waits, key=model.ends_s, default=None)) is None:
+            borrower = _Borrower(model.ends_s(booking.wait), booking.owner.framework_id)
+            borrowers.setdefault(booking.agent_id, []).append(borrower)
+        for unit in (each for each in model.paused if loans.may_lend(each, model.now_s)):
+            found = [each for task in unit.tasks for each in borrowers.get(task.agent_id, ())]
+            last = max((*found, *self._running_borrowers(unit)), default=None)
+            if last is None or (unit.is_paused and unit.first.resumes_s >= last.ends_s + _MARGIN_S):
                 continue
-            if not unit.is_paused or unit.first.resumes_s < model.ends_s(wait) + _MARGIN_S:
-                owner, until_s = wait.contender, self._lease_end_s(wait)
-                reason = f"for short work of framework {owner.name!r} ({owner.framework_id})"
-                for task in unit.tasks:
-                    yield Pause(task.framework_id, task.agent_id, task.task_id, until_s, reason)
+            row = model.policy.roster.row(last.framework_id)
+            reason = (
+                f"for short work of framework {row.name if row else ''!r} ({last.framework_id})"
+            )
+            for task in unit.tasks:
+                until_s = last.ends_s + 2 * _MARGIN_S
+                yield Pause(task.framework_id, task.agent_id, task.task_id, until_s, reason)
+
+    def _running_borrowers(self, unit: Unit) -> Iterator[_Borrower]:
+        """Yield the short tasks whose loans a unit may have taken over from one that resumes."""
+        model = self._model
+        agent_ids = {task.agent_id for task in unit.tasks}
+        resuming = (each for each in self._before if each not in model.paused)
+        for agent_id in agent_ids.intersection(t.agent_id for u in resuming for t in u.tasks):
+            for task in model.units.tasks_on(agent_id):
+                is_short_task = task.until_s <= task.since_s + MAX_PAUSING_LIMIT_S
+                if is_short_task and not self._delays_a_start(unit, task.until_s):
+                    yield _Borrower(task.until_s, task.framework_id)
 
     # --- Agents ----------------------------------------------------------------------------------
 
@@ -246,7 +211,7 @@ class Pauser:
         model.undo(mark)
         if lacking > 0:
             return None
-        picked = _enough(picked, {agent_id: unpaused})
+        picked = loans.enough(picked, {agent_id: unpaused})
         self._borrow(wait, site, picked)
         obstacle, idle = model.obstacle(wait, site), site.loan
         model.undo(mark)
@@ -275,79 +240,45 @@ class Pauser:
         model = self._model
         if unit in model.paused or unit in model.stopped or unit.is_leaving or unit.noticed_for:
             return False
-        if unit.has_paused_tasks != unit.is_paused or not self._may_prolong(unit):
+        if unit.has_paused_tasks != unit.is_paused or not loans.may_lend(unit, model.now_s):
             self.wake_s = min(self.wake_s, self._retry_s(unit))
             return False
+        agents = (model.site(task.agent_id).agent for task in unit.tasks)
+        if any(
+            windows.open_to(a, unit.first.role, model.now_s, MAX_PAUSING_LIMIT_S) for a in agents
+        ):
+            return False
+        return not self._delays_a_start(unit, model.ends_s(wait))
+
+    def _delays_a_start(self, unit: Unit, work_ends_s: float) -> bool:
+        """Return whether lending to some work could push a unit's end past a booked start."""
+        model = self._model
         # The end of a paused task already allows for the rest of its lease.
         since_s = unit.first.resumes_s if unit.is_paused else model.now_s
-        delay_s = max(0.0, self._lease_end_s(wait) - since_s)
+        delay_s = max(0.0, work_ends_s + 2 * _MARGIN_S - since_s)
         for task in unit.tasks:
             site = model.site(task.agent_id)
-            if windows.open_to(site.agent, task.role, model.now_s, MAX_PAUSING_LIMIT_S):
-                return False
             starts = [each.start_s for each in site.agent.windows]
             if site.future is not None and site.future.is_certain:
                 starts.append(site.future.start_s)
             if any(task.until_s <= start_s < task.until_s + delay_s for start_s in starts):
-                return False
-        return True
-
-    def _may_prolong(self, unit: Unit) -> bool:
-        """Return whether more work may start on a unit's CPUs."""
-        now_s = self._model.now_s
-        if not all(task.can_pause and not task.unit.service for task in unit.tasks):
-            return False
-        return _is_within_bound(unit, now_s)
+                return True
+        return False
 
     def _retry_s(self, unit: Unit) -> float:
         """Return when a running unit that cannot be paused now may have become pausable."""
         now_s, labels = self._model.now_s, unit.first.unit
         if unit.has_paused_tasks or labels.service or not labels.pausable:
             return math.inf
-        if not _is_within_bound(unit, now_s):
-            return unit.since_s + unit.paused_s(now_s) / MAX_PAUSED_PART + 1.0
+        if not loans.is_within_bound(unit, now_s):
+            return unit.since_s + unit.paused_s(now_s) / loans.MAX_PAUSED_PART + 1.0
         # It is probably still starting. The steps grow in case its agent cannot pause it at all.
         return now_s + max(1.0, (now_s - unit.since_s) / 4)
-
-    def _paused_part(self, unit: Unit) -> float:
-        """Return the part of a unit's life that it would have been paused for after a minute."""
-        now_s = self._model.now_s
-        return (unit.paused_s(now_s) + ALLOWANCE_S) / (now_s - unit.since_s + ALLOWANCE_S)
 
     def _price(self, units: Sequence[Unit], surplus: int) -> _Price:
         """Price some units that lend `surplus` more CPUs than are needed on the agent."""
         gpus = sum(task.resources.scalars.get("gpus", 0) for u in units for task in u.tasks)
         remote = sum(cpus_of(u.tasks) - cpus_of(u.on(u.first.agent_id)) for u in units)
         new = any(not unit.is_paused for unit in units)
-        return new, gpus, max(0, surplus) + remote, max(map(self._paused_part, units), default=0.0)
-
-    def _lease_end_s(self, wait: Wait) -> float:
-        return self._model.ends_s(wait) + 2 * _MARGIN_S
-
-
-def _is_within_bound(unit: Unit, time_s: float) -> bool:
-    """Return whether a unit could lend its CPUs now, or at an earlier time of its current pause."""
-    return unit.paused_s(time_s) <= max(ALLOWANCE_S, MAX_PAUSED_PART * (time_s - unit.since_s))
-
-
-def _enough(units: Sequence[Unit], debts: dict[str, int]) -> list[Unit]:
-    """Return the first units whose CPUs cover what each agent lacks, without unnecessary ones."""
-
-    def pay(unit: Unit, sign: int) -> None:
-        for task in unit.tasks:
-            debts[task.agent_id] = debts.get(task.agent_id, 0) - sign * cpus_of([task])
-
-    def is_needed(unit: Unit) -> bool:
-        return any(debts.get(task.agent_id, 0) > 0 for task in unit.tasks)
-
-    picked: dict[Unit, None] = {}
-    for unit in filter(is_needed, units):
-        picked[unit] = None
-        pay(unit, 1)
-    for unit in reversed(list(picked)):
-        pay(unit, -1)
-        if is_needed(unit):
-            pay(unit, 1)
-        else:
-            del picked[unit]
-    return list(picked)
+        part = max((loans.paused_part(unit, self._model.now_s) for unit in units), default=0.0)
+        return new, gpus, max(0, surplus) + remote, part

@@ -303,6 +303,9 @@ SEEDS = {
     "gang-wants-other-agents-only-beyond-its-owned-hosts": 500245,
     "borrower-with-its-share-of-the-group-does-not-preempt": 500425,
     "share-of-the-group-does-not-keep-a-gang-off-its-owned-host": 500775,
+    "short-gang-borrows-beside-its-own-guarantee": 500597,
+    "unit-that-takes-over-a-loan-gets-its-lease": 500777,
+    "fresh-gang-relieves-units-past-their-bound": 500840,
 }
 
 
