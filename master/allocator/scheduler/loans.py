@@ -11,6 +11,8 @@ from typing import Final
 
 from master.allocator.scheduler.model import Model
 from master.allocator.scheduler.units import Unit, cpus_of
+from mesos_py.allocation import Tenant
+from mesos_py.model.task_units import MAX_PAUSING_LIMIT_S
 
 # No more work is started on the CPUs of a unit that has been paused for more than this part of its
 # life, and for longer than the allowance.
@@ -50,7 +52,7 @@ def keep_paused(model: Model) -> list[Unit]:
     past_bound = [unit for unit in order if not may_lend(unit, now_s)]
     spent = [unit for unit in reversed(past_bound) if _covers_old_debt(model, unit, debts)]
     others = sorted((unit for unit in order if unit not in spent), key=past_bound.__contains__)
-    for unit in (*enough(others, debts), *spent):
+    for unit in _without_relieved(model, enough(others, debts), spent):
         if any(model.site(task.agent_id).spare.get("cpus", 0) < 0 for task in unit.tasks):
             model.pause(unit, lends=may_lend(unit, now_s))
     for unit in (each for each in order if each not in model.paused):
@@ -61,15 +63,39 @@ def keep_paused(model: Model) -> list[Unit]:
     return [unit for unit in units if unit.has_paused_tasks]
 
 
+def _without_relieved(model: Model, others: list[Unit], spent: list[Unit]) -> list[Unit]:
+    """Return both lists, without the `spent` units whose debt others can cover for as long."""
+    kept = [*others, *spent]
+    for unit in spent:
+        rest = [
+            each
+            for each in kept
+            if each is not unit
+            and (may_lend(each, model.now_s) or each.first.resumes_s >= unit.first.resumes_s)
+        ]
+        spares = {
+            task.agent_id: model.site(task.agent_id).spare.get("cpus", 0) for task in unit.tasks
+        }
+        if all(m + sum(cpus_of(each.on(a)) for each in rest) >= 0 for a, m in spares.items()):
+            kept.remove(unit)
+    return kept
+
+
 def _covers_old_debt(model: Model, unit: Unit, debts: dict[str, int]) -> bool:
     """Charge a unit that is past its bound with the work that started before it got there.
 
-    Later work has other units to borrow from. Returns whether the unit must stay paused.
+    Work that started later, or outlasts the unit's lease, has borrowed from other units. Returns
+    whether the unit must stay paused.
     """
     since_s, is_needed = unit.first.paused_since_s or 0.0, False
+
+    def is_later(other: Tenant) -> bool:
+        if unit.first.resumes_s < other.until_s <= other.since_s + MAX_PAUSING_LIMIT_S:
+            return True
+        return other.since_s >= since_s and not is_within_bound(unit, other.since_s)
+
     for task in unit.tasks:
-        others = (t for t in model.units.tasks_on(task.agent_id) if t.since_s >= since_s)
-        later = cpus_of(each for each in others if not is_within_bound(unit, each.since_s))
+        later = cpus_of(filter(is_later, model.units.tasks_on(task.agent_id)))
         if (owed := min(cpus_of([task]), debts.get(task.agent_id, 0) - later)) > 0:
             debts[task.agent_id] -= owed
             is_needed = True

@@ -336,7 +336,7 @@ class Model:
             site.stopped.append(task)
             self._undo.append(site.stopped.pop)
             self._add(site.coming, task.reusable.scalars, 1)
-            if site.borrowed or site.loan:
+            if site.borrowed or unit in self.paused:
                 self._repay(site, cpus_of([task]), is_lender=unit in self.paused)
             if site.future is not None and task.until_s > site.future.start_s:
                 self._add(site.future.slack, task.reusable.scalars, 1)
@@ -352,6 +352,7 @@ class Model:
         self._set(site, "borrowed", site.borrowed - repaid)
         if is_lender:
             self._set(site, "loan", max(0, site.loan - cpus + repaid))
+            self._lend(site, -cpus)
 
     def recall(self, site: Site, cpus: int) -> None:
         """Count the paused tasks of an agent as running. Its spare CPUs may then be negative."""
@@ -370,8 +371,7 @@ class Model:
             owed = min(cpus, max(0, -site.spare.get("cpus", 0)))
             self._set(site, "loan", site.loan + (cpus if lends else owed))
             self.borrow(site, owed)
-            self.rules.lend(site.agent, cpus)
-            self._undo.append(partial(self.rules.lend, site.agent, -cpus))
+            self._lend(site, cpus)
             for node in self.path(site.pool, task.framework_id, task.role):
                 self._add(node.paused, {"cpus": cpus}, 1)
 
@@ -407,6 +407,10 @@ class Model:
             assume = partial(self.rules.assume, pair, site.agent, amounts, short=short)
             assume(sign)
             self._undo.append(partial(assume, -sign))
+
+    def _lend(self, site: Site, cpus: int) -> None:
+        self.rules.lend(site.agent, cpus)
+        self._undo.append(partial(self.rules.lend, site.agent, -cpus))
 
     def _set(self, site: Site, name: str, value: object) -> None:
         self._undo.append(partial(setattr, site, name, getattr(site, name)))

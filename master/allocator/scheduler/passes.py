@@ -25,7 +25,7 @@ from master.allocator.scheduler.entitlement import (
 from master.allocator.scheduler.future import Booker
 from master.allocator.scheduler.model import Model, Site
 from master.allocator.scheduler.order import Item, Order
-from master.allocator.scheduler.pausing import Pauser, is_short
+from master.allocator.scheduler.pausing import Pauser
 from master.allocator.scheduler.placing import Placer
 from master.allocator.scheduler.policy import Pool
 from master.allocator.scheduler.preempting import Preemption, Preemptor
@@ -275,11 +275,13 @@ class Pass:
         try:
             if wait.together > 1 and not pools and not self._placer.may_fit(wait):
                 verdict.is_entitled = is_entitled
-                if not is_short(wait) and self.preemptor.is_hopeless(wait, verdict):
+                if not wait.is_short and self.preemptor.is_hopeless(wait, verdict):
                     self._block(wait, verdict)
                     return 0
             count = verdict.left if is_gang else min(count, verdict.left)
-            request = Request(count, min(preempt_count, verdict.left), is_entitled, is_reserved)
+            has_room = is_reserved and self._placer.fits(wait, min(verdict.left, _MAX_PLACED))
+            more = min(preempt_count, verdict.left)
+            request = Request(count, more, is_entitled, is_reserved, has_room)
             placed = self._room.make(wait, verdict, request, pools)
             if placed < wait.together:
                 model.undo(mark)

@@ -44,11 +44,6 @@ class _Borrower(NamedTuple):
     framework_id: str
 
 
-def is_short(wait: Wait) -> bool:
-    """Return whether the time limit of a need is short enough to pause other work."""
-    return (wait.need.max_task_s or math.inf) <= MAX_PAUSING_LIMIT_S
-
-
 class Pauser:
     """The pauses of one pass.
 
@@ -74,7 +69,7 @@ class Pauser:
     def lend(self, wait: Wait, count: int, pools: Sequence[Pool]) -> int:
         """Place up to `count` tasks of a short need on the CPUs of paused units."""
         model = self._model
-        if not (self._is_enabled and is_short(wait) and "cpus" in wait.size):
+        if not (self._is_enabled and wait.is_short and "cpus" in wait.size):
             return 0
         is_within = is_entitled(model.policy, wait, count if wait.need.gang else 1)
         agent_ids = self._sample(wait, pools)
@@ -104,7 +99,7 @@ class Pauser:
         starts = (w.start_s for agent in model.policy.reach.with_windows for w in agent.windows)
         gaps = (start_s - model.now_s for start_s in starts)
         limits = {each for each in gaps if 2 <= each < min(own_s, MAX_PAUSING_LIMIT_S)}
-        limits |= set() if is_short(wait) else {MAX_PAUSING_LIMIT_S}
+        limits |= set() if wait.is_short else {MAX_PAUSING_LIMIT_S}
         for limit_s in (max(limits), min(limits)) if limits and not wait.need.service else ():
             # The sum of the limit and the time must not round to later than the window's start.
             if self._could_borrow(
@@ -197,7 +192,9 @@ class Pauser:
         """Return the units to pause on an agent so that one more task fits, or None."""
         model, agent_id, mark = self._model, site.agent.agent_id, self._model.mark()
         lacking = unpaused = self._lacking(wait, site)[1]
-        if lacking <= 0 and not is_within:
+        lenders = (each for each in model.units.on(agent_id) if each in model.paused)
+        is_own = (may_pause(model, wait, each, site.pool, is_within=False) for each in lenders)
+        if lacking <= 0 and not (is_within or any(is_own)):
             return None
         units = [each for each in model.units.on(agent_id) if self._is_pausable(each, wait)]
         units.sort(key=lambda unit: self._price([unit], cpus_of(unit.on(agent_id)) - lacking))

@@ -37,17 +37,18 @@ class Placer:
         self._vacant: dict[tuple[Resources, Mask], list[str]] = {}
         self._windows_ahead: dict[str, set[str]] = {}
 
-    def fits(self, wait: Wait) -> bool:
-        """Return whether the need's next unit could be placed now."""
+    def fits(self, wait: Wait, count: int = 1) -> bool:
+        """Return whether a gang, or `count` tasks of another need, could be placed now."""
+        count = max(count, wait.together)
         if wait.together > 1 and not self.may_fit(wait):
             return False
         if wait.need.same and not wait.need.same_is_preferred:
             return bool(topology.areas_with_room(self._model, wait, self.seats_by_value(wait, ())))
         mark = self._model.mark()
-        placed = self.place(wait, Verdict(0), wait.together)
+        placed = self.place(wait, Verdict(0), count)
         self._model.undo(mark)
         self._cursors.pop(wait, None)
-        return placed == wait.together
+        return placed == count
 
     def may_fit(self, wait: Wait) -> bool:
         """Return whether enough is free for a gang, which is quicker to count than to place."""

@@ -109,6 +109,9 @@ class Preemptor:
         if not agent_ids or victim_policy is None or wait.contender.pair in self.settings.exempt:
             return 0
         sites = model.sites_for(wait, dict.fromkeys(agent_ids))
+        if wait.is_short and not (verdict.is_guaranteed or wait.paid):
+            # A kill would first repay the loans, which the need gets within minutes anyway.
+            sites = [s for s in sites if not s.borrowed or model.reserved_seats(wait, s)]
         search = Search(model, wait, claim, self.budget, victim_policy)
         placed, victims = search.run([s for s in sites if not model.is_declined(wait, s)], count)
         verdict.victims += victims

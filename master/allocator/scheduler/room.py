@@ -25,12 +25,14 @@ class Request(NamedTuple):
         more: The most tasks to pause or preempt for, if nothing is free. A gang ignores it.
         is_entitled: Whether the next unit is within its share or guarantee.
         is_reserved: Whether the search is on the agents of the need's advance reservation.
+        has_room_elsewhere: Whether all that waits of such a need would fit on free resources.
     """
 
     most: int
     more: int
     is_entitled: bool
     is_reserved: bool = False
+    has_room_elsewhere: bool = False
 
 
 class RoomMaker:
@@ -100,7 +102,10 @@ class RoomMaker:
         verdict.is_entitled = request.is_entitled
         more, mark = request.most - placed if wait.need.gang else request.more, model.mark()
         if request.is_reserved:
-            return placed + self._preemptor.evict(wait, verdict, more, pools)
+            # Nothing is killed for work that the order can start on the free resources elsewhere.
+            if not request.has_room_elsewhere:
+                placed += self._preemptor.evict(wait, verdict, more, pools)
+            return placed
         # Nothing is paused for the tasks that the framework could have started.
         borrowing = self._pauser.lend(wait, more - sum(verdict.declined.values()), pools)
         if placed + borrowing >= wait.together:

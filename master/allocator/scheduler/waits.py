@@ -12,6 +12,7 @@ from master.allocator.quantities import Quantities, add, covers
 from master.allocator.roles import Contender, Roster
 from master.allocator.sorter import OnFailure
 from mesos_py.allocation import ClusterView, Need
+from mesos_py.model.task_units import MAX_PAUSING_LIMIT_S
 from mesos_py.resources import Resources
 
 # How long a need is ignored after its framework has left a ready booking unused.
@@ -89,6 +90,11 @@ class Wait:
     def together(self) -> int:
         """The number of tasks that must start at once."""
         return self.count if self.need.gang else 1
+
+    @property
+    def is_short(self) -> bool:
+        """Whether the need's time limit is short enough to pause other work."""
+        return (self.need.max_task_s or math.inf) <= MAX_PAUSING_LIMIT_S
 
     @property
     def keeps_booking(self) -> bool:

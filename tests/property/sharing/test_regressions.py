@@ -306,6 +306,11 @@ SEEDS = {
     "short-gang-borrows-beside-its-own-guarantee": 500597,
     "unit-that-takes-over-a-loan-gets-its-lease": 500777,
     "fresh-gang-relieves-units-past-their-bound": 500840,
+    "small-unit-resumes-once-a-large-one-covers-the-loans": 502053,
+    "loan-stays-with-the-unit-whose-lease-covers-it": 502143,
+    "higher-priority-borrows-the-rest-of-an-own-paused-task": 502223,
+    "short-work-does-not-kill-the-task-that-it-has-paused": 502927,
+    "reservation-kills-nothing-for-a-gang-that-fits-elsewhere": 502771,
 }
 
 
