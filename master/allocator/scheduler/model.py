@@ -291,8 +291,10 @@ class Model:
             is_backfill |= bool(
                 windows.in_the_way(site.agent, contender.role, math.inf, self.now_s)
             )
+        # A loan brings its own CPUs, so it need not wait for the need's victims.
+        may_wait = wait.paid and not is_borrowing
         is_freeing = later or (
-            self.stopped and (coming or (wait.paid and self._refusal_before_exit(wait, site)))
+            self.stopped and (coming or (may_wait and self._refusal_before_exit(wait, site)))
         )
         self._add(site.coming, later, -1)
         self._add(site.spare, subtract(kept, borrowed), -1)

@@ -311,6 +311,7 @@ SEEDS = {
     "higher-priority-borrows-the-rest-of-an-own-paused-task": 502223,
     "short-work-does-not-kill-the-task-that-it-has-paused": 502927,
     "reservation-kills-nothing-for-a-gang-that-fits-elsewhere": 502771,
+    "loan-is-used-while-the-needs-victims-exit": 502350,
 }
 
 
