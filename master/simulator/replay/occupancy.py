@@ -34,7 +34,7 @@ def idle_gpu_fraction(
             changes += [(kill.at_s - kill.lost_s, gpus, 0), (kill.at_s, -gpus, 0)]
     held = waiting = 0
     last_s = waited_s = used = 0.0
-    for at_s, gpus, waits in sorted((min(at_s, until_s), *rest) for at_s, *rest in changes):
+    for at_s, gpus, waits in sorted((min(each[0], until_s), *each[1:]) for each in changes):
         if waiting:
             waited_s, used = waited_s + at_s - last_s, used + held * (at_s - last_s)
         last_s, held, waiting = at_s, held + gpus, waiting + waits
