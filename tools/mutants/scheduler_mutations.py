@@ -155,14 +155,14 @@ MUTATIONS: Final = (
     ),
     Mutation(
         "work of any length may pause",
-        "scheduler/pausing.py",
-        "(wait.need.max_task_s or math.inf) <= MAX_PAUSING_LIMIT_S",
-        "(wait.need.max_task_s or math.inf) <= 2 * MAX_PAUSING_LIMIT_S",
+        "scheduler/waits.py",
+        "(self.need.max_task_s or math.inf) <= MAX_PAUSING_LIMIT_S",
+        "(self.need.max_task_s or math.inf) <= 2 * MAX_PAUSING_LIMIT_S",
     ),
     Mutation(
         "short work never pauses",
         "scheduler/pausing.py",
-        'if not (self._is_enabled and is_short(wait) and "cpus" in wait.size):',
+        'if not (self._is_enabled and wait.is_short and "cpus" in wait.size):',
         "if True:",
     ),
     Mutation(

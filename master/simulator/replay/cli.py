@@ -58,7 +58,7 @@ def _role_option(name: str, metavar: str, text: str) -> Callable[[F], F]:
     help="Resources of each agent, such as 'cpus:16;mem:65536'.  [default: 8 CPUs or more]",
 )
 @click.option(
-    "--rack-size",
+    "--agents-per-rack",
     type=click.IntRange(1, 100_000),
     metavar="N",
     help="Number of agents in each rack, for gangs that must run in one.  [default: no racks]",
@@ -284,7 +284,9 @@ def _scenarios(trace: Trace, options: dict[str, Any]) -> list[Scenario]:
         raise InvalidValue("--priority", options["priority"][0], "requires --allocator priority")
     plain = AllocatorOptions(min_offer=smallest_offer(jobs), seed=options["seed"])
     roles = {name for job in jobs for name in ancestors(job.role)}
-    baseline = Scenario(sizes[0], each, "drf", plain, rack_size=options["rack_size"] or 0)
+    baseline = Scenario(
+        sizes[0], each, "drf", plain, agents_per_rack=options["agents_per_rack"] or 0
+    )
     changed = replace(
         baseline,
         options=replace(plain, policies=_policies(roles, options, each.scalars)),

@@ -198,9 +198,9 @@ class JobCluster:
         info = call.register.agent_info
         info.hostname, info.port = hostname(number), 5051
         info.resources.extend(_with_ports(scenario.each).to_proto())
-        if scenario.rack_size:
+        if scenario.agents_per_rack:
             rack = info.attributes.add(name=RACK, type=pb.Value.TEXT)
-            rack.text.value = f"{RACK}-{number // scenario.rack_size}"
+            rack.text.value = f"{RACK}-{number // scenario.agents_per_rack}"
         self.core.agent_call(next(self._numbers), call, self.now())
         self._run_pending()
 

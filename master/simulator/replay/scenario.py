@@ -32,7 +32,7 @@ class Scenario:
             count, and `flags` supply the rest.
         offers_only: Whether the queue model avoids transactions, for experiments on offers.
         plan: The text of a resource plan.
-        rack_size: The number of agents in each rack, or 0 if the agents have no racks.
+        agents_per_rack: The number of agents in each rack, or 0 if the agents have no racks.
         can_pause: Whether the agents can pause tasks.
     """
 
@@ -43,7 +43,7 @@ class Scenario:
     offers_only: bool = False
     flags: MasterFlags = _DEFAULT_FLAGS
     plan: str | None = None
-    rack_size: int = 0
+    agents_per_rack: int = 0
     can_pause: bool = True
     reservations: tuple[Window, ...] = ()
     maintenance: tuple[Window, ...] = ()
@@ -73,10 +73,11 @@ class Scenario:
             if job.gang and job.count > fitting * self.agents:
                 reason = f"does not fit on {self.agents} agents with {self.each} (--agents)"
                 raise InvalidValue(job.where, f"{job.count} x {job.each}", reason)
-            if job.same_rack and not self.rack_size:
-                raise InvalidValue(f"{job.where}: same", RACK, "requires --rack-size")
-            if job.same_rack and job.count > fitting * self.rack_size:
-                reason = f"does not fit in a rack of {self.rack_size} agents (--rack-size)"
+            if job.same_rack and not self.agents_per_rack:
+                raise InvalidValue(f"{job.where}: same", RACK, "requires --agents-per-rack")
+            if job.same_rack and job.count > fitting * self.agents_per_rack:
+                size = self.agents_per_rack
+                reason = f"does not fit in a rack of {size} agents (--agents-per-rack)"
                 raise InvalidValue(job.where, f"{job.count} x {job.each}", reason)
 
 

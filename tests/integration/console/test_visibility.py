@@ -20,7 +20,7 @@ def test_acls_hide_framework_and_role_data_from_a_guest_on_every_console_page(tm
         cluster.start_agent("north", "cpus:3;mem:512;disk(hidden):10")
         volume = "volume create north --role hidden --disk 1 --id hidden --path data"
         cluster.cli(*volume.split())
-        booking = "calendar create exam --role hidden --hosts north --start +30d --duration 1h"
+        booking = "calendar create exam --role hidden --hosts north --start +1h --duration 1h"
         cluster.cli(*booking.split())
         consumers = {"hidden": 'reclaim_grace = "1h"'}
         cluster.operator.apply_plan(plan_text(consumers))

@@ -271,7 +271,7 @@ RACKS = "submit,duration,cpus,count,gang,same\n0,100,8,2,true,rack\n"
 
 
 def test_gang_waits_for_a_whole_rack_although_other_agents_are_free(replay):
-    args = "--agents", "3", "--rack-size", "2", "--maintenance", "machine-0", "1s", "500s"
+    args = "--agents", "3", "--agents-per-rack", "2", "--maintenance", "machine-0", "1s", "500s"
     free, blocked = replay(RACKS.replace("0,100", "0,1,1,1,,\n10,100"), *args)["scenarios"]
     assert (free["delay_max_s"], blocked["delay_max_s"]) == (about(0), about(491, 5))
 
@@ -336,9 +336,9 @@ group = [{ name = "all", default = true, slot = "cpus:1" }]
 @pytest.mark.parametrize(
     ("trace", "args", "message"),
     [
-        (RACKS, "", "line 2: same: 'rack': requires --rack-size"),
-        (RACKS, "--rack-size 1", "does not fit in a rack of 1"),
-        (RACKS, "--rack-size 2 --scheduler queue", "requires --scheduler jobs"),
+        (RACKS, "", "line 2: same: 'rack': requires --agents-per-rack"),
+        (RACKS, "--agents-per-rack 1", "does not fit in a rack of 1"),
+        (RACKS, "--agents-per-rack 2 --scheduler queue", "requires --scheduler jobs"),
         (RACKS.replace("rack", "zone"), "", "same: 'zone': must be rack or empty"),
         (RACKS.replace("true", "false"), "", "applies only to a gang"),
         (FULL.format("maybe"), "", "pausable: 'maybe'"),
