@@ -56,6 +56,7 @@ class Pass:
         self.verdicts = {wait: Verdict(wait.count) for wait in model.policy.waits}
         self.unbound: set[Booking] = set()
         self._policy = model.policy
+        self._review_s = math.inf
         self._placer = Placer(model, vacancies)
         self.pauser = Pauser(model, vacancies, is_enabled=preemption.victim_policy is not None)
         self._room = RoomMaker(model, self._placer, self.pauser, self.preemptor)
@@ -68,7 +69,7 @@ class Pass:
     @property
     def wake_s(self) -> float:
         """When time alone may change the result."""
-        return min(self.preemptor.wake_s, self.pauser.wake_s, self._booker.wake_s)
+        return min(self.preemptor.wake_s, self.pauser.wake_s, self._booker.wake_s, self._review_s)
 
     def run(self) -> None:
         """Serve earlier preemptions, reservations, guarantees and bookings, then the rest."""
@@ -118,6 +119,19 @@ class Pass:
                 count = math.ceil(count / order.size**2)
                 served = self._serve(wait, count, count, pools, is_firm=True, is_reserved=True)
             order.advance(is_done=not served)
+
+    def _has_room_elsewhere(self, wait: Wait) -> bool:
+        """Return whether all that waits of a need fits on free resources that nobody has booked."""
+        count = min(self.verdicts[wait].left, _MAX_PLACED)
+        has_room = self._placer.fits(wait, count, self._booked_agents())
+        if has_room:
+            # Another need may take or book that room first.
+            self._review_s = self.model.now_s
+        return has_room
+
+    def _booked_agents(self) -> set[str]:
+        """Return the agents on which the last pass booked a later start."""
+        return {each for wait in self._policy.waits if wait.keeps_booking for each in wait.agents}
 
     def _serve_guarantees(self) -> None:
         """Serve the units that a guarantee or ownership covers. No booking delays them."""
@@ -184,9 +198,9 @@ class Pass:
             return True
         if other.contender.owner == holder.contender.owner:
             return other.rank > holder.rank
-        return could_preempt_at_once(self.model, other, holder) or self._has_used_less(
-            other, holder
-        )
+        if could_preempt_at_once(self.model, other, holder):
+            return True
+        return self._has_used_less(other, holder)
 
     def _has_used_less(self, other: Wait, holder: Wait) -> bool:
         """Return whether past usage puts a need before a booking that is no larger than its unit.
@@ -197,14 +211,10 @@ class Pass:
         policy = self._policy
         if not policy.roster.past or self._is_starving(holder):
             return False
-        is_as_large = covers(
-            scaled(other.size, other.together), scaled(holder.size, holder.together)
-        )
-        return (
-            is_as_large
-            and Order(policy, (holder, other)).first() is other
-            and self._placer.fits(other)
-        )
+        booked = scaled(holder.size, holder.together)
+        if not covers(scaled(other.size, other.together), booked):
+            return False
+        return Order(policy, (holder, other)).first() is other and self._placer.fits(other)
 
     def _is_starving(self, wait: Wait) -> bool:
         patience_s = max(self._policy.options.fair_share_wait_s, _MIN_STARVING_S)
@@ -243,8 +253,7 @@ class Pass:
         count = wait.count if wait.need.gang else wait.paid
         mark, first = model.mark(), len(model.bookings)
         # Room that has appeared elsewhere spares the victims, unless another unit has booked it.
-        booked = {a for other in self._policy.waits if other.keeps_booking for a in other.agents}
-        booked.difference_update(wait.agents)
+        booked = self._booked_agents().difference(wait.agents)
         pools = self._room.last_area(wait) or self._owned_pools(wait)
         placed = self._placer.place(wait, verdict, count, pools, booked)
         if placed < count:
@@ -279,7 +288,7 @@ class Pass:
                     self._block(wait, verdict)
                     return 0
             count = verdict.left if is_gang else min(count, verdict.left)
-            has_room = is_reserved and self._placer.fits(wait, min(verdict.left, _MAX_PLACED))
+            has_room = is_reserved and self._has_room_elsewhere(wait)
             more = min(preempt_count, verdict.left)
             request = Request(count, more, is_entitled, is_reserved, has_room)
             placed = self._room.make(wait, verdict, request, pools)

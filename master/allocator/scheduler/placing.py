@@ -37,15 +37,16 @@ class Placer:
         self._vacant: dict[tuple[Resources, Mask], list[str]] = {}
         self._windows_ahead: dict[str, set[str]] = {}
 
-    def fits(self, wait: Wait, count: int = 1) -> bool:
+    def fits(self, wait: Wait, count: int = 1, avoid: Collection[str] = ()) -> bool:
         """Return whether a gang, or `count` tasks of another need, could be placed now."""
         count = max(count, wait.together)
         if wait.together > 1 and not self.may_fit(wait):
             return False
         if wait.need.same and not wait.need.same_is_preferred:
-            return bool(topology.areas_with_room(self._model, wait, self.seats_by_value(wait, ())))
+            seats = self.seats_by_value(wait, (), avoid)
+            return bool(topology.areas_with_room(self._model, wait, seats))
         mark = self._model.mark()
-        placed = self.place(wait, Verdict(0), count)
+        placed = self.place(wait, Verdict(0), count, (), avoid)
         self._model.undo(mark)
         self._cursors.pop(wait, None)
         return placed == count
@@ -60,10 +61,12 @@ class Placer:
                 return True
         return False
 
-    def seats_by_value(self, wait: Wait, pools: Sequence[Pool]) -> Counter[str | None]:
+    def seats_by_value(
+        self, wait: Wait, pools: Sequence[Pool], avoid: Collection[str] = ()
+    ) -> Counter[str | None]:
         """Count the tasks of a gang that have room, by the value of the gang's attribute."""
         model, seats = self._model, Counter[str | None]()
-        for agent_id in filter(model.has_agent, self._agent_ids(wait, pools, set())):
+        for agent_id in filter(model.has_agent, self._agent_ids(wait, pools, set(avoid))):
             site = model.site(agent_id)
             fitting = min(times_in(model.room(wait, site), wait.size), model.seats(wait, site))
             seats[site.agent.host.value_of(wait.need.same)] += int(max(0, fitting))

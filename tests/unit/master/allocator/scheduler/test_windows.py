@@ -194,3 +194,16 @@ def test_explanation_names_the_upcoming_reservation_of_the_needs_own_role():
     course(h, 1)
     h.cycle()
     assert "its role's advance reservation 'exam' starts in 1 h" in h.why("course")[0]
+
+
+@pytest.mark.parametrize(("is_booked", "kills"), [(False, 0), (True, 2)])
+def test_reservation_preempts_unless_free_cpus_elsewhere_are_open_to_its_work(is_booked, kills):
+    h = cluster(SIZE, SIZE)
+    hog(h, "a0", SLOT, 8, cost=None)
+    hog(h, "a1", SLOT, 6, cost=None, limit_s=HOUR_S)
+    if is_booked:
+        h.framework("wide", "w", needs=(need("cpus:8", role="w", agent="a1"),))
+        h.cycle()
+    reserve(h, text="cpus:2", in_s=0.0)
+    course(h, 2)
+    assert len(victims(h.round())) == kills
