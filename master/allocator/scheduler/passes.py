@@ -360,6 +360,6 @@ class Pass:
             verdict.obstacle = self.model.obstacle(wait, site) or "filtered"
         self._blocked[wait.kind] = verdict
         if self.preemptor.settings.is_thorough:
-            verdict.limit_to_borrow_s = self.pauser.limit_to_borrow_s(wait)
+            verdict.limit_to_borrow_s = self.pauser.limit_to_borrow_s(wait, self._placer.fits)
         if verdict.obstacle != "filtered" and not wait.is_guess:
             self._booker.book(wait, verdict)

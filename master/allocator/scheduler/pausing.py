@@ -10,7 +10,7 @@ from __future__ import annotations
 import heapq
 import math
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from typing import Final, NamedTuple, TypeAlias
 
@@ -93,8 +93,11 @@ class Pauser:
                 heapq.heappush(queue, (price, number, placed, units))
         return placed
 
-    def limit_to_borrow_s(self, wait: Wait) -> float:
-        """Return a time limit, shorter than its own, with which a need would start now, or 0."""
+    def limit_to_borrow_s(self, wait: Wait, fits: Callable[[Wait], bool]) -> float:
+        """Return a time limit, shorter than its own, with which a need would borrow now, or 0.
+
+        `fits` tells whether a need has room on free resources.
+        """
         model, own_s = self._model, wait.need.max_task_s or math.inf
         starts = (w.start_s for agent in model.policy.reach.with_windows for w in agent.windows)
         gaps = (start_s - model.now_s for start_s in starts)
@@ -102,9 +105,10 @@ class Pauser:
         limits |= set() if wait.is_short else {MAX_PAUSING_LIMIT_S}
         for limit_s in (max(limits), min(limits)) if limits and not wait.need.service else ():
             # The sum of the limit and the time must not round to later than the window's start.
-            if self._could_borrow(
-                replace(wait, need=replace(wait.need, max_task_s=limit_s - 1e-3))
-            ):
+            limited = replace(wait, need=replace(wait.need, max_task_s=limit_s - 1e-3))
+            if fits(limited):
+                break
+            if self._could_borrow(limited):
                 return limit_s
         return 0.0
 

@@ -198,14 +198,16 @@ def test_calendar_draws_reservations_and_maintenance_and_keeps_host_names_as_tex
     tab, cluster, violations
 ):
     operator, now_s = cluster.operator, time.time()
-    hosts = reservation(now_s, hosts=["north", MARKUP], in_s=86400, for_s=86400)
+    # A host name cannot contain spaces.
+    markup = MARKUP.replace(" ", "/")
+    hosts = reservation(now_s, hosts=["north", markup], in_s=86400, for_s=86400)
     bundles = reservation(now_s, "course", resources="cpus:1", hosts=["south"], for_s=2 * 86400)
     for each in (hosts, bundles):
         operator.create_advance_reservation(each, force=True)
     maintenance = window("north", start_s=int(now_s) + 4 * 86400, duration_s=86400)
     operator.update_maintenance_schedule(Schedule(windows=[maintenance]))
     try:
-        tab.open("calendar").shows(f"{MARKUP} has no reachable agent", "In the way: server")
+        tab.open("calendar").shows(f"{markup} has no reachable agent", "In the way: server")
         expect(tab.main.get_by_role("img", name="demo: whole host for ml")).to_have_count(2)
         expect(tab.main.get_by_role("img", name="course: 1 cpus for ml")).to_have_count(1)
         expect(tab.main.get_by_role("img", name="Maintenance")).to_have_count(1)
