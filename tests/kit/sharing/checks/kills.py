@@ -81,14 +81,29 @@ class KillsAreJustified(Check):
         if work in self._broken_gangs or (work.job.gang and any(x.dying for x in work.tasks)):
             return
         round_ = self._last_round.get(task)
-        is_scheduled = any(not x.role and task.host in x.hosts for x in state.windows())
-        if is_scheduled and work.job.min_ready and work.job.scheduler == "jobs" and not round_:
-            return  # The job scheduler moves services away from scheduled maintenance.
+        if self._must_move(task) and not round_:
+            return
         self.require("kill-has-notice", round_ is not None, f"{task} had no notice")
         if not round_.has_killed:
             round_.has_killed = True
             # A scheduler may kill its task as soon as it has the notice.
             self.cluster.after(2 * _SETTLE_S, lambda: self._report(round_))
+
+    def _must_move(self, task):
+        """Return whether the job scheduler moves a task away from scheduled maintenance."""
+        job = task.work.job
+        is_scheduled = any(not x.role and task.host in x.hosts for x in self.state.windows())
+        return is_scheduled and job.min_ready and job.scheduler == "jobs"
+
+    def _is_for_move(self, round_, units):
+        """Return whether a moving service displaces only its owner's cheap work of a lower rank."""
+        moving = (x.work for x in self.state.tasks.values() if self._must_move(x))
+        return any(
+            self.cluster.framework_of(work).framework_id == round_.beneficiary
+            and all(x[0].work.owner == work.owner and x[0].work.rank < work.rank for x in units)
+            and all(victims.is_cheap(x, round_.began_s) for x in units)
+            for work in moving
+        )
 
     def _report(self, round_):
         if round_.violation:
@@ -117,6 +132,8 @@ class KillsAreJustified(Check):
             if work.wanted > len(set(work.tasks) - leaving)
             and getattr(self.cluster.framework_of(work), "framework_id", "") == round_.beneficiary
         )
+        if not round_.claimants and self._is_for_move(round_, units):
+            return
         try:
             self.require("kill-has-claimant", round_.claimants, f"nothing waits for {units}")
             self._judge_round(round_, units, leaving)
