@@ -195,7 +195,7 @@ class Headroom:
             self.quota.charge(pair[1], scaled(amounts, sign), self._pool(agent))
 
     def lend(self, agent: AgentRow, cpus: int) -> None:
-        """Count the CPUs of a task that a pass pauses as free, or undo that if they are negative.
+        """Count CPUs that a pass borrows from a paused task as free, or undo that if they are negative.
 
         The task's role still holds them, so that no limit keeps the task from resuming.
         """

@@ -352,9 +352,9 @@ class Model:
         repaid = min(cpus, site.borrowed)
         self._add(site.coming, {"cpus": repaid}, -1)
         self._set(site, "borrowed", site.borrowed - repaid)
+        self._lend(site, -repaid)
         if is_lender:
             self._set(site, "loan", max(0, site.loan - cpus + repaid))
-            self._lend(site, -cpus)
 
     def recall(self, site: Site, cpus: int) -> None:
         """Count the paused tasks of an agent as running. Its spare CPUs may then be negative."""
@@ -373,12 +373,15 @@ class Model:
             owed = min(cpus, max(0, -site.spare.get("cpus", 0)))
             self._set(site, "loan", site.loan + (cpus if lends else owed))
             self.borrow(site, owed)
-            self._lend(site, cpus)
             for node in self.path(site.pool, task.framework_id, task.role):
                 self._add(node.paused, {"cpus": cpus}, 1)
 
     def borrow(self, site: Site, cpus: int) -> None:
-        """Make some of an agent's loan spare, for the task that is placed next."""
+        """Make some of an agent's loan spare, for the task that is placed next.
+
+        The rest of the loan is no headroom for a guarantee, because the lenders take it back.
+        """
+        self._lend(site, cpus)
         self._set(site, "loan", site.loan - cpus)
         self._set(site, "borrowed", site.borrowed + cpus)
         self._add(site.spare, {"cpus": cpus}, 1)

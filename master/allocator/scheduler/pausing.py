@@ -227,7 +227,7 @@ class Pauser:
         missing = max(0, cpus - model.room(wait, site).get("cpus", 0))
         cap = model.rules.caps(wait.contender.role, site.agent).get("cpus")
         denied = cpus - cap.maximum if cap is not None and cap.code == "quota" else 0
-        return max(missing, denied), max(missing - site.loan, denied)
+        return max(missing, denied), max(missing, denied) - site.loan
 
     def _borrow(self, wait: Wait, site: Site, units: Sequence[Unit]) -> None:
         cpus, _ = self._lacking(wait, site)

@@ -312,6 +312,9 @@ SEEDS = {
     "short-work-does-not-kill-the-task-that-it-has-paused": 502927,
     "reservation-kills-nothing-for-a-gang-that-fits-elsewhere": 502771,
     "loan-is-used-while-the-needs-victims-exit": 502350,
+    "idle-cpus-of-a-paused-task-cause-no-kill-loop": 503509,
+    "long-task-takes-no-headroom-against-a-paused-task": 503320,
+    "service-that-leaves-for-maintenance-displaces-own-cheap-work": 502266,
 }
 
 
