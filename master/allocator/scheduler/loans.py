@@ -105,7 +105,12 @@ def _covers_old_debt(model: Model, unit: Unit, debts: dict[str, int]) -> bool:
 def _keep_for_headroom(model: Model, unit: Unit) -> None:
     """Keep a unit paused if short work would otherwise have used up a guarantee's free CPUs."""
     first, lacking = unit.first, model.rules.quota.deficit().get("cpus", 0)
-    for site in (model.site(task.agent_id) for task in unit.tasks) if lacking else ():
+    if lacking:
+        # For work that ends soon, the idle CPUs of the other paused units will do as headroom.
+        paused = [task for each in model.paused for task in each.tasks]
+        borrowed = sum(model.site(each).borrowed for each in {task.agent_id for task in paused})
+        lacking -= max(0, cpus_of(paused) - borrowed)
+    for site in (model.site(task.agent_id) for task in unit.tasks) if lacking > 0 else ():
         borrowers = (
             task
             for task in model.units.tasks_on(site.agent.agent_id)

@@ -44,6 +44,12 @@ class _Borrower(NamedTuple):
     framework_id: str
 
 
+def _is_changing_hands(wait: Wait, site: Site) -> bool:
+    """Return whether a paused unit would resume on CPUs that are owed to other work."""
+    others = (each.wait for each in site.placed if each.wait is not wait)
+    return bool(site.stopped) or any(each.paid or each.need.gang for each in others)
+
+
 class Pauser:
     """The pauses of one pass.
 
@@ -66,8 +72,20 @@ class Pauser:
         """Keep those units paused whose CPUs are in use."""
         self._before = loans.keep_paused(self._model)
 
-    def lend(self, wait: Wait, count: int, pools: Sequence[Pool]) -> int:
-        """Place up to `count` tasks of a short need on the CPUs of paused units."""
+    def can_lend_later(self, wait: Wait, count: int, pools: Sequence[Pool]) -> bool:
+        """Return whether only a preemption in progress keeps `count` tasks from borrowing."""
+        model, mark = self._model, self._model.mark()
+        if not (wait.is_short and (model.stopped or any(b.wait.paid for b in model.bookings))):
+            return False
+        placed = self.lend(wait, count, pools, is_later=True)
+        model.undo(mark)
+        return placed == count
+
+    def lend(self, wait: Wait, count: int, pools: Sequence[Pool], *, is_later: bool = False) -> int:
+        """Place up to `count` tasks of a short need on the CPUs of paused units.
+
+        If `is_later`, assume that the preemptions in progress are complete.
+        """
         model = self._model
         if not (self._is_enabled and wait.is_short and "cpus" in wait.size):
             return 0
@@ -76,6 +94,7 @@ class Pauser:
         if not (is_within or self._lowest.get(wait.contender.owner, wait.rank) < wait.rank):
             return 0
         sites = [s for s in model.sites_for(wait, agent_ids) if self._lacks_only_cpus(wait, s)]
+        sites = [each for each in sites if is_later or not _is_changing_hands(wait, each)]
         # The price, the agent's position, the tasks placed when the entry was made, and the units.
         queue: list[tuple[_Price, int, int, list[Unit]]]
         queue, placed = [((0, 0, 0, 0.0), number, -1, []) for number in range(len(sites))], 0
@@ -88,7 +107,7 @@ class Pauser:
                 placed += 1
                 is_within = is_within and (wait.need.gang or is_entitled(model.policy, wait, 1))
                 heapq.heappush(queue, ((0, 0, 0, 0.0), number, -1, []))
-            elif (found := self._cheapest_on(wait, site, is_within=is_within)) is not None:
+            elif found := self._cheapest_on(wait, site, is_within=is_within, is_later=is_later):
                 price, units = found
                 heapq.heappush(queue, (price, number, placed, units))
         return placed
@@ -184,14 +203,13 @@ class Pauser:
         is_late = future is not None and model.ends_s(wait) > future.start_s
         if future is not None and is_late and (future.is_certain or future.kept.get("cpus")):
             return False
-        is_owed = (b.wait is not wait and (b.wait.paid or b.wait.need.gang) for b in site.placed)
-        if site.stopped or site.overdrawn or any(is_owed) or model.in_the_way(wait, site):
+        if site.overdrawn or model.in_the_way(wait, site):
             return False
         others = {name: milli for name, milli in wait.size.items() if name != "cpus"}
         return covers(model.room(wait, site), others) and not model.is_declined(wait, site)
 
     def _cheapest_on(
-        self, wait: Wait, site: Site, *, is_within: bool
+        self, wait: Wait, site: Site, *, is_within: bool, is_later: bool
     ) -> tuple[_Price, list[Unit]] | None:
         """Return the units to pause on an agent so that one more task fits, or None."""
         model, agent_id, mark = self._model, site.agent.agent_id, self._model.mark()
@@ -214,7 +232,7 @@ class Pauser:
             return None
         picked = loans.enough(picked, {agent_id: unpaused})
         self._borrow(wait, site, picked)
-        obstacle, idle = model.obstacle(wait, site), site.loan
+        obstacle, idle = model.obstacle(wait, site, coming=is_later), site.loan
         model.undo(mark)
         return None if obstacle else (self._price(picked, idle), picked)
 

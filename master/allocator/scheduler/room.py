@@ -111,4 +111,7 @@ class RoomMaker:
         if placed + borrowing >= wait.together:
             return placed + borrowing
         model.undo(mark)
+        # Waiting for the victims of another need takes about as long as preempting, and loses less.
+        if not wait.paid and self._pauser.can_lend_later(wait, wait.together - placed, pools):
+            return placed
         return placed + self._preemptor.preempt(wait, verdict, more, pools)

@@ -314,6 +314,9 @@ SEEDS = {
     "loan-is-used-while-the-needs-victims-exit": 502350,
     "idle-cpus-of-a-paused-task-cause-no-kill-loop": 503509,
     "long-task-takes-no-headroom-against-a-paused-task": 503320,
+    "short-work-waits-for-the-victims-of-others-and-kills-nothing": 500910,
+    "short-work-waits-for-the-victims-of-a-gang": 504703,
+    "pause-for-headroom-ends-once-a-gang-has-idle-cpus": 500820,
     "service-that-leaves-for-maintenance-displaces-own-cheap-work": 502266,
 }
 

@@ -197,7 +197,7 @@ class LoansAreRepaid(Check):
                 _running_cpus(state, host) + cpus * hosts.count(host) <= state.agents[host][0]
                 for host in hosts
             )
-            fits = fits and not self._relieves_a_gang(unit)
+            fits = fits and not self._relieves_a_larger_unit(unit)
             # Short work may not use an idle guarantee, so the free CPUs may be the guarantee's.
             idle = (sizes.excess(x, state.usage(node)) for node, x in state.guarantees.items())
             free = sum(size[0] - _running_cpus(state, host) for host, size in state.agents.items())
@@ -205,16 +205,17 @@ class LoansAreRepaid(Check):
             fits = fits and (not is_lent or free - sizes.total(idle)[0] >= cpus * len(unit))
             self.require("paused-unit-resumes", not fits, f"the CPUs of {unit} are free")
 
-    def _relieves_a_gang(self, unit):
-        """Return whether the unit lends to later work than a paused gang that is past its bound.
+    def _relieves_a_larger_unit(self, unit):
+        """Return whether the unit lends to later work than a larger unit that is past its bound.
 
-        The idle CPUs are then the gang's, which must be able to resume when its own borrowers end.
+        The idle CPUs are then the larger unit's, which `pause-is-bounded` forbids to lend them.
         """
         state, hosts = self.state, {task.host for task in unit}
         since_s = state.now_s - unit[0].clock.current_pause_s - _HANDOVER_S
         others = [x for x in state.tasks.values() if x.host in hosts and x not in unit]
+        larger = (x for x in others if x.work.job.gang or x.work.size[0] > unit[0].work.size[0])
         return any(x.work.is_short and x.started_s >= since_s for x in others) and any(
-            x.is_paused and x.work.job.gang and allowance_s(x, state.now_s) < 0 for x in others
+            x.is_paused and allowance_s(x, state.now_s) < 0 for x in larger
         )
 
 
@@ -225,6 +226,17 @@ class ShortWorkStarts(QuietCheck):
         super().__init__(cluster, shares)
         plan = self.state.scenario.plan
         self.delays_s = [_PROMPT_S + (plan.delay_s if plan else 0), self.start_s]
+        # For each task that has a notice, the framework that it is preempted for.
+        self._noticed = {}
+
+    def on_revocations(self, revocations):
+        tasks = self.state.tasks
+        self._noticed = {
+            tasks[task_id]: plan.beneficiary
+            for plan, _ in revocations
+            for task_id in plan.task_ids
+            if task_id in tasks
+        }
 
     def on_arrival(self, work):
         if self._pausable_for(work):
@@ -235,9 +247,17 @@ class ShortWorkStarts(QuietCheck):
             return
         for work in (each for each in self.state.waiting() if each.is_short):
             units = self._pausable_for(work)
+            if units and self._waits_for_victims_of_others(work, units):
+                continue
             findings = self.cluster.explain(work) if units else []
             message = f"{work} still waits, but could pause {units}. explain: {findings}"
             self.require("short-work-starts", not units, message)
+
+    def _waits_for_victims_of_others(self, work, units):
+        """Return whether the units' agent is changing hands, and the work preempts nothing."""
+        hosts = {task.host for task in tasks_of(units)}
+        is_preempting = self.cluster.framework_of(work).framework_id in self._noticed.values()
+        return not is_preempting and any(task.host in hosts for task in self._noticed)
 
     def _pausable_for(self, work):
         """Return units that every reading of the rules lets the work's next unit pause."""
