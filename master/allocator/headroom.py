@@ -195,9 +195,9 @@ class Headroom:
             self.quota.charge(pair[1], scaled(amounts, sign), self._pool(agent))
 
     def lend(self, agent: AgentRow, cpus: int) -> None:
-        """Count CPUs that a pass borrows from a paused task as free, or undo that if they are negative.
+        """Count CPUs that a pass borrows as free, or undo that if they are negative.
 
-        The task's role still holds them, so that no limit keeps the task from resuming.
+        The role of the paused task still holds them, so that no limit keeps it from resuming.
         """
         if self.quota and self._pool(agent) == SHARED:
             self.quota.add_free("cpus", cpus)

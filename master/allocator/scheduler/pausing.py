@@ -107,7 +107,7 @@ class Pauser:
                 placed += 1
                 is_within = is_within and (wait.need.gang or is_entitled(model.policy, wait, 1))
                 heapq.heappush(queue, ((0, 0, 0, 0.0), number, -1, []))
-            elif found := self._cheapest_on(wait, site, is_within=is_within, is_later=is_later):
+            elif found := self._cheapest_on(wait, site, is_within=is_within):
                 price, units = found
                 heapq.heappush(queue, (price, number, placed, units))
         return placed
@@ -209,7 +209,7 @@ class Pauser:
         return covers(model.room(wait, site), others) and not model.is_declined(wait, site)
 
     def _cheapest_on(
-        self, wait: Wait, site: Site, *, is_within: bool, is_later: bool
+        self, wait: Wait, site: Site, *, is_within: bool
     ) -> tuple[_Price, list[Unit]] | None:
         """Return the units to pause on an agent so that one more task fits, or None."""
         model, agent_id, mark = self._model, site.agent.agent_id, self._model.mark()
@@ -232,7 +232,10 @@ class Pauser:
             return None
         picked = loans.enough(picked, {agent_id: unpaused})
         self._borrow(wait, site, picked)
-        obstacle, idle = model.obstacle(wait, site, coming=is_later), site.loan
+        obstacle, idle = model.obstacle(wait, site), site.loan
+        if obstacle == "quota" and model.stopped:
+            # Until they exit, victims and their claimants both count against the headroom.
+            obstacle = model.obstacle(wait, site, coming=True)
         model.undo(mark)
         return None if obstacle else (self._price(picked, idle), picked)
 
