@@ -379,7 +379,7 @@ class Model:
     def borrow(self, site: Site, cpus: int) -> None:
         """Make some of an agent's loan spare, for the task that is placed next.
 
-        The rest of the loan is no headroom for a guarantee, because the lenders take it back.
+        The other idle CPUs are no headroom for a guarantee, because the paused tasks will resume.
         """
         self._lend(site, cpus)
         self._set(site, "loan", site.loan - cpus)
