@@ -18,6 +18,9 @@ from mesos_py.scheduler.avoidance import NO_AGENTS, Avoidance
 from mesos_py.security.authorization.authorizer import Authorizer
 
 ACTIVE_UPDATES: Final = ("waiting", "canary", "awaiting_promotion", "rolling", "rolling_back")
+# The metadata of a stored field that format 5 added. The field needs a plain `default`, which is
+# not written.
+FORMAT_5: Final = {"format": 5}
 
 
 class Account(NamedTuple):

@@ -12,11 +12,13 @@ from typing import Any, Final, TypeAlias
 from frameworks.jobs.core.state.records import Attempt, Job, Retry, Run, Update, Version
 from mesos_py.errors import InvalidValue
 
-FORMAT: Final = 4
-# Format 4 adds these fields of job files. Until a job has one, release 0.3.0 can read the records.
-_FORMAT_4_FIELDS: Final = ("priority", "preemptible", "pausable")
-_FORMAT_4_GANG_FIELDS: Final = ("same", "prefer_same")
+FORMAT: Final = 5
+# Records are written in the lowest format that holds them, so that release 0.3.0 can read them
+# until a job uses something newer. New fields of records name their format in their metadata.
 _LOWEST_WRITTEN_FORMAT: Final = 3
+_JOB_FILE_FORMATS: Final = {
+    **dict.fromkeys(("priority", "preemptible", "pausable", "gang.same", "gang.prefer_same"), 4),
+}
 FORMAT_KEY: Final = "jobs/format"
 JOB: Final = "jobs/job/"
 FRAMEWORK: Final = "jobs/framework/"
@@ -70,7 +72,7 @@ def encode(record: object) -> bytes:
 
 def load_jobs(records: Mapping[str, bytes]) -> list[Job]:
     """Decode all jobs. Raises InvalidValue for another format or a corrupt record."""
-    # Formats 2 to 4 only added fields.
+    # Formats 2 to 5 only added fields.
     if (found := records.get(FORMAT_KEY, encode(FORMAT))) not in map(encode, range(1, FORMAT + 1)):
         reason = f"this release reads formats up to {FORMAT}; upgrade the master"
         raise InvalidValue(FORMAT_KEY, found.decode(errors="replace"), reason)
@@ -105,14 +107,24 @@ def _add_part(job: Job, kind: str, values: dict[str, Any]) -> None:
             job.update = Update(**values)
 
 
+@cache
+def _newer_fields(kind: Any) -> list[dataclasses.Field[Any]]:
+    known = dataclasses.fields(kind) if dataclasses.is_dataclass(kind) else ()
+    return [each for each in known if "format" in each.metadata]
+
+
 def _format_of(record: object) -> int:
-    if not isinstance(record, Version):
-        return _LOWEST_WRITTEN_FORMAT
-    gang = record.document.get("gang")
-    is_new = any(key in record.document for key in _FORMAT_4_FIELDS) or (
-        isinstance(gang, dict) and any(key in gang for key in _FORMAT_4_GANG_FIELDS)
-    )
-    return FORMAT if is_new else _LOWEST_WRITTEN_FORMAT
+    kind: type = type(record)
+    used: list[int] = [
+        each.metadata["format"]
+        for each in _newer_fields(kind)
+        if getattr(record, each.name) != each.default
+    ]
+    if isinstance(record, Version):
+        for key, value in record.document.items():
+            inner = [f"{key}.{each}" for each in value] if isinstance(value, dict) else []
+            used += [_JOB_FILE_FORMATS.get(name, 0) for name in (key, *inner)]
+    return max([_LOWEST_WRITTEN_FORMAT, *used])
 
 
 class Journal:
