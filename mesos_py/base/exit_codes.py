@@ -39,6 +39,7 @@ MEANING: Final = {
     Exit.INCOMPLETE: (
         "run, logs, job logs, cp, tasks, usage: data is missing; "
         "security apply: an agent is behind; "
+        "job --wait: an instance is behind; "
         "doctor: a check could not run"
     ),
     Exit.INTERNAL: "internal error (set MESOS_PY_DEBUG=1 for a traceback)",

@@ -96,6 +96,14 @@ def _deployed(version: int, job: Json) -> Progress:
         return Progress(display.describe_update(job), Exit.NEGATIVE)
     if update["state"] != "complete":
         return Progress(f"{ready}; {display.describe_update(job)}")
+    # The job scheduler of release 0.3.0 does not report this key.
+    if job["state"] == "running" and (outdated := update.get("outdated")):
+        text = (
+            f"version {job['version']} is running, except for "
+            f"{display.counted(outdated, 'instance')} of an earlier version, "
+            "which cannot be replaced while the agent is disconnected or deactivated"
+        )
+        return Progress(text, Exit.INCOMPLETE)
     if job["state"] == "running":
         return Progress(f"version {job['version']} is running, {ready}", Exit.OK)
     return Progress(ready)

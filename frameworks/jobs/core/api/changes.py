@@ -6,8 +6,8 @@ from collections.abc import Mapping
 from dataclasses import astuple, dataclass, field, replace
 from typing import Any, Final
 
-from frameworks.jobs.core.api import access, definitions
-from frameworks.jobs.core.control import jobs, runs, triggers, updates, versions
+from frameworks.jobs.core.api import access, definitions, effects
+from frameworks.jobs.core.control import jobs, rollbacks, runs, triggers, updates, versions
 from frameworks.jobs.core.spec.job import BATCH, SERVICE
 from frameworks.jobs.core.spec.task import parse_variables
 from frameworks.jobs.core.state.records import Job, Version
@@ -37,19 +37,31 @@ def is_current(job: Job, version: Version) -> bool:
     def content(each: Version) -> object:
         # Ports compare equal even if what discovery shows of them differs.
         ports = [astuple(port) for port in each.spec.task.ports]
-        return each.revision, each.spec, ports, each.annotations
+        sources = [each.document.get(key) or None for key in ("secret_files", "registry_config")]
+        return each.revision, each.spec, ports, sources, each.annotations
 
     return bool(job.versions) and content(job.current) == content(version)
 
 
 def install(
-    s: State, caller: Caller, job: Job, version: Version, cause: str, *, resume: bool = False
+    s: State,
+    caller: Caller,
+    job: Job,
+    version: Version,
+    cause: str,
+    *,
+    resume: bool = False,
+    is_rollback: bool = False,
 ) -> Outcome:
-    """Make a checked version the current one. With `resume`, also start a stopped job."""
+    """Make a checked version the current one.
+
+    With `resume`, also start a stopped job. With `is_rollback`, the update has no canaries, and
+    halts if it fails.
+    """
     old = job.current if job.versions else None
     resumes = job.stopped and resume
     runs_now = cause == "apply" and starts_run(job, version)
-    warnings = consequences(job, version) if cause == "apply" or job.type != BATCH else []
+    warnings = consequences(job, version, may_run=cause == "apply")
     if is_new := not is_current(job, version):
         count = len(job.versions)
         versions.add(s, job, version, cause, caller.principal)
@@ -58,13 +70,13 @@ def install(
             versions.prune(s, job, count)
     if resumes:
         _resume(s, caller, job)
-    outcome = Outcome(is_new or resumes, warnings=warnings)
+    outcome = Outcome(is_new or resumes or runs_now, warnings=warnings)
     if job.stopped:
         outcome.warnings.append("the job is stopped; `job start` starts it")
     if job.type == BATCH:
         _install_batch(s, job, old, outcome, cause == "apply", runs_now)
     elif not job.stopped:
-        _install_service(s, job, old, outcome.changed, cause == "rollback", resumes)
+        _install_service(s, job, old, outcome.changed, is_rollback, resumes)
     return outcome
 
 
@@ -123,14 +135,33 @@ def starts_run(job: Job, new: Version) -> bool:
     )
 
 
-def consequences(job: Job, new: Version) -> list[str]:
-    """Return warnings about work or availability that applying a version costs."""
-    if job.type == SERVICE and job.versions and (count := new.spec.instances) < job.spec.instances:
+def consequences(job: Job, new: Version, *, may_run: bool = True) -> list[str]:
+    """Return warnings about what installing a version costs, and about what it does not reach.
+
+    Only with `may_run` does the version start or stop runs.
+    """
+    if not job.versions:
+        return []
+    ending = [
+        run
+        for run in job.active_runs
+        if may_run and supersedes_runs(job.versions[run.version], new)
+    ]
+    warnings = [
+        f"this version stops run {run.number} and starts again at index 0" for run in ending
+    ]
+    if job.type == SERVICE and (count := new.spec.instances) < job.spec.instances:
         ready = {each.index for each in job.attempts.values() if each.ready}
         if (left := sum(index < count for index in ready)) < min(count, len(ready)):
-            return [f"scaling down stops the highest indices, which leaves {left} of {count} ready"]
-    ending = (run for run in job.active_runs if supersedes_runs(job.versions[run.version], new))
-    return [f"this version stops run {run.number} and starts again at index 0" for run in ending]
+            warnings.append(
+                f"scaling down stops the highest indices, which leaves {left} of {count} ready"
+            )
+    if is_current(job, new):
+        return warnings
+    is_idle = job.type == BATCH and not (job.active_runs or new.spec.schedule or new.spec.after)
+    if is_idle and not (new.spec.paused or (may_run and starts_run(job, new))):
+        warnings.append("this version starts no run; `job start` starts one")
+    return warnings + effects.delays(job, new, ending)
 
 
 def _install_batch(
@@ -147,11 +178,10 @@ def _install_batch(
         if triggers.next_time_s(job) is None and not (spec.paused or job.stopped):
             outcome.warnings.append("schedule: all its times have passed")
     for run in job.active_runs:
-        running = job.versions[run.version]
-        if running.revision == new.revision and run.instances == spec.instances:
+        if effects.continues_with(job, run, new):
             run.version = new.number
             s.save(job, run)
-        elif may_run and supersedes_runs(running, new):
+        elif may_run and supersedes_runs(job.versions[run.version], new):
             runs.end(s, job, run, "stopped", f"replaced by version {new.number}")
     if not may_run or spec.schedule or spec.after or spec.paused:
         return
@@ -199,23 +229,41 @@ def restart(s: State, caller: Caller, job: Job, body: Mapping[str, Any]) -> Outc
 
 
 def rollback(s: State, caller: Caller, job: Job, body: Mapping[str, Any]) -> Outcome:
-    """Return to an earlier version, without canaries."""
+    """Return to an earlier version, without canaries. Repeating the request changes nothing."""
+    warnings = []
     if body.get("version") is not None:
         target = stored_version(job, body["version"])
-    elif (previous := versions.previous(job)) is not None:
-        target = previous
+    elif rollbacks.is_rolled_back(job):
+        target = job.current
+        warnings.append(_already_rolled_back(job))
     else:
-        raise Conflict(f"job {job.name!r} has no earlier stable version; name one from its history")
-    version = versions.with_current_count(job, target)
+        target = _default_target(job)
+    version = rollbacks.restored(job, target)
     if version.owner != job.current.owner:
         version = replace(version, owner=job.current.owner, revision=0)
     access.require_launch(s, caller, version)
-    warnings = definitions.check_after(s, version)
+    warnings += definitions.check_after(s, version)
     diff = definitions.diff(job.current, version)
-    outcome = install(s, caller, job, version, "rollback")
+    rollbacks.reject_current(s, job, target)
+    outcome = install(s, caller, job, version, "rollback", is_rollback=True)
     outcome.details = {"restored": target.number, "diff": diff}
     outcome.warnings += warnings
     return outcome
+
+
+def _already_rolled_back(job: Job) -> str:
+    if (older := rollbacks.previous(job)) is None:
+        return "the job has already been rolled back; --version selects another version"
+    return f"the job has already been rolled back; to go further, add --version {older.number}"
+
+
+def _default_target(job: Job) -> Version:
+    if (previous := rollbacks.previous(job)) is not None:
+        return previous
+    # With only one release, there may still be an unfinished restart to undo.
+    if job.stable is not None and job.stable.revision != job.current.revision:
+        return job.stable
+    raise Conflict(f"job {job.name!r} has no earlier stable version; name one from its history")
 
 
 def stored_version(job: Job, given: object) -> Version:

@@ -24,12 +24,10 @@ MAX_DEFINITION_BYTES: Final = 64 * 1024
 def version_from(
     body: Mapping[str, Any], spec: JobSpec, job: Job | None, author: str | None, default_user: str
 ) -> Version:
-    """Build the version that an apply asks for. An anonymous job is adopted by its first editor."""
+    """Build the version that an apply asks for. `author` becomes the owner of an anonymous job."""
     old = job.current if job is not None else None
-    defaults = fields.table("defaults", body.get("defaults", {}), ("role", "user"))
     owner = old.owner if old is not None and old.owner is not None else author
-    if old is not None and (owner != author or not defaults):
-        defaults = {"role": old.role, "user": old.user}
+    defaults = _defaults(body, old, author)
     role = spec.role or parse_role("defaults.role", defaults.get("role") or "*")
     user = spec.task.user or fields.name("defaults.user", defaults.get("user") or default_user)
     secrets = body.get("secrets", {})
@@ -48,6 +46,24 @@ def version_from(
         same = (each for each in reversed(job.versions.values()) if each.runs_like(version))
         version.revision = next((each.revision for each in same), 0)
     return version
+
+
+def _defaults(body: Mapping[str, Any], old: Version | None, author: str | None) -> dict[str, Any]:
+    """Return the role and user for a file that names none.
+
+    A job keeps the ones that it has, so that the result does not depend on who applies the file.
+    The submitter's defaults count for a new owner, and if the owner removes the field.
+    """
+    given = fields.table("defaults", body.get("defaults", {}), ("role", "user"))
+    # Only Marathon's routes can set this key.
+    if (restored := body.get("restores")) is not None:
+        return {"role": restored.role, "user": restored.user}
+    if old is None or (given and old.owner is None and author is not None):
+        return given
+    kept = {"role": old.role, "user": old.user}
+    if not given or old.owner != author:
+        return kept
+    return {key: given.get(key) if key in old.document else kept[key] for key in kept}
 
 
 def _secrets(

@@ -24,15 +24,20 @@ def replaced(job: Job, version: Version) -> list[Attempt]:
     """Return the attempts that applying a version would replace."""
     live = [each for each in job.attempts.values() if not each.stopping]
     if job.type == BATCH:
-        return live if live and supersedes_runs(job.current, version) else []
+        runs = job.active_runs
+        ending = {r.number for r in runs if supersedes_runs(job.versions[r.version], version)}
+        return [each for each in live if each.run in ending]
     return [each for each in live if each.revision != version.revision]
 
 
 def restarts(job: Job, version: Version) -> int:
-    """Count the replaced attempts whose index remains."""
-    return sum(
-        job.type == SYSTEM or a.index < version.spec.instances for a in replaced(job, version)
-    )
+    """Count the instances that restart because of a version, and not of an update before it."""
+    update = job.update
+    is_replacing = update is not None and update.state not in ("halted", "cancelled")
+    if is_replacing and version.revision == job.current.revision:
+        return 0
+    old = {(each.run, each.index) for each in replaced(job, version)}
+    return sum(job.type == SYSTEM or index < version.spec.instances for _, index in old)
 
 
 def unknown_attributes(s: State, version: Version) -> list[str]:

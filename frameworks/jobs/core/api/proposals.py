@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from functools import partial
 from typing import Any, Final, NamedTuple
 
 from frameworks.jobs.core.api import access, changes, definitions
-from frameworks.jobs.core.control import service_ports
+from frameworks.jobs.core.control import rights, service_ports
 from frameworks.jobs.core.scheduler import JobScheduler
 from frameworks.jobs.core.spec import JobSpec
 from frameworks.jobs.core.state.records import Job, Version
@@ -63,9 +64,12 @@ def check(
     """Check the body of an apply, as if `earlier` had been installed. Raises MesosPyError."""
     s, existing = scheduler.state, job if job.versions else None
     pending = {each.version: each.growth for each in earlier}
-    version = definitions.version_from(
-        body, spec, existing, caller.principal, scheduler.default_user
-    )
+    build = partial(definitions.version_from, body, spec, existing)
+    version = build(caller.principal, scheduler.default_user)
+    if existing and version.owner != job.current.owner and _runs_without_owner(s, job):
+        # Adopting a job restarts it, which an unchanged file must not cause.
+        unowned = build(None, scheduler.default_user)
+        version = unowned if changes.is_current(job, unowned) else version
     access.require_launch(s, caller, version)
     warnings = definitions.check_after(s, version, pending)
     warnings += service_ports.collisions(s, job, version) + [NOT_DURABLE] * (not scheduler.durable)
@@ -75,12 +79,17 @@ def check(
     return Proposal(job, version, warnings, access.growth(s, job, version))
 
 
+def _runs_without_owner(s: State, job: Job) -> bool:
+    framework = s.find_framework(job.current)
+    return rights.may_launch(s, job, job.current) and not (framework and framework.problem)
+
+
 def install(
-    s: State, caller: Caller, proposal: Proposal, *, resume: bool = True
+    s: State, caller: Caller, proposal: Proposal, *, resume: bool = True, cause: str = "apply"
 ) -> changes.Outcome:
     """Make a checked version the current one."""
     job, version, warnings, _ = proposal
     s.jobs[job.name] = job
-    outcome = changes.install(s, caller, job, version, "apply", resume=resume)
+    outcome = changes.install(s, caller, job, version, cause, resume=resume)
     outcome.warnings += warnings
     return outcome

@@ -156,7 +156,7 @@ def _apply(scheduler: JobScheduler, caller: Caller, body: Json) -> Json:
         count, reason = dry_run.unplaced(s, job, version)
         warnings += changes.consequences(job, version) + dry_run.unknown_attributes(s, version)
         run = max(job.runs, default=0) + 1 if changes.starts_run(job, version) else None
-        outcome = Outcome(is_new or job.stopped, run, warnings)
+        outcome = Outcome(is_new or job.stopped or run is not None, run, warnings)
         reply = _reply(job, max(job.versions, default=0) + is_new, outcome)
         return reply | details | {"unplaced": count, "unplaced_reason": reason}
     return _finish(s, caller, job, "apply", body, proposals.install(s, caller, proposal)) | details

@@ -116,6 +116,7 @@ def _update(job: Job, update: Update) -> Json:
         "state": update.state,
         "message": update.message,
         "updated": len({a.index for a in live if a.revision == revision and a.proven and a.ready}),
+        "outdated": len({a.index for a in live if a.revision != revision and a.ready}),
         "failures": update.failures,
         "start_time": update.start_s,
         "end_time": update.end_s,

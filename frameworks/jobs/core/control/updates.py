@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from frameworks.jobs.core.control import dependencies, versions
+from frameworks.jobs.core.control import dependencies, rollbacks, versions
 from frameworks.jobs.core.spec.job import SYSTEM
 from frameworks.jobs.core.state.records import Job, Update
 from frameworks.jobs.core.state.state import State
@@ -120,5 +120,5 @@ def _fail(s: State, job: Job, reason: str) -> None:
     else:
         update.promoted, update.is_rollback, update.failures = True, True, 0
         enter(s, job, "rolling_back", reason)
-        versions.add(s, job, versions.with_current_count(job, stable), "automatic rollback", None)
+        versions.add(s, job, rollbacks.restored(job, stable), "automatic rollback", None)
         _replace(s, job, update)

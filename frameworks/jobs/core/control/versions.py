@@ -2,16 +2,11 @@
 
 from __future__ import annotations
 
-import contextlib
-from dataclasses import replace
 from typing import Final
 
-from frameworks.jobs.core.control import service_ports
-from frameworks.jobs.core.spec import parse_job
-from frameworks.jobs.core.spec.job import SERVICE
+from frameworks.jobs.core.control import rollbacks, service_ports
 from frameworks.jobs.core.state.records import Job, Version
 from frameworks.jobs.core.state.state import State
-from mesos_py.errors import InvalidValue
 
 MAX_VERSIONS: Final = 10
 # Marathon clients identify a version by its time in milliseconds.
@@ -34,35 +29,16 @@ def add(s: State, job: Job, version: Version, cause: str, author: str | None) ->
     s.wake(job)
 
 
-def with_current_count(job: Job, version: Version) -> Version:
-    """Copy an earlier version for a rollback, which does not undo scaling."""
-    if job.type == SERVICE and job.spec.instances != version.spec.instances:
-        document = {**version.document, "instances": job.spec.instances}
-        # The version's volume or labels may not allow that count.
-        with contextlib.suppress(InvalidValue):
-            parse_job(document)
-            return replace(version, document=document)
-    return replace(version)
-
-
-def previous(job: Job) -> Version | None:
-    """Return the newest stable version that differs in more than its count."""
-
-    def content(each: Version) -> object:
-        return each.revision, each.document | ({"instances": 0} if job.type == SERVICE else {})
-
-    others = (v for v in reversed(job.versions.values()) if content(v) != content(job.current))
-    return next((each for each in others if each.stable), None)
-
-
 def prune(s: State, job: Job, limit: int = MAX_VERSIONS) -> None:
     """Delete the oldest versions beyond the limit, except those in use or needed to roll back."""
     if (excess := len(job.versions) - limit) <= 0:
         return
-    kept = {job.current, job.stable, previous(job)}
+    kept = {job.current, *rollbacks.needed(job)}
     kept.update(job.versions[run.version] for run in job.active_runs)
     kept.update(map(job.version_of, job.attempts.values()))
     unused = [each for each in job.versions.values() if each not in kept]
+    # Without its predecessor, the rollback of a restart would look like that of a release.
+    unused.sort(key=lambda each: each.number - 1.5 * rollbacks.stays_in_release(job, each))
     # The cap keeps the write small.
     for version in unused[: min(excess, MAX_VERSIONS)]:
         s.erase(job, job.versions.pop(version.number))

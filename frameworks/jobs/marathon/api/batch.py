@@ -42,6 +42,7 @@ class Batch:
         self._call = call
         self._proposals: list[proposals.Proposal] = []
         self._stay_stopped: set[Job] = set()
+        self._causes: dict[str, str] = {}
 
     @property
     def jobs(self) -> list[Job]:
@@ -51,7 +52,8 @@ class Batch:
     def put(self, name: str, given: Json, *, partial: bool = True) -> None:
         """Plan to create or change an app. A lone `version` restores that version."""
         call = self._call
-        if {key for key, value in given.items() if value is not None} - {"id"} == {"version"}:
+        keys = {key for key, value in given.items() if value is not None} - {"id"}
+        if keys == {"version"}:
             found = call.find_to_change(name)
             self.restore(definitions.find_version(call, found, given["version"]))
         else:
@@ -62,11 +64,17 @@ class Batch:
                 # It shows 0 instances, but `job start` needs its own count.
                 given = given | {"instances": job.instances}
                 self._stay_stopped.add(job)
+            if job and partial and keys == {"instances"}:
+                self._causes[name] = "scale"
             self._add(merging.apply_body(call, job, given | {"id": f"/{name}"}, partial=partial))
 
-    def restore(self, version: Version) -> None:
-        """Plan to return to a version and, unlike `job rollback`, to its count."""
+    def restore(self, version: Version, *, keep_tasks: bool = False) -> None:
+        """Plan to return to a version and its count.
+
+        With `keep_tasks`, the version's tasks also survive a restart that has begun since.
+        """
         access.require_launch(self._call.state, self._call.caller, version)
+        self._causes[version.spec.name] = "rollback"
         self._add(
             {
                 "job": version.document,
@@ -76,9 +84,11 @@ class Batch:
                     "files": version.secret_files,
                     "registry_config": version.registry_config or None,
                 },
-                "defaults": {"role": version.role, "user": version.user},
+                "restores": version,
             }
         )
+        if keep_tasks and (planned := self._proposals[-1].version).runs_like(version):
+            planned.revision = version.revision
 
     def _add(self, body: Json) -> None:
         call, spec = self._call, parse_job(body["job"])
@@ -105,22 +115,31 @@ class Batch:
 
     def require_unlocked(self) -> None:
         """Refuse to supersede a deployment without `force`."""
-        existing = (job for job in self.jobs if job.versions and not job.deleting)
+        changed = (each.job for each in self._proposals if not self._repeats(each))
+        existing = (job for job in changed if job.versions and not job.deleting)
         deployments.require_unlocked(self._call, existing)
 
+    def _repeats(self, proposal: proposals.Proposal) -> bool:
+        """Return whether an unfinished deployment is already installing the proposed version."""
+        job = proposal.job
+        is_same = changes.is_current(job, proposal.version) and not (job.stopped or job.deleting)
+        return is_same and deployments.latest(job).is_listed
+
     def commit(self) -> Response:
-        """Start the deployment."""
+        """Start the deployment. An app that it would not change stays in its running one."""
         call, s = self._call, self._call.state
+        new = [each for each in self._proposals if not self._repeats(each)]
+        if self._proposals and not new:
+            return deployments.result(call, deployments.latest(self.jobs[0]).id, self.jobs)
         deployment_id = deployments.new_id(call)
         # Apps that name their service ports come first, so that no other is assigned one of them.
-        for proposal in sorted(self._proposals, key=_lacks_service_port):
+        for proposal in sorted(new, key=_lacks_service_port):
             job = proposal.job
             # Scripts create an app again right after deleting it, while its tasks still drain.
             is_new, job.deleting = job.deleting or not job.versions, False
             before = 0 if is_new else job.current.number
-            outcome = proposals.install(
-                s, call.caller, proposal, resume=job not in self._stay_stopped
-            )
+            resume, cause = job not in self._stay_stopped, self._causes.get(job.name, "apply")
+            outcome = proposals.install(s, call.caller, proposal, resume=resume, cause=cause)
             deployments.join(call, job, deployment_id, before)
             changes.finish(s, call.caller, job, "apply", outcome)
             call.warnings += [each for each in outcome.warnings if not each.startswith("after:")]

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from frameworks.jobs.core.api import changes
-from frameworks.jobs.core.control import attempts, updates
-from frameworks.jobs.core.state.records import Job
+from frameworks.jobs.core.control import attempts, rollbacks, updates
+from frameworks.jobs.core.state.records import Job, Version
 from frameworks.jobs.marathon.api import apps, definitions, deployments
 from frameworks.jobs.marathon.api.batch import Batch, name_of
 from frameworks.jobs.marathon.api.calls import Call, Json, Refusal, encode, unknown
@@ -111,16 +111,29 @@ def _undo(call: Call, jobs: list[Job]) -> Response:
     batch, created = Batch(call), []
     for job in jobs:
         assert job.update is not None
-        # An update from `job apply` has no recorded origin.
-        before = job.versions.get(job.update.origin) if job.update.deployment else job.stable
         if job.update.deployment and not job.update.origin:
             created.append(job)
-        elif before is None:
+        elif (before := _undo_target(job)) is None:
             raise Refusal(409, f"'/{job.name}' has no version to return to; add ?force=true")
         else:
-            batch.restore(before)
+            batch.restore(before, keep_tasks=True)
     deletions = [_delete(call, job) for job in created]
     return batch.commit() if batch.jobs else deletions[-1]
+
+
+def _undo_target(job: Job) -> Version | None:
+    """Return the version before the latest deployment or, if that never worked, one that did."""
+    update = job.update
+    assert update is not None
+    # An update from `job apply` has no recorded origin.
+    number = update.origin if update.deployment else update.first_version - 1
+    origin = job.versions.get(number)
+    if origin is not None and rollbacks.has_worked(job, origin):
+        return origin
+    stable = [each for each in job.versions.values() if each.stable]
+    # A deployment that repeats a stable version has no earlier stable one.
+    earlier = [each for each in stable if each.number <= number] or stable
+    return earlier[-1] if earlier else origin if update.deployment else None
 
 
 def reset_delay(call: Call, name: str) -> Response:

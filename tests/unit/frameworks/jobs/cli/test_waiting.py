@@ -8,6 +8,7 @@ from frameworks.jobs.cli import waiting
 from frameworks.jobs.client import JobClient
 from frameworks.jobs.core.api import waits
 from mesos_py.errors import MasterUnreachable, NotFound
+from tests.kit.job_world.world import World, system
 
 OUTAGE = MasterUnreachable("down")
 
@@ -106,3 +107,13 @@ def test_wait_continues_and_rarely_asks_again_if_the_master_does_not_explain(job
 
     assert waiting.wait(client, "a", waiting.current_goal(job), None)[0] == 0
     assert client.explain.call_count == 1
+
+
+def test_wait_is_incomplete_while_a_disconnected_agent_runs_an_earlier_version(capfdbinary):
+    world = World(2)
+    world.deploy(system())
+    world.hosts["h1"].partition()
+    assert world.deploy(system(command="v2", update={"stable_for": "1s"})) == "complete"
+
+    assert wait(world.status("logs")) == 5
+    assert "except for 1 instance of an earlier version" in capfdbinary.readouterr().err.decode()

@@ -194,12 +194,13 @@ def test_rollback_skips_the_canary_phase(automatic):
     assert world.commands() == ["v1"] * 3
 
 
-def test_rollback_keeps_the_current_count():
+@pytest.mark.parametrize("count", [1, 4])
+def test_automatic_rollback_undoes_the_count_of_the_rejected_file(count):
     world = deployed()
 
-    assert world.deploy(web(CRASHES, instances=4)) == "rolled_back"
+    assert world.deploy(web(CRASHES, instances=count)) == "rolled_back"
 
-    assert world.commands() == ["v1"] * 4
+    assert world.commands() == ["v1"] * 3
 
 
 def test_first_version_that_fails_is_reported_and_keeps_retrying():

@@ -69,6 +69,87 @@ def test_deleting_a_deployment_restores_changed_apps_and_removes_created_ones():
     assert (world.ids(), world.alive()) == (["/same", "/web"], before)
 
 
+@pytest.mark.parametrize("force", [False, True])
+def test_repeated_put_leaves_the_running_deployment_alone(force):
+    world = Marathon().create(app())
+    deployment = world.put(CRASHING)
+
+    for pause_s in (0, 20):
+        world.run_for(pause_s)
+        assert [world.put(CRASHING, force=force)] == world.deployments() == [deployment]
+
+    world.ok("DELETE", f"/deployments/{deployment}")
+    world.finish()
+    assert (world.app()["cmd"], world.commands()) == ("v1", ["v1"])
+
+
+def test_bulk_put_leaves_an_unchanged_app_in_its_deployment():
+    world = Marathon().create(app())
+    first = world.put(CRASHING)
+
+    second = world.ok("PUT", "/apps", [app(**CRASHING), app("new")])["deploymentId"]
+
+    assert sorted(world.deployments()) == sorted([first, second])
+
+
+@pytest.mark.parametrize("later", [{"cmd": "v3 run_s=0.1 code=1"}, {"instances": 1}, None])
+@pytest.mark.parametrize("times", [1, 12])
+def test_deleting_a_deployment_skips_versions_that_never_worked(later, times):
+    world = Marathon().create(app(instances=2))
+    before = world.alive()
+    world.put(CRASHING)
+    for number in range(times):
+        if later is None:
+            world.ok("POST", "/apps/web/restart", force=True)
+        else:
+            world.put(later | {"labels": {"try": str(number)}}, force=True)
+    world.fail_over()
+
+    world.ok("DELETE", f"/deployments/{world.deployments()[0]}")
+    world.finish()
+
+    assert (world.commands(), world.alive()[0]) == (["v1", "v1"], before[0])
+
+
+def test_deleting_the_deployment_of_a_rollback_does_not_restore_the_broken_version():
+    world = Marathon().create(app(cmd="v1 healthy_s=5", **CHECKED))
+    deployment = world.put(CRASHING)
+    world.alive()[0].exit(1)
+
+    undo = world.ok("DELETE", f"/deployments/{deployment}")["deploymentId"]
+    world.ok("DELETE", f"/deployments/{undo}")
+    world.finish()
+
+    assert world.commands() == ["v1 healthy_s=5"]
+
+
+def test_deleting_the_deployment_of_a_restart_keeps_the_remaining_tasks():
+    world = Marathon().create(app(cmd="v1 healthy_s=5", instances=2, **CHECKED))
+    before = world.alive()
+
+    deployment = world.ok("POST", "/apps/web/restart")["deploymentId"]
+    world.ok("DELETE", f"/deployments/{deployment}")
+    world.finish()
+
+    assert world.alive() == before
+
+
+def test_job_rollback_keeps_scaling_by_put_and_does_not_undo_a_put_of_a_version():
+    world = Marathon().create(app(instances=2))
+    for change in ({"cmd": "v2"}, {"cmd": "v3"}, {"instances": 4}):
+        world.put(change)
+        world.finish()
+
+    world.post("web", "rollback")
+    world.finish()
+    assert world.commands() == ["v2"] * 4
+
+    world.put({"version": min(world.get("/apps/web/versions")["versions"])})
+    world.finish()
+    assert not world.post("web", "rollback")["changed"]
+    assert world.commands() == ["v1"] * 2
+
+
 def test_deleting_a_deployment_never_removes_a_job_from_a_file():
     world = Marathon(0)
     world.apply(service())

@@ -1,0 +1,60 @@
+"""Tell the user when a change takes effect, if running work does not get it."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from typing import Final
+
+from frameworks.jobs.core.spec.job import BATCH
+from frameworks.jobs.core.state.records import Job, Run, Version
+
+# The fields that a task keeps from its launch, and their attributes in `JobSpec`.
+_FIXED_AT_LAUNCH: Final = {
+    "priority": "priority",
+    "preemptible": "preemptible",
+    "pausable": "pausable",
+    "timeout": "timeout_s",
+    "spread": "spread",
+    "labels": "labels",
+}
+
+
+def continues_with(job: Job, run: Run, new: Version) -> bool:
+    """Return whether an active run can start its remaining tasks from another version."""
+    return job.versions[run.version].revision == new.revision and (
+        run.instances == new.spec.instances
+    )
+
+
+def delays(job: Job, new: Version, ending: Collection[Run]) -> list[str]:
+    """Return warnings about the work that a new version leaves as it is.
+
+    `ending` holds the runs that the version stops.
+    """
+    runs = [run for run in job.active_runs if run not in ending]
+    behind = [run for run in runs if not continues_with(job, run, new)]
+    warnings = [
+        f"run {run.number} continues with version {run.version}; the next run uses this version"
+        for run in behind
+    ]
+    if runs and new.spec.paused and not job.spec.paused:
+        warnings.append(f"paused: run {runs[-1].number} continues; `job stop` ends it")
+    # The tasks of a service belong to run 0.
+    following = {0} | {run.number for run in runs if run not in behind}
+    staying = sum(
+        each.revision == new.revision and each.run in following and not each.stopping
+        for each in job.attempts.values()
+    )
+    changed = [
+        name
+        for name, key in _FIXED_AT_LAUNCH.items()
+        if getattr(job.spec, key) != getattr(new.spec, key)
+    ]
+    if staying and changed:
+        tasks = "1 running task keeps" if staying == 1 else f"{staying} running tasks keep"
+        text = f"{', '.join(changed)}: applies to new tasks; {tasks} the earlier setting"
+        if job.type != BATCH:
+            text += " until `job restart`"
+            text += ", but discovery shows the new labels now" * ("labels" in changed)
+        warnings.append(text)
+    return warnings

@@ -1,0 +1,118 @@
+"""Choose the version and the count to which a rollback returns.
+
+A *release* is what a user deploys. `job scale` and `job restart` add versions to a release, and a
+rollback leaves the whole release. All decisions derive from the stored versions, so they survive
+a restart of the master.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from dataclasses import astuple, replace
+from itertools import pairwise
+from typing import Final
+
+from frameworks.jobs.core.spec import parse_job
+from frameworks.jobs.core.spec.job import SERVICE
+from frameworks.jobs.core.state.records import Job, Version
+from frameworks.jobs.core.state.state import State
+from mesos_py.errors import InvalidValue
+
+_CAUSES: Final = ("rollback", "automatic rollback")
+
+
+def same_release(one: Version, other: Version) -> bool:
+    """Return whether two versions differ at most by scaling, restarts and their owner."""
+    spec, wanted = one.spec, other.spec
+    if spec.type == SERVICE and spec.instances != wanted.instances:
+        # Percentages, and Marathon's upgradeStrategy, make these limits follow the count.
+        limits = {key: getattr(wanted.update, key) for key in ("surge", "unavailable", "canary")}
+        spec = replace(spec, instances=wanted.instances, update=replace(spec.update, **limits))
+    return spec == wanted and _outside_spec(one) == _outside_spec(other)
+
+
+def _outside_spec(version: Version) -> object:
+    # Ports compare equal even if what discovery shows of them differs.
+    ports = [astuple(port) for port in version.spec.task.ports]
+    secrets = version.secret_env, version.secret_files, version.registry_config
+    return ports, secrets, version.role, version.user
+
+
+def has_worked(job: Job, version: Version) -> bool:
+    """Return whether a version belongs to a release that is stable."""
+    return any(each.stable and same_release(each, version) for each in job.versions.values())
+
+
+def previous(job: Job) -> Version | None:
+    """Return the newest stable version of another release than the current one."""
+    stable = (each for each in reversed(job.versions.values()) if each.stable)
+    return next((each for each in stable if not same_release(each, job.current)), None)
+
+
+def stays_in_release(job: Job, version: Version) -> bool:
+    """Return whether a version is a rollback that undid only a restart or scaling."""
+    before = job.versions.get(version.number - 1)
+    return version.cause in _CAUSES and before is not None and same_release(before, version)
+
+
+def is_rolled_back(job: Job) -> bool:
+    """Return whether a rollback has led to the current release, and that release had worked."""
+    for each in reversed(job.versions.values()):
+        if not same_release(each, job.current):
+            break
+        if each.cause in _CAUSES and not stays_in_release(job, each):
+            return has_worked(job, each)
+    return False
+
+
+def _count_source(job: Job, target: Version) -> Version:
+    """Return the version whose count a rollback to `target` keeps.
+
+    That is the count that the target's release had last, unless the job has been scaled since.
+    The count in the file of a later release is undone with that release.
+    """
+    own = source = target
+    since = (each for each in job.versions.values() if each.number >= target.number)
+    for before, each in pairwise(since):
+        if same_release(each, target):
+            own = source = each
+        elif each.cause == "scale":
+            source = each
+        elif each.stable and each.cause == "apply":
+            if not same_release(before, each):
+                # A file that was deployed has replaced any earlier scaling.
+                source = own
+            elif before.spec.instances != each.spec.instances:
+                source = each
+    return source
+
+
+def restored(job: Job, target: Version) -> Version:
+    """Copy an earlier version for a rollback, with the count that it should have now."""
+    count = _count_source(job, target).spec.instances
+    if job.type == SERVICE and count != target.spec.instances:
+        document = {**target.document, "instances": count}
+        # The version's volume or labels may not allow that count.
+        with contextlib.suppress(InvalidValue):
+            parse_job(document)
+            return replace(target, document=document)
+    return replace(target)
+
+
+def reject_current(s: State, job: Job, target: Version) -> None:
+    """Keep later rollbacks from returning to the release that the user leaves for `target`."""
+    if same_release(job.current, target) or not has_worked(job, target):
+        return
+    for each in job.versions.values():
+        if each.stable and same_release(each, job.current):
+            each.stable = False
+            s.save(job, each)
+
+
+def needed(job: Job) -> set[Version | None]:
+    """Return the versions on which the next rollback depends."""
+    if is_rolled_back(job):
+        # Older releases expire before the rollback does, so a repetition never reaches them.
+        return {job.stable}
+    target = previous(job)
+    return {job.stable, target, target and _count_source(job, target)}
