@@ -118,7 +118,7 @@ class History:
         self._maybe_fail()
         self.world.run_for(self._pick(0, 2, 30))
         if self._pick(True, False):
-            self.world.post("web", "rollback")
+            self._request_rollback()
         self._previous = None
         self._expect_current("rollback-version")
 
@@ -134,21 +134,27 @@ class History:
                 listed = world.deployments()
                 self._check(listed == [deployment], "same-request", listed, "after", deployment)
         world.ok("DELETE", f"/deployments/{deployment}")
+        # Otherwise an automatic rollback could hide that a broken version was restored.
+        restored = world.app()["cmd"]
+        self._check(restored == self._current.file["command"], "rollback-version", restored)
         self._previous = None
         self._expect_current("rollback-version")
+
+    def _request_rollback(self):
+        # A refusal is right if nothing is left to undo, and fails the next check otherwise.
+        with contextlib.suppress(Conflict):
+            self.world.post("web", "rollback")
 
     def _roll_back(self):
         if (previous := self._previous) is not None:
             if self._current.was_scaled:
                 previous.count = self._current.count
             self._current, self._previous = previous, None
-            with contextlib.suppress(Conflict):
-                self.world.post("web", "rollback")
+            self._request_rollback()
             self._maybe_fail()
             if self._pick(True, False):
                 self._expect_current("rollback-version")
-        with contextlib.suppress(Conflict):
-            self.world.post("web", "rollback")
+        self._request_rollback()
         self._expect_current("rollback-version" if previous else "same-request")
 
     def _reapply(self):
