@@ -46,7 +46,10 @@ def resources(job: Mapping[str, Any]) -> Resources:
         if value != 0 or isinstance(value, bool):
             scalars[key] = to_milli(key, value)
     for key, value in fields.table("resources", job.get("resources", {})).items():
-        if not NAME.fullmatch(key) or key in (*AMOUNTS, "ports"):
+        if key in AMOUNTS:
+            reason = f"is not a custom resource; write {key} outside resources, above any [table]"
+            raise InvalidValue("resources", key, reason)
+        if not NAME.fullmatch(key) or key == "ports":
             raise InvalidValue("resources", key, "is not a valid name for a custom resource")
         scalars[key] = to_milli(f"resources.{key}", value)
     if not scalars:

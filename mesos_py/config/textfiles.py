@@ -28,6 +28,11 @@ def read_text(field: str, path: str | os.PathLike[str], *, max_bytes: int = MAX_
 
     Raises InvalidValue naming `field` and the path, never the content.
     """
+    return decode_text(field, read_bytes(field, path, max_bytes=max_bytes), source=os.fspath(path))
+
+
+def read_bytes(field: str, path: str | os.PathLike[str], *, max_bytes: int = MAX_BYTES) -> bytes:
+    """Read a file or pipe like `read_text`, without decoding it."""
     name = os.fspath(path)
     try:
         with Path(name).open("rb") as file:
@@ -37,7 +42,7 @@ def read_text(field: str, path: str | os.PathLike[str], *, max_bytes: int = MAX_
         raise InvalidValue(field, name, f"cannot be read: {reason}") from error
     if len(data) > max_bytes:
         raise InvalidValue(field, name, f"is larger than {max_bytes} bytes")
-    return decode_text(field, data, source=name)
+    return data
 
 
 def expand_file_uri(field: str, value: str) -> str:
@@ -99,9 +104,13 @@ def parse_strict_json(field: str, text: str, *, source: str) -> Any:
     return content
 
 
-def parse_toml(field: str, text: str, *, source: str | None = None) -> dict[str, Any]:
+def parse_toml(
+    field: str, text: str, *, source: str | None = None, parse_float: Callable[[str], Any] = float
+) -> dict[str, Any]:
     """Parse TOML, with the same limit and errors as `parse_json`."""
-    return dict(_parse(field, text, source, "TOML", tomllib.loads))
+    return dict(
+        _parse(field, text, source, "TOML", partial(tomllib.loads, parse_float=parse_float))
+    )
 
 
 def _parse(
@@ -112,12 +121,27 @@ def _parse(
         _check_depth(content)
     except RecursionError:
         reason = f"nested more than {MAX_DEPTH} levels deep"
+    except json.JSONDecodeError as error:
+        reason = f"{error}{_json_advice(error)}"
     except ValueError as error:
         reason = str(error)
     else:
         return content
+    if text.lstrip().startswith("```"):
+        reason += "; remove the Markdown fence (```)"
     shown = text if source is None else source
     raise InvalidValue(field, shown, f"is not valid {language}: {reason}")
+
+
+def _json_advice(error: json.JSONDecodeError) -> str:
+    before, rest = error.doc[: error.pos].rstrip(), error.doc[error.pos :]
+    if not before and not rest:
+        return "; it is empty"
+    if rest.startswith(("//", "/*", "#")):
+        return "; JSON has no comments"
+    if before.endswith(",") and rest.startswith(("}", "]")):
+        return "; remove the trailing comma"
+    return ""
 
 
 def _check_depth(content: object, depth: int = 1) -> None:

@@ -139,7 +139,7 @@ def apply(session: _Session, file: str, dry_run: bool) -> int:
 
     FILE holds one job or a [[job]] list. It may also be a directory of .toml files, or - for stdin.
     Secrets are read from the local environment and files. One that is missing here keeps its stored
-    value, with a warning.
+    value, with a warning, unless its path has changed.
 
     \b
     name = "web"
@@ -151,15 +151,18 @@ def apply(session: _Session, file: str, dry_run: bool) -> int:
     if dry_run and session.wait:
         raise InvalidValue("--dry-run", True, "cannot be used with --wait")
     requests = job_file.read_requests(file)
+    for request, _ in requests:
+        if unread := job_file.unread_sources(request):
+            job_file.check_sources(unread, _stored_job(session, request["job"]["name"]))
     if len(requests) == 1:
         return session.finish(_apply(session, *requests[0], dry_run))
     if session.if_version:
         raise InvalidValue("--if-version", session.if_version, "must be 0 with several jobs")
     changes: list[Json] = []
-    for request, missing in requests:
+    for request, warnings in requests:
         name = request["job"]["name"]
         try:
-            changes.append(_apply(session, request, missing, dry_run))
+            changes.append(_apply(session, request, warnings, dry_run))
         except MesosPyError:
             display.say(f"stopped at job {name}, after {len(changes)} of {len(requests)} jobs")
             raise
@@ -168,9 +171,16 @@ def apply(session: _Session, file: str, dry_run: bool) -> int:
     return session.finish_all(changes)
 
 
-def _apply(session: _Session, request: Json, missing: list[str], dry_run: bool) -> Json:
-    for text in missing:
-        display.say(f"warning: {text}; using the job's stored value, if it has one")
+def _stored_job(session: _Session, name: str) -> Json:
+    try:
+        return dict(session.client.request("GET", job_path(name, "export"))["job"])
+    except NotFound:
+        return {}
+
+
+def _apply(session: _Session, request: Json, warnings: list[str], dry_run: bool) -> Json:
+    for text in warnings:
+        display.say(f"warning: {text}")
     change = session.post("/jobs", **request, dry_run=dry_run)
     if not session.as_json:
         display.show_applied(change, dry_run=dry_run)

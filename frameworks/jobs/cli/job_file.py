@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 import base64
-import datetime
 import json
 import os
 import re
 import sys
 from graphlib import CycleError, TopologicalSorter
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
+from frameworks.jobs.cli import toml_text
 from frameworks.jobs.cli.connection import Json
 from mesos_py.config import textfiles
 from mesos_py.errors import InvalidValue
@@ -26,37 +26,35 @@ _LINE_WIDTH: Final = 100
 def read_requests(file: str) -> list[tuple[Json, list[str]]]:
     """Build the apply requests for a file, a directory, or stdin for "-". Raises InvalidValue.
 
-    A job follows those that it depends on. Each request comes with a description of the secrets
-    that are not available locally.
+    A job follows those that it depends on. Each request comes with warnings, such as about the
+    secrets that are not available locally.
     """
     files = [file]
     if file != "-" and os.path.isdir(file):  # noqa: PTH112
         files = sorted(map(str, Path(file).glob("[!.]*.toml")))
     requests = {}
     for each in files:
-        for prefix, job in _read_jobs(each):
+        text = toml_text.decode(_read_bytes(each, MAX_FILE_BYTES), each)
+        headers = toml_text.sections(text)
+        if not (content := toml_text.parse(text, each)):
+            raise InvalidValue("FILE", each, "has no jobs")
+        for prefix, job in _jobs_in(content):
             where = prefix if each == file else f"{each}: {prefix}"
             try:
-                request = _request(job, each)
+                request, warnings = _request(job, each, toml_text.stray_fields(job, headers))
             except InvalidValue as error:
                 raise InvalidValue(where + error.field, error.value, error.reason) from None
             if job["name"] in requests:
                 raise InvalidValue(f"{where}name", job["name"], "is used twice")
-            requests[job["name"]] = request
+            requests[job["name"]] = request, [where + line for line in warnings]
     if not requests:
         raise InvalidValue("FILE", file, "has no jobs")
     order = _parents_first([request["job"] for request, _ in requests.values()])
     return [requests[name] for name in order if name in requests]
 
 
-def _read_jobs(file: str) -> list[tuple[str, Json]]:
+def _jobs_in(content: Json) -> list[tuple[str, Json]]:
     """Return each job of a file, and the prefix of its fields in errors."""
-    text = read_text(file, MAX_FILE_BYTES)
-    if re.match(r"\s*(\[\s*)?\{", text):
-        raise InvalidValue(
-            "FILE", file, "is not valid TOML; convert JSON with `mesos-py job import`"
-        )
-    content = _with_text_dates(textfiles.parse_toml("FILE", text, source=file))
     if content.keys() == {"job"} and isinstance(content["job"], list):
         return [(f"job[{position}].", job) for position, job in enumerate(content["job"])]
     return [("", content)]
@@ -73,10 +71,16 @@ def _parents_first(jobs: list[Json]) -> list[str]:
         raise InvalidValue("after", " -> ".join(error.args[1][::-1]), "forms a cycle") from None
 
 
-def _request(job: Json, file: str) -> tuple[Json, list[str]]:
-    from frameworks.jobs.core.spec import parse_job
+def _request(given: Json, file: str, strays: list[str]) -> tuple[Json, list[str]]:
+    from frameworks.jobs.core.spec import submissions
 
-    task = parse_job(job).task
+    try:
+        job, spec, conversions = submissions.read(given)
+    except InvalidValue as error:
+        # A field that is in the wrong table may be the cause.
+        reason = ". ".join([error.reason, *strays])
+        raise InvalidValue(error.field, error.value, reason) from None
+    task, warnings = spec.task, strays + conversions
     env, files, missing = {}, {}, []
     for name in task.secret_env:
         if name not in os.environ:
@@ -101,7 +105,31 @@ def _request(job: Json, file: str) -> tuple[Json, list[str]]:
         else:
             text = textfiles.decode_text("registry_config", content, source=str(path))
             secrets["registry_config"] = text
-    return {"job": job, "secrets": secrets, "defaults": defaults()}, missing
+    warnings += [f"{text}; using the job's stored value, if it has one" for text in missing]
+    return {"job": job, "secrets": secrets, "defaults": defaults()}, warnings
+
+
+def unread_sources(request: Json) -> dict[str, str]:
+    """Return the paths of the secret files that do not exist locally, by field."""
+    secrets = request["secrets"]
+    found = {f"secret_files.{target}" for target in secrets["files"]} | secrets.keys()
+    return {field: path for field, path in _sources(request["job"]).items() if field not in found}
+
+
+def check_sources(unread: dict[str, str], stored: Json) -> None:
+    """Refuse a missing file unless the stored job has its value from that same path."""
+    known = _sources(stored)
+    for field, path in unread.items():
+        if field not in known:
+            raise InvalidValue(field, path, "does not exist, and the job has no stored value")
+        if os.path.normpath(known[field]) != os.path.normpath(path):
+            reason = f"does not exist, and the stored value is from {known[field]!r}"
+            raise InvalidValue(field, path, f"{reason}; restore that path to keep the value")
+
+
+def _sources(job: Json) -> dict[str, str]:
+    sources = {f"secret_files.{key}": path for key, path in job.get("secret_files", {}).items()}
+    return sources | {key: job[key] for key in ("registry_config",) if key in job}
 
 
 def defaults() -> Json:
@@ -113,20 +141,16 @@ def defaults() -> Json:
 
 def read_text(file: str, max_bytes: int) -> str:
     """Read a file, or stdin for "-". Raises InvalidValue."""
+    return textfiles.decode_text("FILE", _read_bytes(file, max_bytes), source=file)
+
+
+def _read_bytes(file: str, max_bytes: int) -> bytes:
     if file != "-":
-        return textfiles.read_text("FILE", file, max_bytes=max_bytes)
+        return textfiles.read_bytes("FILE", file, max_bytes=max_bytes)
     data = sys.stdin.buffer.read(max_bytes + 1)
     if len(data) > max_bytes:
         raise InvalidValue("FILE", file, f"is larger than {max_bytes} bytes")
-    return textfiles.decode_text("FILE", data, source=file)
-
-
-def _with_text_dates(value: Any) -> Any:
-    if isinstance(value, dict):
-        return {key: _with_text_dates(each) for key, each in value.items()}
-    if isinstance(value, list):
-        return [_with_text_dates(each) for each in value]
-    return value.isoformat() if isinstance(value, datetime.date | datetime.time) else value
+    return data
 
 
 def _read_secret(field: str, path: Path) -> bytes | None:

@@ -36,7 +36,7 @@ _BATCH_FIELDS: Final = (
     *("gang", "preemptible", "pausable"),
 )
 _COUNTED_FIELDS: Final = ("instances", "max_per", "spread", "replace_after")
-_FIELDS: Final = (
+FIELDS: Final = (
     *("name", "type", "command", *job_fields.AMOUNTS, "resources", "role", "user", "env", "labels"),
     *("uris", "image", "docker", "network", "mounts", "volume", "secret_env", "secret_files"),
     *("kill_grace", "after", "require", "avoid", "compat_env", "containerizer", "registry_config"),
@@ -114,7 +114,7 @@ def parse_job(document: object) -> JobSpec:
     if isinstance(document, dict):
         reason = 'applies only to a gang; put it in that table, as in gang = { same = "rack" }'
         fields.refuse(document, ("same", "prefer_same"), reason)
-    job = fields.table("job", document, _FIELDS, prefix="")
+    job = fields.table("job", document, FIELDS, prefix="")
     name = check_name("name", job.get("name"))
     kind = fields.choice("type", job.get("type"), SERVICE, SYSTEM, BATCH)
     fields.refuse(job, _INAPPLICABLE[kind], f"does not apply to a {kind} job")
@@ -147,6 +147,11 @@ def parse_job(document: object) -> JobSpec:
     _check_combinations(job, spec)
     check_label_size(spec, spec.instances)
     return spec
+
+
+def fields_of(kind: str) -> set[str]:
+    """Return the top-level fields of a type of job, or all fields if the type is unknown."""
+    return set(FIELDS).difference(_INAPPLICABLE.get(kind, ()))
 
 
 def check_name(where: str, value: object) -> str:

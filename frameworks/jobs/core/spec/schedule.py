@@ -124,8 +124,12 @@ def _cron(given: dict[str, object], zone: ZoneInfo) -> Cron:
     fields.refuse(given, ("start", "count"), "applies only with every", "schedule.")
     text = fields.text("schedule.cron", given["cron"])
     words = _ALIASES.get(text.strip(), text).split()
+    if text.lstrip().startswith("@") and len(words) != 5:
+        reason = f'must be one of {", ".join(_ALIASES)}; for an interval, write every = "5m"'
+        raise InvalidValue("schedule.cron", text, reason)
     if len(words) != 5 or len(text) > 500:
         reason = "must have five fields (minute, hour, day, month, weekday) in 500 characters"
+        reason += ", without seconds, a year or a command" * (len(words) > 5)
         raise InvalidValue("schedule.cron", text, reason)
     cron = Cron(" ".join(words), zone)
     try:

@@ -7,6 +7,7 @@ from datetime import UTC, datetime
 from typing import Final, NamedTuple
 from zoneinfo import ZoneInfo
 
+from frameworks.jobs.core.spec import cron_spellings
 from frameworks.jobs.core.spec.schedule import parse_schedule
 from frameworks.jobs.marathon.convert.report import Report
 from frameworks.jobs.marathon.convert.schema import Json, compact, text
@@ -78,7 +79,7 @@ def time_zone(where: str, value: object, report: Report) -> str:
     if offset := re.fullmatch(r"GMT([-+][0-9]{1,2})(:?00)?", name):
         # The database inverts the sign.
         name = f"Etc/GMT{-int(offset[1]):+d}"
-    name = _JAVA_ZONES.get(name, name)
+    name = str(cron_spellings.time_zone(_JAVA_ZONES.get(name, name)))
     try:
         parse_schedule({"cron": "@daily", "timezone": name})
     except InvalidValue as error:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
+from frameworks.jobs.core.spec import cron_spellings
 from frameworks.jobs.core.spec.schedule import parse_schedule
 from frameworks.jobs.marathon.convert import containers, intervals, tasks, validation
 from frameworks.jobs.marathon.convert.constraints import MAX_CONSTRAINTS, constraint, placement
@@ -39,7 +40,7 @@ def _ucr(where: str, given: Json, report: Report) -> Json:
 
 
 def _cron(where: str, value: object, report: Report) -> str:
-    cron = text(where, value, report)
+    cron = str(cron_spellings.cron(text(where, value, report)))
     try:
         parse_schedule({"cron": cron})
     except InvalidValue as error:

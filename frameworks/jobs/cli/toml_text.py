@@ -1,0 +1,125 @@
+"""Parse the text of a job file, and recognize the mistakes that only the text shows."""
+
+from __future__ import annotations
+
+import codecs
+import datetime
+import re
+from typing import Any, Final
+
+from frameworks.jobs.cli.connection import Json
+from mesos_py.config import textfiles
+from mesos_py.errors import InvalidValue
+
+_FIELD_LIST: Final = "docs/reference/job-file.md lists the fields"
+# The start of a file after its comments, and what that file is.
+_OTHER_FORMATS: Final = (
+    (r"(\[\s*)?\{", "convert JSON with `mesos-py job import`"),
+    (r'(job|variable|locals)\s+("[^"\n]*"\s*)?\{', f"it looks like Nomad's HCL, and {_FIELD_LIST}"),
+    (r"---|(- +)?[\w.-]+:(\s|$)", f'it looks like YAML; write name = "web", and {_FIELD_LIST}'),
+)
+# Parts of the line with a syntax error, and the likely cause.
+_SLIPS: Final = (
+    ("[\u201c\u201d\u2018\u2019]", "use straight quotes instead of typographic ones"),
+    ("[\u00a0\u200b\u202f]", "the line has a non-breaking or invisible space"),
+    (r"^\s*(//|;)", "comments start with #"),
+    (r"^\s*[\w.-]+\s*:", "write key = value instead of key: value"),
+    (r"=\s*(True|False|TRUE|FALSE)\b", "write true and false in lower case"),
+    (r"=\s*\{[^}]*$", "a table in braces must be on one line"),
+    (r'=\s*"[^"]*\\[^"\\]', "text with backslashes needs single quotes"),
+    (r"""=\s*(?!(true|false|[\d._+-]+)\s*([,}#]|$))[^\s"'\[{]""", "text must be in quotes"),
+)
+# The tables that accept any key, and so cannot refuse a field of the job.
+_OPEN_TABLES: Final = ("env", "labels", "resources", "require", "avoid", "max_per", "secret_files")
+_UNDECODED: Final = re.compile("[\udc80-\udcff]")
+
+
+def decode(data: bytes, source: str) -> str:
+    """Decode a job file. A comment may be in a legacy encoding such as Windows-1252."""
+    try:
+        return textfiles.decode_text("FILE", data, source=source)
+    except InvalidValue:
+        if b"\0" in data or data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
+            raise
+    text = data.removeprefix(codecs.BOM_UTF8).decode(errors="surrogateescape")
+    return re.sub("\r\n?", "\n", text)
+
+
+def parse(text: str, source: str) -> Json:
+    """Parse the result of `decode`, with dates and times as text. Raises InvalidValue."""
+    from frameworks.jobs.core.spec.spellings import TypedFloat
+
+    try:
+        content = textfiles.parse_toml("FILE", text, source=source, parse_float=TypedFloat)
+    except InvalidValue as error:
+        raise InvalidValue("FILE", source, _explained(text, error.reason)) from None
+    return dict(_with_text_dates(content, "", source))
+
+
+def _explained(text: str, reason: str) -> str:
+    lines = text.split("\n")
+    start = "\n".join(each for each in lines if not each.lstrip().startswith(("#", "//"))).lstrip()
+    for pattern, advice in _OTHER_FORMATS:
+        if re.match(pattern, start):
+            return f"is not valid TOML; {advice}"
+    found = re.search(r"at line (\d+)", reason)
+    line = (lines[int(found[1]) - 1] if found else text.rstrip().rpartition("\n")[2])[:1000]
+    if _UNDECODED.search(line.partition("#")[0]):
+        return f"{reason}; save the file as UTF-8"
+    if "overwrite" in reason or "twice" in reason:
+        return f"{reason}; a key or table may appear only once"
+    return next((f"{reason}; {why}" for pattern, why in _SLIPS if re.search(pattern, line)), reason)
+
+
+def _with_text_dates(value: Any, path: str, source: str) -> Any:
+    if isinstance(value, dict):
+        return {
+            _with_text_dates(key, path or "a key", source): _with_text_dates(
+                each, f"{path}.{key}".removeprefix("."), source
+            )
+            for key, each in value.items()
+        }
+    if isinstance(value, list):
+        return [_with_text_dates(each, path, source) for each in value]
+    if isinstance(value, str) and _UNDECODED.search(value):
+        raise InvalidValue("FILE", source, f"has invalid UTF-8 in {path}; save the file as UTF-8")
+    return value.isoformat() if isinstance(value, datetime.date | datetime.time) else value
+
+
+def sections(text: str) -> set[str]:
+    """Return the tables that the text starts with a header, such as `[env]`."""
+    return set(re.findall(r"""(?m)^[ \t]*\[ *(?:job\.)?["']?([\w.]+)["']? *\]""", text))
+
+
+def stray_fields(job: object, headers: set[str]) -> list[str]:
+    """Return warnings about fields of the job that a header has put into an open table.
+
+    Raises InvalidValue if the type of the value also suggests that it was not meant for the table.
+    """
+    from frameworks.jobs.core.spec.job import fields_of
+
+    if not isinstance(job, dict):
+        return []
+    tables = {name: job.get(name) for name in _OPEN_TABLES}
+    if isinstance(ports := job.get("ports"), list) and ports and isinstance(ports[-1], dict):
+        tables["ports.labels"] = ports[-1].get("labels")
+    missing, warnings = fields_of(str(job.get("type")).lower()) - job.keys(), []
+    for name, table in tables.items():
+        if name not in headers or not isinstance(table, dict):
+            continue
+        for key in filter(missing.__contains__, table):
+            reason = (
+                f"is below [{name}], so it does not set the job's {key}; move it above [{name}], "
+                f"or write {name} = {{ ... }} if it belongs there"
+            )
+            if not _suits(name, table[key]):
+                raise InvalidValue(f"{name}.{key}", table[key], reason)
+            warnings.append(f"{name}.{key} {reason}")
+    return warnings
+
+
+def _suits(table: str, value: object) -> bool:
+    """Return whether a value has the type that a table needs without any conversion."""
+    if table in ("resources", "max_per"):
+        return isinstance(value, int | float) and not isinstance(value, bool)
+    return isinstance(value, str) or (type(value) is int and table in ("require", "avoid"))
