@@ -28,7 +28,7 @@ from master.allocator.scheduler.entitlement import (
 from master.allocator.scheduler.model import Model
 from master.allocator.scheduler.policy import Cause, Pool
 from master.allocator.scheduler.shares import SHARE_TOLERANCE, Node
-from master.allocator.scheduler.units import CHEAP_S, Unit, rank_of
+from master.allocator.scheduler.units import CHEAP_S, Unit, keeps_minimum, rank_of
 from master.allocator.scheduler.waits import Wait
 
 # The causes that do not depend on the claimant's share.
@@ -329,20 +329,8 @@ class Claim:
         task, model = unit.first, self._model
         if not task.unit.service or self._wait.need.service:
             return True
-        gone = {
-            t.task_id
-            for u in (*model.stopped, unit)
-            for t in u.tasks
-            if t.framework_id == task.framework_id
-        }
-        instances = [
-            each
-            for each in model.units.of_framework(task.framework_id)
-            if each.unit.service == task.unit.service
-        ]
-        ready = sum(each.ready and each.task_id not in gone for each in instances)
-        # Scaling restarts nothing, so the newest instance has the current minimum.
-        if ready >= max(1, max(instances or [task], key=lambda each: each.since_s).unit.min_ready):
+        instances = model.units.instances_of(task)
+        if keeps_minimum(instances, (*model.stopped, unit)):
             return True
         self.obstacles.add("service")
         if not all(each.ready for each in instances):

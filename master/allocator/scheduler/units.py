@@ -98,6 +98,14 @@ def cpus_of(tasks: Iterable[Tenant]) -> int:
     return sum(task.resources.scalars.get("cpus", 0) for task in tasks)
 
 
+def keeps_minimum(instances: Sequence[Tenant], stopped: Iterable[Unit]) -> bool:
+    """Return whether enough of a service's instances are ready without the stopped units."""
+    gone = {(task.framework_id, task.task_id) for unit in stopped for task in unit.tasks}
+    ready = sum(each.ready and (each.framework_id, each.task_id) not in gone for each in instances)
+    # Scaling restarts nothing, so the newest instance has the current minimum.
+    return ready >= max(1, max(instances, key=lambda each: each.since_s).unit.min_ready)
+
+
 class Units:
     """The running tasks as one pass sees them, read from the ledger on demand.
 
@@ -127,6 +135,7 @@ class Units:
         self.killed_s: dict[TaskKey, float] = {}
         self._by_agent: dict[str, list[Unit]] = {}
         self._by_framework: dict[str, Sequence[Tenant]] = {}
+        self._by_service: dict[tuple[str, str], list[Tenant]] = {}
         self._gangs: dict[tuple[str, str, str], Unit] = {}
         self._tasks: dict[str, list[Tenant]] = {}
         self._killed: dict[str, list[Unit]] = {}
@@ -223,6 +232,14 @@ class Units:
             tasks = self._read(self._view.tenants_of, framework_id)
             self._by_framework[framework_id] = [t for t in tasks if self._has_agent(t.agent_id)]
         return self._by_framework[framework_id]
+
+    def instances_of(self, task: Tenant) -> Sequence[Tenant]:
+        """Return the instances of the service that a task belongs to."""
+        key = task.framework_id, task.unit.service
+        if key not in self._by_service:
+            tasks = self.of_framework(task.framework_id)
+            self._by_service[key] = [t for t in tasks if t.unit.service == task.unit.service]
+        return self._by_service[key] or [task]
 
     def members_on(self, agent_id: str, wait: Wait) -> int:
         """Count the tasks on an agent that serve a need, judged by label or else by size."""

@@ -15,7 +15,7 @@ from master.allocator.scheduler.entitlement import units_within_guarantee
 from master.allocator.scheduler.model import Model, Site
 from master.allocator.scheduler.policy import Cause, Spent
 from master.allocator.scheduler.rights import Claim
-from master.allocator.scheduler.units import Unit
+from master.allocator.scheduler.units import Unit, keeps_minimum
 from master.allocator.scheduler.waits import Wait
 from mesos_py.resources import Resources
 from mesos_py.resources.overlap import overlap
@@ -34,7 +34,8 @@ class Price(NamedTuple):
     """What preempting a unit, or a set of units, costs. The fields are compared in order.
 
     Attributes:
-        tier: Whether it needs a new notice, is a last resort or a service, and the plan's order.
+        tier: Whether it needs a new notice, is a last resort or harms a service, and the plan's
+            order.
         cost: The result of the victim policy.
         deficit: How far its user would fall below its share. This and `work` break ties.
         work: Its resources times its age.
@@ -354,8 +355,17 @@ class Search:
             self._permitted.add(unit)
         if right is None or (costs := self._costs(unit, site)) is None:
             return None
-        tier = (not unit.noticed_for, right.is_last_resort, bool(task.unit.service), *terms.order)
+        tier = (not unit.noticed_for, right.is_last_resort, self._harm(unit), *terms.order)
         return Choice(unit, right.cause, Price(tier, *costs))
+
+    def _harm(self, unit: Unit) -> int:
+        """Rank batch work first, then unready instances, then those that a service can spare."""
+        task, model = unit.first, self._model
+        if not task.unit.service:
+            return 0
+        if not task.ready:
+            return 1
+        return 2 if keeps_minimum(model.units.instances_of(task), (*model.stopped, unit)) else 3
 
     def _is_reserved_elsewhere(self, unit: Unit, site: Site) -> bool:
         """Return whether a unit runs in an advance reservation of another role, on another agent.

@@ -417,6 +417,25 @@ def test_instances_that_are_not_ready_do_not_count_towards_a_services_minimum():
     assert victims(h.round()) == [starting]
 
 
+@pytest.mark.parametrize("position", range(3))
+def test_guarantee_preempts_an_unready_instance_before_younger_ready_ones(position):
+    h = cluster("cpus:3", policies={"*": RolePolicy(guarantee={"cpus": 1000})})
+    ages = (9.0, 900.0, 9000.0)
+    instances = [hog(h, "a0", "cpus:1", 1, ran_s=s, cost=None, service=f"s{s}")[0] for s in ages]
+    h.change_task(instances[position], ready=False)
+    h.framework("f", needs=(need("cpus:1"),))
+    assert victims(h.round()) == [instances[position]]
+
+
+def test_guarantee_takes_what_services_can_spare_before_their_minimum():
+    h = cluster("cpus:4", policies={"*": RolePolicy(guarantee={"cpus": 1000})})
+    hog(h, "a0", "cpus:1", 2, ran_s=9.0, cost=None, service="tight", min_ready=2)
+    roomy = hog(h, "a0", "cpus:1", 2, ran_s=9000.0, cost=None, service="roomy", min_ready=1)
+    h.framework("f", needs=(need("cpus:1"),))
+    (victim,) = victims(h.round())
+    assert victim in roomy
+
+
 def test_newest_instance_sets_the_minimum_of_a_service():
     h, (first, *_) = serving(min_ready=4)
     h.end(first)
