@@ -10,6 +10,7 @@ from agent.api.shell import Shell
 from agent.checkpoint.store import Checkpoint, CheckpointUnwritable
 from agent.containers.launcher import Launcher
 from mesos_py.errors import MesosPyError, Refused
+from mesos_py.model.task_states import MACHINE_DOWN
 from mesos_py.telemetry import logs
 from mesos_py.v1 import agent_pb2
 
@@ -80,11 +81,14 @@ class Shutdown:
         """Exit with an error because the master shut this agent down.
 
         The id stays in the checkpoint, so that a supervisor's restart does not rejoin the cluster
-        as a new agent. That takes an explicit `--recover cleanup`.
+        as a new agent. That takes an explicit `--recover cleanup`, except after maintenance.
         """
         if self.failure is None:
             text = f"the master shut down this agent: {reason}; its tasks have ended"
-            self.failure = Refused(f"{text} (run `--recover cleanup` to start as a new agent)")
+            advice = "run `--recover cleanup` to start as a new agent"
+            if reason.endswith(MACHINE_DOWN):
+                advice = "start it again, and it registers after `mesos-py maintenance stop`"
+            self.failure = Refused(f"{text} ({advice})")
             log.error("agent must exit", error=self.failure)
         self.keep_tasks = True
         self.exit_now()

@@ -97,6 +97,7 @@ def test_agent_is_shut_down_and_refused_until_maintenance_stops(cluster, framewo
     assert agent.wait() == 1
     assert gone(pid_of(running))
     assert "shut down: its machine is down for maintenance" in agent.log
+    assert "--recover cleanup" not in agent.log
     # Restarted as by a supervisor, the agent waits, even across a master restart.
     agent.launch()
     cluster.wait_until(lambda: "machine a is down for maintenance" in agent.log)
