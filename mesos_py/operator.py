@@ -399,7 +399,12 @@ class OperatorClient:
     # --- Agent draining and removal --------------------------------------------------------------
 
     def drain_agent(
-        self, agent_id: str, *, max_grace_s: float | None = None, mark_gone: bool = False
+        self,
+        agent_id: str,
+        *,
+        max_grace_s: float | None = None,
+        mark_gone: bool = False,
+        deadline_s: float | None = None,
     ) -> None:
         """Stop offering an agent and kill all of its tasks.
 
@@ -409,10 +414,14 @@ class OperatorClient:
             agent_id: Id of the agent.
             max_grace_s: Cap on kill grace periods, also used for tasks that have none.
             mark_gone: Remove the agent permanently once it is drained.
+            deadline_s: How long services may take to move their instances before any task is
+                killed. By default, and with a master before 0.4.0, tasks are killed at once.
         """
         call = pb.Call(type=pb.Call.DRAIN_AGENT)
         call.drain_agent.agent_id.value = agent_id
         call.drain_agent.mark_gone = mark_gone
+        if deadline_s is not None:
+            call.drain_agent.deadline.FromNanoseconds(_nanoseconds("deadline_s", deadline_s))
         if max_grace_s is not None:
             call.drain_agent.max_grace_period.FromNanoseconds(
                 _nanoseconds("max_grace_s", max_grace_s)

@@ -38,7 +38,9 @@ def of_framework(framework: Framework) -> str:
 
 
 def of_agent(deactivated: bool, drain: pb.DrainInfo | None) -> str:
-    return _digest(deactivated, None if drain is None else drain.config.SerializeToString())
+    if drain is None:
+        return _digest(deactivated, None)
+    return _digest(deactivated, drain.config.SerializeToString(), drain.deadline.nanoseconds)
 
 
 def of_role(role: str, policy: RolePolicy | None) -> str:

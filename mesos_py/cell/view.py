@@ -59,6 +59,8 @@ class CellAgent(NamedTuple):
         version: Increases with every claim on the agent, but not when resources are released.
         tasks: The tasks on the agent, if requested with `watch_cell(tasks=True)`.
         network: The latest network usage that the agent reported, or None if it reports none.
+        drain_deadline_s: The Unix time at which a drain kills the agent's tasks, or None unless
+            the agent is being drained with a deadline.
     """
 
     id: str
@@ -71,6 +73,7 @@ class CellAgent(NamedTuple):
     version: int
     tasks: tuple[CellTask, ...] = ()
     network: NetworkUsage | None = None
+    drain_deadline_s: float | None = None
 
     @property
     def hostname(self) -> str:
@@ -182,6 +185,8 @@ class Replica:
             agent = CellAgent(
                 info.id.value, info, total, roles, own.inactive, window, total, 0, (), network
             )
+            if own.HasField("drain_deadline"):
+                agent = agent._replace(drain_deadline_s=own.drain_deadline.nanoseconds / 1e9)
             self._agents[agent.id] = agent
         self.apply_rows(update)
         self.ready = not update.incomplete
@@ -199,8 +204,9 @@ class Replica:
         for row, (agent_id, free, version) in enumerate(rows):
             old = agents[agent_id]
             claimable = _gpu_surplus(old.total, free) if self._snapshot.gpu_surplus_only else free
+            held = tuple(tasks.get(row, ()))
             agents[agent_id] = CellAgent._make(
-                (*old[:-4], claimable, version, tuple(tasks.get(row, ())), old.network)
+                (*old[:-5], claimable, version, held, old.network, old.drain_deadline_s)
             )
         self._revision += 1
         self._view = None

@@ -31,7 +31,7 @@ SECTIONS: Final[dict[str, dict[str, str]]] = {
         "webfarm": "Run an autoscaling web farm behind HAProxy.",
     },
     "Maintenance": {
-        "drain": "Kill all tasks on an agent and stop its offers.",
+        "drain": "Move services off an agent and kill its other tasks.",
         "deactivate": "Stop offering the resources of an agent.",
         "reactivate": "Resume offers for a deactivated or drained agent.",
         "gone": "Mark an agent as permanently gone.",

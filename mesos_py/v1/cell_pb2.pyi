@@ -141,6 +141,7 @@ class Update(_message.Message):
         ROLES_FIELD_NUMBER: _builtins.int
         UNAVAILABILITY_FIELD_NUMBER: _builtins.int
         NETWORK_FIELD_NUMBER: _builtins.int
+        DRAIN_DEADLINE_FIELD_NUMBER: _builtins.int
         inactive: _builtins.str
         """Why the agent accepts no tasks; empty if it does."""
         @_builtins.property
@@ -155,6 +156,10 @@ class Update(_message.Message):
         def network(self) -> _types_pb2.NetworkUsage:
             """Unset if the agent does not report it."""
 
+        @_builtins.property
+        def drain_deadline(self) -> _types_pb2.TimeInfo:
+            """Set while the agent is being drained with a deadline."""
+
         def __init__(
             self,
             *,
@@ -163,10 +168,11 @@ class Update(_message.Message):
             roles: _abc.Iterable[_builtins.str] | None = ...,
             unavailability: _types_pb2.Unavailability | None = ...,
             network: _types_pb2.NetworkUsage | None = ...,
+            drain_deadline: _types_pb2.TimeInfo | None = ...,
         ) -> None: ...
-        _HasFieldArgType: _TypeAlias = _typing.Literal["info", b"info", "network", b"network", "unavailability", b"unavailability"]  # noqa: Y015
+        _HasFieldArgType: _TypeAlias = _typing.Literal["drain_deadline", b"drain_deadline", "info", b"info", "network", b"network", "unavailability", b"unavailability"]  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["inactive", b"inactive", "info", b"info", "network", b"network", "roles", b"roles", "unavailability", b"unavailability"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["drain_deadline", b"drain_deadline", "inactive", b"inactive", "info", b"info", "network", b"network", "roles", b"roles", "unavailability", b"unavailability"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 

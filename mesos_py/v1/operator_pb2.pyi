@@ -650,21 +650,29 @@ class Call(_message.Message):
         AGENT_ID_FIELD_NUMBER: _builtins.int
         MAX_GRACE_PERIOD_FIELD_NUMBER: _builtins.int
         MARK_GONE_FIELD_NUMBER: _builtins.int
+        DEADLINE_FIELD_NUMBER: _builtins.int
         mark_gone: _builtins.bool
         @_builtins.property
         def agent_id(self) -> _types_pb2.AgentID: ...
         @_builtins.property
         def max_grace_period(self) -> _duration_pb2.Duration: ...
+        @_builtins.property
+        def deadline(self) -> _duration_pb2.Duration:
+            """How long services may take to move their instances before any task is killed. If unset,
+            all tasks are killed at once, and a machine in the maintenance schedule is refused.
+            """
+
         def __init__(
             self,
             *,
             agent_id: _types_pb2.AgentID | None = ...,
             max_grace_period: _duration_pb2.Duration | None = ...,
             mark_gone: _builtins.bool | None = ...,
+            deadline: _duration_pb2.Duration | None = ...,
         ) -> None: ...
-        _HasFieldArgType: _TypeAlias = _typing.Literal["_mark_gone", b"_mark_gone", "agent_id", b"agent_id", "mark_gone", b"mark_gone", "max_grace_period", b"max_grace_period"]  # noqa: Y015
+        _HasFieldArgType: _TypeAlias = _typing.Literal["_mark_gone", b"_mark_gone", "agent_id", b"agent_id", "deadline", b"deadline", "mark_gone", b"mark_gone", "max_grace_period", b"max_grace_period"]  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["_mark_gone", b"_mark_gone", "agent_id", b"agent_id", "mark_gone", b"mark_gone", "max_grace_period", b"max_grace_period"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["_mark_gone", b"_mark_gone", "agent_id", b"agent_id", "deadline", b"deadline", "mark_gone", b"mark_gone", "max_grace_period", b"max_grace_period"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         _WhichOneofReturnType__mark_gone: _TypeAlias = _typing.Literal["mark_gone"]  # noqa: Y015
         _WhichOneofArgType__mark_gone: _TypeAlias = _typing.Literal["_mark_gone", b"_mark_gone"]  # noqa: Y015
@@ -1092,6 +1100,8 @@ class Response(_message.Message):
             OFFERED_TO_OTHERS_FIELD_NUMBER: _builtins.int
             DEVICES_FIELD_NUMBER: _builtins.int
             LENT_CPUS_FIELD_NUMBER: _builtins.int
+            SERVICE_INSTANCES_FIELD_NUMBER: _builtins.int
+            EVACUATING_FIELD_NUMBER: _builtins.int
             active: _builtins.bool
             version: _builtins.str
             pid: _builtins.str
@@ -1107,6 +1117,10 @@ class Response(_message.Message):
             """The CPUs that paused tasks lend. They count as allocated to those tasks, and again if
             other tasks use them, so the allocated CPUs can exceed the total.
             """
+            service_instances: _builtins.int
+            """How many of `running_tasks` are instances of services. Unset before 0.4.0."""
+            evacuating: _builtins.bool
+            """Whether a drain is waiting for those instances to move, and has killed nothing yet."""
             @_builtins.property
             def agent_info(self) -> _types_pb2.AgentInfo: ...
             @_builtins.property
@@ -1168,27 +1182,37 @@ class Response(_message.Message):
                 offered_to_others: _abc.Iterable[_types_pb2.Resource] | None = ...,
                 devices: _abc.Iterable[_types_pb2.AgentDevice] | None = ...,
                 lent_cpus: _builtins.float | None = ...,
+                service_instances: _builtins.int | None = ...,
+                evacuating: _builtins.bool | None = ...,
             ) -> None: ...
-            _HasFieldArgType: _TypeAlias = _typing.Literal["_deactivated", b"_deactivated", "_lent_cpus", b"_lent_cpus", "_pid", b"_pid", "_security_policy_current", b"_security_policy_current", "agent_info", b"agent_info", "deactivated", b"deactivated", "drain_info", b"drain_info", "lent_cpus", b"lent_cpus", "pid", b"pid", "registered_time", b"registered_time", "reregistered_time", b"reregistered_time", "security_policy", b"security_policy", "security_policy_current", b"security_policy_current", "unreachable_time", b"unreachable_time"]  # noqa: Y015
+            _HasFieldArgType: _TypeAlias = _typing.Literal["_deactivated", b"_deactivated", "_evacuating", b"_evacuating", "_lent_cpus", b"_lent_cpus", "_pid", b"_pid", "_security_policy_current", b"_security_policy_current", "_service_instances", b"_service_instances", "agent_info", b"agent_info", "deactivated", b"deactivated", "drain_info", b"drain_info", "evacuating", b"evacuating", "lent_cpus", b"lent_cpus", "pid", b"pid", "registered_time", b"registered_time", "reregistered_time", b"reregistered_time", "security_policy", b"security_policy", "security_policy_current", b"security_policy_current", "service_instances", b"service_instances", "unreachable_time", b"unreachable_time"]  # noqa: Y015
             def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-            _ClearFieldArgType: _TypeAlias = _typing.Literal["_deactivated", b"_deactivated", "_lent_cpus", b"_lent_cpus", "_pid", b"_pid", "_security_policy_current", b"_security_policy_current", "active", b"active", "agent_info", b"agent_info", "allocated_resources", b"allocated_resources", "allocated_to_others", b"allocated_to_others", "capabilities", b"capabilities", "deactivated", b"deactivated", "devices", b"devices", "drain_info", b"drain_info", "lent_cpus", b"lent_cpus", "offered_resources", b"offered_resources", "offered_to_others", b"offered_to_others", "pid", b"pid", "problems", b"problems", "registered_time", b"registered_time", "reregistered_time", b"reregistered_time", "running_tasks", b"running_tasks", "security_policy", b"security_policy", "security_policy_current", b"security_policy_current", "state", b"state", "total_resources", b"total_resources", "unreachable_time", b"unreachable_time", "version", b"version"]  # noqa: Y015
+            _ClearFieldArgType: _TypeAlias = _typing.Literal["_deactivated", b"_deactivated", "_evacuating", b"_evacuating", "_lent_cpus", b"_lent_cpus", "_pid", b"_pid", "_security_policy_current", b"_security_policy_current", "_service_instances", b"_service_instances", "active", b"active", "agent_info", b"agent_info", "allocated_resources", b"allocated_resources", "allocated_to_others", b"allocated_to_others", "capabilities", b"capabilities", "deactivated", b"deactivated", "devices", b"devices", "drain_info", b"drain_info", "evacuating", b"evacuating", "lent_cpus", b"lent_cpus", "offered_resources", b"offered_resources", "offered_to_others", b"offered_to_others", "pid", b"pid", "problems", b"problems", "registered_time", b"registered_time", "reregistered_time", b"reregistered_time", "running_tasks", b"running_tasks", "security_policy", b"security_policy", "security_policy_current", b"security_policy_current", "service_instances", b"service_instances", "state", b"state", "total_resources", b"total_resources", "unreachable_time", b"unreachable_time", "version", b"version"]  # noqa: Y015
             def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
             _WhichOneofReturnType__deactivated: _TypeAlias = _typing.Literal["deactivated"]  # noqa: Y015
             _WhichOneofArgType__deactivated: _TypeAlias = _typing.Literal["_deactivated", b"_deactivated"]  # noqa: Y015
+            _WhichOneofReturnType__evacuating: _TypeAlias = _typing.Literal["evacuating"]  # noqa: Y015
+            _WhichOneofArgType__evacuating: _TypeAlias = _typing.Literal["_evacuating", b"_evacuating"]  # noqa: Y015
             _WhichOneofReturnType__lent_cpus: _TypeAlias = _typing.Literal["lent_cpus"]  # noqa: Y015
             _WhichOneofArgType__lent_cpus: _TypeAlias = _typing.Literal["_lent_cpus", b"_lent_cpus"]  # noqa: Y015
             _WhichOneofReturnType__pid: _TypeAlias = _typing.Literal["pid"]  # noqa: Y015
             _WhichOneofArgType__pid: _TypeAlias = _typing.Literal["_pid", b"_pid"]  # noqa: Y015
             _WhichOneofReturnType__security_policy_current: _TypeAlias = _typing.Literal["security_policy_current"]  # noqa: Y015
             _WhichOneofArgType__security_policy_current: _TypeAlias = _typing.Literal["_security_policy_current", b"_security_policy_current"]  # noqa: Y015
+            _WhichOneofReturnType__service_instances: _TypeAlias = _typing.Literal["service_instances"]  # noqa: Y015
+            _WhichOneofArgType__service_instances: _TypeAlias = _typing.Literal["_service_instances", b"_service_instances"]  # noqa: Y015
             @_typing.overload
             def WhichOneof(self, oneof_group: _WhichOneofArgType__deactivated) -> _WhichOneofReturnType__deactivated | None: ...
+            @_typing.overload
+            def WhichOneof(self, oneof_group: _WhichOneofArgType__evacuating) -> _WhichOneofReturnType__evacuating | None: ...
             @_typing.overload
             def WhichOneof(self, oneof_group: _WhichOneofArgType__lent_cpus) -> _WhichOneofReturnType__lent_cpus | None: ...
             @_typing.overload
             def WhichOneof(self, oneof_group: _WhichOneofArgType__pid) -> _WhichOneofReturnType__pid | None: ...
             @_typing.overload
             def WhichOneof(self, oneof_group: _WhichOneofArgType__security_policy_current) -> _WhichOneofReturnType__security_policy_current | None: ...
+            @_typing.overload
+            def WhichOneof(self, oneof_group: _WhichOneofArgType__service_instances) -> _WhichOneofReturnType__service_instances | None: ...
 
         AGENTS_FIELD_NUMBER: _builtins.int
         RECOVERED_AGENTS_FIELD_NUMBER: _builtins.int

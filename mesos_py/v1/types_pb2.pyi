@@ -4944,6 +4944,11 @@ class InverseOffer(_message.Message):
     UNAVAILABILITY_FIELD_NUMBER: _builtins.int
     RESOURCES_FIELD_NUMBER: _builtins.int
     REVOCATION_FIELD_NUMBER: _builtins.int
+    DRAINING_FIELD_NUMBER: _builtins.int
+    draining: _builtins.bool
+    """Set if the agent is being drained, and `unavailability` starts at the drain's deadline. The
+    master waits for the framework's service instances to end, unless the framework declines.
+    """
     @_builtins.property
     def id(self) -> Global___OfferID: ...
     @_builtins.property
@@ -4970,12 +4975,15 @@ class InverseOffer(_message.Message):
         unavailability: Global___Unavailability | None = ...,
         resources: _abc.Iterable[Global___Resource] | None = ...,
         revocation: Global___Revocation | None = ...,
+        draining: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "framework_id", b"framework_id", "id", b"id", "revocation", b"revocation", "unavailability", b"unavailability", "url", b"url"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_draining", b"_draining", "agent_id", b"agent_id", "draining", b"draining", "framework_id", b"framework_id", "id", b"id", "revocation", b"revocation", "unavailability", b"unavailability", "url", b"url"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "framework_id", b"framework_id", "id", b"id", "resources", b"resources", "revocation", b"revocation", "unavailability", b"unavailability", "url", b"url"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_draining", b"_draining", "agent_id", b"agent_id", "draining", b"draining", "framework_id", b"framework_id", "id", b"id", "resources", b"resources", "revocation", b"revocation", "unavailability", b"unavailability", "url", b"url"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__draining: _TypeAlias = _typing.Literal["draining"]  # noqa: Y015
+    _WhichOneofArgType__draining: _TypeAlias = _typing.Literal["_draining", b"_draining"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__draining) -> _WhichOneofReturnType__draining | None: ...
 
 Global___InverseOffer: _TypeAlias = InverseOffer  # noqa: Y015
 
@@ -5047,18 +5055,26 @@ class DrainInfo(_message.Message):
 
     STATE_FIELD_NUMBER: _builtins.int
     CONFIG_FIELD_NUMBER: _builtins.int
+    DEADLINE_FIELD_NUMBER: _builtins.int
     state: Global___DrainState.ValueType
     @_builtins.property
     def config(self) -> Global___DrainConfig: ...
+    @_builtins.property
+    def deadline(self) -> Global___TimeInfo:
+        """Until when the master waits for services to move their instances, before it has the agent
+        kill all tasks. Unset if the drain was requested without a deadline.
+        """
+
     def __init__(
         self,
         *,
         state: Global___DrainState.ValueType = ...,
         config: Global___DrainConfig | None = ...,
+        deadline: Global___TimeInfo | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["config", b"config"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["config", b"config", "deadline", b"deadline"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["config", b"config", "state", b"state"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["config", b"config", "deadline", b"deadline", "state", b"state"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -6,22 +6,22 @@ import heapq
 import math
 from typing import Final
 
-from frameworks.jobs.core.control import attempts, gangs, runs, services, vacancies
+from frameworks.jobs.core.control import attempts, evictions, gangs, runs, services, vacancies
 from frameworks.jobs.core.control.rollout import is_movable
 from frameworks.jobs.core.placement.demand import precedence
 from frameworks.jobs.core.spec.job import BATCH
 from frameworks.jobs.core.state.framework import Framework, Link
-from frameworks.jobs.core.state.records import Attempt, Job
+from frameworks.jobs.core.state.records import Attempt, Job, Revocation
 from frameworks.jobs.core.state.state import MAX_MESSAGE, State
 from mesos_py.base.local_hosts import agent_name
 from mesos_py.cell.refusals import ELSEWHERE_S
 from mesos_py.errors import shortened
 from mesos_py.model import task_states as states
 from mesos_py.scheduler import outcomes
-from mesos_py.scheduler.needs import asked_back
+from mesos_py.scheduler.needs import AskedBack, asked_back
 from mesos_py.v1.cell_pb2 import CommitResult, Rejection
 from mesos_py.v1.scheduler_pb2 import Event
-from mesos_py.v1.types_pb2 import TaskStatus
+from mesos_py.v1.types_pb2 import Filters, InverseOffer, TaskStatus
 
 _ENDINGS: Final = {
     states.TASK_FINISHED: "finished",
@@ -29,6 +29,9 @@ _ENDINGS: Final = {
     states.TASK_ERROR: "failed",
     states.TASK_KILLED: "killed",
 }
+# A drain's inverse offer is repeated this often, so that the master soon hears of a new answer.
+_DRAIN_FILTERS: Final = Filters(refuse_seconds=1.0)
+_CLOCK_ERROR_S: Final = 0.1
 # It may have been a revocation or a drain, so it must not count as a failure.
 _INTERRUPTED: Final = TaskStatus(
     state=states.TASK_KILLED,
@@ -145,6 +148,8 @@ def _with_cause(s: State, attempt: Attempt, status: TaskStatus) -> TaskStatus:
 
 def _on_end(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> None:
     attempts.remove(s, job, attempt)
+    if attempt.is_revoked and states.is_preempted(status):
+        attempt.stopping = ""  # The master stopped it, and its status says for whom.
     status = _with_cause(s, attempt, status)
     attempt.reported = status.state
     text = " ".join(status.message.split()) or outcomes.describe_status(status)
@@ -208,16 +213,49 @@ def on_result(s: State, framework: Framework, link: Link, result: CommitResult) 
 
 
 def on_inverse_offers(s: State, framework: Framework, link: Link, event: Event) -> None:
-    """Move services off agents with scheduled maintenance. A revocation needs no answer."""
-    offers = [each for each in event.inverse_offers.inverse_offers if asked_back(each) is None]
-    can_leave = {offer.agent_id.value: True for offer in offers}
+    """Move services away before maintenance, a drain or a revocation."""
+    offers: dict[str, InverseOffer] = {}
+    for offer in event.inverse_offers.inverse_offers:
+        if (asked := asked_back(offer)) is None:
+            offers[offer.agent_id.value] = offer
+        else:
+            _on_revocation(s, framework, asked)
+    # The master waits for a framework that accepts a drain. For maintenance, the answer tells the
+    # operator whether the agent will be empty.
+    accepts = {agent_id: not offer.draining for agent_id, offer in offers.items()}
     for task_id, job in framework.tasks.items() if offers else ():
-        if (agent_id := job.attempts[task_id].agent_id) not in can_leave:
+        attempt = job.attempts[task_id]
+        if (agent_id := attempt.agent_id) not in offers:
             continue
-        if is_movable(job):
+        is_drain = offers[agent_id].draining
+        if evictions.needs_notice(job, attempt) if is_drain else is_movable(job):
+            accepts[agent_id] |= is_drain
             job.vacating = True
             s.wake(job)
-        elif job.type == BATCH or job.spec.task.volume:
-            can_leave[agent_id] = False
-    for offer in offers:
-        link.session.answer_inverse([offer.id.value], can_leave[offer.agent_id.value], None)
+        elif not is_drain and (job.type == BATCH or job.spec.task.volume):
+            accepts[agent_id] = False
+    for agent_id, offer in offers.items():
+        filters = _DRAIN_FILTERS if offer.draining else None
+        link.session.answer_inverse([offer.id.value], accepts[agent_id], filters)
+
+
+def _on_revocation(s: State, framework: Framework, asked: AskedBack) -> None:
+    """Note the victims. The offer stays unanswered, so that the master says if it is called off."""
+    reason = shortened(asked.reason, MAX_MESSAGE)
+    for task_id in asked.task_ids:
+        job = framework.tasks.get(task_id)
+        if job is not None and evictions.needs_notice(job, job.attempts[task_id]):
+            job.attempts[task_id].revocation = Revocation(asked.offer_id, asked.deadline_s, reason)
+            job.vacating = True
+            s.wake(job)
+
+
+def on_rescind(s: State, framework: Framework, offer_id: str) -> None:
+    """Call off a revocation whose inverse offer is rescinded before the deadline."""
+    for job in (each for each in dict.fromkeys(framework.tasks.values()) if each.vacating):
+        for revocation in (each.revocation for each in job.attempts.values() if each.revocation):
+            is_early = s.now.wall_s < revocation.deadline_s - _CLOCK_ERROR_S
+            if revocation.offer_id == offer_id and is_early:
+                # The master reduces a revocation by replacing its offer, so another may follow.
+                revocation.called_off_s = s.now_s + evictions.MARGIN_S
+                s.wake(job)

@@ -221,6 +221,8 @@ class JobScheduler:
             events.on_result(s, framework, link, event.commit_result)
         elif event.type == Event.INVERSE_OFFERS:
             events.on_inverse_offers(s, framework, link, event)
+        elif event.type == Event.RESCIND_INVERSE_OFFER:
+            events.on_rescind(s, framework, event.rescind_inverse_offer.inverse_offer_id.value)
         elif event.type == Event.OFFERS:
             link.session.decline([offer.id.value for offer in event.offers.offers], None)
         elif event.type == Event.SUBSCRIBED:

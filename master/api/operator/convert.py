@@ -11,6 +11,7 @@ from master.core.offers import inverse_offers, offer_lifecycle
 from master.core.roles import plans
 from master.core.state.cluster import Cluster
 from master.core.state.records import Agent, Executor, Framework, Task
+from master.core.tasks.services import service_instances
 from mesos_py.base.clock import Now
 from mesos_py.model.task_states import is_terminal
 from mesos_py.policy import DEFAULT_POLICY, RolePolicy, ancestors, policy_to_proto
@@ -78,6 +79,8 @@ def agent_message(c: Cluster, agent: Agent) -> op.Response.GetAgents.Agent:
         capabilities=[pb.AgentInfo.Capability(type=kind) for kind in agent.capabilities],
         state=state,
         running_tasks=sum(_is_active_task(c, *key) for key in agent.tasks),
+        service_instances=len(service_instances(c, agent)),
+        evacuating=agent.evacuating or None,
     )
     if lent := c.ledger.lent(agent.agent_id):
         message.lent_cpus = lent / MILLI

@@ -43,8 +43,13 @@ class MaintenanceCalls:
             config.max_grace_period.nanoseconds = grace_ns
         agent_id = _require_id(request.agent_id)
         c = self._shell.core.cluster
+        deadline_s = None
+        if request.HasField("deadline"):
+            deadline_s = request.deadline.seconds + request.deadline.nanos / _NS
         return await self._once_stored(
-            "drain", agent_id, lambda then, now: draining.drain(c, agent_id, config, then, now)
+            "drain",
+            agent_id,
+            lambda then, now: draining.drain(c, agent_id, config, then, now, deadline_s=deadline_s),
         )
 
     async def deactivate(self, call: op.Call) -> op.Response:

@@ -14,6 +14,7 @@ from master.console.paging import SMALL_LIST, Json, Listing, Query
 from master.core.agents.draining import why_undrainable
 from master.core.state.cluster import Cluster
 from master.core.state.records import Agent
+from master.core.tasks.services import service_instances
 from mesos_py.base.local_hosts import agent_name
 from mesos_py.errors import NotFound
 from mesos_py.model.task_devices import devices_of
@@ -96,6 +97,13 @@ def _cell_size(c: Cluster) -> int:
     return max(1, -(-len(c.agents) // MAX_CELLS))
 
 
+def _evacuation(c: Cluster, agent: Agent) -> Json | None:
+    if agent.drain is None or not agent.evacuating:
+        return None
+    deadline_s = agent.drain.deadline.nanoseconds / 1e9
+    return {"instances": len(service_instances(c, agent)), "deadline": deadline_s}
+
+
 def _row(c: Cluster, agent: Agent) -> Json:
     total = agent.total.plain.scalars
     return {
@@ -105,6 +113,7 @@ def _row(c: Cluster, agent: Agent) -> Json:
         "why_inactive": agent.why_inactive,
         "problems": list(problems_of(agent).items()),
         "tasks": len(agent.tasks),
+        "evacuation": _evacuation(c, agent),
         "total": amounts(total),
         "allocated": amounts({name: _allocated(c, agent, name) for name in total}),
         "used": dict(zip(("cpus", "mem"), agent.usage, strict=True)) if agent.usage else None,
@@ -170,11 +179,10 @@ async def agent(query: Query) -> Json:
     state = c.plans.allocator.state if c.plans.allocator is not None else None
     book = state.book_of(agent_id) if state is not None else None
     host = found.host
-    undrainable = why_undrainable(c, agent_id, found.info)
+    undrainable = why_undrainable(c, agent_id)
     return _row(c, found) | {
         "address": f"{found.info.hostname}:{found.info.port}",
         "revision": revisions.of_agent(found.deactivated, found.drain),
-        # It would reveal the maintenance schedule.
         "why_undrainable": undrainable if query.view.caller.may(Action.DRAIN_AGENTS) else "",
         "version": found.version,
         "attributes": {**host.texts, **{name: f"{v:g}" for name, v in host.numbers.items()}},

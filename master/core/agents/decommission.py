@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from master.core.agents import liveness, recovery
-from master.core.agents.draining import is_empty
+from master.core.agents.draining import is_empty, review_evacuation
 from master.core.agents.registry_record import change, is_gone, record_of, remember_gone
 from master.core.state.cluster import Cluster
 from master.core.state.records import Agent
@@ -62,8 +62,10 @@ def send_shutdown(c: Cluster, agent: Agent, why: str) -> None:
 
 
 def check_drained(c: Cluster, agent_id: str, now: Now) -> None:
-    """Complete a drain if nothing is left on the agent."""
+    """Advance a drain, and complete it if nothing is left on the agent."""
     agent, record = c.agents.get(agent_id), record_of(c, agent_id)
+    if agent is not None:
+        review_evacuation(c, agent, now)
     if agent is None or record is None or not is_empty(c, agent):
         return
     if record.drain_info.state != pb.DRAINING or is_gone(record):

@@ -1,16 +1,19 @@
 """Deactivate, drain and reactivate agents.
 
 A request takes effect once it is durable. Offers are then rescinded, and a draining agent is
-notified immediately and after each registration. Requests are validated against the latest registry
-state, including pending writes.
+notified immediately and after each registration. A drain with a deadline first lets services leave;
+see `evacuation`. Requests are validated against the latest registry state, including pending
+writes.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
+from typing import Final
 
+from master.core.agents import evacuation
 from master.core.agents.registry_record import change, is_gone, record_of
-from master.core.offers import offer_lifecycle
+from master.core.offers import inverse_offers, offer_lifecycle
 from master.core.state.cluster import Cluster
 from master.core.state.records import Agent
 from mesos_py.base.clock import Now
@@ -20,6 +23,7 @@ from mesos_py.v1 import registry_pb2 as reg
 from mesos_py.v1 import types_pb2 as pb
 
 _CAPABLE = pb.AgentInfo.Capability.AGENT_DRAINING
+MAX_DEADLINE_S: Final = 365 * 86400.0
 
 
 # --- Operator requests ---------------------------------------------------------------------------
@@ -39,23 +43,37 @@ def deactivate(c: Cluster, agent_id: str, on_durable: Callable[[Now], None], now
 
 
 def drain(
-    c: Cluster, agent_id: str, config: pb.DrainConfig, on_durable: Callable[[Now], None], now: Now
+    c: Cluster,
+    agent_id: str,
+    config: pb.DrainConfig,
+    on_durable: Callable[[Now], None],
+    now: Now,
+    *,
+    deadline_s: float | None = None,
 ) -> None:
     """Stop offering an agent's resources and kill its tasks.
 
-    A repeated request replaces the drain configuration. A disconnected agent is notified when it
-    re-registers. Raises NotFound, InvalidValue, or Conflict if the agent does not support draining
-    or its machine is in the maintenance schedule.
+    With `deadline_s`, services first get that many seconds to move their instances. A repeated
+    request replaces the configuration and the deadline. A disconnected agent is notified when it
+    re-registers. Raises NotFound, InvalidValue, or Conflict if the agent does not support draining,
+    or if there is no deadline and its machine is in the maintenance schedule.
     """
     grace_ns = config.max_grace_period.nanoseconds
     if grace_ns < 0:
         raise InvalidValue("max_grace_period", grace_ns, "must not be negative")
-    if reason := why_undrainable(c, agent_id, require_record(c, agent_id).info):
+    if deadline_s is not None and not 0 <= deadline_s <= MAX_DEADLINE_S:
+        raise InvalidValue("deadline", f"{deadline_s:g} s", "must be between 0 and 365 days")
+    info = require_record(c, agent_id).info
+    if deadline_s is None and c.latest_machines.of(info) is not None:
+        raise Conflict(f"agent {agent_id}: its machine is in the maintenance schedule")
+    if reason := why_undrainable(c, agent_id):
         raise Conflict(f"agent {agent_id}: {reason}")
 
     def mutate(record: reg.Agent) -> None:
         record.deactivated = True
         record.drain_info.CopyFrom(pb.DrainInfo(state=pb.DRAINING, config=config))
+        if deadline_s is not None:
+            record.drain_info.deadline.nanoseconds = int((now.wall_s + deadline_s) * 1e9)
 
     c.counters["agents_drain_ordered"] += 1
     _persist_and_apply(
@@ -63,10 +81,8 @@ def drain(
     )
 
 
-def why_undrainable(c: Cluster, agent_id: str, info: pb.AgentInfo) -> str:
-    """Return why `drain` would refuse the agent, or ""."""
-    if c.latest_machines.of(info) is not None:
-        return "its machine is in the maintenance schedule"
+def why_undrainable(c: Cluster, agent_id: str) -> str:
+    """Return why `drain` would refuse the agent even with a deadline, or ""."""
     agent = c.agents.get(agent_id)
     if agent is not None and agent.connected and _CAPABLE not in agent.capabilities:
         return f"its version ({agent.version}) cannot be drained"
@@ -74,16 +90,17 @@ def why_undrainable(c: Cluster, agent_id: str, info: pb.AgentInfo) -> str:
 
 
 def reactivate(c: Cluster, agent_id: str, on_durable: Callable[[Now], None], now: Now) -> None:
-    """Resume offers for a deactivated or drained agent.
+    """Resume offers for a deactivated or drained agent, or cancel a drain that waits for services.
 
-    Raises NotFound, or Conflict if the agent is active, still draining or not registered.
+    Raises NotFound, or Conflict if the agent is active, is killing its tasks or is not registered.
     """
     record = require_record(c, agent_id)
     if not record.deactivated:
         raise Conflict(f"agent {agent_id}: is not deactivated")
-    if record.drain_info.state == pb.DRAINING:
-        raise Conflict(f"agent {agent_id}: is being drained, which cannot be undone")
     agent = c.agents.get(agent_id)
+    is_waiting = agent is not None and agent.evacuating and agent.drain == record.drain_info
+    if record.drain_info.state == pb.DRAINING and not is_waiting:
+        raise Conflict(f"agent {agent_id}: is being drained, which cannot be undone")
     if agent is None or agent.unreachable is not None:
         raise Conflict(f"agent {agent_id}: is not registered now", registered=False)
 
@@ -135,7 +152,11 @@ def _persist_and_apply(
 
 
 def _apply(c: Cluster, agent: Agent, record: reg.Agent, why: str, now: Now) -> None:
+    was_evacuating = agent.evacuating
     _copy_drain_state(agent, record)
+    if was_evacuating or agent.evacuating:
+        # Earlier inverse offers and responses were about another deadline.
+        inverse_offers.forget_agent(c, agent.agent_id)
     if agent.deactivated:
         offer_lifecycle.drop_all(c, agent.offers, why, now, notify=True)
     c.publish_agent(agent, now)
@@ -149,8 +170,30 @@ def _copy_drain_state(agent: Agent, record: reg.Agent) -> None:
 
 
 def _sync_drain_state(c: Cluster, agent: Agent) -> None:
-    if agent.drain is None and not agent.drain_sent:
+    if not agent.evacuating and (agent.drain is not None or agent.drain_sent):
+        _send_drain_state(c, agent)
+
+
+def review_evacuation(c: Cluster, agent: Agent, now: Now) -> None:
+    """Have an evacuating agent kill its tasks once its services have left or are out of time."""
+    # A pending change may cancel the drain, and schedules another review when it is durable.
+    if not agent.evacuating or agent.agent_id in c.pending_agent_changes:
         return
+    if left_s := evacuation.remaining_s(c, agent, now):
+        evacuation.cap_grace_periods(c, agent)
+        # Frameworks that have subscribed since the last review need their inverse offers.
+        c.inverse.agents.add(agent.agent_id)
+        c.request_allocation(now)
+        # The lower bound keeps rounding errors from making the timer spin.
+        pause_s = max(0.001, min(left_s, evacuation.REVIEW_S))
+        c.timers.set(("drained", agent.agent_id), now.monotonic_s + pause_s)
+    else:
+        inverse_offers.forget_agent(c, agent.agent_id)
+        _send_drain_state(c, agent)
+        c.publish_agent(agent, now)
+
+
+def _send_drain_state(c: Cluster, agent: Agent) -> None:
     command = agent_pb2.Event.Drain()
     if agent.drain is not None:
         command.config.CopyFrom(agent.drain.config)

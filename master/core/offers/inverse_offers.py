@@ -1,4 +1,4 @@
-"""Inverse offers, which ask frameworks to vacate machines scheduled for maintenance.
+"""Inverse offers, which ask frameworks to vacate agents before maintenance or a drain.
 
 They are sent after each allocation cycle, for agents that have changed. Like offers, inverse offers
 and their filters belong to one scheduler stream and do not survive a reconnect.
@@ -13,6 +13,7 @@ from master.core.offers import revocation
 from master.core.offers.offer_lifecycle import refuse_seconds
 from master.core.state.cluster import Cluster
 from master.core.state.records import Agent, Framework, InverseFilter, InverseOffer
+from master.core.tasks.services import service_instances
 from mesos_py.base.clock import Now
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import EMPTY
@@ -34,21 +35,36 @@ def send_pending(c: Cluster, now: Now) -> None:
     batches: dict[str, list[pb.InverseOffer]] = {}
     for agent_id in changed_agents:
         agent = c.agents.get(agent_id)
-        if agent is None or agent.unavailability is None or not agent.connected:
+        if agent is None:
             continue
+        is_scheduled = agent.unavailability is not None and agent.connected
+        if not (is_scheduled or agent.evacuating):
+            continue
+        awaited = _awaited(c, agent)
         for framework_id, held in sorted(_held(c, agent).items()):
             framework = c.frameworks.get(framework_id)
             if framework is None or framework.link is None:
                 continue
+            if not (is_scheduled or framework_id in awaited):
+                continue
             key = (agent_id, framework_id)
             if key not in asked and not _is_filtered(c, key, framework.link, now):
                 offer = _create(c, framework.link, key, held, now)
+                if framework_id in awaited and agent.drain is not None:
+                    offer.drain_deadline_ns = agent.drain.deadline.nanoseconds
                 batches.setdefault(framework_id, []).append(message(c, offer))
     for framework_id, offers in batches.items():
         event = sched.Event(type=sched.Event.INVERSE_OFFERS)
         event.inverse_offers.inverse_offers.extend(offers)
         c.to_framework(c.frameworks[framework_id], event)
         c.counters["inverse_offers_sent"] += len(offers)
+
+
+def _awaited(c: Cluster, agent: Agent) -> set[str]:
+    """Return the IDs of the frameworks that a drain gives time to move their services."""
+    return (
+        {task.framework_id for task in service_instances(c, agent)} if agent.evacuating else set()
+    )
 
 
 def _sweep(c: Cluster) -> None:
@@ -92,13 +108,18 @@ def _create(c: Cluster, link: int, key: tuple[str, str], held: Resources, now: N
 
 def message(c: Cluster, offer: InverseOffer) -> pb.InverseOffer:
     """Build the protobuf message for an inverse offer."""
-    return pb.InverseOffer(
+    built = pb.InverseOffer(
         id=pb.OfferID(value=offer.offer_id),
         framework_id=pb.FrameworkID(value=offer.framework_id),
         agent_id=pb.AgentID(value=offer.agent_id),
         unavailability=c.agents[offer.agent_id].unavailability,
         resources=offer.resources.to_proto(),
     )
+    if offer.drain_deadline_ns is not None:
+        built.draining = True
+        built.unavailability.Clear()
+        built.unavailability.start.nanoseconds = offer.drain_deadline_ns
+    return built
 
 
 # --- Responses -----------------------------------------------------------------------------------
@@ -212,7 +233,7 @@ def rescind_for_agent(c: Cluster, agent_id: str) -> None:
 
 
 def forget_agent(c: Cluster, agent_id: str) -> None:
-    """Reset an agent's inverse offer state after its removal or a schedule change."""
+    """Reset an agent's inverse offer state after its removal, a drain or a schedule change."""
     rescind_for_agent(c, agent_id)
     state = c.inverse
     for framework_id in state.asked.pop(agent_id, ()):

@@ -369,7 +369,7 @@ class Cluster:
         self.allocator.tell(alloc.AgentChanged(row, attributes_changed))
         if agent.agent_id in self.revocations.agents:
             self.revocations.touched.add(agent.agent_id)
-        if agent.unavailability is not None:
+        if agent.unavailability is not None or agent.draining:
             self.inverse.agents.add(agent.agent_id)
         if self.observer is not None:
             self.observer.agent_changed(agent)

@@ -290,6 +290,8 @@ class InverseOffer:
     resources: Resources
     # The stream on which the inverse offer was sent.
     link: int
+    # Set if it announces a drain instead of scheduled maintenance.
+    drain_deadline_ns: int | None = None
 
 
 class InverseFilter(NamedTuple):
@@ -604,6 +606,12 @@ class Agent:
     @property
     def draining(self) -> bool:
         return self.drain is not None and self.drain.state == pb.DRAINING
+
+    @property
+    def evacuating(self) -> bool:
+        """Whether a drain is waiting for services to move, and has killed nothing yet."""
+        has_deadline = self.drain is not None and self.drain.HasField("deadline")
+        return has_deadline and self.draining and not self.drain_sent
 
     @property
     def why_inactive(self) -> str:

@@ -238,6 +238,8 @@ def _describe(
             message.inactive = inactive
         if agent.unavailability is not None:
             message.unavailability.MergeFrom(agent.unavailability)
+        if agent.drain is not None and agent.draining and agent.drain.HasField("deadline"):
+            message.drain_deadline.MergeFrom(agent.drain.deadline)
         if agent.network is not None:
             message.network.MergeFrom(agent.network)
         for role, gate in gates.items():

@@ -1,5 +1,6 @@
 """A master and its agents in virtual time, with an operator's actions."""
 
+import functools
 import random
 
 from master.core.agents import decommission, draining, maintenance
@@ -77,9 +78,14 @@ class Cluster(VirtualMaster):
         request(self.core.cluster, *arguments, lambda _: None, self.now())
         self._deliver()
 
-    def drain(self, host):
-        self.log(f"{host.name} is drained")
-        self._operate(draining.drain, host.id, pb.DrainConfig())
+    def drain(self, host, deadline_s=None, **config):
+        self.log(f"{host.name} is drained with the deadline {deadline_s}")
+        request = functools.partial(draining.drain, deadline_s=deadline_s)
+        self._operate(request, host.id, pb.DrainConfig(**config))
+
+    def is_drained(self, host):
+        agent = self.core.cluster.agents.get(host.id)
+        return agent is not None and agent.drain is not None and not agent.draining
 
     def reactivate(self, host):
         self.log(f"{host.name} is reactivated")

@@ -7,7 +7,7 @@ from dataclasses import astuple, dataclass, field, replace
 from typing import Any, Final
 
 from frameworks.jobs.core.api import access, definitions, effects
-from frameworks.jobs.core.control import jobs, rollbacks, runs, triggers, updates, versions
+from frameworks.jobs.core.control import jobs, rollbacks, runs, scaling, triggers, updates, versions
 from frameworks.jobs.core.spec.job import BATCH, SERVICE
 from frameworks.jobs.core.spec.task import parse_variables
 from frameworks.jobs.core.state.records import Job, Version
@@ -150,12 +150,9 @@ def consequences(job: Job, new: Version, *, may_run: bool = True) -> list[str]:
     warnings = [
         f"this version stops run {run.number} and starts again at index 0" for run in ending
     ]
-    if job.type == SERVICE and (count := new.spec.instances) < job.spec.instances:
-        ready = {each.index for each in job.attempts.values() if each.ready}
-        if (left := sum(index < count for index in ready)) < min(count, len(ready)):
-            warnings.append(
-                f"scaling down stops the highest indices, which leaves {left} of {count} ready"
-            )
+    shrinks = job.type == SERVICE and new.spec.instances < job.spec.instances
+    if shrinks and (warning := scaling.describe_stand_ins(job, new.spec)):
+        warnings.append(warning)
     if is_current(job, new):
         return warnings
     is_idle = job.type == BATCH and not (job.active_runs or new.spec.schedule or new.spec.after)

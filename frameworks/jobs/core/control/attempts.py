@@ -35,7 +35,7 @@ def is_due(s: State, job: Job, wall_s: float, max_sleep_s: float = math.inf) -> 
 
 def stop(s: State, job: Job, attempt: Attempt, reason: str) -> None:
     """Withdraw an attempt from discovery. `tend` kills it after the drain time."""
-    if not attempt.stopping:
+    if not attempt.stopping or attempt.is_revoked:
         attempt.stopping, attempt.stopped_round = reason, s.round
         s.save(job, attempt)
         s.journal.seal()
@@ -51,6 +51,8 @@ def tend(s: State, job: Job) -> None:
         elif attempt.stopped_round == s.round:
             # The drain time starts when the withdrawal is stored, and so becomes visible.
             s.wake(job)
+        elif attempt.is_revoked and (attempt.revocation or attempt.dying):
+            continue  # The master kills it, which records the kill as a preemption.
         elif not attempt.kill_sent:
             _kill_when_drained(s, job, attempt)
 

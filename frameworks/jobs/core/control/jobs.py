@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from frameworks.jobs.core.control import (
     attempts,
+    evictions,
     gangs,
     runs,
     service_ports,
@@ -24,6 +25,7 @@ def reconcile(s: State, job: Job, has_room: HasRoom) -> None:
     service_ports.backfill(s, job)
     gangs.check_lost(s, job)
     attempts.tend(s, job)
+    evictions.review(s, job)
     if job.stopped:
         job.wants, job.waits = [], []
         clear(s, job)

@@ -7,10 +7,10 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Mapping
 from typing import TypeAlias
 
-from frameworks.jobs.core.control import attempts, rights
+from frameworks.jobs.core.control import attempts, evictions, rights
 from frameworks.jobs.core.spec.job import SERVICE
 from frameworks.jobs.core.state.records import Attempt, Job, Slot, Version, Wait, Want
-from frameworks.jobs.core.state.room import Room, down_s
+from frameworks.jobs.core.state.room import Room, down_s, drain_deadline_s
 from frameworks.jobs.core.state.state import State
 from mesos_py.base.local_hosts import agent_name
 
@@ -29,6 +29,10 @@ class Rollout:
         self._tasks = Counter(each.index for each in self._live)
         self._extra = len(self._live) - len(self._tasks)
         self._room: Room | None = None
+
+    @property
+    def _min_available(self) -> int:
+        return len(self._indices) - self._policy.unavailable
 
     def canaries(self) -> None:
         """Keep the canaries running beside the stable instances."""
@@ -56,12 +60,24 @@ class Rollout:
         self._room = self._s.watch(version, job, always=job.vacating)
         if not rights.may_launch(self._s, job, version) or self._room is None:
             return
-        job.vacating = any(self._down_s(each) < math.inf for each in self._live)
+        self._release_canaries(canary)
         known = (group for group in groups.values() if all(_is_settled(job, a) for a in group))
         sole = [last for group in known if (last := self._thin(group, version)) is not None]
         old = [each for each in sole if replace and each.revision != version.revision]
         moving = [each for each in sole if not replace or each.revision == version.revision]
-        self._replace(version, old, [a for a in moving if self._down_s(a) < math.inf], limit)
+        moving = [each for each in moving if self._down_s(each) < math.inf]
+        # A drain or revocation has a deadline, so its moves go before an update.
+        urgent = [each for each in moving if self._down_s(each) == -math.inf]
+        self._move(version, urgent, limit)
+        self._update(version, old, limit)
+        self._move(version, [each for each in moving if self._down_s(each) > -math.inf], limit)
+
+    def _release_canaries(self, revision: int | None) -> None:
+        """Stop canaries on drained agents unless they serve alone. `canaries` replaces them."""
+        covered = {a.index for a in self._live if a.revision != revision and a.counts}
+        for each in self._live:
+            if each.revision == revision and each.index in covered and self._is_drained(each):
+                attempts.stop(self._s, self._job, each, evictions.DRAINED)
 
     def _thin(self, group: list[Attempt], version: Version) -> Attempt | None:
         """Stop an index's redundant attempts. Return the last one, unless it has a successor."""
@@ -81,13 +97,14 @@ class Rollout:
                 self._stop(each, version)
         return best if serving is best else None
 
-    def _replace(
-        self, version: Version, old: list[Attempt], moving: list[Attempt], limit: int
-    ) -> None:
+    def _available(self, version: Version) -> int:
+        """Count the indices that serve. A new instance counts once it is stable."""
         ready = (each for each in self._live if each.ready and each.confirmed)
-        available = {a.index for a in ready if a.proven or a.revision != version.revision}
-        spare = len(available) - (len(self._indices) - self._policy.unavailable)
-        for each in sorted(old, key=lambda each: (each.ready, each.index)):
+        return len({a.index for a in ready if a.proven or a.revision != version.revision})
+
+    def _update(self, version: Version, old: list[Attempt], limit: int) -> None:
+        spare = self._available(version) - self._min_available
+        for each in sorted(old, key=lambda each: (each.ready, self._down_s(each), each.index)):
             if not each.ready or spare > 0:
                 spare -= each.ready
                 self._stop(each, version)
@@ -97,18 +114,33 @@ class Rollout:
                 self._wait(
                     each.index, "is updated once more instances are ready (update.unavailable)"
                 )
-        for each in sorted(moving, key=self._down_s):
-            slot = Slot(each.index, up_until_s=self._down_s(each))
-            # Unlike an update, a move gains nothing from a stop until another agent has room.
-            if spare > 0 and self._has_room(self._s, self._job, version, slot, each):
+
+    def _move(self, version: Version, moving: list[Attempt], limit: int) -> None:
+        available = self._available(version) if moving else 0
+        # The last instance that serves waits for its successor if the policy allows both to run.
+        may_stop = available > max(self._min_available, min(1, limit))
+        for each in sorted(moving, key=lambda each: (each.ready, self._down_s(each))):
+            slot = Slot(each.index, up_until_s=self._down_s(each), leaves=each.agent_id)
+            if (may_stop or not each.ready) and self._gains_from_stop(
+                version, slot, each, available
+            ):
                 self._stop(each, version)
                 return
-            spare = 0
+            may_stop &= not each.ready
             if self._extra < limit:
                 self._want(version, slot, limit)
             else:
                 host = agent_name(each.host)
                 self._wait(each.index, f"waits for its turn and for room to leave {host}")
+
+    def _gains_from_stop(
+        self, version: Version, slot: Slot, attempt: Attempt, available: int
+    ) -> bool:
+        """Return whether to stop an instance that has to move, before its successor starts."""
+        # A drain need not wait for room if others still serve, or if no room could help.
+        if self._is_drained(attempt) and (available > 1 or not is_movable(self._job)):
+            return True
+        return self._has_room(self._s, self._job, version, slot, attempt)
 
     def _want(self, version: Version, slot: Slot, max_extra: int) -> None:
         job, index = self._job, slot.instance
@@ -131,6 +163,10 @@ class Rollout:
     def _stop(self, attempt: Attempt, version: Version) -> None:
         if attempt.revision != version.revision:
             reason = f"replaced by version {version.number}"
+        elif self._is_drained(attempt):
+            reason = evictions.DRAINED
+        elif attempt.revocation is not None:
+            reason = f"moved before a revocation: {attempt.revocation.reason}"
         else:
             reason = "moved for maintenance" if self._down_s(attempt) < math.inf else "redundant"
         attempts.stop(self._s, self._job, attempt, reason)
@@ -141,9 +177,19 @@ class Rollout:
     def _slot(self, index: int) -> Slot:
         return Slot(index, self._indices[index])
 
+    def _is_drained(self, attempt: Attempt) -> bool:
+        if self._room is None or self._job.type != SERVICE:
+            return False
+        return drain_deadline_s(self._room.view.agents.get(attempt.agent_id)) < math.inf
+
     def _down_s(self, attempt: Attempt) -> float:
+        """Return when an attempt's maintenance starts, or -inf if any other agent is better."""
+        if self._is_drained(attempt):
+            return -math.inf
         if self._room is None or not is_movable(self._job):
             return math.inf
+        if attempt.revocation is not None and attempt.revocation.called_off_s == math.inf:
+            return -math.inf
         return down_s(self._room.view.agents.get(attempt.agent_id))
 
 

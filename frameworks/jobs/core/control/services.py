@@ -6,7 +6,7 @@ import itertools
 from collections.abc import Collection
 from typing import Final
 
-from frameworks.jobs.core.control import attempts, dependencies, updates
+from frameworks.jobs.core.control import attempts, dependencies, scaling, updates
 from frameworks.jobs.core.control.rollout import HasRoom, Rollout
 from frameworks.jobs.core.spec.job import SYSTEM
 from frameworks.jobs.core.state.records import Attempt, Job, Update, Wait
@@ -23,9 +23,9 @@ RESET_BACKOFF_S: Final = 60.0
 
 def reconcile(s: State, job: Job, has_room: HasRoom) -> None:
     """Advance the update, stop instances, and set `job.wants` and `job.waits`."""
+    _credit_readiness(s, job)
     indices = _system_indices(s, job) if job.type == SYSTEM else _service_indices(s, job)
     if indices is not None:
-        _credit_readiness(s, job)
         updates.advance(s, job, indices)
     job.wants, job.waits = [], []
     if indices is None:
@@ -57,11 +57,8 @@ def _prune_retries(s: State, job: Job, update: Update, indices: Collection[int])
 
 
 def _service_indices(s: State, job: Job) -> dict[int, str]:
-    count = job.spec.instances
-    for attempt in job.attempts.values():
-        if attempt.index >= count:
-            attempts.stop(s, job, attempt, "scaled down")
-    return dict.fromkeys(range(count), "")
+    scaling.stop_surplus(s, job)
+    return dict.fromkeys(range(job.spec.instances), "")
 
 
 def _system_indices(s: State, job: Job) -> dict[int, str] | None:

@@ -269,6 +269,8 @@ class Placer:
 def _excluded(agent: CellAgent, slot: Slot) -> str:
     if agent.id in slot.avoid:
         return "earlier attempts failed there"
+    if agent.id == slot.leaves:
+        return "the instance has to leave it"
     return "maintenance is scheduled" if down_s(agent) <= slot.up_until_s else ""
 
 

@@ -10,7 +10,7 @@ import math
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
-from typing import Any, Final, NamedTuple
+from typing import Any, ClassVar, Final, NamedTuple
 
 from frameworks.jobs.core.spec import JobSpec, parse_job
 from frameworks.jobs.core.state.pace import Pace
@@ -81,9 +81,23 @@ class Version:
         )
 
 
+@dataclass(slots=True)
+class Revocation:
+    """The master's notice that it will kill an attempt at the Unix time `deadline_s`."""
+
+    offer_id: str
+    deadline_s: float
+    reason: str
+    # The monotonic time from which the notice counts as withdrawn.
+    called_off_s: float = math.inf
+
+
 @dataclass(eq=False, slots=True)
 class Attempt:
     """A task that may exist on an agent."""
+
+    # The start of `stopping` if the attempt was withdrawn only because of a revocation.
+    REVOKED: ClassVar[str] = "Preempted: "
 
     task_id: str
     framework_id: str
@@ -129,6 +143,12 @@ class Attempt:
     stopped_round: int = field(default=-1, init=False)
     kill_s: float | None = field(default=None, init=False)
     kill_sent: bool = field(default=False, init=False)
+    revocation: Revocation | None = field(default=None, init=False)
+
+    @property
+    def is_revoked(self) -> bool:
+        """Whether it was withdrawn for a revocation, which the master may still call off."""
+        return self.stopping.startswith(self.REVOKED) and not self.kill_sent
 
     @property
     def ready(self) -> bool:
@@ -238,6 +258,8 @@ class Slot(NamedTuple):
     avoid: frozenset[str] = NO_AGENTS
     # Only agents whose maintenance starts later than this will do.
     up_until_s: float = -math.inf
+    # The agent that the instance has to leave.
+    leaves: str = ""
 
 
 @dataclass(slots=True)
@@ -298,7 +320,7 @@ class Job:
     matching_agents: int | None = field(default=None, init=False)
     # Since when it has had wants without launching anything.
     starved_s: float = field(default=math.inf, init=False)
-    # Whether an instance may be on an agent with scheduled maintenance.
+    # Whether an instance may be revoked, or on an agent with a drain or scheduled maintenance.
     vacating: bool = field(default=False, init=False)
     # When a service's instance last failed early, or a gang's member failed, on each agent.
     suspects: dict[str, float] = field(default_factory=dict, init=False)

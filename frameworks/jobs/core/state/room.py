@@ -23,6 +23,11 @@ def down_s(agent: CellAgent | None) -> float:
     return math.inf if agent is None else maintenance_of(agent.unavailability).start_s
 
 
+def drain_deadline_s(agent: CellAgent | None) -> float:
+    """Return when a drain kills an agent's tasks, or infinity."""
+    return math.inf if agent is None or agent.drain_deadline_s is None else agent.drain_deadline_s
+
+
 class Room:
     """What a role can claim in one `CellView`."""
 

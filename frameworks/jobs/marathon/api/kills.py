@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
 from typing import Final, TypeAlias
 
-from frameworks.jobs.core.control import attempts
+from frameworks.jobs.core.control import attempts, scaling
 from frameworks.jobs.core.state.records import Attempt, Job
-from frameworks.jobs.core.state.state import State
 from frameworks.jobs.marathon.api import tasks
 from frameworks.jobs.marathon.api.batch import Batch
 from frameworks.jobs.marathon.api.calls import Call, invalid, unknown
@@ -69,29 +67,19 @@ def _kill_and_scale(call: Call, victims: _Victims) -> Response:
     batch, moves = Batch(call), {}
     for job, own in victims.items():
         # A repeated request must not lower the count again.
-        freed = {each.index for each in own if not each.stopping and each.index < job.instances}
+        running = (each for each in own if not each.stopping or each.is_revoked)
+        freed = {each.index for each in running if each.index < job.instances}
         count = 0 if job.stopped else job.instances - len(freed)
         kept = (index for index in range(count, job.instances) if index not in freed)
         moves[job] = dict(zip(kept, sorted(freed), strict=False))
-        if moves[job] and (job.spec.task.volume or job.spec.task.compat_env != "marathon"):
+        if moves[job] and scaling.has_fixed_indices(job.spec):
             reason = "this service's indices are fixed, so only the highest can be scaled away"
             raise invalid([InvalidValue("scale", True, reason)], f"/{job.name}")
         batch.put(job.name, {"instances": count})
     batch.require_unlocked()
     for job, pairs in moves.items():
-        _swap_indices(call.state, job, pairs)
+        # The victims get the highest indices, which scaling down removes.
+        scaling.swap_indices(call.state, job, pairs)
     response = batch.commit()
     _stop(call, victims)
     return response
-
-
-def _swap_indices(s: State, job: Job, pairs: dict[int, int]) -> None:
-    """Give the victims the highest indices, which are the ones that scaling down removes."""
-    groups = defaultdict(list)
-    for attempt in job.attempts.values():
-        groups[attempt.index].append(attempt)
-    for high, low in pairs.items():
-        for attempt in groups[high] + groups[low]:
-            attempt.index = low if attempt.index == high else high
-            s.save(job, attempt)
-        s.journal.seal()

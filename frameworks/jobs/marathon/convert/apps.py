@@ -109,7 +109,7 @@ _RESIDENCY: Final[Table] = {
 _CONSTRAINT: Final = constraint("UNIQUE", "CLUSTER", "GROUP_BY", "LIKE", "UNLIKE", "MAX_PER", "IS")
 _KILL_SELECTION: Final = warned(
     choice("YOUNGEST_FIRST", "OLDEST_FIRST"),
-    "ignored; scaling down stops the highest indices",
+    "ignored; scaling down stops unready instances, then the highest indices",
     "YOUNGEST_FIRST",
 )
 _APP: Final[Table] = {

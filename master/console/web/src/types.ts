@@ -44,6 +44,8 @@ export interface Agent extends Ref {
   why_inactive: string;
   problems: [check: string, message: string][];
   tasks: number;
+  /** Set while a drain waits for services to move their instances. */
+  evacuation: { instances: number; deadline: number } | null;
   total: Amounts;
   allocated: Amounts;
   used: Amounts | null;

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
 import click
 
-from mesos_py.cli import completers
+from mesos_py.cli import completers, output
+from mesos_py.cli.commands.maintenance import evacuation
 from mesos_py.cli.options import DURATION, with_master
 from mesos_py.cli.reservation_notes import noting_short
 from mesos_py.cli.summaries import SUMMARIES
@@ -24,6 +26,8 @@ _MASTER_TIMEOUT_S: Final = 60.0
 
 @click.command(short_help=SUMMARIES["drain"])
 @click.argument("agent", shell_complete=completers.agents)
+@evacuation.deadline_option
+@click.option("--force", is_flag=True, help="Kill all tasks now, without waiting for services.")
 @click.option(
     "--grace",
     "grace_s",
@@ -34,31 +38,47 @@ _MASTER_TIMEOUT_S: Final = 60.0
 @click.option("--wait", is_flag=True, help="Wait until the agent is drained.")
 @with_master
 def command(
-    client: OperatorClient, *, agent: str, grace_s: float | None, mark_gone: bool, wait: bool
+    client: OperatorClient,
+    *,
+    agent: str,
+    grace_s: float | None,
+    mark_gone: bool,
+    wait: bool,
+    deadline_s: float | None = None,
+    force: bool = False,
 ) -> None:
-    """Kill all tasks on AGENT (a host name, id or id prefix) and stop its offers.
+    """Move services off AGENT (a host name, id or id prefix), then kill its other tasks.
 
-    A disconnected agent is drained when it reconnects. Use `mesos-py reactivate` to return a
-    drained agent to service.
+    The agent gets no new tasks. Services move within their update policy, and instances that are
+    left at the deadline are stopped. A disconnected agent is drained when it reconnects. Use
+    `mesos-py reactivate` to return a drained agent to service, or to cancel a drain that is still
+    waiting for services.
     """
     from mesos_py.cli import find
 
+    within_s = evacuation.seconds_allowed(deadline_s, force=force)
     found = find.agent_entry(client, agent)
+    evacuation.require_support(found, deadline_s)
     agent_id, host = found.agent_info.id.value, found.agent_info.hostname
     with noting_short(client):
-        client.drain_agent(agent_id, max_grace_s=grace_s, mark_gone=mark_gone)
+        client.drain_agent(agent_id, max_grace_s=grace_s, mark_gone=mark_gone, deadline_s=within_s)
     click.echo(f"draining agent {agent_id} ({host})")
+    services = evacuation.Services(client)
+    is_killing = found.HasField("drain_info") and not found.evacuating
+    if within_s and found.service_instances and not is_killing:
+        click.echo(output.printable(services.announcement([found], within_s)), err=True)
     if wait:
-        _wait(client, agent_id)
+        wait_until_clear("drain", lambda: _poll_drain(client, agent_id, services))
         click.echo(f"drained agent {agent_id} ({host})")
 
 
-def _wait(client: OperatorClient, agent_id: str) -> None:
+def wait_until_clear(name: str, blocker: Callable[[], str]) -> None:
+    """Poll until `blocker` returns "", and print each new result as that of the command `name`."""
     last_blocker = ""
     unreachable_since_s: float | None = None
     while True:
         try:
-            remaining = _poll_drain(client, agent_id)
+            remaining = blocker()
             unreachable_since_s = None
         except (MasterUnreachable, NotLeader, Unavailable):
             now_s = time.monotonic()
@@ -69,20 +89,20 @@ def _wait(client: OperatorClient, agent_id: str) -> None:
         if not remaining:
             return
         if remaining != last_blocker:
-            click.echo(f"mesos-py drain: waiting: {remaining}", err=True)
+            click.echo(output.printable(f"mesos-py {name}: waiting: {remaining}"), err=True)
             last_blocker = remaining
         time.sleep(_POLL_INTERVAL_S)
 
 
-def _poll_drain(client: OperatorClient, agent_id: str) -> str:
+def _poll_drain(client: OperatorClient, agent_id: str, services: evacuation.Services) -> str:
     """Describe what blocks the agent's drain, or return "" if the drain is complete."""
     for each in client.agents():
         if each.agent_info.id.value == agent_id:
-            return _drain_blocker(each)
+            return _drain_blocker(each, services)
     raise NotFound("agent", agent_id, "left the cluster before it was drained")
 
 
-def _drain_blocker(agent: Response.GetAgents.Agent) -> str:
+def _drain_blocker(agent: Response.GetAgents.Agent, services: evacuation.Services) -> str:
     from mesos_py.v1.types_pb2 import DRAINED
 
     if agent.drain_info.state == DRAINED:
@@ -93,6 +113,8 @@ def _drain_blocker(agent: Response.GetAgents.Agent) -> str:
         raise Conflict(f"agent {agent.agent_info.id.value} was reactivated while waiting")
     if agent.state != "connected":
         return f"the agent is {agent.state}; it will be drained when it reconnects"
+    if agent.evacuating and agent.service_instances:
+        return services.progress([agent])
     if agent.running_tasks:
         return f"{agent.running_tasks} task{'s' if agent.running_tasks != 1 else ''} left"
     return "executors are still running or terminal status updates are unacknowledged"

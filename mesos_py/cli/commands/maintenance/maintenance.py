@@ -9,16 +9,18 @@ from typing import IO, TYPE_CHECKING
 import click
 
 from mesos_py.cli import output
+from mesos_py.cli.commands.maintenance import evacuation
 from mesos_py.cli.options import DURATION, json_option, with_master
 from mesos_py.cli.output import Column, Row
 from mesos_py.cli.reservation_notes import noting_short
 from mesos_py.cli.summaries import SUMMARIES
 from mesos_py.config import textfiles
-from mesos_py.errors import InvalidValue, MesosPyError
+from mesos_py.errors import Conflict, Forbidden, InvalidValue, MesosPyError
 
 if TYPE_CHECKING:
     from mesos_py.operator import OperatorClient
     from mesos_py.v1.maintenance_pb2 import Window
+    from mesos_py.v1.operator_pb2 import Response
     from mesos_py.v1.types_pb2 import MachineID
 
 
@@ -122,18 +124,74 @@ def cancel(client: OperatorClient, *, machines: tuple[str, ...]) -> None:
 
 @command.command(short_help="Mark scheduled machines as down.")
 @click.argument("machines", nargs=-1, required=True, metavar="MACHINE...")
+@evacuation.deadline_option
+@click.option("--force", is_flag=True, help="Shut down now, without waiting for services.")
 @with_master
-def start(client: OperatorClient, *, machines: tuple[str, ...]) -> None:
+def start(
+    client: OperatorClient,
+    *,
+    machines: tuple[str, ...],
+    deadline_s: float | None = None,
+    force: bool = False,
+) -> None:
     """Mark scheduled machines as down and shut down their agents.
 
+    Agents that still run instances of services are first drained, as by `mesos-py drain`.
     Remaining tasks are lost. Agents on these machines cannot register until `mesos-py maintenance
     stop`.
     """
     from mesos_py.cli.commands.maintenance import windows
 
+    within_s = evacuation.seconds_allowed(deadline_s, force=force)
     now = client.maintenance_schedule()
-    client.start_maintenance(windows.entry_of(now, text) for text in machines)
+    named = [windows.entry_of(now, text) for text in machines]
+    if within_s:
+        try:
+            _move_services(client, named, within_s, deadline_s)
+        except Forbidden as error:
+            # Earlier releases asked only for the right to start maintenance.
+            if deadline_s is not None:
+                raise
+            text = f"mesos-py: warning: not waiting for services to move: {error.message}"
+            click.echo(output.printable(text), err=True)
+    client.start_maintenance(named)
     click.echo(f"down: {', '.join(machines)}")
+
+
+def _move_services(
+    client: OperatorClient, named: list[MachineID], within_s: float, deadline_s: float | None
+) -> None:
+    """Drain the machines' agents that run services, and wait until those instances have ended."""
+    from mesos_py.cli.commands.maintenance import drain, windows
+
+    def agents() -> list[Response.GetAgents.Agent]:
+        return [a for a in client.agents() if any(windows.is_on(m, a.agent_info) for m in named)]
+
+    def unregistered(listed: list[Response.GetAgents.Agent]) -> str:
+        # After a failover, an agent is expected until it has told the new leader what it runs.
+        return "the agents to register" if any(a.state == "expected" for a in listed) else ""
+
+    def blocker() -> str:
+        left = [a for a in agents() if a.agent_info.id.value in drained]
+        if any(not each.HasField("drain_info") for each in left):
+            raise Conflict("an agent was reactivated while waiting; no machine was marked as down")
+        if busy := [a for a in left if a.state == "connected" and a.service_instances]:
+            return services.progress(busy)
+        return unregistered(left)
+
+    drain.wait_until_clear("maintenance start", lambda: unregistered(agents()))
+    found, services = agents(), evacuation.Services(client)
+    for each in found:
+        evacuation.require_support(each, deadline_s)
+    found = [each for each in found if each.service_instances]
+    drained = {each.agent_info.id.value for each in found}
+    for each in found:
+        # A drain that is under way keeps its options, unless the operator gives a new deadline.
+        if deadline_s is not None or not each.HasField("drain_info"):
+            client.drain_agent(each.agent_info.id.value, deadline_s=within_s)
+            click.echo(output.printable(services.announcement([each], within_s)), err=True)
+    if drained:
+        drain.wait_until_clear("maintenance start", blocker)
 
 
 @command.command(short_help="Return machines to service.")

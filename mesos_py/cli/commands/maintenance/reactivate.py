@@ -18,7 +18,10 @@ if TYPE_CHECKING:
 @click.argument("agent", shell_complete=completers.agents)
 @with_master
 def command(client: OperatorClient, *, agent: str) -> None:
-    """Resume offers for a deactivated or drained AGENT (a host name, id or id prefix)."""
+    """Resume offers for a deactivated or drained AGENT (a host name, id or id prefix).
+
+    This also cancels a drain that is still waiting for services to move.
+    """
     from mesos_py.cli import find
 
     info = find.agent_entry(client, agent).agent_info

@@ -17,7 +17,7 @@ from mesos_py.config.types import MAX_INTEGER, duration_s
 from mesos_py.errors import Conflict, InvalidValue, NotFound, shown
 from mesos_py.http import jsonpb
 from mesos_py.v1.maintenance_pb2 import ClusterStatus, InverseOfferStatus, Schedule, Window
-from mesos_py.v1.types_pb2 import MachineID
+from mesos_py.v1.types_pb2 import AgentInfo, MachineID
 
 _MAX_NAMED = 10
 _RESPONSE_NAMES = {
@@ -69,6 +69,19 @@ def entry_of(schedule: Schedule, text: str) -> MachineID:
         names = " ".join(text_of(each) for each in found)
         raise Conflict(f"machine {text!r} has {len(found)} matches: {names}")
     return found[0]
+
+
+def is_on(machine: MachineID, agent: AgentInfo) -> bool:
+    """Return whether an agent runs on a machine, by the same rules as the master."""
+    host, address = machine.hostname.lower(), _normalized(machine.ip)
+    if not host:
+        # A host name may itself be an IP address.
+        return address in (_normalized(agent.ip), agent.hostname.lower())
+    return host in agent_names(agent.hostname.lower()) and address in ("", _normalized(agent.ip))
+
+
+def _normalized(address: str) -> str:
+    return str(ipaddress.ip_address(address)) if _is_address(address) else address
 
 
 def _key(machine: MachineID) -> tuple[str, str]:

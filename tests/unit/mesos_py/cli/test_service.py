@@ -64,6 +64,35 @@ def test_drain_sends_the_grace_period_and_mark_gone(master, agent, cli):
     assert order.mark_gone
 
 
+@pytest.mark.parametrize(("words", "seconds"), [("", 900), ("--deadline 2m", 120), ("--force", 0)])
+def test_drain_sends_its_deadline(master, agent, cli, words, seconds):
+    agent.service_instances = 0
+    assert cli("drain", "host0", *words.split()).code == 0
+    order = master.calls[-1].drain_agent
+    assert (order.HasField("deadline"), order.deadline.seconds) == (True, seconds)
+
+
+@pytest.mark.parametrize(
+    ("words", "error"),
+    [("--force", "cannot be combined with --force"), ("", "needs a master of release 0.4.0")],
+)
+def test_drain_refuses_a_deadline_that_would_be_ignored(master, agent, cli, words, error):
+    ended = cli("drain", "host0", "--deadline", "2m", *words.split())
+    assert (ended.code, f"deadline: '2m': {error}" in ended.err) == (2, True)
+    assert not agent.HasField("drain_info")
+
+
+def test_drain_names_the_services_that_it_waits_for(master, agent, looks, cli):
+    agent.service_instances, agent.evacuating = 2, True
+    labels = {"labels": [{"key": "mesos_py.service", "value": "shop/web"}]}
+    master.tasks += [fake.task("a", labels=labels), fake.task("b", labels=labels), fake.task("c")]
+    looks[:] = [lambda: agent.drain_info.CopyFrom(DRAINED)]
+    note, progress = cli("drain", "host0", "--wait").err.splitlines()
+    assert note.startswith("note: 2 service instances (2 of shop/web) may take up to 15m to move")
+    assert "At that deadline, all tasks are stopped" in note
+    assert "waiting: 2 service instances (2 of shop/web) to move or stop by " in progress
+
+
 def test_drain_wait_reports_progress_until_the_agent_is_drained(agent, looks, cli):
     agent.running_tasks = 2
 

@@ -117,7 +117,7 @@ export function Actions({ job }: { job: Status }) {
           done="The job is being scaled."
           body={parseCount}
         >
-          <p>Scaling down stops the instances with the highest indices.</p>
+          <p>Scaling down stops the highest indices, once the remaining instances are ready.</p>
           <Field label="Instances" name="instances" initial={String(job.instances)} required />
         </JobAction>
       )}

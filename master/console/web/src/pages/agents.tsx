@@ -17,7 +17,7 @@ import {
 import { Copyable } from "../components/copy";
 import { Action, Field } from "../components/dialog";
 import { PagedTable, Table, useListParams, type Column } from "../components/table";
-import { amounts, number, percent, plural } from "../format";
+import { amounts, duration, now, number, percent, plural } from "../format";
 import { href, route } from "../router";
 import type { Agent, Amounts, Page } from "../types";
 import { TaskList } from "./tasks";
@@ -84,10 +84,22 @@ const DEVICE_COLUMNS: Column<Device>[] = [
   { title: "Problem", cell: (row) => row.problem },
 ];
 
-const drainNote = (agent: Agent) =>
-  agent.state === "draining"
-    ? `Waiting for ${plural(agent.tasks, "task")} to end and be acknowledged.`
+function drainNote({ state, tasks, evacuation }: Agent) {
+  if (evacuation) {
+    const left = duration(Math.max(0, evacuation.deadline - now()));
+    const instances = plural(evacuation.instances, "service instance");
+    return `Waiting for ${instances} to move. In ${left}, all remaining tasks are stopped.`;
+  }
+  return state === "draining"
+    ? `Waiting for ${plural(tasks, "task")} to end and be acknowledged.`
     : "";
+}
+
+function seconds(label: string, text: string) {
+  if (!/^\d{1,9}$/.test(text.trim()))
+    throw new Error(`${label}: "${text}" is not a whole number of seconds.`);
+  return { seconds: Number(text) };
+}
 
 export const agentNote = (agent: Agent) =>
   [...agent.problems.map(([check, message]) => `${check}: ${message}`), drainNote(agent)]
@@ -222,14 +234,13 @@ function Actions({ agent }: { agent: Details }) {
     await call(type, { agent_id }, revision);
     return `${agent.name} is ${done}.`;
   };
-  async function drain({ grace = "" }: Record<string, string>) {
-    if (!/^\d{0,9}$/.test(grace.trim()))
-      throw new Error(`Maximum grace period: "${grace}" is not a whole number of seconds.`);
-    const limit = grace.trim() ? { max_grace_period: { seconds: Number(grace) } } : {};
-    await call("DRAIN_AGENT", { agent_id, ...limit }, revision);
+  async function drain({ grace = "", deadline = "" }: Record<string, string>) {
+    const limit = grace.trim() ? { max_grace_period: seconds("Maximum grace period", grace) } : {};
+    const request = { agent_id, deadline: seconds("Deadline", deadline), ...limit };
+    await call("DRAIN_AGENT", request, revision);
     return `${agent.name} is draining.`;
   }
-  const isOff = ["deactivated", "drained"].includes(agent.state);
+  const isOff = ["deactivated", "drained"].includes(agent.state) || !!agent.evacuation;
   return (
     <>
       {isOff && (
@@ -255,7 +266,7 @@ function Actions({ agent }: { agent: Details }) {
         </Action>
       )}
       {agent.why_undrainable && <small>Cannot be drained: {agent.why_undrainable}.</small>}
-      {!agent.why_undrainable && !agent.state.startsWith("drain") && (
+      {!agent.why_undrainable && (agent.evacuation || !agent.state.startsWith("drain")) && (
         <Action
           label="Drain"
           revision={revision}
@@ -264,7 +275,11 @@ function Actions({ agent }: { agent: Details }) {
           danger
           run={drain}
         >
-          <p>This kills {plural(agent.tasks, "task")} and stops offering the agent's resources.</p>
+          <p>
+            The agent's resources are no longer offered. Services move their instances, and then
+            what is left of {plural(agent.tasks, "task")} is killed. A deadline of 0 kills at once.
+          </p>
+          <Field label="Deadline for services in seconds" name="deadline" initial="900" />
           <Field
             label="Maximum grace period in seconds"
             name="grace"

@@ -67,6 +67,15 @@ async def test_out_of_range_drain_grace_period_is_an_invalid_argument(scene, sec
     assert scene.world.cluster.agents[scene.agent.id].drain is None
 
 
+@pytest.mark.parametrize("seconds", [-1, 366 * 86400, 2**63 - 1])
+async def test_out_of_range_drain_deadline_is_an_invalid_argument(scene, seconds):
+    drain = Call.DrainAgent(agent_id=scene.agent_id(), deadline={"seconds": seconds})
+    with pytest.raises(Aborted) as refused:
+        await scene.ask(Call.DRAIN_AGENT, drain_agent=drain)
+    assert refused.value.code is grpc.StatusCode.INVALID_ARGUMENT
+    assert scene.world.cluster.agents[scene.agent.id].drain is None
+
+
 async def test_drain_call_returns_only_after_it_is_persisted(scene):
     drain = Call.DrainAgent(
         agent_id=scene.agent_id(), max_grace_period=Duration(seconds=2, nanos=5), mark_gone=True

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from mesos_py.cli.commands.maintenance import windows
-from mesos_py.errors import InvalidValue
+from mesos_py.errors import Forbidden, InvalidValue
 from mesos_py.v1 import operator_pb2 as pb
 from mesos_py.v1.maintenance_pb2 import ClusterStatus, InverseOfferStatus, Schedule
 from mesos_py.v1.types_pb2 import FrameworkID, MachineID, TimeInfo
@@ -179,6 +179,35 @@ def test_maintenance_rejects_an_ambiguous_or_unscheduled_machine(planned, cli, t
     assert ended.code == 1
     assert error in ended.err
     assert planned.calls[-1].type == pb.Call.GET_MAINTENANCE_SCHEDULE
+
+
+@pytest.mark.parametrize(("words", "drains"), [("", True), ("--force", False)])
+def test_maintenance_start_first_drains_agents_with_services(master, cli, words, drains):
+    master.schedule = Schedule(windows=[window("host0", "host1")])
+    master.agents += [fake.agent(n, service_instances=count) for n, count in enumerate((1, 0, 1))]
+
+    def move(call):
+        if call.type == pb.Call.GET_AGENTS and master.agents[0].HasField("drain_info"):
+            master.agents[0].service_instances = 0
+
+    master.before_call = move
+    assert cli("maintenance", "start", "host0", "host1", *words.split()).code == 0
+    assert [each.HasField("drain_info") for each in master.agents] == [drains, False, False]
+    assert master.calls[-1].type == pb.Call.START_MAINTENANCE
+
+
+def test_maintenance_start_warns_a_caller_who_may_not_drain(master, cli):
+    master.schedule = Schedule(windows=[window("host0")])
+    master.agents.append(fake.agent(0, service_instances=1))
+
+    def deny(call):
+        master.failure = Forbidden("no") if call.type == pb.Call.DRAIN_AGENT else None
+
+    master.before_call = deny
+    assert cli("maintenance", "start", "host0", "--deadline", "1m").code != 0
+    assert master.calls[-1].type == pb.Call.DRAIN_AGENT
+    ended = cli("maintenance", "start", "host0")
+    assert (ended.code, "warning: not waiting for services to move" in ended.err) == (0, True)
 
 
 # ---- status ----------------------------------------------------------------------------------

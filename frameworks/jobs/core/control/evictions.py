@@ -1,0 +1,122 @@
+"""Withdraw instances from discovery before a drain or revocation kills them.
+
+`Rollout` moves instances within the update policy while there is time. This module covers what the
+policy cannot: instances that have not moved by the deadline, and those that never move.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable
+from typing import Final
+
+from frameworks.jobs.core.control import attempts
+from frameworks.jobs.core.spec.job import SERVICE, SYSTEM
+from frameworks.jobs.core.state.records import Attempt, Job
+from frameworks.jobs.core.state.room import down_s, drain_deadline_s
+from frameworks.jobs.core.state.state import State
+from mesos_py.cell.view import CellAgent
+
+# An instance is withdrawn at most this long before a deadline, however long its `drain` is. A
+# `drain` that would delay an operator is also never shortened to less than this.
+MAX_LEAD_S: Final = 60.0
+# Time to store a withdrawal, and for the master to act on a deadline.
+MARGIN_S: Final = 1.0
+DRAINED: Final = "its agent is being drained"
+
+
+def needs_notice(job: Job, attempt: Attempt) -> bool:
+    """Return whether a drain should wait for the scheduler to stop an attempt."""
+    return job.type == SERVICE or (job.type == SYSTEM and bool(attempt.ports))
+
+
+def review(s: State, job: Job) -> None:
+    """Act on the drains, maintenance and revocations that affect a service or system job."""
+    if not job.vacating:
+        return
+    live = [each for each in job.attempts.values() if not each.lost_s and needs_notice(job, each)]
+    for attempt in live:
+        _follow_revocation(s, job, attempt)
+    if (agents := _agents_of(s, job, live)) is None:
+        return
+    deadlines = {each: drain_deadline_s(agents.get(each.agent_id)) for each in live}
+    drained = {each: at_s for each, at_s in deadlines.items() if at_s < math.inf}
+    windows = {each: down_s(agents.get(each.agent_id)) for each in live}
+    scheduled = {each: at_s for each, at_s in windows.items() if at_s < math.inf}
+    job.vacating = bool(drained or scheduled) or any(each.revocation for each in live)
+    for attempt, deadline_s in drained.items():
+        _leave_drained_agent(s, job, attempt, deadline_s)
+    if drained:
+        # An instance that is stopping elsewhere counts against `surge`, and so holds up the moves.
+        _shorten_drain_times(s, job, drained if job.stopped else live, drained)
+    if scheduled:
+        _shorten_drain_times(s, job, scheduled, scheduled)
+
+
+def _agents_of(s: State, job: Job, live: list[Attempt]) -> dict[str, CellAgent] | None:
+    """Return the agents of the attempts by ID, or None until the cell state has arrived."""
+    versions = {each.revision: each for each in live}.values()
+    rooms = [s.watch(job.version_of(each), job, always=True) for each in versions]
+    if not live:
+        return {}
+    if (room := next((each for each in rooms if each is not None), None)) is None:
+        return None
+    known = room.view.agents
+    return {each.agent_id: known[each.agent_id] for each in live if each.agent_id in known}
+
+
+def _must_withdraw(s: State, job: Job, attempt: Attempt, deadline_s: float) -> bool:
+    """Return whether only the attempt's drain time is left. If not, wake the job at that time."""
+    drain_s = job.version_of(attempt).spec.drain_s
+    if attempt.stopping or attempt.dying or not (attempt.ports or drain_s):
+        return False
+    return attempts.is_due(s, job, deadline_s - min(drain_s, MAX_LEAD_S) - MARGIN_S, MAX_LEAD_S)
+
+
+def _leave_drained_agent(s: State, job: Job, attempt: Attempt, deadline_s: float) -> None:
+    if attempt.stopping or attempt.dying or not attempt.confirmed:
+        return
+    if not attempt.ready or _must_withdraw(s, job, attempt, deadline_s):
+        attempts.stop(s, job, attempt, DRAINED)
+    elif job.type == SYSTEM:
+        # The services on the agent may depend on a system job, such as a proxy, so it goes last.
+        services = (each for each in s.jobs.values() if each.type == SERVICE)
+        if any(a.agent_id == attempt.agent_id for each in services for a in each.attempts.values()):
+            s.wake(job, s.now_s + MARGIN_S)
+        else:
+            attempts.stop(s, job, attempt, DRAINED)
+
+
+def _shorten_drain_times(
+    s: State, job: Job, affected: Iterable[Attempt], deadlines: dict[Attempt, float]
+) -> None:
+    """Share half of the time that is left among the instances that have to leave, one by one."""
+    share_s = (min(deadlines.values()) - s.now.wall_s) / (2 * len(deadlines))
+    latest_s = s.now_s + max(share_s, MAX_LEAD_S)
+    for attempt in affected:
+        if attempt.kill_s is not None and attempt.kill_s > latest_s:
+            attempt.kill_s = latest_s
+            s.wake(job, latest_s)
+
+
+def _follow_revocation(s: State, job: Job, attempt: Attempt) -> None:
+    """Withdraw a victim in time, and list it again if the master calls the revocation off."""
+    if (revocation := attempt.revocation) is None:
+        return
+    if s.now_s >= revocation.called_off_s:
+        attempt.revocation = None
+        if attempt.is_revoked:
+            attempt.stopping, attempt.kill_s = "", None
+            attempt.ready_since_s = s.now_s if attempt.ready else math.inf
+            s.save(job, attempt)
+            s.journal.seal()
+    elif revocation.called_off_s < math.inf:
+        s.wake(job, revocation.called_off_s)
+    elif attempts.is_due(s, job, revocation.deadline_s + MARGIN_S, MAX_LEAD_S):
+        # The master's kill may still be on its way, so the instance must not be listed again.
+        attempt.revocation = None
+        if attempt.is_revoked:
+            attempt.kill_s = s.now_s
+            s.wake(job)
+    elif _must_withdraw(s, job, attempt, revocation.deadline_s):
+        attempts.stop(s, job, attempt, attempt.REVOKED + revocation.reason)

@@ -1,0 +1,47 @@
+"""The first phase of a drain with a deadline, in which services move their own instances.
+
+The agent knows nothing of this phase, because the master holds back its DRAIN event. Frameworks
+with service instances on the agent get inverse offers. The phase ends when those instances have
+ended, or at the deadline. The master does not wait for a framework that declines.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from master.core.state.cluster import Cluster
+from master.core.state.records import Agent, Task
+from master.core.tasks.kills import copy_policy, send_kill
+from master.core.tasks.services import service_instances
+from mesos_py.base.clock import Now
+from mesos_py.v1 import maintenance_pb2 as mt
+from mesos_py.v1 import types_pb2 as pb
+
+# How soon the master notices a declined inverse offer, a kill or a change of the wall clock.
+REVIEW_S: Final = 1.0
+
+
+def remaining_s(c: Cluster, agent: Agent, now: Now) -> float:
+    """Return how much longer the drain may wait for services, or 0 if it need not wait."""
+    assert agent.drain is not None
+    if all(_has_declined(c, task) for task in service_instances(c, agent)):
+        return 0.0
+    return max(0.0, agent.drain.deadline.nanoseconds / 1e9 - now.wall_s)
+
+
+def _has_declined(c: Cluster, task: Task) -> bool:
+    response = c.inverse.statuses.get((task.agent_id, task.framework_id))
+    return response is not None and response.status == mt.InverseOfferStatus.DECLINE
+
+
+def cap_grace_periods(c: Cluster, agent: Agent) -> None:
+    """Apply the drain's `max_grace_period` to the instances that their frameworks are killing."""
+    assert agent.drain is not None
+    if not agent.drain.config.HasField("max_grace_period"):
+        return
+    cap = agent.drain.config.max_grace_period
+    for task in sorted(service_instances(c, agent), key=lambda each: each.task_id):
+        if task.kill_pending and task.kill_grace_s > cap.nanoseconds / 1e9:
+            policy = copy_policy(task.pending_kill) or pb.KillPolicy()
+            policy.grace_period.CopyFrom(cap)
+            send_kill(c, task, policy)
