@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from frameworks.jobs.core.spec import parse_job
+from frameworks.jobs.core.spec import submissions
 from mesos_py.errors import Conflict, InvalidValue, NotFound, TooLarge
 from tests.kit.job_world.definitions import FULL_JOBS, SECRETS
 from tests.kit.job_world.world import World, batch, service
@@ -19,6 +19,7 @@ AWKWARD = [
     *("", " ", "\0", "\ud800", "\x1b[2J", "²", "a=b", "..", "/", "*", "(", "{", "{0}", "x" * 5000),
     *("0s", "1ns", "-1s", "1e400s", "99999999999d", "9999weeks", "never", "9" * 5000, "1e30GB"),
     *("0 0 30 2 *", "* * * * * *", "0001-01-01T00:00:00", "9999-12-31T23:59:59", "Europe"),
+    *("7", "5m", "1 min", "0%", "25%", "1:00:00", "TRUE", "utc", "@", "9-0/0 7-0 ? 13-1 7-0/99"),
     *([], {}, [[]], [{}], [None], [""], {"": ""}, {"\ud800": "a"}, {"a": {}}, {"ports": 1}),
 ]
 JSON = st.recursive(
@@ -87,7 +88,9 @@ def check_request(path, body):
 @given(JSON | st.sampled_from(FULL_JOBS).flatmap(mutations))
 def test_any_document_yields_a_spec_or_invalid_value(document):
     with contextlib.suppress(InvalidValue):
-        parse_job(document)
+        clean, spec, _ = submissions.read(document)
+        submissions.doubts(clean, spec)
+        assert submissions.read(clean) == (clean, spec, [])
 
 
 def test_unchanged_requests_are_applied_without_harming_another_job():
@@ -110,7 +113,7 @@ def test_every_awkward_value_in_every_field_is_applied_or_refused(path, body):
             changed = replaced(body, field, value)
             try:
                 if field[:1] == ("job",):
-                    parse_job(changed["job"])
+                    submissions.read(changed["job"])
             except InvalidValue:
                 continue
             check_request(path, changed)

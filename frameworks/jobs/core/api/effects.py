@@ -41,20 +41,33 @@ def delays(job: Job, new: Version, ending: Collection[Run]) -> list[str]:
         warnings.append(f"paused: run {runs[-1].number} continues; `job stop` ends it")
     # The tasks of a service belong to run 0.
     following = {0} | {run.number for run in runs if run not in behind}
-    staying = sum(
-        each.revision == new.revision and each.run in following and not each.stopping
+    staying = [
+        job.versions.get(each.version, job.current).spec
         for each in job.attempts.values()
-    )
-    changed = [
-        name
-        for name, key in _FIXED_AT_LAUNCH.items()
-        if getattr(job.spec, key) != getattr(new.spec, key)
+        if each.revision == new.revision and each.run in following and not each.stopping
     ]
-    if staying and changed:
-        tasks = "1 running task keeps" if staying == 1 else f"{staying} running tasks keep"
+    # After a rollback, tasks may already have the value that returns.
+    stale = {
+        name: sum(getattr(launched, key) != value for launched in staying)
+        for name, key in _FIXED_AT_LAUNCH.items()
+        if getattr(job.spec, key) != (value := getattr(new.spec, key))
+    }
+    if changed := [name for name, count in stale.items() if count]:
+        count = max(stale.values())
+        tasks = "1 running task keeps" if count == 1 else f"{count} running tasks keep"
         text = f"{', '.join(changed)}: applies to new tasks; {tasks} the earlier setting"
         if job.type != BATCH:
             text += " until `job restart`"
             text += ", but discovery shows the new labels now" * ("labels" in changed)
         warnings.append(text)
+    if staying and _changes_only_minimum(job, new):
+        warnings.append(
+            "update.unavailable: updates use the new value now, and preemption once a task starts"
+        )
     return warnings
+
+
+def _changes_only_minimum(job: Job, new: Version) -> bool:
+    """Return whether the minimum that the master reads from the newest task becomes outdated."""
+    before, after = (max(1, job.instances - e.update.unavailable) for e in (job.spec, new.spec))
+    return job.type != BATCH and before != after and job.spec.instances == new.spec.instances

@@ -100,6 +100,7 @@ def test_apply_during_a_canary_does_not_count_the_restarts_of_the_running_update
         (service(), {"priority": 5}, "priority: applies to new tasks; 1 running task keeps"),
         (service(), {"labels": {"a": "b"}}, "until `job restart`, but discovery shows"),
         (service(), {"spread": []}, "spread: applies to new tasks"),
+        (service(instances=3), {"update": {"unavailable": 1}}, "preemption once a task starts"),
         (batch(), {"timeout": "1h", "pausable": False}, "pausable, timeout: applies to new tasks"),
         (batch(), {"preemptible": True}, "preemptible: applies to new tasks"),
         (batch(), {"paused": True}, "paused: run 1 continues"),
@@ -134,6 +135,14 @@ def test_change_that_takes_effect_at_once_gives_no_warning(job, change):
     world.run_for(1)
 
     assert world.apply(job | change)["warnings"] == []
+
+
+def test_undoing_a_change_that_no_task_got_gives_no_warning():
+    world = World()
+    for job in (service(), service(priority=5)):
+        world.deploy(job)
+
+    assert world.post("web", "rollback")["warnings"] == []
 
 
 def test_more_retries_reach_the_active_run():
