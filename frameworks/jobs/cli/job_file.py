@@ -78,7 +78,8 @@ def _request(given: Json, file: str, strays: list[str]) -> tuple[Json, list[str]
         job, spec, conversions = submissions.read(given)
     except InvalidValue as error:
         # A field that is in the wrong table may be the cause.
-        reason = ". ".join([error.reason, *strays])
+        others = (each for each in strays if not each.startswith(f"{error.field}."))
+        reason = ". ".join([error.reason, *others])
         raise InvalidValue(error.field, error.value, reason) from None
     task, warnings = spec.task, strays + conversions
     env, files, missing = {}, {}, []
