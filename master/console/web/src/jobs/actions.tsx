@@ -72,7 +72,9 @@ export const RollBack = ({ job, version }: { job: Status; version: number }) => 
   >
     <p>
       This stores the definition of version {version} as a new version
-      {job.type !== "batch" && ", keeps the instance count and replaces the instances that differ"}.
+      {job.type !== "batch" &&
+        " and replaces the instances that differ. The count returns to what it was, unless the job has been scaled since"}
+      .
     </p>
   </JobAction>
 );
