@@ -42,7 +42,7 @@ class Simulation:
     def submit(self, document: Mapping[str, object]) -> None:
         """Apply a job file, without the limits on storage. Raises InvalidValue."""
         s, spec = self._core.state, parse_job(document)
-        s.now = self._core.clock.now()
+        self._core.read_clock()
         version = definitions.version_from({"job": document}, spec, None, None, "nobody")
         job = proposals.job_for(s, UNRESTRICTED, spec)
         proposals.install(s, UNRESTRICTED, proposals.Proposal(job, version, [], 0))

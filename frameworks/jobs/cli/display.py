@@ -115,6 +115,23 @@ def _duration(run: Row) -> str:
     return format_duration(max(0.0, (run["end_time"] or time.time()) - run["start_time"]))
 
 
+def _run_age(run: Row) -> str:
+    # A repeated run starts long after its scheduled time.
+    has_run = run["state"] not in ("missed", "skipped")
+    return output.age(run["start_time"], time.time()) if has_run else ""
+
+
+def _repeat_hint(job: Json) -> str:
+    """Say how to make up for the latest run of a pipeline, if it left no result."""
+    if not (job["runs"] and (job["schedule"] or job["after"])):
+        return ""
+    run = job["runs"][0]
+    if run["state"] in ("running", "succeeded") or job["running"] or job["waiting"]:
+        return ""
+    command = f"mesos-py job start {job['name']} --repeat {run['run']}"
+    return f"`{command}` runs the time of the {run['state']} run {run['run']}"
+
+
 def _address(row: Row) -> str:
     return (
         f"[{row['host']}]:{row['port']}" if ":" in row["host"] else f"{row['host']}:{row['port']}"
@@ -157,6 +174,7 @@ _RUNS: Final = (
     _VERSION,
     *map(_column, ("state", "cause")),
     Column("TIME", lambda row: _moment(row["scheduled_time"] or row["start_time"])),
+    Column("AGO", _run_age, right=True),
     Column("DURATION", _duration, right=True),
     Column("RESULT", lambda row: with_message(run_progress(row), row)),
 )
@@ -214,6 +232,7 @@ def show_job(job: Json) -> None:
         ("Next run", _moment(job["next_run_time"])),
         ("Succeeded", _moment(job["last_success_time"])),
         *(("Waiting", wait_reason(each)) for each in job["waits"]),
+        ("Repeat", _repeat_hint(job)),
     ]
     for title, text in facts:
         if text:
@@ -272,6 +291,8 @@ def show_applied(change: Json, *, dry_run: bool) -> None:
 
 def show_change(change: Json, action: str) -> None:
     run = f", run {change['run']}" if change["run"] and change["changed"] else ""
+    if change.get("scheduled_time"):
+        run += f" for {_moment(change['scheduled_time'])}"
     what = f"{action} job {change['name']}"
     if not change["changed"]:
         what = f"job {change['name']} is unchanged"

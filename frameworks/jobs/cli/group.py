@@ -389,16 +389,45 @@ def rollback(session: _Session, name: str, version: int | None) -> int:
 @command.command()
 @name_argument
 @click.option("-e", "--env", multiple=True, metavar="NAME[=VALUE]", help=VARIABLES_HELP)
+@click.option(
+    "--repeat",
+    type=click.IntRange(1),
+    metavar="RUN",
+    help="Use the scheduled time and variables of this earlier run.",
+)
+@click.option(
+    "--scheduled-time",
+    metavar="TIME",
+    help="The run's MESOS_PY_SCHEDULED_TIME: a date of the schedule, or an ISO 8601 time.  "
+    "[default: now, or with `after` the time of the parents' runs]",
+)
 @wait_options()
 @if_version_option
 @with_session
-def start(session: _Session, name: str, env: tuple[str, ...]) -> int:
+def start(
+    session: _Session,
+    name: str,
+    env: tuple[str, ...],
+    repeat: int | None,
+    scheduled_time: str | None,
+) -> int:
     """Start a stopped job, or a run of a batch job.
 
-    --env is for batch jobs, and applies to this run only.
+    --env, --repeat and --scheduled-time are for batch jobs, and apply to this run only. The jobs
+    that follow with `after` inherit its scheduled time. If another run is active, the job's
+    schedule.overlap decides whether the new one waits for it, replaces it or runs beside it.
+
+    \b
+    mesos-py job start export --repeat 12
+    mesos-py job start export --scheduled-time 2030-01-31
     """
+    if repeat is not None and scheduled_time is not None:
+        raise InvalidValue("--scheduled-time", scheduled_time, "cannot be used with --repeat")
     variables = {each.name: each.value for each in variables_of(env)}
-    return session.finish(session.post(job_path(name, "start"), env=variables or None), "started")
+    change = session.post(
+        job_path(name, "start"), env=variables or None, repeat=repeat, scheduled_time=scheduled_time
+    )
+    return session.finish(change, "started")
 
 
 @command.command()

@@ -14,6 +14,7 @@ from typing import Final
 
 from frameworks.jobs.core import events
 from frameworks.jobs.core.control import attempts, jobs
+from frameworks.jobs.core.control import clock as wall_clock
 from frameworks.jobs.core.placement import claims, demand
 from frameworks.jobs.core.placement.placer import has_room
 from frameworks.jobs.core.spec.job import BATCH
@@ -87,6 +88,7 @@ class JobScheduler:
     ) -> None:
         """Continue from the stored records. Raises InvalidValue if they cannot be read."""
         self.state = State(records, policy, new_id, clock.now())
+        wall_clock.limit_stored_times(self.state)
         self.clock, self.durable, self.default_user = clock, durable, default_user
         self.on_error: Callable[[str, Exception], None] = _reraise
         self._streams: dict[int, tuple[Framework, Link]] = {}
@@ -106,6 +108,10 @@ class JobScheduler:
         """A number that grows whenever stored state changes."""
         return self.state.journal.changes
 
+    def read_clock(self) -> None:
+        """Update the state's time. Call this before any input is handled."""
+        wall_clock.advance(self.state, self.clock.now())
+
     def next_s(self) -> float | None:
         """Return the monotonic time at which `step` has work to do."""
         s = self.state
@@ -116,7 +122,8 @@ class JobScheduler:
         if stream not in self._streams:
             return
         s, (framework, link) = self.state, self._streams[stream]
-        s.now, self._received = self.clock.now(), True
+        self.read_clock()
+        self._received = True
         link.session.receive(batch)
         items = [each for each in link.session.take_items() if isinstance(each, Event)]
         for event in items:
@@ -135,7 +142,7 @@ class JobScheduler:
         if stream not in self._streams:
             return
         s, (framework, link) = self.state, self._streams.pop(stream)
-        s.now = self.clock.now()
+        self.read_clock()
         framework.link, framework.problem = None, reason
         for task_id, job in framework.tasks.items():
             job.attempts[task_id].confirmed = job.attempts[task_id].kill_sent = False
@@ -149,7 +156,8 @@ class JobScheduler:
     def step(self) -> Effects:
         """Run one round."""
         s = self.state
-        s.now, self._received = self.clock.now(), False
+        self.read_clock()
+        self._received = False
         self._run_timers(skip="declare")
         for job in sorted(itertools.islice(s.dirty, JOBS_PER_ROUND), key=demand.precedence):
             # An earlier job may have taken the room for which this one was woken.

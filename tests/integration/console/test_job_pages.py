@@ -206,6 +206,20 @@ def test_batch_starts_with_variables_and_its_run_links_to_the_task_history(tab, 
 
 
 @pytest.mark.extended
+def test_failed_run_is_repeated_with_its_scheduled_time(tab, client):
+    apply(client, "night", PAUSED, command="exit $((MESOS_PY_RUN == 1))")
+    tab.open("job?name=night&tab=runs").press("Start")
+    tab.dialog.get_by_label("Scheduled time").fill("2020-01-31")
+    tab.confirm("Start job")
+    tab.press("Repeat run 1")
+    tab.confirm("Repeat job")
+    tab.shows("succeeded 1 of 1")
+
+    runs = client.request("GET", "/jobs/night")["runs"]
+    assert [each["scheduled_time"] for each in runs] == [1580428800] * 2
+
+
+@pytest.mark.extended
 def test_list_starts_with_a_valid_example_and_pages_1000_jobs_by_keyboard(
     connect, violations, tmp_path
 ):

@@ -3,11 +3,12 @@
 import argparse
 import sys
 
+from tests.kit.job_world.pipelines import PipelineScenario
 from tests.kit.job_world.scenarios import Scenario
 
 
-def _one(seed):
-    scenario = Scenario(seed)
+def _one(kind, seed):
+    scenario = kind(seed)
     try:
         scenario.run()
     finally:
@@ -16,11 +17,11 @@ def _one(seed):
     return 0
 
 
-def _many(seeds):
+def _many(kind, seeds):
     failed = 0
     for seed in seeds:
         try:
-            Scenario(seed).run()
+            kind(seed).run()
         except Exception as error:
             failed += 1
             sys.stdout.write(f"{seed}: {error!r:.200}\n")
@@ -33,8 +34,10 @@ def main():
     which = parser.add_mutually_exclusive_group(required=True)
     which.add_argument("seed", nargs="?", type=int)
     which.add_argument("--range", nargs=2, type=int, metavar=("A", "B"), help="seeds A to B - 1")
+    parser.add_argument("--pipeline", action="store_true", help="run nightly pipelines")
     args = parser.parse_args()
-    return _many(range(*args.range)) if args.range else _one(args.seed)
+    kind = PipelineScenario if args.pipeline else Scenario
+    return _many(kind, range(*args.range)) if args.range else _one(kind, args.seed)
 
 
 if __name__ == "__main__":

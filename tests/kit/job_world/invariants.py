@@ -171,7 +171,7 @@ class Invariants(Unchecked):
     def _check_runs(self, job):
         self._check(len(job["runs"]) <= 20 and len(job["ended"]) <= 10, "bounded", job)
         for run in job["runs"]:
-            if run["scheduled_time"] and run["state"] not in ("missed", "skipped"):
+            if run["cause"] == "schedule" and run["state"] not in ("missed", "skipped"):
                 key = job["task_prefix"], run["scheduled_time"]
                 first = self._run_of_time.setdefault(key, run["run"])
                 self._check(first == run["run"], "one-run-per-time", run)

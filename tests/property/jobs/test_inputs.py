@@ -34,6 +34,8 @@ REQUESTS = [
     ("/jobs/web:scale", {"instances": 2, **COMMON}),
     ("/jobs/web:rollback", {"version": 1}),
     ("/jobs/work:start", {"env": {"A": "b"}, **COMMON}),
+    ("/jobs/work:start", {"scheduled_time": "2027-01-01"}),
+    ("/jobs/work:start", {"repeat": 1}),
     *((f"/jobs/web:{action}", COMMON) for action in ("restart", "promote", "stop")),
 ]
 QUERIES = [("/jobs/web", "limit"), ("/jobs/web:export", "version")]

@@ -4,20 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import astuple, dataclass, field, replace
-from typing import Any, Final
+from typing import Any
 
 from frameworks.jobs.core.api import access, definitions, effects
 from frameworks.jobs.core.control import jobs, rollbacks, runs, scaling, triggers, updates, versions
 from frameworks.jobs.core.spec.job import BATCH, SERVICE
-from frameworks.jobs.core.spec.task import parse_variables
 from frameworks.jobs.core.state.records import Job, Version
 from frameworks.jobs.core.state.state import State
 from frameworks.jobs.core.state.store import encode
 from mesos_py.config import fields
 from mesos_py.errors import Conflict, InvalidValue, NotFound
 from mesos_py.security.caller import Caller
-
-MAX_RUN_ENV_BYTES: Final = 4096
 
 
 @dataclass(slots=True)
@@ -69,7 +66,7 @@ def install(
             # A change that is allowed in full storage displaces an old version.
             versions.prune(s, job, count)
     if resumes:
-        _resume(s, caller, job)
+        resume_job(s, caller, job)
     outcome = Outcome(is_new or resumes or runs_now, warnings=warnings)
     if job.stopped:
         outcome.warnings.append("the job is stopped; `job start` starts it")
@@ -192,7 +189,8 @@ def _skip_past_times(s: State, job: Job) -> None:
     s.save(job)
 
 
-def _resume(s: State, caller: Caller, job: Job) -> None:
+def resume_job(s: State, caller: Caller, job: Job) -> None:
+    """Let a stopped job run again."""
     job.stopped = False
     _skip_past_times(s, job)
     s.log(job, _by("started", caller))
@@ -282,29 +280,6 @@ def promote(s: State, caller: Caller, job: Job, body: Mapping[str, Any]) -> Outc
         raise Conflict(f"job {job.name!r}: only {ready} of {wanted} canaries are ready")
     updates.enter(s, job, "rolling", _by("promoted", caller))
     return Outcome()
-
-
-def start(s: State, caller: Caller, job: Job, body: Mapping[str, Any]) -> Outcome:
-    """Resume a stopped job, and add a run to a batch job."""
-    env = parse_variables("env", body.get("env", {}))
-    access.require_launch(s, caller, job.current)
-    if job.type != BATCH:
-        if env:
-            raise InvalidValue("env", min(env), "applies only to a batch job")
-        return install(s, caller, job, job.current, "apply", resume=True)
-    if (size := len(encode(env))) > MAX_RUN_ENV_BYTES:
-        raise InvalidValue("env", f"{size} bytes", f"must be at most {MAX_RUN_ENV_BYTES}")
-    if env:
-        access.require_bytes(s, job, job.current, size)
-    if secret := env.keys() & job.current.secret_env.keys():
-        raise InvalidValue("env", min(secret), "is also in secret_env")
-    if len(job.active_runs) >= runs.MAX_ACTIVE_RUNS:
-        raise Conflict(f"job {job.name!r} already has {runs.MAX_ACTIVE_RUNS} active runs")
-    if job.stopped:
-        _resume(s, caller, job)
-    run = runs.start(s, job, "start")
-    run.env = env
-    return Outcome(run=run.number)
 
 
 def stop(s: State, caller: Caller, job: Job, body: Mapping[str, Any]) -> Outcome:

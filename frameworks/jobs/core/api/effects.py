@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import Final
 
+from frameworks.jobs.core.control import stuck
 from frameworks.jobs.core.spec.job import BATCH
 from frameworks.jobs.core.state.records import Job, Run, Version
 
@@ -26,6 +27,12 @@ def continues_with(job: Job, run: Run, new: Version) -> bool:
     )
 
 
+def _fate(job: Job, run: Run, new: Version) -> str:
+    if stuck.is_renewed_by(job, run, new):
+        return f"run {run.number} has no task, so it starts again with this version"
+    return f"run {run.number} continues with version {run.version}; the next run uses this version"
+
+
 def delays(job: Job, new: Version, ending: Collection[Run]) -> list[str]:
     """Return warnings about the work that a new version leaves as it is.
 
@@ -33,10 +40,9 @@ def delays(job: Job, new: Version, ending: Collection[Run]) -> list[str]:
     """
     runs = [run for run in job.active_runs if run not in ending]
     behind = [run for run in runs if not continues_with(job, run, new)]
-    warnings = [
-        f"run {run.number} continues with version {run.version}; the next run uses this version"
-        for run in behind
-    ]
+    warnings = [_fate(job, run, new) for run in behind]
+    if any(stuck.has_tasks(job, run) for run in runs):
+        warnings += [each.reason for each in stuck.advice(job)]
     if runs and new.spec.paused and not job.spec.paused:
         warnings.append(f"paused: run {runs[-1].number} continues; `job stop` ends it")
     # The tasks of a service belong to run 0.

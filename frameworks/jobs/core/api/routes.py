@@ -12,6 +12,7 @@ from frameworks.jobs.core.api import (
     dry_run,
     endpoints,
     proposals,
+    starting,
     views,
 )
 from frameworks.jobs.core.api.changes import Outcome
@@ -35,7 +36,7 @@ _CHANGES: Final[dict[tuple[str, str], tuple[_Change, tuple[str, ...]]]] = {
     ("POST", "restart"): (changes.restart, ()),
     ("POST", "promote"): (changes.promote, ()),
     ("POST", "rollback"): (changes.rollback, ("version",)),
-    ("POST", "start"): (changes.start, ("env",)),
+    ("POST", "start"): (starting.start, ("env", "scheduled_time", "repeat")),
     ("POST", "stop"): (changes.stop, ()),
     ("DELETE", ""): (changes.delete, ()),
 }
@@ -54,7 +55,7 @@ def handle(
     The reply must not be sent until the writes of the next round are durable.
     """
     s = scheduler.state
-    s.now = scheduler.clock.now()
+    scheduler.read_clock()
     if (method, path) == ("GET", "/endpoints"):
         return _endpoints(s, caller, _query(query, "job", "port", "after", "format"))
     name, _, action = path.removeprefix("/jobs/").partition(":")

@@ -19,7 +19,7 @@ def summary(s: State, job: Job) -> Json:
     """Return a job's row in the list."""
     version, spec, stable, live = job.current, job.spec, job.stable, job.attempts.values()
     ready = len({(each.run, each.index) for each in live if each.ready})
-    last_run = next((run for run in reversed(job.runs.values()) if not run.times), None)
+    last_run = job.last_run
     next_s = triggers.next_time_s(job)
     return {
         "name": job.name,

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator
 from itertools import islice
 from typing import Any, Final
 
-from frameworks.jobs.core.control import triggers
+from frameworks.jobs.core.control import stuck, triggers
 from frameworks.jobs.core.placement import gangs
 from frameworks.jobs.core.placement.placer import Placer
 from frameworks.jobs.core.spec.job import SYSTEM
@@ -45,7 +45,7 @@ def describe(s: State, job: Job) -> list[dict[str, Any]]:
     """Group the waiting instances by reason."""
     unplaced = (wait for want in job.wants for wait in _unplaced(s, job, want))
     groups: dict[tuple[int, str], list[tuple[int, int]]] = {}
-    for run, indices, reason in (*unplaced, *job.waits, *_others(s, job)):
+    for run, indices, reason in (*unplaced, *job.waits, *_others(s, job), *stuck.advice(job)):
         fits = len(groups) < MAX_WAITS or (run, reason) in groups
         groups.setdefault((run, reason if fits else _OTHER), []).extend(indices)
     merged = {key: ranges.normalised(pairs) for key, pairs in groups.items()}

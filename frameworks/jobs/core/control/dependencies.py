@@ -1,4 +1,4 @@
-"""The conditions that `after` sets."""
+"""The conditions that `after` sets for a service. `parents` has those for a batch job."""
 
 from __future__ import annotations
 
@@ -23,17 +23,22 @@ def find_parent(s: State, version: Version, name: str) -> Job | None:
 
 
 def obstacle(s: State, job: Job) -> str:
-    """Return what a job still waits for, and wake it when that job changes."""
+    """Return what a service still waits for, and wake it when that job changes."""
     if job.update is not None and job.update.deployment:
         problems = ((each.name, "is being deployed") for each in _deploying_parents(s, job))
     else:
-        problems = ((n, _problem(job, find_parent(s, job.current, n))) for n in job.spec.after)
+        problems = ((n, _problem(find_parent(s, job.current, n))) for n in job.spec.after)
     for name, problem in problems:
         if problem:
-            s.dependents.setdefault(name, {})[job] = None
-            s.wake(job, s.now_s + _RECHECK_S)
+            watch(s, job, name)
             return f"after: job {name!r} {problem}"
     return ""
+
+
+def watch(s: State, job: Job, name: str) -> None:
+    """Wake a job when the job of this name changes."""
+    s.dependents.setdefault(name, {})[job] = None
+    s.wake(job, s.now_s + _RECHECK_S)
 
 
 def matching(s: State, version: Version, names: Sequence[str]) -> Iterator[Job]:
@@ -53,22 +58,12 @@ def _deploying_parents(s: State, job: Job) -> Iterator[Job]:
             yield parent
 
 
-def _problem(job: Job, parent: Job | None) -> str:
+def _problem(parent: Job | None) -> str:
     if parent is None:
         return "does not exist"
-    if (parent.type == BATCH) != (job.type == BATCH):
+    if parent.type == BATCH:
         return f"is a {parent.type} job"
-    if job.type == BATCH:
-        if parent.totals.get("succeeded", 0) > job.seen.get(parent.id, 0):
-            return ""
-        return "has not succeeded since the last run" if job.runs else "has not succeeded yet"
     ready = {each.index for each in parent.attempts.values() if each.ready}
     if parent.stopped or len(ready) < max(1, parent.instances):
         return "is not ready"
     return "is updating" if parent.update is not None and parent.update.active else ""
-
-
-def successes(s: State, job: Job) -> dict[str, int]:
-    """Return how often each parent has succeeded, by job ID."""
-    parents = (find_parent(s, job.current, name) for name in job.spec.after)
-    return {each.id: each.totals.get("succeeded", 0) for each in parents if each is not None}

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from typing import Final
 
-from frameworks.jobs.core.control import attempts, dependencies, gangs
+from frameworks.jobs.core.control import attempts, gangs, parents
 from frameworks.jobs.core.state.pace import MAX_CLAIMS
 from frameworks.jobs.core.state.records import Attempt, Job, Run, Slot, Wait, Want
 from frameworks.jobs.core.state.state import State
@@ -19,24 +19,38 @@ MAX_ACTIVE_RUNS: Final = 10
 # No further index starts while this many wait for a retry, which bounds their records.
 MAX_RETRYING: Final = 1000
 MAX_FAILED_RANGES: Final = 1000
+# An agent has killed a task by this long after its time limit and grace period.
+_AGENT_KILL_S: Final = 60.0
 
 
 def add(s: State, job: Job, state: str, cause: str) -> Run:
     """Add a run to the history, and drop the oldest ended one if necessary."""
     run = Run(max(job.runs, default=0) + 1, job.current.number, state, cause, s.now.wall_s)
     if len(job.runs) >= MAX_RUNS:
-        oldest = next(each for each in job.runs.values() if each.end_s is not None)
+        # The job's children need its last result.
+        kept = job.last_run
+        oldest = next(r for r in job.runs.values() if r.end_s is not None and r is not kept)
         s.erase(job, job.runs.pop(oldest.number))
     job.runs[run.number] = run
     s.save(job, run)
     return run
 
 
-def start(s: State, job: Job, cause: str) -> Run:
-    """Start a run of the current version."""
+def pass_over(s: State, job: Job, state: str, time_s: float, reason: str, count: int = 1) -> None:
+    """Record times without a run. Consecutive ones share a record, so they displace no history."""
+    run = next(reversed(job.runs.values()), None)
+    if run is None or run.state != state:
+        run = add(s, job, state, "schedule" if job.spec.schedule else "after")
+    run.times += count
+    run.scheduled_s, run.end_s, run.message = time_s, s.now.wall_s, reason
+    s.save(job, run)
+    s.count(job, state, count)
+
+
+def start(s: State, job: Job, cause: str, time_s: float | None = None) -> Run:
+    """Start a run of the current version, with `time_s` as its MESOS_PY_SCHEDULED_TIME."""
     run = add(s, job, "running", cause)
-    run.instances = job.spec.instances
-    job.seen = dependencies.successes(s, job)
+    run.instances, run.scheduled_s, run.progress_s = job.spec.instances, time_s, s.now_s
     s.save(job)
     s.wake(job)
     return run
@@ -73,13 +87,38 @@ def reconcile(s: State, job: Job) -> None:
     _kill_overdue(s, job)
     live = Counter(each.run for each in job.attempts.values())
     for run in active.values():
-        if leftovers and not (run.next_index or run.verdict or run.restarts):
-            reason = "waits for the tasks of a stopped run to end"
+        was_held, run.held = run.held, False
+        if not run.has_begun and (reason := _predecessor(job, run, leftovers)):
+            run.held = True
             job.waits.append(Wait(run.number, [(0, run.instances - 1)], reason))
         elif not job.versions[run.version].spec.task.gang:
             _plan(s, job, run, live[run.number])
         else:
             gangs.plan(s, job, run, live[run.number])
+        if job.spec.after and (reason := parents.hold(s, job, run)):
+            _withhold(job, run, reason)
+        if was_held or run.held:
+            run.progress_s = s.now_s
+
+
+def _predecessor(job: Job, run: Run, leftovers: list[Attempt]) -> str:
+    """Return why a run must not launch its first task yet."""
+    overlap = job.spec.schedule and job.spec.schedule.overlap
+    if overlap == "skip" and (first := job.active_runs[0]) is not run:
+        return f'waits for run {first.number} to end, because schedule.overlap is "skip"'
+    if any(not (each.lost_s and overlap == "allow") for each in leftovers):
+        return "waits for the tasks of a stopped run to end"
+    return ""
+
+
+def _withhold(job: Job, run: Run, reason: str) -> None:
+    """Turn the run's want into a wait. Its running tasks continue."""
+    run.held = True
+    for want in [each for each in job.wants if each.run is run]:
+        job.wants.remove(want)
+        indices = [(slot.instance, slot.instance) for slot in want.slots]
+        more = [(want.more[0], want.more[-1])] if want.more else []
+        job.waits.append(Wait(run.number, indices + more, reason))
 
 
 def deadline_s(s: State, job: Job, attempt: Attempt) -> float | None:
@@ -91,6 +130,10 @@ def deadline_s(s: State, job: Job, attempt: Attempt) -> float | None:
 def _kill_overdue(s: State, job: Job) -> None:
     for each in job.attempts.values():
         if each.kill_sent or each.lost_s or not each.confirmed:
+            continue
+        # A task that outlives its agent's limit shows that the master's clock is ahead.
+        grace_s = job.versions.get(each.version, job.current).spec.kill_grace_s
+        if s.now.wall_s > each.overdue_s + grace_s + _AGENT_KILL_S:
             continue
         if attempts.is_due(s, job, each.overdue_s):
             each.kill_sent = True
@@ -136,6 +179,7 @@ def on_end(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> None:
     else:
         _fail_index(run, attempt)
         s.count(job, "failures", not is_maintenance(status))
+    run.progress_s = s.now_s
     s.save(job, run)
     if run.succeeded + run.failed == run.instances:
         job.last_result = "failed" if run.failed else "succeeded"

@@ -4,38 +4,69 @@ from __future__ import annotations
 
 from typing import Final
 
-from frameworks.jobs.core.control import attempts, dependencies, runs
+from frameworks.jobs.core.control import attempts, nights, parents, runs, schedules, stuck
+from frameworks.jobs.core.control.schedules import next_time_s
 from frameworks.jobs.core.spec.schedule import Schedule
-from frameworks.jobs.core.state.records import Job, Wait
+from frameworks.jobs.core.state.records import Job, Run, Wait
 from frameworks.jobs.core.state.state import State
 from mesos_py.config.types import duration_text
+
+__all__ = ["CONFIRM_S", "fire", "next_time_s"]
 
 # After a restart, an active run may turn out to have finished. Overlap waits this long to learn it.
 CONFIRM_S: Final = 30.0
 # A schedule follows the wall clock, which can be set forward.
 _CLOCK_CHECK_S: Final = 30.0
-
-
-def next_time_s(job: Job) -> float | None:
-    """Return the next nominal time of a job whose schedule is in force."""
-    if job.spec.schedule is None or job.stopped or job.spec.paused:
-        return None
-    return job.spec.schedule.times.next_s(job.scheduled_until_s, job.schedule_set_s)
+# Stands for the period of a pipeline that is started by hand.
+_UNSCHEDULED_PERIOD_S: Final = 3600.0
+# Beyond this many rounds of counting, the number of missed times is estimated.
+_MAX_COUNTING_ROUNDS: Final = 10
+_ABSENT: Final = "the scheduler was not running, or the clock was set forward"
 
 
 def fire(s: State, job: Job) -> None:
     """Start a run if one is due."""
     spec = job.spec
+    stuck.renew_outdated(s, job)
     if spec.schedule is not None:
+        schedules.follow_clock(s, job, spec.schedule)
         next_s = next_time_s(job)
-        is_due = next_s is not None and attempts.is_due(s, job, next_s, _CLOCK_CHECK_S)
-        if is_due and (spec.schedule.overlap == "allow" or not _is_in_doubt(s, job)):
+        if next_s is None or not attempts.is_due(s, job, next_s, _CLOCK_CHECK_S):
+            job.awaited_s = next_s
+        elif spec.schedule.overlap == "allow" or not _is_in_doubt(s, job):
             _on_schedule(s, job, spec.schedule)
-    elif spec.after and not spec.paused and not job.active_runs:
-        if reason := dependencies.obstacle(s, job):
-            job.waits.append(Wait(0, [], reason))
-        else:
-            runs.start(s, job, "after")
+    elif spec.after and not spec.paused:
+        _on_parents(s, job)
+
+
+def _on_parents(s: State, job: Job) -> None:
+    active = job.active_runs
+    if active and job.attempts:
+        return
+    if obstacles := parents.obstacles(s, job):
+        job.waits += [] if active else [Wait(0, [], str(each)) for each in obstacles]
+        return
+    time_s = parents.time_s(s, job)
+    if any(run.scheduled_s == time_s and not run.has_begun for run in active):
+        # A run for this time has been waiting, so it will read the new results.
+        parents.mark_used(s, job)
+        return
+    if not all(_is_superseded(s, job, run) for run in active):
+        return
+    queued_s = min((stuck.give_way(s, job, run) for run in active), default=None)
+    if times := parents.unused_nights(s, job):
+        reason = "a newer result of its parents came before it could run"
+        runs.pass_over(s, job, "skipped", times[-1], reason, len(times))
+    parents.mark_used(s, job)
+    runs.start(s, job, "after", time_s).queued_s = queued_s
+
+
+def _is_superseded(s: State, job: Job, run: Run) -> bool:
+    """Return whether a run without tasks gives way, now that all parents have new results."""
+    if run.cause != "start" and not run.succeeded:
+        return True
+    period_s = max(map(nights.period_s, parents.sources(s, job, job)), default=0.0)
+    return stuck.is_stuck(s, job, run, period_s or _UNSCHEDULED_PERIOD_S)
 
 
 def _is_in_doubt(s: State, job: Job) -> bool:
@@ -49,34 +80,53 @@ def _is_in_doubt(s: State, job: Job) -> bool:
 def _on_schedule(s: State, job: Job, schedule: Schedule) -> None:
     """Handle the due times. The cursor and the run are stored in one write."""
     times, now_s, set_s = schedule.times, s.now.wall_s, job.schedule_set_s
+    first_s = times.next_s(job.scheduled_until_s, set_s)
     count, last_s = times.due(job.scheduled_until_s, now_s, set_s)
     if count > 1:
         _, earlier_s = times.due(job.scheduled_until_s, last_s - 1, set_s)
-        _pass(s, job, "missed", earlier_s, "the scheduler was not running", count - 1)
+        runs.pass_over(s, job, "missed", earlier_s, _ABSENT, count - 1)
     job.scheduled_until_s = last_s
     s.save(job)
     s.wake(job)
-    active, next_s = job.active_runs, next_time_s(job)
-    if next_s is not None and next_s <= now_s:
-        _pass(s, job, "missed", last_s, "the scheduler was not running")
+    next_s = next_time_s(job)
+    if first_s is not None and next_s is not None and next_s <= now_s:
+        runs.pass_over(s, job, "missed", last_s, _ABSENT)
+        _leap(s, job, count, next_s - first_s)
     elif now_s - last_s > schedule.late_s:
-        _pass(s, job, "missed", last_s, f"more than {duration_text(schedule.late_s)} late")
-    elif active and schedule.overlap == "skip":
-        _pass(s, job, "skipped", last_s, f"run {active[-1].number} was still active")
-    elif len(active) >= runs.MAX_ACTIVE_RUNS and schedule.overlap == "allow":
-        _pass(s, job, "skipped", last_s, f"{len(active)} runs were still active")
+        runs.pass_over(s, job, "missed", last_s, f"more than {duration_text(schedule.late_s)} late")
     else:
-        for run in active if schedule.overlap == "replace" else ():
+        _start_or_skip(s, job, schedule, last_s)
+
+
+def _leap(s: State, job: Job, count: int, span_s: float) -> None:
+    """Pass most of a gap of years at once, given that `count` times take `span_s`."""
+    until_s = s.now.wall_s - span_s
+    if (rounds := (until_s - job.scheduled_until_s) / span_s) > _MAX_COUNTING_ROUNDS:
+        job.scheduled_until_s = until_s
+        last_s = nights.last_time_s(job, until_s) or until_s
+        runs.pass_over(s, job, "missed", last_s, _ABSENT, round(rounds * count))
+
+
+def _start_or_skip(s: State, job: Job, schedule: Schedule, time_s: float) -> None:
+    active = job.active_runs
+    if schedule.overlap == "replace":
+        for run in active:
             runs.end(s, job, run, "stopped", "replaced by the next scheduled run")
-        runs.start(s, job, "schedule").scheduled_s = last_s
+    places = [stuck.give_way(s, job, run) for run in _stuck_runs(s, job, schedule)]
+    if (active := job.active_runs) and schedule.overlap == "skip":
+        runs.pass_over(s, job, "skipped", time_s, f"run {active[0].number} was still active")
+    elif len(active) >= runs.MAX_ACTIVE_RUNS:
+        runs.pass_over(s, job, "skipped", time_s, f"{len(active)} runs were still active")
+    else:
+        runs.start(s, job, "schedule", time_s).queued_s = min(places, default=None)
 
 
-def _pass(s: State, job: Job, state: str, time_s: float, reason: str, count: int = 1) -> None:
-    """Record times without a run. Consecutive ones share a record, so they displace no history."""
-    run = next(reversed(job.runs.values()), None)
-    if run is None or run.state != state:
-        run = runs.add(s, job, state, "schedule")
-    run.times += count
-    run.scheduled_s, run.end_s, run.message = time_s, s.now.wall_s, reason
-    s.save(job, run)
-    s.count(job, state, count)
+def _stuck_runs(s: State, job: Job, schedule: Schedule) -> list[Run]:
+    """Return the runs that must give way, so that the due time is not skipped."""
+    active = job.active_runs
+    found = [run for run in active if stuck.is_stuck(s, job, run, nights.period_s(job))]
+    if schedule.overlap == "allow":
+        return found[:1] if len(active) >= runs.MAX_ACTIVE_RUNS else []
+    # The later runs only wait behind the first.
+    is_blocked = found[:1] == active[:1] and not any(stuck.has_tasks(job, run) for run in active)
+    return active if is_blocked else []

@@ -55,7 +55,8 @@ def precedence(job: Job) -> tuple[int, bool, float, str]:
     if job.type != BATCH:
         return -job.spec.priority, False, job.starved_s, job.name
     runs = [want.run for want in job.wants if want.run] or job.active_runs
-    return -job.spec.priority, True, runs[0].start_s if runs else math.inf, job.name
+    since_s = (runs[0].queued_s or runs[0].start_s) if runs else math.inf
+    return -job.spec.priority, True, since_s, job.name
 
 
 def on_commit(s: State, framework: Framework) -> None:

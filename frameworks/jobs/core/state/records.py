@@ -214,7 +214,21 @@ class Run:
     restarts: int = 0
     failures: int = 0
     not_before_s: float = 0.0
+    # Whether it waits for good results of its parents although `after` did not start it.
+    needs_parents: bool = field(default=False, metadata=FORMAT_5)
+    # Whether the clock was ahead by hours when it ran, so that its time may run again.
+    premature: bool = field(default=False, metadata=FORMAT_5)
     avoidance: Avoidance = field(default_factory=Avoidance, init=False)
+    # When it last made progress or was excused, and whether a parent or an earlier run holds it.
+    progress_s: float = field(default=-math.inf, init=False)
+    held: bool = field(default=False, init=False)
+    # The Unix time at which the stuck run that it replaced had joined the owner's queue.
+    queued_s: float | None = field(default=None, init=False)
+
+    @property
+    def has_begun(self) -> bool:
+        """Whether it has launched a task."""
+        return bool(self.next_index or self.verdict or self.restarts)
 
 
 @dataclass(eq=False, slots=True)
@@ -318,6 +332,8 @@ class Job:
     wants: list[Want] = field(default_factory=list, init=False)
     waits: list[Wait] = field(default_factory=list, init=False)
     matching_agents: int | None = field(default=None, init=False)
+    # The Unix time for which the schedule has been waiting, without a restart or a clock jump.
+    awaited_s: float | None = field(default=None, init=False)
     # Since when it has had wants without launching anything.
     starved_s: float = field(default=math.inf, init=False)
     # Whether an instance may be revoked, or on an agent with a drain or scheduled maintenance.
@@ -355,6 +371,11 @@ class Job:
     def active_runs(self) -> list[Run]:
         """The runs that have not ended."""
         return [run for run in self.runs.values() if run.end_s is None]
+
+    @property
+    def last_run(self) -> Run | None:
+        """The latest run that was neither missed nor skipped."""
+        return next((run for run in reversed(self.runs.values()) if not run.times), None)
 
     @property
     def task_prefix(self) -> str:

@@ -33,6 +33,7 @@ class State:
             only because that framework saw free room.
         dependents: The jobs that wait for a change of each job, by its name.
         round: The number of completed rounds, whose writes are all durable.
+        clock_set_s: The earliest monotonic time at which the wall clock's last jump can have been.
         resumed: Whether it started with stored jobs.
         on_change: Receives each record that is saved or erased, possibly before it is final.
     """
@@ -50,6 +51,7 @@ class State:
         self.round = 0
         self.on_change: Callable[[Job, store.Part | None], None] = lambda job, part: None
         self.started_s, self.resumed = now.monotonic_s, bool(self.jobs)
+        self.clock_set_s = now.monotonic_s
         self._of_account: dict[Account, Framework] = {}
         self._pins: Counter[str] = Counter()
         # Distinguishes task IDs from those of any other process, even after a restore.

@@ -79,7 +79,7 @@ class Adapter:
 
         The reply must not be sent until the writes of the next round are durable.
         """
-        call.state.now = call.scheduler.clock.now()
+        call.scheduler.read_clock()
         route, arguments = self._resolve(call)
         if call.method not in route:
             raise not_allowed(call.method, *route)

@@ -13,7 +13,7 @@ from mesos_py.cli.names import tail
 from mesos_py.cli.options import json_option, with_master
 from mesos_py.cli.output import Column, Row
 from mesos_py.cli.summaries import SUMMARIES
-from mesos_py.errors import Conflict, NotFound
+from mesos_py.errors import Conflict, MesosPyError, NotFound
 
 if TYPE_CHECKING:
     from mesos_py.operator import OperatorClient
@@ -33,7 +33,8 @@ def command(
     """Explain why a framework, task or role is waiting.
 
     Without an argument, explain all frameworks. Identify a task that has not been launched yet by
-    the name of its resource request, such as the --name of `mesos-py run`.
+    the name of its resource request, such as the --name of `mesos-py run`. The name of a job also
+    shows what it waits for, such as the jobs in its `after`.
 
     USAGE is the largest fraction of any cluster resource in HELD. MIN-SHARE is the share that would
     apply if every active framework wanted the whole cluster.
@@ -77,6 +78,8 @@ def _fetch_explanations(
     ]
     if waiting:
         return waiting
+    if held := _explain_job(client, subject):
+        return held
     try:
         found = find.task(client, subject)
     except NotFound:
@@ -89,6 +92,27 @@ def _fetch_explanations(
             raise
         return client.explain(framework_id=owners.pop())
     return client.explain(found.framework_id.value, found.task_id.value)
+
+
+def _explain_job(client: OperatorClient, name: str) -> list[Response.Explain.Framework]:
+    """Return why a job waits before it asks the master for anything, such as for `after`."""
+    from mesos_py.model.job_requests import content_of, make_request
+    from mesos_py.v1.operator_pb2 import Response
+
+    # A colon would select another route.
+    if ":" in name:
+        return []
+    try:
+        job = content_of(client.call_jobs(make_request("GET", f"/jobs/{name}", {"limit": "0"})))
+    except MesosPyError:
+        # The name may still be that of a task.
+        return []
+    if not job["waits"]:
+        return []
+    found = Response.Explain.Framework(name=f"job {name}")
+    found.findings.extend(dict.fromkeys(each["reason"] for each in job["waits"]))
+    found.framework_id.value = next(iter(job["framework_ids"]), "")
+    return [found]
 
 
 def _print_role(row: Row, as_json: bool) -> None:
@@ -104,7 +128,8 @@ def _print_role(row: Row, as_json: bool) -> None:
 
 
 def _print_framework(row: Row, now: float) -> None:
-    click.secho(f"{row['name']} ({row['framework_id']})", bold=True)
+    suffix = f" ({row['framework_id']})" if row["framework_id"] else ""
+    click.secho(f"{row['name']}{suffix}", bold=True)
     for finding in row["findings"]:
         click.echo(f"  * {finding}")
     if row["standings"]:

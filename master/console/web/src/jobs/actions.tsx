@@ -60,6 +60,28 @@ function parseVariables({ env = "" }: Record<string, string>) {
   return pairs.length ? { env: Object.fromEntries(pairs) } : {};
 }
 
+function parseRun(fields: Record<string, string>) {
+  const time = fields.scheduled_time?.trim();
+  return { ...parseVariables(fields), ...(time ? { scheduled_time: time } : {}) };
+}
+
+export const Repeat = ({ job, run }: { job: Status; run: number }) => (
+  <JobAction
+    job={job}
+    action="start"
+    label="Repeat"
+    name={`Repeat run ${run}`}
+    title={`Repeat run ${run} of ${job.name}?`}
+    done="The job is starting."
+    body={() => ({ repeat: run })}
+  >
+    <p>
+      A new run starts with the current version, and with the scheduled time and variables of run{" "}
+      {run}. The jobs that follow this one inherit that time.
+    </p>
+  </JobAction>
+);
+
 export const RollBack = ({ job, version }: { job: Status; version: number }) => (
   <JobAction
     job={job}
@@ -100,7 +122,7 @@ export function Actions({ job }: { job: Status }) {
           action="start"
           label="Start"
           done="The job is starting."
-          body={parseVariables}
+          body={parseRun}
         >
           <p>{isBatch ? "A run starts now." : "The job's instances start again."}</p>
           {isBatch && (
@@ -108,6 +130,9 @@ export function Actions({ job }: { job: Status }) {
               <span>Variables for this run, one NAME=VALUE per line (optional)</span>
               <textarea name="env" rows={3} spellcheck={false} />
             </label>
+          )}
+          {isBatch && (
+            <Field label="Scheduled time, such as 2030-01-31 (optional)" name="scheduled_time" />
           )}
         </JobAction>
       )}

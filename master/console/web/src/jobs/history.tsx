@@ -4,7 +4,7 @@ import { CopyButton } from "../components/copy";
 import { Table } from "../components/table";
 import { duration, now, number } from "../format";
 import { href, route } from "../router";
-import { RollBack } from "./actions";
+import { Repeat, RollBack } from "./actions";
 import type { History, Run, Status, Version } from "./types";
 
 const hasRun = (run: Run) => !["missed", "skipped"].includes(run.state);
@@ -60,6 +60,14 @@ export const Runs = ({ job }: { job: Status }) => (
               hasRun(row) && row.start_time
                 ? duration((row.end_time ?? now()) - row.start_time)
                 : "–",
+          },
+          {
+            title: "Actions",
+            class: "number",
+            cell: (row) =>
+              !!row.run &&
+              !["running", "succeeded"].includes(row.state) &&
+              job.state !== "deleting" && <Repeat job={job} run={row.run} />,
           },
         ]}
       />

@@ -54,11 +54,13 @@ export const Waits = ({ job }: { job: Status }) => (
     <ul class="findings">
       {job.waits.map((wait) => (
         <li>
-          <strong>
-            {plural(wait.count, "instance")}
-            {wait.indices && ` (${wait.indices})`}
-            {!!wait.run && ` of run ${wait.run}`}:
-          </strong>{" "}
+          {wait.count > 0 && (
+            <strong>
+              {plural(wait.count, "instance")}
+              {wait.indices && ` (${wait.indices})`}
+              {!!wait.run && ` of run ${wait.run}`}:{" "}
+            </strong>
+          )}
           {wait.reason}
         </li>
       ))}

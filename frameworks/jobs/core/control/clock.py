@@ -1,0 +1,75 @@
+"""Keep durations right when the wall clock is set.
+
+Records hold Unix times, because the monotonic clock does not survive a restart. A timeout or a
+backoff must not change its length when the wall clock does, so those times move with the clock.
+`triggers` adjusts the schedules, which follow the wall clock on purpose.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from frameworks.jobs.core.state.records import Job, Run
+from frameworks.jobs.core.state.state import State
+from mesos_py.base.clock import Now
+
+# The two clocks are not read at the same instant, and NTP slews the wall clock.
+_MIN_JUMP_S: Final = 2.0
+
+
+def advance(s: State, now: Now) -> None:
+    """Set the time. If the wall clock has jumped, move the stored times by the same amount."""
+    jump_s = (now.wall_s - s.now.wall_s) - (now.monotonic_s - s.now.monotonic_s)
+    before, s.now = s.now, now
+    if abs(jump_s) >= _MIN_JUMP_S:
+        s.clock_set_s = before.monotonic_s
+        for job in s.jobs.values():
+            _shift(s, job, jump_s)
+
+
+def _shift(s: State, job: Job, jump_s: float) -> None:
+    for attempt in job.attempts.values():
+        if attempt.lost_s or attempt.deadline_s:
+            attempt.lost_s = attempt.lost_s and attempt.lost_s + jump_s
+            attempt.deadline_s = attempt.deadline_s and attempt.deadline_s + jump_s
+            s.save(job, attempt)
+            s.journal.seal()
+    for run in _timed_runs(job):
+        run.start_s += jump_s
+        run.end_s = run.end_s and run.end_s + jump_s
+        run.not_before_s = run.not_before_s and run.not_before_s + jump_s
+        run.queued_s = run.queued_s and run.queued_s + jump_s
+        s.save(job, run)
+        s.journal.seal()
+    job.awaited_s = None
+    s.wake(job)
+
+
+def limit_stored_times(s: State) -> None:
+    """Bring back the times that a scheduler with a later clock has stored.
+
+    The size of a jump across a restart is unknown, so each wait starts again at most once. The
+    waits of a `Retry` and an `Update` are monotonic, and need no correction.
+    """
+    latest_s = s.now.wall_s + _MIN_JUMP_S
+    for job in s.jobs.values():
+        for attempt in job.attempts.values():
+            end_s = latest_s + (job.versions.get(attempt.version, job.current).spec.timeout_s or 0)
+            if attempt.lost_s > latest_s or (attempt.deadline_s or 0) > end_s:
+                attempt.lost_s = min(attempt.lost_s, latest_s)
+                attempt.deadline_s = attempt.deadline_s and min(attempt.deadline_s, end_s)
+                s.save(job, attempt)
+                s.journal.seal()
+        for run in _timed_runs(job):
+            end_s = latest_s + job.spec.retry_policy.max_delay_s
+            if max(run.start_s, run.end_s or 0) > latest_s or run.not_before_s > end_s:
+                run.start_s = min(run.start_s, latest_s)
+                run.end_s = run.end_s and min(run.end_s, latest_s)
+                run.not_before_s = min(run.not_before_s, end_s)
+                s.save(job, run)
+                s.journal.seal()
+
+
+def _timed_runs(job: Job) -> list[Run]:
+    """Return the runs whose times decide something. The others are only history."""
+    return job.active_runs if job.spec.delete_after_s is None else list(job.runs.values())

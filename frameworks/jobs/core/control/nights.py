@@ -1,0 +1,157 @@
+"""Decide whether the results of a job's parents belong to the same night.
+
+A night is one period of a schedule, of any length. Each result has a time, which a dependent job
+inherits from its parents, so every time comes from a *source*: an ancestor without `after`.
+
+Suppose that A runs at 01:00 and B at 03:00, and that A failed yesterday. At 01:00 today both have
+a result that their child has not used, but B's is 22 hours older than A's. B's next result will be
+only 2 hours from A's, so B is *behind*, and the child waits for it.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+from datetime import UTC, datetime
+from functools import lru_cache
+from itertools import pairwise
+from typing import Final, NamedTuple
+
+from frameworks.jobs.core.spec.schedule import Cron, Interval
+from frameworks.jobs.core.state.records import Job, Run
+
+# Periods above this fraction of another count as equal, as the lengths of months do.
+_SAME_PERIOD: Final = 0.85
+_SAMPLED_TIMES: Final = 8
+_MAX_LOOK_BACK_S: Final = 10 * 366 * 86400.0
+
+
+class Result(NamedTuple):
+    """A parent's latest run, and the sources that set the parent's pace."""
+
+    job: Job
+    run: Run
+    sources: frozenset[Job]
+
+    @property
+    def time_s(self) -> float:
+        """The time that the result stands for."""
+        if self.run.scheduled_s is None and self.job.spec.after:
+            # Release 0.3.0 gave a dependent run no time, so find the runs that led to it.
+            runs = (run for each in self.sources for run in each.runs.values() if not run.times)
+            before = (run for run in runs if run.start_s <= self.run.start_s)
+            return _time_of(max(before, key=lambda run: run.start_s, default=self.run))
+        return _time_of(self.run)
+
+    @property
+    def period_s(self) -> float:
+        """The usual time between the parent's runs, or 0 if no schedule leads to them."""
+        return max(map(period_s, self.sources), default=0.0)
+
+    def next_s(self, after_s: float) -> float:
+        """Return the time of the parent's night after the one that includes `after_s`."""
+        found = (_next_s(each, after_s) for each in self.sources if each.spec.schedule)
+        return max(found, default=math.inf)
+
+    def nominal_s(self) -> float:
+        """Return the schedule's time for the result's night. A run by hand has a later time."""
+        found = (last_time_s(each, self.time_s) for each in self.sources)
+        return max((each for each in found if each is not None), default=self.time_s)
+
+
+def _time_of(run: Run) -> float:
+    return float(int(run.start_s)) if run.scheduled_s is None else run.scheduled_s
+
+
+def time_text(time_s: float) -> str:
+    """Format a time as MESOS_PY_SCHEDULED_TIME has it."""
+    return f"{datetime.fromtimestamp(time_s, UTC):%Y-%m-%dT%H:%M:%SZ}"
+
+
+def period_s(job: Job) -> float:
+    """Return the shortest usual gap between the times of a job's own schedule, or 0 without one."""
+    return 0.0 if job.spec.schedule is None else _period_s(job.spec.schedule.times)
+
+
+@lru_cache(maxsize=1024)
+def _period_s(times: Cron | Interval) -> float:
+    if isinstance(times, Interval):
+        return times.every_s
+    # A fixed start keeps the result from changing with the date.
+    sample = [1e9]
+    while len(sample) <= _SAMPLED_TIMES and (next_s := times.next_s(sample[-1], 0)) is not None:
+        sample.append(next_s)
+    return min((b - a for a, b in pairwise(sample[1:])), default=_MAX_LOOK_BACK_S)
+
+
+def _next_s(job: Job, after_s: float) -> float:
+    assert job.spec.schedule is not None
+    found = job.spec.schedule.times.next_s(after_s, job.schedule_set_s)
+    return math.inf if found is None else found
+
+
+def last_time_s(job: Job, until_s: float) -> float | None:
+    """Return the last time of a job's schedule up to `until_s`, if there is one."""
+    if job.spec.schedule is None:
+        return None
+    low, high = int(max(0.0, until_s - _MAX_LOOK_BACK_S)), int(until_s)
+    if _next_s(job, low) > until_s:
+        return None
+    # A schedule yields only later times, so bisect for the last second that has one in range.
+    while high - low > 1:
+        middle = (low + high) // 2
+        low, high = (middle, high) if _next_s(job, middle) <= until_s else (low, middle)
+    return _next_s(job, low)
+
+
+def slowest(sources: Sequence[Job]) -> frozenset[Job]:
+    """Return the sources with the longest period, or all if none has a schedule."""
+    longest_s = max(map(period_s, sources), default=0.0)
+    return frozenset(each for each in sources if period_s(each) >= _SAME_PERIOD * longest_s)
+
+
+def leading(results: Sequence[Result]) -> list[Result]:
+    """Return the results of the least frequent parents, oldest first. The last gives the time."""
+    longest_s = max(each.period_s for each in results)
+    found = (each for each in results if each.period_s >= _SAME_PERIOD * longest_s)
+    return sorted(found, key=lambda each: each.time_s)
+
+
+def find_stale(results: Sequence[Result]) -> tuple[Result, Result] | None:
+    """Return a result that is behind, and one of a later night, if there is such a pair."""
+    leaders = leading(results)
+    for position, old in enumerate(leaders):
+        for new in leaders[position + 1 :]:
+            if new.sources <= old.sources and old.time_s < new.time_s:
+                return old, new
+    newest = leaders[-1]
+    paced = [each for each in leaders if not _overruns(each)]
+    # Runs by hand belong together if they are close in time, or if their nights are.
+    if _first_behind([(each.time_s, each) for each in paced]) and (
+        behind := _first_behind([(each.nominal_s(), each) for each in paced])
+    ):
+        return behind, newest
+    for each in results:
+        next_s = math.inf if each in leaders else each.next_s(each.time_s)
+        # A more frequent parent has left out a time that precedes the night.
+        if next_s <= newest.time_s and next_s <= newest.nominal_s():
+            return each, newest
+    return None
+
+
+def _first_behind(timed: list[tuple[float, Result]]) -> Result | None:
+    """Return the oldest result if the next runs of the oldest ones would narrow the times."""
+    timed.sort(key=lambda pair: pair[0])
+    times = [time_s for time_s, _ in timed]
+    span_s = times[-1] - times[0] if times else 0.0
+    for position, (time_s, result) in enumerate(timed[:-1]):
+        times[position] = result.next_s(time_s)
+        if max(times) - min(times) < span_s:
+            return timed[0][1]
+    return None
+
+
+def _overruns(result: Result) -> bool:
+    """Return whether a source keeps outlasting its period, so that it can never catch up."""
+    recent = (list(each.runs.values())[-4:] for each in result.sources)
+    return any(sum(run.state == "skipped" for run in runs) > 1 for runs in recent)

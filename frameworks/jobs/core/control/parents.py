@@ -1,0 +1,168 @@
+"""The conditions that `after` sets for a batch job.
+
+A task may start only while its job's inputs are good: no parent is running, the latest run of each
+has succeeded, and those runs belong to the same night. A new run also needs new inputs: every
+parent has succeeded since the job last used its parents' results.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from frameworks.jobs.core.control import nights, schedules
+from frameworks.jobs.core.control.dependencies import find_parent, watch
+from frameworks.jobs.core.control.nights import Result, time_text
+from frameworks.jobs.core.spec.job import BATCH
+from frameworks.jobs.core.state.records import Job, Run
+from frameworks.jobs.core.state.state import State
+
+
+class Problem(NamedTuple):
+    """Why a parent's result cannot be used, what the user can do, and whether it is only busy."""
+
+    parent: str
+    what: str
+    advice: str = ""
+    is_busy: bool = False
+
+    @property
+    def fact(self) -> str:
+        """The problem without the advice."""
+        return f"after: job {self.parent!r} {self.what}"
+
+    def __str__(self) -> str:
+        return f"{self.fact}; {self.advice}" if self.advice else self.fact
+
+
+def obstacles(s: State, job: Job) -> list[Problem]:
+    """Return what keeps a new run from starting, and wake the job when a parent changes."""
+    if found := problems(s, job):
+        return found
+    used = (each for each in _parents(s, job) if not _unused(job, each))
+    return [Problem(each.name, "has not succeeded since the last run") for each in used]
+
+
+def hold(s: State, job: Job, run: Run) -> str:
+    """Return why a run may launch no task now, and wake the job when a parent changes."""
+    is_strict = run.cause == "after" or run.needs_parents
+    return next((str(each) for each in problems(s, job) if is_strict or each.is_busy), "")
+
+
+def problems(s: State, job: Job) -> list[Problem]:
+    """Return why the job's inputs are not good, and wake the job when a parent changes."""
+    found = []
+    for name in job.spec.after:
+        watch(s, job, name)
+        if problem := _problem(s, name, find_parent(s, job.current, name)):
+            found.append(problem)
+    if not found and len(job.spec.after) > 1 and (pair := nights.find_stale(results(s, job))):
+        found.append(_staleness(*pair))
+    return found
+
+
+def _problem(s: State, name: str, parent: Job | None) -> Problem | None:
+    if parent is None:
+        return Problem(name, "does not exist")
+    if parent.type != BATCH:
+        return Problem(name, f"is a {parent.type} job")
+    if active := parent.active_runs:
+        advice = f"see `mesos-py job status {name}`"
+        return Problem(name, f"has not finished run {active[0].number}", advice, is_busy=True)
+    if any(not each.lost_s for each in parent.attempts.values()):
+        return Problem(name, "still has tasks that are stopping", is_busy=True)
+    if _is_due(s, parent):
+        return Problem(name, "is about to start a run", is_busy=True)
+    if (run := parent.last_run) is None:
+        return Problem(name, "has not succeeded yet", _idleness(parent))
+    if run.state == "succeeded" and parent.last_result == "failed":
+        # An earlier run overlapped the latest one, and failed after it.
+        run = next((r for r in reversed(parent.runs.values()) if r.state == "failed"), run)
+    if run.state == "succeeded":
+        return None
+    what = "failed" if run.state == "failed" else "was stopped"
+    advice = f"`mesos-py job start {name} --repeat {run.number}` repeats that run"
+    return Problem(name, f"{what} in run {run.number}", advice)
+
+
+def _is_due(s: State, parent: Job) -> bool:
+    """Return whether a job's next round may start a run. After a restart, it can come second."""
+    if parent.spec.after and parent in s.dirty and not (parent.stopped or parent.spec.paused):
+        return all(_unused(parent, each) for each in _parents(s, parent))
+    return (next_s := schedules.next_time_s(parent)) is not None and next_s <= s.now.wall_s
+
+
+def _idleness(parent: Job) -> str:
+    if not (parent.stopped or parent.spec.paused):
+        return ""
+    state = "stopped" if parent.stopped else "paused"
+    return f"it is {state}, and `mesos-py job start {parent.name}` runs it"
+
+
+def _staleness(old: Result, new: Result) -> Problem:
+    what = (
+        f"has its result for {time_text(old.time_s)}, "
+        f"but job {new.job.name!r} for {time_text(new.time_s)}"
+    )
+    # If the older result was made last, the user is repeating its night.
+    is_repeat = old.run.start_s > new.run.start_s and old.run.cause == "start"
+    other, time_s = (new, old.time_s) if is_repeat else (old, new.time_s)
+    command = f"mesos-py job start {other.job.name} --scheduled-time {time_text(time_s)}"
+    return Problem(old.job.name, what, f"wait for its next run, or use `{command}`")
+
+
+def _parents(s: State, job: Job) -> Iterator[Job]:
+    found = (find_parent(s, job.current, name) for name in job.spec.after)
+    return (each for each in found if each is not None)
+
+
+def _unused(job: Job, parent: Job) -> int:
+    """Count the parent's successes since the job last used its result."""
+    return parent.totals.get("succeeded", 0) - job.seen.get(parent.id, 0)
+
+
+def results(s: State, job: Job) -> list[Result]:
+    """Return the latest run of each parent that has one."""
+    found = ((each, each.last_run) for each in _parents(s, job))
+    return [Result(each, run, sources(s, job, each)) for each, run in found if run is not None]
+
+
+def sources(s: State, job: Job, start: Job) -> frozenset[Job]:
+    """Return the jobs without `after` that set the pace of `start`, as `job` may view them."""
+    roots, queue, known = [], [start], {start}
+    while queue:
+        current = queue.pop()
+        found = (find_parent(s, job.current, name) for name in current.spec.after)
+        if not (above := {each for each in found if each is not None}):
+            roots.append(current)
+        queue += above - known
+        known |= above
+    return nights.slowest(roots)
+
+
+def time_s(s: State, job: Job) -> float | None:
+    """Return the time that a run inherits from the job's parents, if any has a run."""
+    return nights.leading(found)[-1].time_s if (found := results(s, job)) else None
+
+
+def unused_nights(s: State, job: Job) -> list[float]:
+    """Return the times of a parent's earlier results for whose nights the job has no record."""
+    best: list[float] = []
+    for result in nights.leading(results(s, job)):
+        parent, count = result.job, _unused(job, result.job)
+        if count < 2 or parent.id not in job.seen:
+            continue
+        good = [run for run in parent.runs.values() if run.state == "succeeded"][-count:]
+        # A night is identified by the time that follows it.
+        times = {result.next_s(t): t for run in good if (t := run.scheduled_s) is not None}
+        for each in (result.time_s, *(run.scheduled_s for run in job.runs.values())):
+            if each is not None:
+                times.pop(result.next_s(each), None)
+        best = max(best, list(times.values()), key=len)
+    return best
+
+
+def mark_used(s: State, job: Job) -> None:
+    """Record that a run has taken the parents' present results."""
+    job.seen = {each.id: each.totals.get("succeeded", 0) for each in _parents(s, job)}
+    s.save(job)

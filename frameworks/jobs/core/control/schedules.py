@@ -1,0 +1,83 @@
+"""The position of a job in its schedule, and how that follows a clock that is set back.
+
+`Job.scheduled_until_s` is the cursor: the times up to it have been handled. If it lies in the
+future, the clock has been set back, and the cursor returns to the present. The runs in the job's
+history then keep their times from running twice.
+"""
+
+from __future__ import annotations
+
+import math
+from typing import Final
+
+from frameworks.jobs.core.spec.schedule import Interval, Schedule
+from frameworks.jobs.core.state.records import Job
+from frameworks.jobs.core.state.state import State
+from mesos_py.config.types import duration_text
+
+# A schedule waits for a clock that is behind by less than this.
+_WAIT_OUT_S: Final = 60.0
+# As in cron, a larger change means that the earlier clock was simply wrong.
+_CORRECTION_S: Final = 3 * 3600.0
+
+
+def next_time_s(job: Job) -> float | None:
+    """Return the next nominal time of a job whose schedule is in force."""
+    if job.spec.schedule is None or job.stopped or job.spec.paused:
+        return None
+    times = job.spec.schedule.times
+    done = _times_that_ran(job, premature=False)
+    next_s = times.next_s(job.scheduled_until_s, job.schedule_set_s)
+    while next_s is not None and next_s in done:
+        next_s = times.next_s(next_s, job.schedule_set_s)
+    return next_s
+
+
+def _times_that_ran(job: Job, *, premature: bool) -> set[float]:
+    """Return the times after the cursor that have had a run, with or without the premature ones."""
+    return {
+        run.scheduled_s
+        for run in job.runs.values()
+        if run.cause == "schedule" and not run.times and (premature or not run.premature)
+        if run.scheduled_s is not None and run.scheduled_s > job.scheduled_until_s
+    }
+
+
+def follow_clock(s: State, job: Job, schedule: Schedule) -> None:
+    """Move the cursor back with the clock, or forward over the times that have already run."""
+    now_s = s.now.wall_s
+    if job.scheduled_until_s > now_s + _WAIT_OUT_S:
+        _rewind(s, job, schedule)
+    # A premature time runs again only when the clock reaches it by ticking. A clock that jumps
+    # there was wrong in between, and the run was not premature after all.
+    ticked = job.awaited_s is not None
+    if passed := [each for each in _times_that_ran(job, premature=not ticked) if each <= now_s]:
+        job.scheduled_until_s = max(passed)
+        s.save(job)
+
+
+def _rewind(s: State, job: Job, schedule: Schedule) -> None:
+    times, now_s = schedule.times, s.now.wall_s
+    back_s = job.scheduled_until_s - now_s
+    for run in job.runs.values():
+        is_far = (run.scheduled_s or 0) > now_s + _CORRECTION_S
+        if is_far and run.cause == "schedule" and not run.times:
+            run.premature = True
+            s.save(job, run)
+    if (
+        isinstance(times, Interval)
+        and times.start_s is None
+        and job.schedule_set_s > now_s + min(times.every_s, _CORRECTION_S)
+    ):
+        # The times count from an apply that is now in the future. Moving by whole periods keeps
+        # their phase, and the number that `count` has left.
+        shift_s = math.ceil(back_s / times.every_s) * times.every_s
+        job.schedule_set_s -= shift_s
+        job.scheduled_until_s -= shift_s
+    else:
+        # A time may have come between the jump and this round, which noticed it.
+        unnoticed_s = s.now_s - s.clock_set_s
+        job.scheduled_until_s = now_s - (unnoticed_s if unnoticed_s < _WAIT_OUT_S else 0.0)
+    job.awaited_s = None
+    by = duration_text(round(back_s))
+    s.log(job, f"the clock was set back by at least {by}; the schedule follows the new time")

@@ -1,0 +1,86 @@
+"""Keep a run that cannot proceed from blocking a corrected job file or the job's next run.
+
+Only a run without any task gives way. A task that runs, or that may still run on a lost agent, is
+ended by `timeout`, `replace_after` or the user, because `overlap = "skip"` forbids a second copy.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from frameworks.jobs.core.control import runs
+from frameworks.jobs.core.state.records import Job, Run, Version, Wait
+from frameworks.jobs.core.state.state import State
+
+# How long finished indices are worth waiting for on a busy cluster, however short the period is.
+_MIN_PATIENCE_S: Final = 600.0
+
+
+def has_tasks(job: Job, run: Run) -> bool:
+    """Return whether a task of the run may exist."""
+    return any(each.run == run.number for each in job.attempts.values())
+
+
+def _is_outdated(job: Job, run: Run, version: Version) -> bool:
+    own = job.versions[run.version]
+    return (own.revision, run.instances) != (version.revision, version.spec.instances)
+
+
+def is_renewed_by(job: Job, run: Run, version: Version) -> bool:
+    """Return whether a run of an older version starts again with this one, which loses no work."""
+    # Applying a job without a trigger replaces its runs at once, and a paused job starts none.
+    spec = version.spec
+    if spec.paused or not (spec.schedule or spec.after):
+        return False
+    return _is_outdated(job, run, version) and not (run.succeeded or has_tasks(job, run))
+
+
+def renew_outdated(s: State, job: Job) -> None:
+    """Start the runs of older versions again with the current one, unless that loses work."""
+    for run in job.active_runs:
+        if is_renewed_by(job, run, job.current):
+            runs.end(s, job, run, "stopped", f"replaced by version {job.current.number}")
+            new = runs.start(s, job, "apply", run.scheduled_s)
+            new.env, new.queued_s = run.env, run.queued_s or run.start_s
+            new.needs_parents = run.needs_parents or run.cause == "after"
+
+
+def is_stuck(s: State, job: Job, run: Run, period_s: float) -> bool:
+    """Return whether a run has no task, and has finished no index for half a period."""
+    if run.held or has_tasks(job, run):
+        return False
+    patience_s = period_s / 2
+    is_failing = any(each.failures for each in job.retries.values() if each.run == run.number)
+    if run.succeeded and not (is_failing or _is_outdated(job, run, job.current)):
+        patience_s = max(patience_s, _MIN_PATIENCE_S)
+    return s.now_s - run.progress_s >= patience_s
+
+
+def give_way(s: State, job: Job, run: Run) -> float:
+    """Fail a run in favour of the next one, and return its place in the owner's queue."""
+    failures = (each.message for each in job.retries.values() if each.run == run.number)
+    cause = run.message or next(filter(None, failures), "")
+    message = "had no running task when the next run was due"
+    job.last_result = "failed"
+    runs.end(s, job, run, "failed", f"{message}; last failure: {cause}" if cause else message)
+    return run.queued_s or run.start_s
+
+
+def advice(job: Job) -> list[Wait]:
+    """Say how to free a schedule whose latest time was skipped for a run that is still active."""
+    active, latest = job.active_runs, next(reversed(job.runs.values()), None)
+    if not (job.spec.schedule and active and latest and latest.state == "skipped"):
+        return []
+    limit = 'a timeout or overlap = "replace" ends such runs'
+    if any(each.lost_s for each in job.attempts.values()):
+        limit = "a shorter replace_after ends such runs"
+    run = active[0]
+    text = f"times are skipped until run {run.number} ends; {_how_to_repeat(job, run)}; {limit}"
+    return [Wait(0, [], text)]
+
+
+def _how_to_repeat(job: Job, run: Run) -> str:
+    stop = f"`mesos-py job stop {job.name}`"
+    return (
+        f"to start it again, use {stop} and `mesos-py job start {job.name} --repeat {run.number}`"
+    )
