@@ -62,7 +62,7 @@ def drain(
     if grace_ns < 0:
         raise InvalidValue("max_grace_period", grace_ns, "must not be negative")
     if deadline_s is not None and not 0 <= deadline_s <= MAX_DEADLINE_S:
-        raise InvalidValue("deadline", f"{deadline_s:g} s", "must be between 0 and 365 days")
+        raise InvalidValue("deadline", f"{deadline_s:.12g} s", "must be between 0 and 365 days")
     info = require_record(c, agent_id).info
     if deadline_s is None and c.latest_machines.of(info) is not None:
         raise Conflict(f"agent {agent_id}: its machine is in the maintenance schedule")
