@@ -48,7 +48,7 @@ def _shift(s: State, job: Job, jump_s: float) -> None:
 def limit_stored_times(s: State) -> None:
     """Bring back the times that a scheduler with a later clock has stored.
 
-    The size of a jump across a restart is unknown, so each wait starts again at most once. The
+    The size of a jump across a restart is unknown, so each wait starts again. The
     waits of a `Retry` and an `Update` are monotonic, and need no correction.
     """
     latest_s = s.now.wall_s + _MIN_JUMP_S
@@ -66,8 +66,10 @@ def limit_stored_times(s: State) -> None:
                 run.start_s = min(run.start_s, latest_s)
                 run.end_s = run.end_s and min(run.end_s, latest_s)
                 run.not_before_s = min(run.not_before_s, end_s)
-                s.save(job, run)
-                s.journal.seal()
+                # If this clock is the wrong one, a stored end would delete the job too early.
+                if run.end_s is None:
+                    s.save(job, run)
+                    s.journal.seal()
 
 
 def _timed_runs(job: Job) -> list[Run]:

@@ -43,6 +43,11 @@ def obstacles(s: State, job: Job) -> list[Problem]:
     return [Problem(each.name, "has not succeeded since the last run") for each in used]
 
 
+def has_new_results(s: State, job: Job) -> bool:
+    """Return whether every parent has succeeded since the job last used its result."""
+    return all(_unused(job, each) for each in _parents(s, job))
+
+
 def hold(s: State, job: Job, run: Run) -> str:
     """Return why a run may launch no task now, and wake the job when a parent changes."""
     is_strict = run.cause == "after" or run.needs_parents
@@ -88,7 +93,7 @@ def _problem(s: State, name: str, parent: Job | None) -> Problem | None:
 def _is_due(s: State, parent: Job) -> bool:
     """Return whether a job's next round may start a run. After a restart, it can come second."""
     if parent.spec.after and parent in s.dirty and not (parent.stopped or parent.spec.paused):
-        return all(_unused(parent, each) for each in _parents(s, parent))
+        return has_new_results(s, parent)
     return (next_s := schedules.next_time_s(parent)) is not None and next_s <= s.now.wall_s
 
 

@@ -79,6 +79,12 @@ def advice(job: Job) -> list[Wait]:
     return [Wait(0, [], text)]
 
 
+def backlog(job: Job, run: Run) -> Wait:
+    """Say how to free a dependent job whose run has outlasted its parents' next runs."""
+    advice = f"if it hangs, use `mesos-py job stop {job.name}` and `mesos-py job start {job.name}`"
+    return Wait(0, [], f"after: newer results wait for run {run.number} to end; {advice}")
+
+
 def _how_to_repeat(job: Job, run: Run) -> str:
     stop = f"`mesos-py job stop {job.name}`"
     return (

@@ -42,6 +42,8 @@ def fire(s: State, job: Job) -> None:
 def _on_parents(s: State, job: Job) -> None:
     active = job.active_runs
     if active and job.attempts:
+        if job.seen and parents.has_new_results(s, job):
+            job.waits.append(stuck.backlog(job, active[0]))
         return
     if obstacles := parents.obstacles(s, job):
         job.waits += [] if active else [Wait(0, [], str(each)) for each in obstacles]

@@ -113,6 +113,22 @@ def test_hung_task_is_left_alone_and_the_advice_frees_the_schedule():
     assert world.dates("work") == ["01T00:01", "01T00:01", "01T00:03"]
 
 
+def test_hung_child_says_how_to_reach_the_newer_night():
+    world = Nights(nightly("parent"), batch("child", "forever", after=["parent"]))
+    world.leap_to("01T02:01")
+    assert world.wait_reason("child") == ""
+    world.leap_to("02T02:01")
+    assert "newer results wait for run 1 to end" in world.wait_reason("child")
+
+    world.post("child", "stop")
+    world.post("child", "start")
+    world.run_for(20)
+    world.alive("child")[0].exit(0)
+    world.run_for(20)
+
+    assert world.dates("child") == ["01T02:00", "02T02:00"]
+
+
 @pytest.mark.parametrize(("replace_after", "runs"), [("0s", True), ("never", False)])
 def test_lost_agent_stops_a_schedule_only_if_the_job_forbids_a_second_copy(replace_after, runs):
     world = World(2)

@@ -137,6 +137,17 @@ def test_delete_after_keeps_its_length(by_s, restart):
     assert 65 <= world.now_s <= 75
 
 
+def test_leader_with_a_clock_in_the_past_does_not_get_a_job_deleted_early():
+    world = Nights(batch(delete_after="1h"))
+    world.run_for(10)
+
+    for by_s in (-YEAR_S, YEAR_S):
+        world.set_clock(by_s, restart=True)
+        world.run_for(10)
+
+    assert world.names() == ["work"]
+
+
 @jumps
 def test_replace_after_keeps_its_length(by_s, restart):
     world = Nights(service(replace_after="100s"), hosts=2)
