@@ -226,6 +226,23 @@ class AllocationFlags:
             "are killed; 0 kills them immediately"
         ),
     )
+    revocation_kill_grace_s: float = flag(
+        30.0,
+        kind=config.duration_s,
+        check=at_least(0),
+        group="Revocation",
+        help=(
+            "The longest time between the stop signal and SIGKILL for a task whose resources "
+            "other work needs, even if the task was already stopping"
+        ),
+    )
+    max_kill_grace_s: float = flag(
+        3600.0,
+        kind=config.duration_s,
+        check=at_least(0),
+        group="Revocation",
+        help="The longest time between the stop signal and SIGKILL for any task or executor",
+    )
     priority_preemption: bool = flag(
         False,
         kind=config.boolean,

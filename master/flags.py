@@ -381,6 +381,8 @@ def options_of(flags: MasterFlags, *, durable: bool) -> Options:
         offer_timeout_s=flags.offer_timeout_s,
         first_offer_timeout_s=first_offer_timeout_s(flags, flags.offer_timeout_s),
         revocation_grace_s=flags.revocation_grace_s,
+        revocation_kill_grace_s=flags.revocation_kill_grace_s,
+        max_kill_grace_s=flags.max_kill_grace_s,
         filter_gpu_resources=flags.filter_gpu_resources,
         heartbeat_s=flags.heartbeat_s,
         max_standbys=flags.max_standbys_per_framework,

@@ -76,6 +76,7 @@ if TYPE_CHECKING:
     from mesos_py.executor.api import Executor
     from mesos_py.executor.driver import ExecutorDriver
     from mesos_py.executor.environment import ExecutorEnvironment
+    from mesos_py.model.stopping import Notice, ordered_stop
     from mesos_py.model.task_states import (
         TASK_DROPPED,
         TASK_ERROR,
@@ -182,6 +183,7 @@ _HOMES = {
     ),
     "scheduler.avoidance": "Avoidance agent_sizes",
     "scheduler.retry": "Backoff Retry RetryPolicy",
+    "model.stopping": "Notice ordered_stop",
     "model.task_units": "UnitLabels",
     "model.task_states": (
         "TASK_DROPPED TASK_ERROR TASK_FAILED TASK_FINISHED TASK_GONE TASK_GONE_BY_OPERATOR "
@@ -278,6 +280,7 @@ __all__ = [
     "NetworkUsage",
     "NotFound",
     "NotLeader",
+    "Notice",
     "Offer",
     "OfferID",
     "OperationStatus",
@@ -333,6 +336,7 @@ __all__ = [
     "launch",
     "match_offers",
     "never_arrived",
+    "ordered_stop",
     "plain_container",
     "reserve",
     "reserved_for",

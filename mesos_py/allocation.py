@@ -757,6 +757,14 @@ class Allocator(ABC):
         """
         return {}
 
+    def waiting_since_s(self) -> float:
+        """Return since when work has waited for resources, or infinity if none waits.
+
+        While work waits, the master shortens the grace period of the tasks of removed frameworks.
+        The default, minus infinity, has it always do so.
+        """
+        return -math.inf
+
     def standings(self, view: ClusterView) -> Sequence[Standing]:
         """Return the share and rank of every role and of every framework in each of its roles.
 

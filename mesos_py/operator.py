@@ -221,6 +221,14 @@ class OperatorClient:
             call.kill_task.kill_policy.grace_period.nanoseconds = nanoseconds
         self.execute(call)
 
+    def signal_task(self, framework_id: str, task_id: str, signal: str) -> None:
+        """Send a signal, such as "SIGHUP", to the program of a running command task."""
+        call = pb.Call(type=pb.Call.SIGNAL_TASK)
+        call.signal_task.framework_id.value = framework_id
+        call.signal_task.task_id.value = task_id
+        call.signal_task.signal = signal
+        self.execute(call)
+
     def teardown(self, framework_id: str) -> None:
         """Remove a framework and kill all of its tasks."""
         call = pb.Call(type=pb.Call.TEARDOWN)

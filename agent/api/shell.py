@@ -17,7 +17,7 @@ from agent.checkpoint.store import Checkpoint, CheckpointUnwritable
 from agent.checks.prober import Prober
 from agent.containers.nested.manager import NestedContainers
 from agent.containers.pausing.pauser import Pauser
-from agent.containers.router import Containerizer
+from agent.containers.router import Containerizer, send_signal
 from agent.core.agent import AgentCore
 from agent.core.resources import devices
 from agent.core.state.check_state import Outcome
@@ -38,6 +38,7 @@ from agent.core.state.effects import (
     SendExecutor,
     SendMaster,
     Signal,
+    SignalContainer,
     StartProbe,
     Stop,
     StopProbe,
@@ -163,7 +164,8 @@ class Shell:
             UnlinkVolumes: self._unlink,
             CloseExecutor: lambda effect: executors.close_stream(effect.key, effect.reason),
             LaunchContainer: lambda effect: launcher.launch(effect.spec),
-            KillContainer: lambda effect: launcher.kill(effect.container_id, effect.signal),
+            KillContainer: lambda effect: send_signal(launcher, effect),
+            SignalContainer: lambda effect: send_signal(launcher, effect),
             ForgetContainer: self._forget,
             UpdateContainer: lambda effect: launcher.update(effect.container_id, effect.resources),
             EraseVolumes: self._erase,
@@ -177,7 +179,7 @@ class Shell:
         self._pauser = pauser
         if pauser is not None:
             self._handlers[PauseContainer] = self._handlers[ResumeContainer] = pauser.apply
-            self._handlers[KillContainer] = pauser.kill
+            self._handlers[KillContainer] = self._handlers[SignalContainer] = pauser.kill
 
     def start_pausing(self, *, supported: bool) -> None:
         """Apply the restored pauses, and offer new ones to the master if they are `supported`."""
@@ -520,5 +522,5 @@ def _needs_checkpoint(effect: Effect) -> bool:
     """
     if isinstance(effect, SendMaster):
         return effect.call.type == agent_pb2.Call.UPDATE_OPERATION
-    urgent = Stop | MasterShutdown | KillContainer | ResumeContainer | StopProbe | TaskEnded
-    return not isinstance(effect, urgent)
+    urgent = Stop | MasterShutdown | KillContainer | SignalContainer | ResumeContainer
+    return not isinstance(effect, urgent | StopProbe | TaskEnded)

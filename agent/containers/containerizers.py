@@ -7,6 +7,7 @@ from collections.abc import Mapping, Sequence, Set
 from typing import TYPE_CHECKING, Any, Final
 
 from agent.containers.docker.settings import docker_settings
+from agent.containers.signals import TaskSignals
 from agent.core.recovery import SavedContainer
 from agent.core.state.agent_state import Settings
 from agent.core.tasks import images
@@ -80,6 +81,7 @@ def docker_launcher(
     events: ContainerEvents,
     fetcher: UriFetcher,
     metrics: Metrics,
+    signals: TaskSignals | None = None,
 ) -> DockerLauncher | None:
     """Create the Docker launcher, or return None if it is disabled. Imports the SDK lazily."""
     if DOCKER not in flags[FLAG]:
@@ -93,4 +95,5 @@ def docker_launcher(
         events,
         fetcher,
         metrics,
+        signals,
     )

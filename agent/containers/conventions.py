@@ -12,9 +12,6 @@ from mesos_py.executor.environment import CA_FILE, ENDPOINT
 # Mount points of the executor socket's directory, and of the CA that verifies the agent.
 AGENT: Final = "/mnt/mesos/agent"
 CA: Final = "/mnt/mesos/ca.pem"
-# The init process signals the whole group and stops the container when the shell exits. A trap
-# makes the shell wait for its children. Status 0 becomes 128 + SIGTERM: the script was cut short.
-TERM_TRAP: Final = "trap 'set -- $(($? ? $? : 143)); wait; exit $1' TERM; "
 
 
 def agent_variables(spec: ContainerSpec) -> dict[str, str]:

@@ -31,6 +31,7 @@ from agent.containers.pausing.lease_client import LeaseClient
 from agent.containers.recovery import pidfd_watcher, reconcile
 from agent.containers.recovery.orphans import Orphans, find_started_pid
 from agent.containers.recovery.reconcile import EXIT_UNOBSERVED, LOST_AT_START
+from agent.containers.signals import TaskSignals
 from agent.containers.stdin import StdinSockets
 from agent.containers.warden import protocol
 from agent.containers.warden.client import WardenClient, attach, remove_results
@@ -45,12 +46,14 @@ from agent.isolation.base import NOTHING, Limitation, Preparation
 from agent.isolation.runner import IsolatorRunner, isolator_container
 from agent.os_level import sandbox
 from agent.os_level.processes import become_subreaper, start_ticks
+from agent.os_level.signalling.targets import Target
 from agent.os_level.spawn import StartRequest
 from agent.os_level.users import User, Users
 from agent.os_level.volume_links import SandboxDir
 from agent.volumes.links import VolumeLinks
 from mesos_py.errors import MesosPyError, Refused
 from mesos_py.model.images import has_image
+from mesos_py.model.stopping import SIGNALS
 from mesos_py.model.task_input import STDIN_LABEL
 from mesos_py.model.task_output import PIPED_LABEL
 from mesos_py.resources import Resources
@@ -87,6 +90,8 @@ class TrackedContainer:
     request: StartRequest | None = None
     # The last requested signal.
     signal: Signal | None = None
+    # For an ordered stop: the name of the signal that stands for TERM, or "" for the default.
+    stop_signal: str | None = None
 
 
 class Launcher:
@@ -132,6 +137,7 @@ class Launcher:
         self.probes = CommandProbes(self._send, events.probe_ended)
         self.nested_processes = NestedProcesses(self._send)
         self.leases = LeaseClient(self._send, self.flush)
+        self.signals = TaskSignals(self._send, self.flush)
 
     async def start(self, saved: Sequence[SavedContainer] = ()) -> None:
         """Attach to or start the warden, and recover the checkpointed containers in `saved`.
@@ -148,6 +154,7 @@ class Launcher:
         if self.images is not None:
             await self.images.start(saved)
         attached = await asyncio.to_thread(attach, self._work_dir)
+        self.signals.can_stop = attached is None or attached.version >= protocol.STOPS_SINCE
         since: list[list[Any]] = []
         if attached is None:
             known = await asyncio.to_thread(reconcile.from_results_file, self._work_dir)
@@ -272,12 +279,40 @@ class Launcher:
                 number = Signal.KILL  # no process could handle SIGTERM yet
         container.signal = number
         self._fetcher.stop(container_id)
-        if container_id in self._orphans:
-            self._orphans.signal(container_id, number)
-        elif container.phase is not Phase.PREPARING:
-            self._send(["signal", container_id, int(number)])
+        if container.phase is not Phase.PREPARING:
+            self._deliver(container, number)
         if number is Signal.KILL and container.phase is Phase.RUNNING:
             self.isolator_runner.kill(container_id)
+
+    def stop(self, container_id: str, name: str) -> None:
+        """Act like `kill` with TERM, but send the signal `name` to the processes in order."""
+        if (container := self._containers.get(container_id)) is not None:
+            container.stop_signal = name
+            self.kill(container_id, Signal.TERM)
+
+    def notify(self, container_id: str, name: str) -> None:
+        """Send a signal to the program of a running container."""
+        if (container := self._containers.get(container_id)) is not None and container.pid:
+            self.signals.notify(self._target(container), SIGNALS[name])
+
+    def _target(self, container: TrackedContainer) -> Target:
+        has_init = self._images_of(container.container_id) is not None
+        return Target(container.container_id, container.pid, container.start_ticks, has_init)
+
+    def _deliver(self, container: TrackedContainer, request: Signal) -> None:
+        container_id, number = container.container_id, int(request)
+        if request is Signal.TERM and container.stop_signal is not None and container.pid:
+            images = self._images_of(container_id)
+            default = images.stop_signal(container_id) if images else ""
+            number = SIGNALS.get(container.stop_signal or default, number)
+            if self.signals.can_stop:
+                self._orphans.spare(container_id)
+                self.signals.stop(self._target(container), number)
+                return
+        if container_id in self._orphans:
+            self._orphans.signal(container_id, number)
+        else:
+            self._send(["signal", container_id, number])
 
     def update(self, container_id: str, resources: Resources) -> None:
         if container_id in self._containers:
@@ -287,6 +322,7 @@ class Launcher:
         """Let the warden drop an exit status that is now checkpointed. Call `flush` afterwards."""
         if images := self._images_of(container_id):
             images.forget(container_id)
+        self.signals.forget(container_id)
         if self._warden is not None:
             self._warden.forget(container_id)
         else:
@@ -573,6 +609,7 @@ class Launcher:
         self.probes.on_warden_lost(adopt)
         self.nested_processes.on_warden_lost(adopt)
         self.leases.on_warden_lost()
+        self.signals.on_warden_lost()
         self._inherited = False
         count = len(self._orphans)
         log.warning("agent adopted the lost warden's tasks", count=count)
@@ -602,7 +639,7 @@ class Launcher:
         else:
             self._ended(container_id, Exit(None, EXIT_UNOBSERVED))
         if container.signal is not None:
-            self._orphans.signal(container_id, container.signal)
+            self._deliver(container, container.signal)
 
     async def _restart_warden(self) -> None:
         now_s = asyncio.get_running_loop().time()
@@ -621,7 +658,7 @@ class Launcher:
         warden = WardenClient(self)
         await warden.start(self._work_dir, self._on_agent_loss, self._recovery_timeout_s)
         self.nested_processes.supported = True
-        self._warden_version = protocol.VERSION
+        self._warden_version, self.signals.can_stop = protocol.VERSION, True
         self._use(warden)
 
     def _use(self, warden: WardenClient) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Protocol
 
-from agent.core.state.effects import ContainerSpec, Signal
+from agent.core.state.effects import ContainerSpec, KillContainer, Signal, SignalContainer
 from mesos_py.resources import Resources
 from mesos_py.v1 import types_pb2 as pb
 
@@ -17,11 +17,25 @@ class Containerizer(Protocol):
 
     def kill(self, container_id: str, number: Signal) -> None: ...
 
+    def stop(self, container_id: str, name: str) -> None: ...
+
+    def notify(self, container_id: str, name: str) -> None: ...
+
     def update(self, container_id: str, resources: Resources) -> None: ...
 
     def forget(self, container_id: str) -> None: ...
 
     def flush(self) -> None: ...
+
+
+def send_signal(launcher: Containerizer, effect: KillContainer | SignalContainer) -> None:
+    """Carry out an effect that signals a container."""
+    if isinstance(effect, SignalContainer):
+        launcher.notify(effect.container_id, effect.name)
+    elif effect.stop_signal is not None:
+        launcher.stop(effect.container_id, effect.stop_signal)
+    else:
+        launcher.kill(effect.container_id, effect.signal)
 
 
 class DockerContainerizer(Containerizer, Protocol):
@@ -56,6 +70,12 @@ class Router:
 
     def kill(self, container_id: str, number: Signal) -> None:
         self._owner(container_id).kill(container_id, number)
+
+    def stop(self, container_id: str, name: str) -> None:
+        self._owner(container_id).stop(container_id, name)
+
+    def notify(self, container_id: str, name: str) -> None:
+        self._owner(container_id).notify(container_id, name)
 
     def update(self, container_id: str, resources: Resources) -> None:
         self._owner(container_id).update(container_id, resources)

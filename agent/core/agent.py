@@ -36,6 +36,7 @@ from agent.core.tasks import (
     returns,
 )
 from mesos_py.base.clock import Now
+from mesos_py.model.stopping import grace_of
 from mesos_py.v1 import agent_pb2, executor_pb2
 from mesos_py.v1 import types_pb2 as pb
 
@@ -43,8 +44,14 @@ from mesos_py.v1 import types_pb2 as pb
 STALL_S = 1.0
 # Delay for timers that fire while the checkpoint is unwritable.
 BLOCKED_RETRY_S = 1.0
+# The timers of the tasks of executors.
+_TASK_TIMERS = {
+    "overtime": executors.on_task_deadline,
+    "overtime end": executors.on_kill_timeout,
+    "kill end": executors.on_kill_ignored,
+}
 # Timers that still fire while the checkpoint is unwritable.
-_URGENT = frozenset({"force", "completion", "overtime", "overtime end", "pause"})
+_URGENT = frozenset({"force", "completion", "pause", *_TASK_TIMERS})
 
 
 class AgentCore:
@@ -95,10 +102,8 @@ class AgentCore:
                 s.force_kill(executor)
             elif kind == "completion":
                 command_tasks.on_deadline(s, executor, now)
-            elif kind == "overtime":
-                executors.on_task_deadline(s, executor, task_ids[0], now)
-            elif kind == "overtime end":
-                executors.on_kill_timeout(s, executor, task_ids[0], now)
+            elif kind in _TASK_TIMERS:
+                _TASK_TIMERS[kind](s, executor, task_ids[0], now)
             elif kind == "pause":
                 pauses.review(s, executor, now)
             elif kind == "devices":
@@ -219,8 +224,15 @@ class AgentCore:
             self._update_framework(event.update_framework.framework_info)
         elif kind == agent_pb2.Event.DRAIN:
             draining.drain(s, event.drain, now)
-        elif kind == agent_pb2.Event.SHUTDOWN:
+        else:
+            self._on_rare_event(event, now)
+
+    def _on_rare_event(self, event: agent_pb2.Event, now: Now) -> None:
+        s, kind = self.state, event.type
+        if kind == agent_pb2.Event.SHUTDOWN:
             self.on_master_shutdown(event.shutdown.message, now)
+        elif kind == agent_pb2.Event.SIGNAL_TASK:
+            command_tasks.send_signal(s, event.signal_task)
         elif not registration.on_event(s, event, now) and not operations.on_event(s, event, now):
             s.drop("unknown event", type=str(kind))
 
@@ -258,6 +270,9 @@ class AgentCore:
             s.journal.task(task)
         if task.executor.custom:
             executors.kill(s, task, policy, now)
+            if task.executor.abandoned and (grace_s := grace_of(policy)) is not None:
+                # An executor that is shutting down takes no more events.
+                s.terminate(task.executor, grace_s, now, send_term=False)
         else:
             command_tasks.kill(s, task, policy, now)
 

@@ -30,7 +30,7 @@ from agent.core.state.records import (
     owned_by,
     role_of,
 )
-from agent.core.tasks import check_schedule, completion_deadline, pauses
+from agent.core.tasks import check_schedule, completion_deadline, pauses, time_limits
 from mesos_py.base.clock import Now
 from mesos_py.base.local_hosts import agent_name
 from mesos_py.errors import InvalidValue, MesosPyError
@@ -257,10 +257,7 @@ class _Restorer:
             # Pin the owner before an update replaces the framework's record.
             self.s.journal.container(executor)
         if saved.ending and not saved.forced:
-            # The signal may not have been sent before the restart, so send it again.
-            self.s.terminate(
-                executor, self._remaining_grace_s(saved), self._now, send_term=not executor.custom
-            )
+            self.s.terminate(executor, self._remaining_grace_s(saved), self._now, send_term=False)
         elif saved.forced:
             executor.forced = False
             self.s.terminate(executor, 0.0, self._now)
@@ -298,7 +295,7 @@ class _Restorer:
         task = Task(key, saved.info, executor, self._launched(saved), saved.state)
         task.role = saved.role or role_of(saved.info, executor.framework)
         task.delivered, task.group = saved.delivered, saved.group
-        task.ends_with_group = saved.ends_with_group
+        task.ends_with_group, task.was_notified = saved.ends_with_group, saved.was_notified
         task.unhealthy = saved.unhealthy or self._unhealthy.get(saved.container_id, "")
         if saved.HasField("status"):
             task.status = saved.status
@@ -381,6 +378,9 @@ class _Restorer:
                 # The agent may have exited before it unlinked the volumes.
                 self.s.unlink_volumes(task)
         for executor in self.s.containers.values():
+            if executor.terminating and not (executor.forced or executor.custom):
+                # The signal may not have been sent before the restart, so send it again.
+                self.s.send_stop_signal(executor)
             self._set_timers(executor)
 
     def _repair_task(self, record_key: RecordKey) -> None:
@@ -415,14 +415,13 @@ class _Restorer:
             if executor.pid is not None and (not executor.custom or task.state == pb.TASK_RUNNING):
                 # Check state is not checkpointed, so start from scratch.
                 check_schedule.start(s, task, now)
-            limit_s = completion_deadline.limit_s(task.info)
             if executor.custom and task.delivered:
                 completion_deadline.watch(s, task, task.launched.monotonic_s, now)
-            elif not executor.custom and limit_s is not None:
+            elif not executor.custom:
+                ran_s = now.monotonic_s - task.launched.monotonic_s
                 if task.pause is not None:
-                    limit_s += task.pause.ended_s + task.pause.current_s(now.monotonic_s)
-                until_s = max(now.monotonic_s, task.launched.monotonic_s + limit_s)
-                s.timers.set(("completion", executor.container_id), until_s)
+                    ran_s -= task.pause.ended_s + task.pause.current_s(now.monotonic_s)
+                time_limits.watch(s, task, ran_s, now)
             pauses.recover(s, task, now)
 
 

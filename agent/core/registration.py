@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from typing import Final
 
 from agent.core.resources import devices
@@ -50,6 +51,7 @@ def register_call(s: AgentState, version: str, protocol_version: int) -> agent_p
         not_done=s.operations.dropped(),
         devices=s.devices.reported,
         can_pause=s.can_pause,
+        can_signal=True,
     )
     if s.archive is not None:
         register.has_history = s.archive.existed or bool(s.agent_id)
@@ -104,6 +106,8 @@ def registered(s: AgentState, event: agent_pb2.Event.Registered, now: Now) -> No
     s.master = event.master_info
     if not event.accepts_devices:
         s.devices.reported = None
+    has_limit = event.HasField("max_kill_grace_seconds")
+    s.max_grace_s = event.max_kill_grace_seconds if has_limit else math.inf
     pauses.registered(s, now, accepted=event.accepts_pauses)
     s.updates.resume(now)
     s.operations.resume(now)

@@ -111,7 +111,7 @@ async def wire(
     launcher = _posix_launcher(base, shell, fetcher)
     link = shutdown.link = _master_link(base, shell)
     docker = containerizers.docker_launcher(
-        dataclasses.asdict(flags), core_settings, shell, fetcher, metrics
+        dataclasses.asdict(flags), core_settings, shell, fetcher, metrics, launcher.signals
     )
     registration.launcher, registration.docker = launcher, docker
     if recovered.agent_id:

@@ -115,6 +115,10 @@ class DefaultExecutor:
         assert self._processes is not None
         self._processes.signal(task_id, number)
 
+    def stop(self, task_id: str, number: int) -> None:
+        assert self._processes is not None
+        self._processes.stop(task_id, number)
+
     def report(
         self,
         task: pb.TaskInfo,

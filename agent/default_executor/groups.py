@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from typing import Final, Protocol
 
 from agent.core.state.records import Exit, Reason, State
+from mesos_py.model.stopping import SIGNALS, signal_name
 from mesos_py.v1 import types_pb2 as pb
 
 # Same kill grace period as the Mesos default executor.
@@ -31,6 +32,10 @@ class Host(Protocol):
 
         A pending start is aborted and reported through `failed`.
         """
+        ...
+
+    def stop(self, task_id: str, number: int) -> None:
+        """Act like `signal`, but signal the task's program before its children."""
         ...
 
     def report(
@@ -139,7 +144,10 @@ class Groups:
             return
         force = self._host.after(grace_s, lambda: self._host.signal(task_id, signal.SIGKILL))
         task.kill_timers.append(force)
-        if first:
+        if first and task.info.kill_policy.HasField("stop"):
+            name = signal_name("signal", task.info.kill_policy.stop.signal or "SIGTERM")
+            self._host.stop(task_id, SIGNALS[name])
+        elif first:
             self._host.signal(task_id, signal.SIGTERM)
 
     def _finish(

@@ -20,7 +20,10 @@ from agent.os_level.processes import (
     Processes,
     become_subreaper,
     leads_session,
+    start_ticks,
 )
+from agent.os_level.signalling.ordered_stops import OrderedStops
+from agent.os_level.signalling.targets import Target
 from agent.os_level.spawn import Spawner, StartError, StartRequest
 from agent.os_level.users import User, Users
 from agent.os_level.volume_links import SandboxDir
@@ -59,6 +62,8 @@ class TaskProcesses:
         self._processes = Processes(
             shared=True, marker=description.MARKER, others=self._may_be_fetcher
         )
+        self._stops = OrderedStops()
+        self._stop_timer: asyncio.TimerHandle | None = None
         # Fetches in progress, by task id.
         self._preparing: dict[str, asyncio.Task[None]] = {}
         become_subreaper()
@@ -167,8 +172,26 @@ class TaskProcesses:
         else:
             self._processes.signal(task_id, number)
 
+    def stop(self, task_id: str, number: int) -> None:
+        """Act like `signal`, but signal the task's program before its children."""
+        pid = dict(self._processes.running()).get(task_id)
+        if pid is None:
+            self.signal(task_id, number)
+            return
+        self._processes.spare(task_id)
+        self._stops.begin(Target(task_id, pid, start_ticks(pid)), number)
+        self._advance_stops()
+
+    def _advance_stops(self) -> None:
+        if self._stop_timer is not None:
+            self._stop_timer.cancel()
+        self._stops.advance()
+        if (wait_s := self._stops.wait_s()) is not None:
+            self._stop_timer = asyncio.get_running_loop().call_later(wait_s, self._advance_stops)
+
     def _reap(self) -> None:
         for task_id, status in self._processes.reap():
+            self._stops.end(task_id)
             unknown = "" if status is not None else "the process was reaped elsewhere"
             self._secrets.remove(self._secrets_owner(task_id))
             self._ended(task_id, Exit(status, unknown))

@@ -60,7 +60,7 @@ class Exited(NamedTuple):
 class _Group:
     """The processes of one container."""
 
-    __slots__ = ("container_id", "has_ended", "in_grace", "orphans", "pid", "status")
+    __slots__ = ("container_id", "has_ended", "in_grace", "is_spared", "orphans", "pid", "status")
 
     def __init__(self, container_id: str, pid: int) -> None:
         self.container_id = container_id
@@ -71,6 +71,8 @@ class _Group:
         self.orphans: set[int] = set()
         # After SIGTERM, remaining processes may run until SIGKILL is requested.
         self.in_grace = False
+        # Whether other code sends the signals of the grace period.
+        self.is_spared = False
 
 
 class Processes:
@@ -145,6 +147,11 @@ class Processes:
             _kill_group(group.pid, number)
         else:
             self._signal_orphans(group, number)
+
+    def spare(self, container_id: str) -> None:
+        """Let a container's processes outlive the main one until SIGKILL, without a signal."""
+        if (group := self._groups.get(container_id)) is not None:
+            group.in_grace = group.is_spared = True
 
     def reap(self) -> list[Exited]:
         """Reap exited children and return the containers that are now empty."""
@@ -251,7 +258,7 @@ class Processes:
                 self._owner[pid] = group
                 group.orphans.add(pid)
                 found = True
-                if group.in_grace:
+                if group.in_grace and not group.is_spared:
                     _terminate_if_detached(pid, group.pid)
         return found
 

@@ -21,6 +21,8 @@ from mesos_py.base import syscalls
 _READ_BYTES: Final = 65536
 # Enough to empty the kernel's buffer, but finite if a background process keeps writing.
 _LAST_READS: Final = 256
+# Tells the relay that the task is being stopped, so that its other processes outlive the first.
+LINGER_SIGNAL: Final = signal.SIGRTMAX
 
 
 def fork_onto_terminal(rows: int, columns: int, stdin: StdinServer | None = None) -> None:
@@ -76,11 +78,29 @@ def _fork(routes: dict[int, int], child_ends: list[int], stdin: StdinServer | No
                 _copy(source, routes[source])
             elif stdin is not None:
                 stdin.serve()
+    if LINGER_SIGNAL in signal.sigpending():
+        _copy_until_closed(routes, child_ends)
     for source, target in routes.items():
         for _ in range(_LAST_READS):
             if not _copy(source, target):
                 break
     _exit_like(child)
+
+
+def _copy_until_closed(routes: dict[int, int], child_ends: list[int]) -> None:
+    """Copy until no process can write, and remove each finished source from `routes`."""
+    for fd in child_ends:
+        os.close(fd)
+    while routes:
+        selector = selectors.PollSelector()
+        for source in routes:
+            selector.register(source, selectors.EVENT_READ)
+        for key, _ in selector.select():
+            # A terminal without a writer gives EIO where a pipe gives no data.
+            with contextlib.suppress(OSError):
+                if _copy(key.fd, routes[key.fd]):
+                    continue
+            del routes[key.fd]
 
 
 def _exit_like(child: int) -> NoReturn:

@@ -53,13 +53,35 @@ class ProcessTable:
         # search asks for those of the other containers' main processes.
         self._marks: dict[int, str] = {}
 
+    def get(self, pid: int, ticks: int) -> Process | None:
+        """Return the process with this pid and start time, which may be a zombie."""
+        found = self._by_pid.get(pid)
+        return found if found is not None and found.ticks == ticks else None
+
+    def children(self, pid: int) -> list[Process]:
+        return self._children.get(pid, [])
+
+    def descendants(self, process: Process) -> list[Process]:
+        """Return a process's descendants, with parents before children."""
+        found = list(self.children(process.pid))
+        for each in found:
+            found.extend(self.children(each.pid))
+        return found
+
     def generations(
-        self, container_id: str, main: int, ticks: int, known: Mapping[int, int]
+        self,
+        container_id: str,
+        main: int,
+        ticks: int,
+        known: Mapping[int, int],
+        *,
+        nested: bool = True,
     ) -> list[list[Process]]:
         """Return a container's processes, except its output relay, with parents before children.
 
         `main` and `ticks` identify the main process. `known` has the start times of processes that
         were found before, by pid. Such a process may since have lost the parent that led to it.
+        `nested` includes the processes of nested containers.
         """
         table, children = self._by_pid, self._children
         # A pid is not reused while its session has members.
@@ -69,14 +91,14 @@ class ProcessTable:
             for each in table.values()
             if each.session == session
             or known.get(each.pid) == each.ticks
-            or (each.ticks >= ticks and self._is_marked_orphan(each, container_id, ticks))
+            or (each.ticks >= ticks and self._is_marked_orphan(each, container_id, ticks, nested))
         ]
         members = {each.pid: each for each in found}
         while found:
             new = [each for each in children[found.pop().pid] if each.pid not in members]
             members.update((each.pid, each) for each in new)
             found += new
-        if main in members and _is_relay(main):
+        if main in members and is_relay(main):
             del members[main]
         result = []
         generation = [each for each in members.values() if each.parent not in members]
@@ -85,7 +107,9 @@ class ProcessTable:
             generation = [child for each in generation for child in children[each.pid]]
         return result
 
-    def _is_marked_orphan(self, process: Process, container_id: str, ticks: int) -> bool:
+    def _is_marked_orphan(
+        self, process: Process, container_id: str, ticks: int, nested: bool
+    ) -> bool:
         """Return whether a process has the container's id, and a parent older than the container.
 
         The warden and init, which adopt orphans, are such parents.
@@ -95,7 +119,7 @@ class ProcessTable:
             return False
         if (marked := self._marks.get(process.pid)) is None:
             marked = self._marks[process.pid] = marked_container(process.pid)
-        return marked == container_id or marked.startswith(f"{container_id}..")
+        return marked == container_id or (nested and marked.startswith(f"{container_id}.."))
 
 
 def first_generation(main: int, ticks: int) -> list[Process]:
@@ -103,7 +127,7 @@ def first_generation(main: int, ticks: int) -> list[Process]:
     process = _process(main)
     if process is None or process.ticks != ticks:
         return []
-    return children_of([process]) if _is_relay(main) else [process]
+    return children_of([process]) if is_relay(main) else [process]
 
 
 def children_of(parents: Iterable[Process]) -> list[Process]:
@@ -122,7 +146,8 @@ def children_of(parents: Iterable[Process]) -> list[Process]:
     return found
 
 
-def _is_relay(pid: int) -> bool:
+def is_relay(pid: int) -> bool:
+    """Return whether a process is the output relay of a container."""
     try:
         return _RELAY in read_file(f"/proc/{pid}/cmdline")
     except OSError:

@@ -519,6 +519,9 @@ class Engine(Allocator):
     def outlooks(self) -> Mapping[str, Outlook]:
         return self.scheduler.outlooks
 
+    def waiting_since_s(self) -> float:
+        return self.scheduler.waiting_since_s
+
     def standings(self, view: ClusterView) -> Sequence[Standing]:
         order = self.make_ranking(view, self._grants, _ignore_failure)
         shares = self.shares_now(view)

@@ -50,7 +50,7 @@ from master.core.roles import guarantees, needs, past_usage, plans, policies
 from master.core.state.cluster import LIVENESS_TIMERS, STALL_S, Cluster, Options
 from master.core.state.outbox import Outbox
 from master.core.state.records import Agent, Task
-from master.core.tasks import kills
+from master.core.tasks import kills, leftovers
 from master.core.transactions import earmarks, watch
 from mesos_py.allocation import Allocator
 from mesos_py.base.clock import Now
@@ -424,6 +424,7 @@ _TIMERS: Final[dict[str, Callable[[Cluster, str, Now], object]]] = {
     "silent": offer_lifecycle.pause_expired,
     "revoke": revocation.on_deadline,
     "pause": pauses.on_timer,
+    "leftovers": leftovers.review,
     "calendar": reservations.review,
     "usage": past_usage.sample,
     "usage-store": past_usage.store,

@@ -15,6 +15,7 @@ from typing import Any, Final
 
 from master.api.stream_handler import StreamHandler
 from master.core.state.registry import JOBS
+from master.core.tasks.kills import grace_limits
 from master.flags import MasterFlags
 from master.jobs.child import Child
 from master.jobs.requests import Requests
@@ -216,6 +217,9 @@ class JobHost:
             start = message.start
             start.records.update(self._registry.encoded(JOBS))
             start.durable = self._shell.core.cluster.options.durable
+            limits = grace_limits(self._shell.core.cluster)
+            start.max_kill_grace_seconds = limits.max_seconds
+            start.revocation_kill_grace_seconds = limits.revocation_seconds
             start.log_level, start.log_format = self._flags.log_level, self._flags.log_format
         if (acls := self._guard.policy.authorizer) is not self._sent_acls:
             self._sent_acls, message.acls = acls, dump_acls(acls)

@@ -27,6 +27,7 @@ from mesos_py.v1.types_pb2 import (
     ExecutorID,
     ExecutorInfo,
     HealthCheck,
+    KillPolicy,
     Label,
     NetworkInfo,
     Offer,
@@ -65,6 +66,7 @@ def command_task(
     max_completion_s: float | None = None,
     revocation_cost: float | None = None,
     unit: UnitLabels | None = None,
+    stop: KillPolicy.Stop | None = None,
 ) -> TaskInfo:
     """Build a task that runs a command.
 
@@ -91,6 +93,7 @@ def command_task(
         revocation_cost: Seconds of work that a kill would lose. Defaults to the run time. Pass 0
             for a preemptible task, which is stopped for a fair share at any age.
         unit: The task's priority, gang, service and need.
+        stop: The result of `ordered_stop`. Without it, the task's whole process group gets SIGTERM.
 
     Raises:
         InvalidValue: An id or quantity is invalid, or the command or resources are empty.
@@ -105,6 +108,8 @@ def command_task(
     add_secret_files(task, secret_files or {})
     if kill_grace_s is not None:
         task.kill_policy.grace_period.nanoseconds = _nanoseconds("kill_grace_s", kill_grace_s)
+    if stop is not None:
+        task.kill_policy.stop.CopyFrom(stop)
     task.labels.labels.extend(_labels(labels))
     if health is not None:
         task.health_check.CopyFrom(health)

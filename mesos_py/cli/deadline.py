@@ -29,7 +29,7 @@ class Deadline:
     """A time limit, or none. As a context manager, it ends a process `grace_s` after that."""
 
     def __init__(self, timeout_s: float | None, program: str, grace_s: float = GRACE_S) -> None:
-        self._grace_s = grace_s
+        self._grace_s, self._extra_s = grace_s, 0.0
         self._at_s = math.inf if timeout_s is None else time.monotonic() + min(timeout_s, _MAX_S)
         self._program = program
         self._done = threading.Event()
@@ -42,6 +42,10 @@ class Deadline:
 
     def __exit__(self, *_: object) -> None:
         self._done.set()
+
+    def extend(self, seconds: float) -> None:
+        """Allow more time for an orderly exit."""
+        self._extra_s = seconds
 
     def left_s(self) -> float:
         return max(0.0, self._at_s - time.monotonic())
@@ -67,8 +71,9 @@ class Deadline:
             raise click.exceptions.Exit(Exit.TIMED_OUT) from None
 
     def _enforce(self) -> None:
-        # Two waits, so that a process that was suspended still gets its grace period.
-        if not self._done.wait(self.left_s()) and not self._done.wait(self._grace_s):
+        # Separate waits, so that a process that was suspended still gets its grace period.
+        wait = self._done.wait
+        if not (wait(self.left_s()) or wait(self._grace_s) or wait(self._extra_s)):
             os._exit(Exit.TIMED_OUT)
 
 

@@ -18,6 +18,7 @@ SECTIONS: Final[dict[str, dict[str, str]]] = {
         "logs": "Print the output of a task.",
         "cp": "Copy a file or folder from the sandbox of a task.",
         "exec": "Run a command in the container of a task.",
+        "signal": "Send a signal to the program of a task.",
         "kill": "Kill a task.",
         "teardown": "Remove a framework and kill all its tasks.",
     },

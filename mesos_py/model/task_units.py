@@ -28,7 +28,7 @@ LABELS: Final = (
     PAUSABLE_LABEL,
 )
 # Work with a time limit of at most this may pause other tasks. It is ten minutes plus the default
-# `kill_grace`, which is part of the limit of a job's tasks.
+# grace period of `run` and jobs, which is part of their tasks' limit.
 MAX_PAUSING_LIMIT_S: Final = 610.0
 # The longest lease on a pause that the master grants and an agent accepts.
 MAX_LEASE_S: Final = 3600.0

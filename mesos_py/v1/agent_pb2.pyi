@@ -138,6 +138,7 @@ class Call(_message.Message):
         HAS_HISTORY_FIELD_NUMBER: _builtins.int
         EXECUTOR_LAUNCHES_FIELD_NUMBER: _builtins.int
         CAN_PAUSE_FIELD_NUMBER: _builtins.int
+        CAN_SIGNAL_FIELD_NUMBER: _builtins.int
         version: _builtins.str
         protocol_version: _builtins.int
         instance: _builtins.str
@@ -160,6 +161,8 @@ class Call(_message.Message):
         """Whether ReadHistory may have anything to report. Unset if the agent does not serve it."""
         can_pause: _builtins.bool
         """Whether the agent handles PAUSE_TASK. It reports the pauses in `tasks`."""
+        can_signal: _builtins.bool
+        """Whether the agent handles SIGNAL_TASK and `KillPolicy.stop`."""
         @_builtins.property
         def agent_info(self) -> _types_pb2.AgentInfo: ...
         @_builtins.property
@@ -229,10 +232,11 @@ class Call(_message.Message):
             has_history: _builtins.bool | None = ...,
             executor_launches: _abc.Iterable[Global___Call.ExecutorLaunch] | None = ...,
             can_pause: _builtins.bool = ...,
+            can_signal: _builtins.bool = ...,
         ) -> None: ...
         _HasFieldArgType: _TypeAlias = _typing.Literal["_has_history", b"_has_history", "agent_info", b"agent_info", "has_history", b"has_history", "security_policy", b"security_policy"]  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["_has_history", b"_has_history", "access_token", b"access_token", "agent_info", b"agent_info", "attempt", b"attempt", "can_pause", b"can_pause", "capabilities", b"capabilities", "devices", b"devices", "draining", b"draining", "epoch", b"epoch", "executor_launches", b"executor_launches", "executors", b"executors", "frameworks", b"frameworks", "has_history", b"has_history", "instance", b"instance", "moved", b"moved", "not_done", b"not_done", "operations", b"operations", "origin", b"origin", "owners", b"owners", "problems", b"problems", "protocol_version", b"protocol_version", "reserved", b"reserved", "security_policy", b"security_policy", "tasks", b"tasks", "version", b"version"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["_has_history", b"_has_history", "access_token", b"access_token", "agent_info", b"agent_info", "attempt", b"attempt", "can_pause", b"can_pause", "can_signal", b"can_signal", "capabilities", b"capabilities", "devices", b"devices", "draining", b"draining", "epoch", b"epoch", "executor_launches", b"executor_launches", "executors", b"executors", "frameworks", b"frameworks", "has_history", b"has_history", "instance", b"instance", "moved", b"moved", "not_done", b"not_done", "operations", b"operations", "origin", b"origin", "owners", b"owners", "problems", b"problems", "protocol_version", b"protocol_version", "reserved", b"reserved", "security_policy", b"security_policy", "tasks", b"tasks", "version", b"version"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         _WhichOneofReturnType__has_history: _TypeAlias = _typing.Literal["has_history"]  # noqa: Y015
         _WhichOneofArgType__has_history: _TypeAlias = _typing.Literal["_has_history", b"_has_history"]  # noqa: Y015
@@ -655,6 +659,7 @@ class Event(_message.Message):
         ACKNOWLEDGE_OPERATION: Event._Type.ValueType  # 16
         SECURITY_POLICY: Event._Type.ValueType  # 17
         PAUSE_TASK: Event._Type.ValueType  # 18
+        SIGNAL_TASK: Event._Type.ValueType  # 19
 
     class Type(_Type, metaclass=_TypeEnumTypeWrapper): ...
     UNKNOWN: Event.Type.ValueType  # 0
@@ -676,6 +681,7 @@ class Event(_message.Message):
     ACKNOWLEDGE_OPERATION: Event.Type.ValueType  # 16
     SECURITY_POLICY: Event.Type.ValueType  # 17
     PAUSE_TASK: Event.Type.ValueType  # 18
+    SIGNAL_TASK: Event.Type.ValueType  # 19
 
     @_typing.final
     class Registered(_message.Message):
@@ -690,6 +696,7 @@ class Event(_message.Message):
         ACCEPTS_HEALTH_FIELD_NUMBER: _builtins.int
         ACCEPTS_DEVICES_FIELD_NUMBER: _builtins.int
         ACCEPTS_PAUSES_FIELD_NUMBER: _builtins.int
+        MAX_KILL_GRACE_SECONDS_FIELD_NUMBER: _builtins.int
         ping_timeout_seconds: _builtins.float
         """The agent reconnects if it receives no ping within this time."""
         protocol_version: _builtins.int
@@ -703,6 +710,8 @@ class Event(_message.Message):
         """Whether the master handles UPDATE_DEVICES."""
         accepts_pauses: _builtins.bool
         """Whether the master handles UPDATE_PAUSE. If not, the agent resumes all tasks."""
+        max_kill_grace_seconds: _builtins.float
+        """The longest grace period of any task or executor."""
         @_builtins.property
         def agent_id(self) -> _types_pb2.AgentID: ...
         @_builtins.property
@@ -719,12 +728,15 @@ class Event(_message.Message):
             accepts_health: _builtins.bool = ...,
             accepts_devices: _builtins.bool = ...,
             accepts_pauses: _builtins.bool = ...,
+            max_kill_grace_seconds: _builtins.float | None = ...,
         ) -> None: ...
-        _HasFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "master_info", b"master_info"]  # noqa: Y015
+        _HasFieldArgType: _TypeAlias = _typing.Literal["_max_kill_grace_seconds", b"_max_kill_grace_seconds", "agent_id", b"agent_id", "master_info", b"master_info", "max_kill_grace_seconds", b"max_kill_grace_seconds"]  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["accepts_devices", b"accepts_devices", "accepts_health", b"accepts_health", "accepts_network_usage", b"accepts_network_usage", "accepts_pauses", b"accepts_pauses", "accepts_security_status", b"accepts_security_status", "agent_id", b"agent_id", "master_info", b"master_info", "ping_timeout_seconds", b"ping_timeout_seconds", "protocol_version", b"protocol_version"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["_max_kill_grace_seconds", b"_max_kill_grace_seconds", "accepts_devices", b"accepts_devices", "accepts_health", b"accepts_health", "accepts_network_usage", b"accepts_network_usage", "accepts_pauses", b"accepts_pauses", "accepts_security_status", b"accepts_security_status", "agent_id", b"agent_id", "master_info", b"master_info", "max_kill_grace_seconds", b"max_kill_grace_seconds", "ping_timeout_seconds", b"ping_timeout_seconds", "protocol_version", b"protocol_version"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-        def WhichOneof(self, oneof_group: _Never) -> None: ...
+        _WhichOneofReturnType__max_kill_grace_seconds: _TypeAlias = _typing.Literal["max_kill_grace_seconds"]  # noqa: Y015
+        _WhichOneofArgType__max_kill_grace_seconds: _TypeAlias = _typing.Literal["_max_kill_grace_seconds", b"_max_kill_grace_seconds"]  # noqa: Y015
+        def WhichOneof(self, oneof_group: _WhichOneofArgType__max_kill_grace_seconds) -> _WhichOneofReturnType__max_kill_grace_seconds | None: ...
 
     @_typing.final
     class Refused(_message.Message):
@@ -837,6 +849,33 @@ class Event(_message.Message):
         def WhichOneof(self, oneof_group: _WhichOneofArgType__message) -> _WhichOneofReturnType__message | None: ...
         @_typing.overload
         def WhichOneof(self, oneof_group: _WhichOneofArgType__reason) -> _WhichOneofReturnType__reason | None: ...
+
+    @_typing.final
+    class SignalTask(_message.Message):
+        """Sends a signal to the program of a running command task. Requires `Register.can_signal`."""
+
+        DESCRIPTOR: _descriptor.Descriptor
+
+        FRAMEWORK_ID_FIELD_NUMBER: _builtins.int
+        TASK_ID_FIELD_NUMBER: _builtins.int
+        SIGNAL_FIELD_NUMBER: _builtins.int
+        signal: _builtins.str
+        @_builtins.property
+        def framework_id(self) -> _types_pb2.FrameworkID: ...
+        @_builtins.property
+        def task_id(self) -> _types_pb2.TaskID: ...
+        def __init__(
+            self,
+            *,
+            framework_id: _types_pb2.FrameworkID | None = ...,
+            task_id: _types_pb2.TaskID | None = ...,
+            signal: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _typing.Literal["framework_id", b"framework_id", "task_id", b"task_id"]  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["framework_id", b"framework_id", "signal", b"signal", "task_id", b"task_id"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
 
     @_typing.final
     class PauseTask(_message.Message):
@@ -1179,6 +1218,7 @@ class Event(_message.Message):
     ACKNOWLEDGE_OPERATION_FIELD_NUMBER: _builtins.int
     SECURITY_POLICY_FIELD_NUMBER: _builtins.int
     PAUSE_TASK_FIELD_NUMBER: _builtins.int
+    SIGNAL_TASK_FIELD_NUMBER: _builtins.int
     type: Global___Event.Type.ValueType
     @_builtins.property
     def registered(self) -> Global___Event.Registered: ...
@@ -1218,6 +1258,8 @@ class Event(_message.Message):
 
     @_builtins.property
     def pause_task(self) -> Global___Event.PauseTask: ...
+    @_builtins.property
+    def signal_task(self) -> Global___Event.SignalTask: ...
     def __init__(
         self,
         *,
@@ -1240,10 +1282,11 @@ class Event(_message.Message):
         acknowledge_operation: Global___Event.AcknowledgeOperation | None = ...,
         security_policy: _security_pb2.Revision | None = ...,
         pause_task: Global___Event.PauseTask | None = ...,
+        signal_task: Global___Event.SignalTask | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["acknowledge", b"acknowledge", "acknowledge_operation", b"acknowledge_operation", "apply_operation", b"apply_operation", "drain", b"drain", "executor_message", b"executor_message", "kill_task", b"kill_task", "pause_task", b"pause_task", "ping", b"ping", "reconcile", b"reconcile", "refused", b"refused", "registered", b"registered", "repeat_updates", b"repeat_updates", "run_tasks", b"run_tasks", "security_policy", b"security_policy", "shutdown", b"shutdown", "shutdown_executor", b"shutdown_executor", "shutdown_framework", b"shutdown_framework", "update_framework", b"update_framework"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["acknowledge", b"acknowledge", "acknowledge_operation", b"acknowledge_operation", "apply_operation", b"apply_operation", "drain", b"drain", "executor_message", b"executor_message", "kill_task", b"kill_task", "pause_task", b"pause_task", "ping", b"ping", "reconcile", b"reconcile", "refused", b"refused", "registered", b"registered", "repeat_updates", b"repeat_updates", "run_tasks", b"run_tasks", "security_policy", b"security_policy", "shutdown", b"shutdown", "shutdown_executor", b"shutdown_executor", "shutdown_framework", b"shutdown_framework", "signal_task", b"signal_task", "update_framework", b"update_framework"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["acknowledge", b"acknowledge", "acknowledge_operation", b"acknowledge_operation", "apply_operation", b"apply_operation", "drain", b"drain", "executor_message", b"executor_message", "kill_task", b"kill_task", "pause_task", b"pause_task", "ping", b"ping", "reconcile", b"reconcile", "refused", b"refused", "registered", b"registered", "repeat_updates", b"repeat_updates", "run_tasks", b"run_tasks", "security_policy", b"security_policy", "shutdown", b"shutdown", "shutdown_executor", b"shutdown_executor", "shutdown_framework", b"shutdown_framework", "type", b"type", "update_framework", b"update_framework"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["acknowledge", b"acknowledge", "acknowledge_operation", b"acknowledge_operation", "apply_operation", b"apply_operation", "drain", b"drain", "executor_message", b"executor_message", "kill_task", b"kill_task", "pause_task", b"pause_task", "ping", b"ping", "reconcile", b"reconcile", "refused", b"refused", "registered", b"registered", "repeat_updates", b"repeat_updates", "run_tasks", b"run_tasks", "security_policy", b"security_policy", "shutdown", b"shutdown", "shutdown_executor", b"shutdown_executor", "shutdown_framework", b"shutdown_framework", "signal_task", b"signal_task", "type", b"type", "update_framework", b"update_framework"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

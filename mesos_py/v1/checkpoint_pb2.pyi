@@ -336,6 +336,7 @@ class Task(_message.Message):
     OWNER_FIELD_NUMBER: _builtins.int
     ROLE_FIELD_NUMBER: _builtins.int
     PAUSE_FIELD_NUMBER: _builtins.int
+    WAS_NOTIFIED_FIELD_NUMBER: _builtins.int
     container_id: _builtins.str
     launched: _builtins.float
     """Launch time as Unix time, on the master's clock if it sent one."""
@@ -354,6 +355,8 @@ class Task(_message.Message):
     """The task is being killed because another task in its group failed or was killed."""
     role: _builtins.str
     """The role that it was launched in. Empty in records of 0.2.0 and earlier."""
+    was_notified: _builtins.bool
+    """Whether the task has had the notice of its time limit."""
     @_builtins.property
     def framework_id(self) -> _types_pb2.FrameworkID: ...
     @_builtins.property
@@ -390,10 +393,11 @@ class Task(_message.Message):
         owner: Global___Owner | None = ...,
         role: _builtins.str = ...,
         pause: Global___Pause | None = ...,
+        was_notified: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_kill_reason", b"_kill_reason", "_launched_monotonic", b"_launched_monotonic", "framework_id", b"framework_id", "info", b"info", "kill", b"kill", "kill_reason", b"kill_reason", "launched_monotonic", b"launched_monotonic", "owner", b"owner", "pause", b"pause", "status", b"status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_kill_reason", b"_kill_reason", "_launched_monotonic", b"_launched_monotonic", "container_id", b"container_id", "delivered", b"delivered", "ends_with_group", b"ends_with_group", "framework_id", b"framework_id", "group", b"group", "info", b"info", "kill", b"kill", "kill_message", b"kill_message", "kill_reason", b"kill_reason", "launched", b"launched", "launched_monotonic", b"launched_monotonic", "owner", b"owner", "pause", b"pause", "role", b"role", "state", b"state", "status", b"status", "unhealthy", b"unhealthy"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_kill_reason", b"_kill_reason", "_launched_monotonic", b"_launched_monotonic", "container_id", b"container_id", "delivered", b"delivered", "ends_with_group", b"ends_with_group", "framework_id", b"framework_id", "group", b"group", "info", b"info", "kill", b"kill", "kill_message", b"kill_message", "kill_reason", b"kill_reason", "launched", b"launched", "launched_monotonic", b"launched_monotonic", "owner", b"owner", "pause", b"pause", "role", b"role", "state", b"state", "status", b"status", "unhealthy", b"unhealthy", "was_notified", b"was_notified"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__kill_reason: _TypeAlias = _typing.Literal["kill_reason"]  # noqa: Y015
     _WhichOneofArgType__kill_reason: _TypeAlias = _typing.Literal["_kill_reason", b"_kill_reason"]  # noqa: Y015

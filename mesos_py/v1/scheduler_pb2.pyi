@@ -1058,6 +1058,7 @@ class Event(_message.Message):
         MASTER_INFO_FIELD_NUMBER: _builtins.int
         GUARANTEED_SHARE_FIELD_NUMBER: _builtins.int
         PROTOCOL_VERSION_FIELD_NUMBER: _builtins.int
+        GRACE_LIMITS_FIELD_NUMBER: _builtins.int
         heartbeat_interval_seconds: _builtins.float
         protocol_version: _builtins.int
         """The negotiated protocol version."""
@@ -1069,6 +1070,8 @@ class Event(_message.Message):
         def guaranteed_share(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.Resource]:
             """Resources guaranteed to the framework's roles, if any."""
 
+        @_builtins.property
+        def grace_limits(self) -> _types_pb2.GraceLimits: ...
         def __init__(
             self,
             *,
@@ -1077,10 +1080,11 @@ class Event(_message.Message):
             master_info: _types_pb2.MasterInfo | None = ...,
             guaranteed_share: _abc.Iterable[_types_pb2.Resource] | None = ...,
             protocol_version: _builtins.int | None = ...,
+            grace_limits: _types_pb2.GraceLimits | None = ...,
         ) -> None: ...
-        _HasFieldArgType: _TypeAlias = _typing.Literal["_heartbeat_interval_seconds", b"_heartbeat_interval_seconds", "_protocol_version", b"_protocol_version", "framework_id", b"framework_id", "heartbeat_interval_seconds", b"heartbeat_interval_seconds", "master_info", b"master_info", "protocol_version", b"protocol_version"]  # noqa: Y015
+        _HasFieldArgType: _TypeAlias = _typing.Literal["_heartbeat_interval_seconds", b"_heartbeat_interval_seconds", "_protocol_version", b"_protocol_version", "framework_id", b"framework_id", "grace_limits", b"grace_limits", "heartbeat_interval_seconds", b"heartbeat_interval_seconds", "master_info", b"master_info", "protocol_version", b"protocol_version"]  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["_heartbeat_interval_seconds", b"_heartbeat_interval_seconds", "_protocol_version", b"_protocol_version", "framework_id", b"framework_id", "guaranteed_share", b"guaranteed_share", "heartbeat_interval_seconds", b"heartbeat_interval_seconds", "master_info", b"master_info", "protocol_version", b"protocol_version"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["_heartbeat_interval_seconds", b"_heartbeat_interval_seconds", "_protocol_version", b"_protocol_version", "framework_id", b"framework_id", "grace_limits", b"grace_limits", "guaranteed_share", b"guaranteed_share", "heartbeat_interval_seconds", b"heartbeat_interval_seconds", "master_info", b"master_info", "protocol_version", b"protocol_version"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         _WhichOneofReturnType__heartbeat_interval_seconds: _TypeAlias = _typing.Literal["heartbeat_interval_seconds"]  # noqa: Y015
         _WhichOneofArgType__heartbeat_interval_seconds: _TypeAlias = _typing.Literal["_heartbeat_interval_seconds", b"_heartbeat_interval_seconds"]  # noqa: Y015

@@ -1773,21 +1773,98 @@ Global___CommandInfo: _TypeAlias = CommandInfo  # noqa: Y015
 class KillPolicy(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
+    @_typing.final
+    class Stop(_message.Message):
+        """mesos-py extension. With it, the task's program gets the signal first, and its children when
+        it has exited. Without it, the whole process group gets SIGTERM at once.
+        """
+
+        DESCRIPTOR: _descriptor.Descriptor
+
+        SIGNAL_FIELD_NUMBER: _builtins.int
+        AFTER_FIELD_NUMBER: _builtins.int
+        NOTICE_SIGNAL_FIELD_NUMBER: _builtins.int
+        NOTICE_AFTER_FIELD_NUMBER: _builtins.int
+        signal: _builtins.str
+        """A name such as "SIGINT". Default: the image's STOPSIGNAL, or else SIGTERM."""
+        notice_signal: _builtins.str
+        """A signal for the program, and the run time after which to send it."""
+        @_builtins.property
+        def after(self) -> Global___DurationInfo:
+            """The run time after which the agent stops the task, with its grace period. The task ends with
+            REASON_MAX_COMPLETION_TIME_REACHED. The master plans only with `max_completion_time`, which
+            should therefore be this time plus the grace period. This field and the following ones are
+            for command tasks, and are ignored in a kill request.
+            """
+
+        @_builtins.property
+        def notice_after(self) -> Global___DurationInfo: ...
+        def __init__(
+            self,
+            *,
+            signal: _builtins.str | None = ...,
+            after: Global___DurationInfo | None = ...,
+            notice_signal: _builtins.str | None = ...,
+            notice_after: Global___DurationInfo | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _typing.Literal["_notice_signal", b"_notice_signal", "_signal", b"_signal", "after", b"after", "notice_after", b"notice_after", "notice_signal", b"notice_signal", "signal", b"signal"]  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["_notice_signal", b"_notice_signal", "_signal", b"_signal", "after", b"after", "notice_after", b"notice_after", "notice_signal", b"notice_signal", "signal", b"signal"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        _WhichOneofReturnType__notice_signal: _TypeAlias = _typing.Literal["notice_signal"]  # noqa: Y015
+        _WhichOneofArgType__notice_signal: _TypeAlias = _typing.Literal["_notice_signal", b"_notice_signal"]  # noqa: Y015
+        _WhichOneofReturnType__signal: _TypeAlias = _typing.Literal["signal"]  # noqa: Y015
+        _WhichOneofArgType__signal: _TypeAlias = _typing.Literal["_signal", b"_signal"]  # noqa: Y015
+        @_typing.overload
+        def WhichOneof(self, oneof_group: _WhichOneofArgType__notice_signal) -> _WhichOneofReturnType__notice_signal | None: ...
+        @_typing.overload
+        def WhichOneof(self, oneof_group: _WhichOneofArgType__signal) -> _WhichOneofReturnType__signal | None: ...
+
     GRACE_PERIOD_FIELD_NUMBER: _builtins.int
+    STOP_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def grace_period(self) -> Global___DurationInfo: ...
+    @_builtins.property
+    def stop(self) -> Global___KillPolicy.Stop: ...
     def __init__(
         self,
         *,
         grace_period: Global___DurationInfo | None = ...,
+        stop: Global___KillPolicy.Stop | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["grace_period", b"grace_period"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["grace_period", b"grace_period", "stop", b"stop"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["grace_period", b"grace_period"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["grace_period", b"grace_period", "stop", b"stop"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___KillPolicy: _TypeAlias = KillPolicy  # noqa: Y015
+
+@_typing.final
+class GraceLimits(_message.Message):
+    """mesos-py extension: the longest grace periods that a master allows."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    MAX_SECONDS_FIELD_NUMBER: _builtins.int
+    REVOCATION_SECONDS_FIELD_NUMBER: _builtins.int
+    max_seconds: _builtins.float
+    """Its --max-kill-grace."""
+    revocation_seconds: _builtins.float
+    """Its --revocation-kill-grace, which applies when other work needs the task's resources."""
+    def __init__(
+        self,
+        *,
+        max_seconds: _builtins.float = ...,
+        revocation_seconds: _builtins.float = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["max_seconds", b"max_seconds", "revocation_seconds", b"revocation_seconds"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___GraceLimits: _TypeAlias = GraceLimits  # noqa: Y015
 
 @_typing.final
 class CheckInfo(_message.Message):

@@ -4,15 +4,23 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import os
 from collections.abc import Callable, Coroutine
+from pathlib import Path
 from typing import Any, Final
 
 from agent.containers.docker.engine import Engine, EngineError, EngineRejected, EngineUnreachable
+from agent.containers.docker.exit_status import ContainerState
 from agent.containers.docker.limits import limits_of
 from agent.containers.docker.records import Container, Phase
 from agent.containers.docker.retries import MAX_RETRY_S, Attempts
 from agent.containers.docker.settings import DockerSettings
+from agent.containers.signals import TaskSignals
 from agent.core.state.effects import Signal
+from agent.os_level.processes import start_ticks
+from agent.os_level.signalling.targets import Target
+from mesos_py.errors import InvalidValue
+from mesos_py.model.stopping import signal_name
 from mesos_py.telemetry import logs
 
 log = logs.get("agent.docker")
@@ -29,10 +37,44 @@ class ContainerControl:
         engine: Engine,
         settings: DockerSettings,
         spawn: Callable[[Coroutine[Any, Any, None]], object],
+        signals: TaskSignals | None = None,
     ) -> None:
         self._engine = engine
         self.settings = settings
         self._spawn = spawn
+        self.signals = signals
+
+    def locate(self, container: Container, found: ContainerState) -> None:
+        """Note how to signal a started container.
+
+        The agent can reach its processes only if it runs as root and sees the pids of dockerd.
+        Otherwise dockerd signals the init, which passes the signal to the whole process group.
+        """
+        with contextlib.suppress(InvalidValue):
+            container.image_signal = signal_name("STOPSIGNAL", found.stop_signal)
+        with contextlib.suppress(OSError):
+            if found.has_init and found.docker_id in Path(f"/proc/{found.pid}/cgroup").read_text():
+                os.kill(found.pid, 0)
+                ticks = start_ticks(found.pid)
+                container.target = Target(container.container_id, found.pid, ticks, has_init=True)
+
+    async def notify(self, container: Container, number: int) -> None:
+        """Send a signal to the container's program."""
+        if self.signals is not None and container.target is not None:
+            self.signals.notify(container.target, number)
+            return
+        try:
+            await self._engine.kill(container.docker_id, number)
+        except EngineError as error:
+            log.warning("signal not delivered", container=container.container_id, error=error)
+
+    async def _signal(self, container: Container) -> None:
+        number, signals = int(container.signal_number or Signal.KILL), self.signals
+        is_ordered = container.signal is Signal.TERM and container.stop_signal is not None
+        if is_ordered and container.target is not None and signals and signals.can_stop:
+            signals.stop(container.target, number)
+        else:
+            await self._engine.kill(container.docker_id, number)
 
     async def kill_until_gone(self, container: Container) -> None:
         """Signal the container until it exits. SIGTERM is delivered once; SIGKILL is repeated."""
@@ -41,7 +83,7 @@ class ContainerControl:
             number = container.signal or Signal.KILL
             container.kill_requested.clear()
             try:
-                await self._engine.kill(container.docker_id, int(number))
+                await self._signal(container)
                 container.stuck = False
             except EngineRejected as error:
                 # The container has probably exited. Inspect it in any case.

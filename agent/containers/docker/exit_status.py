@@ -24,6 +24,9 @@ class ContainerState:
     # IP addresses on Docker networks.
     addresses: tuple[str, ...]
     tty: bool = False
+    # The image's STOPSIGNAL as written, and whether dockerd has added an init process.
+    stop_signal: str = ""
+    has_init: bool = False
 
     @property
     def alive(self) -> bool:
@@ -69,6 +72,8 @@ def parse_state(inspected: Mapping[str, Any]) -> ContainerState:
         error=str(state.get("Error") or ""),
         labels=config.get("Labels") or {},
         tty=bool(config.get("Tty")),
+        stop_signal=str(config.get("StopSignal") or ""),
+        has_init=bool((inspected.get("HostConfig") or {}).get("Init")),
         addresses=tuple(
             str(each[name])
             for each in networks.values()

@@ -40,6 +40,7 @@ from agent.containers.docker.statistics import usage_of
 from agent.containers.docker.stdin import STDIN_CUT, Attachments
 from agent.containers.docker.weights import ParentWeights
 from agent.containers.events import ContainerEvents
+from agent.containers.signals import TaskSignals
 from agent.core.recovery import SavedContainer
 from agent.core.state.effects import ContainerSpec, Signal
 from agent.core.state.records import Exit
@@ -49,6 +50,7 @@ from agent.isolation.base import Limitation
 from agent.os_level.processes import start_ticks
 from agent.os_level.sandbox import STDOUT
 from mesos_py.errors import MesosPyError, Unavailable
+from mesos_py.model.stopping import SIGNALS
 from mesos_py.resources import Resources
 from mesos_py.telemetry import logs
 from mesos_py.telemetry.metrics import Metrics
@@ -78,15 +80,19 @@ class DockerLauncher:
         events: ContainerEvents,
         fetcher: UriFetcher,
         metrics: Metrics,
+        signals: TaskSignals | None = None,
     ) -> None:
-        """Create the launcher. `endpoint` is the address of the agent's executor service."""
+        """Create the launcher. `endpoint` is the address of the agent's executor service.
+
+        Without `signals`, every signal goes through dockerd.
+        """
         self.settings = settings
         self._work_dir = work_dir
         self._events = events
         self._engine = Engine(settings)
         self._starter = ContainerStarter(self._engine, settings, work_dir, endpoint, fetcher)
         self._remover = ContainerRemover(self._engine)
-        self._control = ContainerControl(self._engine, settings, self._spawn)
+        self._control = ContainerControl(self._engine, settings, self._spawn, signals)
         self.stdin = Attachments(self._engine, work_dir)
         self._execs = ExecRunner(self._engine)
         self._containers: dict[str, Container] = {}
@@ -99,6 +105,7 @@ class DockerLauncher:
         self._exited: dict[str, str] = {}
         # Checkpointed containers that `recover` has yet to take up, and their last signals.
         self._expected: dict[str, Signal | None] = {}
+        self._expected_stops: dict[str, str] = {}
         # Set once the event stream has connected for the first time.
         self._connected = asyncio.Event()
         self._files = ThreadPoolExecutor(FILE_THREADS, thread_name_prefix="docker-files")
@@ -195,6 +202,20 @@ class DockerLauncher:
         if first and container.phase is Phase.RUNNING:
             self._spawn(self._control.kill_until_gone(container))
 
+    def stop(self, container_id: str, name: str) -> None:
+        """Act like `kill` with TERM, but send the signal `name` to the processes in order."""
+        if container_id in self._expected:
+            self._expected_stops[container_id] = name
+        if (container := self._containers.get(container_id)) is not None:
+            container.stop_signal = name
+        self.kill(container_id, Signal.TERM)
+
+    def notify(self, container_id: str, name: str) -> None:
+        """Send a signal to the program of a running container."""
+        container = self._containers.get(container_id)
+        if container is not None and container.phase is Phase.RUNNING:
+            self._spawn(self._control.notify(container, SIGNALS[name]))
+
     def freezer(self, container_id: str) -> DockerFreezer | None:
         """Return the means to pause a container, or None if it has exited."""
         container = self._containers.get(container_id)
@@ -267,6 +288,7 @@ class DockerLauncher:
         for each in saved:
             container = Container(each.container_id, agent_id, without_volumes(each.resources))
             container.signal = self._expected.pop(each.container_id, None)
+            container.stop_signal = self._expected_stops.pop(each.container_id, None)
             self._supervise(container, self._recover_container(container, each))
         return self._spawn(self._remove_orphans(agent_id))
 
@@ -379,6 +401,8 @@ class DockerLauncher:
         tty = found is not None and found.tty
         copier = container.copier = LogCopier(self._engine, docker_id, files, self._files, tty=tty)
         await copier.start(resume=resume, terminal=self.stdin.terminal(container.container_id))
+        if found is not None:
+            self._control.locate(container, found)
         container.phase = Phase.RUNNING
         self._weights.changed()
         if found is not None and found.addresses:
@@ -402,7 +426,7 @@ class DockerLauncher:
 
     def _ended(self, container: Container, found: ContainerState | None) -> None:
         container_id = container.container_id
-        exit = found.exit(container.signal) if found is not None else Exit(None, GONE)
+        exit = found.exit(container.signal_number) if found is not None else Exit(None, GONE)
         if found is not None and found.oom_killed and not container.oom_kills:
             # The "oom" event was missed or has not arrived yet.
             self._oom_kills.inc()
@@ -520,6 +544,8 @@ class DockerLauncher:
 
     def _forget(self, container: Container) -> None:
         self.stdin.forget(container.container_id)
+        if self._control.signals is not None:
+            self._control.signals.forget(container.container_id)
         self._containers.pop(container.container_id, None)
         self._by_docker_id.pop(container.docker_id, None)
         self._weights.changed()

@@ -157,7 +157,7 @@ _REJECTED: Final = {
     "tty": "is set by container.tty_info",
     "interactive": "is not supported: tasks have no stdin",
     "attach": "is not supported: output goes to the sandbox",
-    "stop-signal": "is not supported: tasks are stopped with SIGTERM",
+    "stop-signal": "is set by the task's kill_policy, a job's kill_signal or run --kill-signal",
     "stop-timeout": "is set by the task's kill_policy",
     "link": "names a container that the agent does not know",
     "volumes-from": "names a container that the agent does not know",

@@ -9,6 +9,8 @@ from dataclasses import dataclass, field
 from agent.containers.docker.limits import Limits
 from agent.containers.docker.log_copier import LogCopier
 from agent.core.state.effects import Signal
+from agent.os_level.signalling.targets import Target
+from mesos_py.model.stopping import SIGNALS
 from mesos_py.resources import Resources
 
 
@@ -34,6 +36,12 @@ class Container:
     exited: bool = False
     # The last requested signal, and an event that is set on each request and on exit.
     signal: Signal | None = None
+    # For an ordered stop: the name of the signal that stands for TERM, or "" for the default.
+    stop_signal: str | None = None
+    # The name of the image's STOPSIGNAL, or "".
+    image_signal: str = ""
+    # Set if the agent can signal the container's processes itself.
+    target: Target | None = None
     kill_requested: asyncio.Event = field(default_factory=asyncio.Event)
     # Set when the container should be inspected again.
     changed: asyncio.Event = field(default_factory=asyncio.Event)
@@ -48,3 +56,10 @@ class Container:
     pause_cancelled: bool = False
     oom_kills: int = 0
     copier: LogCopier | None = None
+
+    @property
+    def signal_number(self) -> int | None:
+        """The number of the last requested signal."""
+        if self.signal is Signal.TERM and self.stop_signal is not None:
+            return SIGNALS.get(self.stop_signal or self.image_signal, self.signal)
+        return self.signal

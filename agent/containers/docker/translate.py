@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from pathlib import PurePosixPath
 from typing import Any, Final
 
-from agent.containers.conventions import AGENT, CA, TERM_TRAP, agent_variables
+from agent.containers.conventions import AGENT, CA, agent_variables
 from agent.containers.docker import devices, parameters
 from agent.containers.docker import settings as known
 from agent.containers.docker.limits import limits_of
@@ -22,6 +22,7 @@ from agent.core.state.effects import ContainerSpec
 from agent.core.state.volume_mounts import PATH_FIELD, VolumeMount
 from agent.core.tasks.images import SANDBOX, mount_target
 from agent.core.tasks.nested import terminal_size
+from agent.os_level.signalling.recipients import TERM_TRAP
 from agent.volumes.secrets import SecretStore
 from agent.volumes.store import path_of
 from mesos_py.base.enums import name_of

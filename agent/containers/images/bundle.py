@@ -21,6 +21,7 @@ log = logs.get("agent.images")
 FORMAT: Final = "1"
 _FORMAT_KEY: Final = "mesos_py.format"
 _DIGEST_KEY: Final = "mesos_py.image_digest"
+_STOP_SIGNAL_KEY: Final = "org.opencontainers.image.stopSignal"
 _DELETE_TIMEOUT_S: Final = 30.0
 # Far longer than runc takes to read the description of a process.
 _EXEC_FILE_AGE_S: Final = 600.0
@@ -46,9 +47,10 @@ class Bundle:
         self.path.parent.mkdir(0o700, exist_ok=True)
         self.path.mkdir(0o700)
 
-    def write_config(self, config: Json, digest: str) -> None:
+    def write_config(self, config: Json, digest: str, stop_signal: str = "") -> None:
         """Write config.json. It is not synced, because no container survives a reboot."""
         annotations = {_FORMAT_KEY: FORMAT, _DIGEST_KEY: digest}
+        annotations |= {_STOP_SIGNAL_KEY: stop_signal} if stop_signal else {}
         (self.path / "config.json").write_text(json.dumps(config | {"annotations": annotations}))
 
     def read_config(self) -> Json:
@@ -65,6 +67,13 @@ class Bundle:
             reason = f"has format {version}, and this release reads format {FORMAT}"
             raise InvalidValue("bundle", str(self.path), reason)
         return str(annotations[_DIGEST_KEY])
+
+    def stop_signal(self) -> str:
+        """Return the name of the image's STOPSIGNAL, or "" if it is unknown."""
+        try:
+            return str(self.read_config()["annotations"].get(_STOP_SIGNAL_KEY, ""))
+        except (OSError, ValueError):
+            return ""
 
     def run_command(self) -> list[str]:
         """Return the command that runs the container, relays its streams and exits as it does."""

@@ -15,6 +15,7 @@ from agent.core.tasks.launch import SHELL
 from agent.core.tasks.nested import NestedSpec
 from agent.devices.oci import apply_edits
 from agent.isolation.base import Preparation
+from agent.os_level.signalling.recipients import TERM_TRAP
 from mesos_py.errors import InvalidValue
 from mesos_py.model.images import normalize_path
 from mesos_py.v1 import types_pb2 as pb
@@ -101,7 +102,7 @@ def _arguments(
 ) -> list[str]:
     """Combine the command with the image's, by the rules that Mesos has for the container type."""
     if command.shell or not command.HasField("shell"):
-        return [*(entrypoint or [SHELL]), "-c", conventions.TERM_TRAP + command.value]
+        return [*(entrypoint or [SHELL]), "-c", TERM_TRAP + command.value]
     if command.value and not is_docker:
         return [*(entrypoint or ()), command.value, *command.arguments[1:]]
     given = [command.value, *command.arguments] if command.value else list(command.arguments)

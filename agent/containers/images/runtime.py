@@ -11,6 +11,7 @@ from __future__ import annotations
 import asyncio
 import io
 import os
+import platform
 import shutil
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -23,6 +24,8 @@ from agent.containers.images import mounts, oci
 from agent.containers.images.accounts import image_user
 from agent.containers.images.binds import Bind, Binds
 from agent.containers.images.bundle import Bundle, bundle_ids
+from agent.containers.images.store.core.manifests import parse_stop_signal
+from agent.containers.images.store.directory import config_blob
 from agent.containers.images.store.manager import Image, ImageStore
 from agent.core.recovery import SavedContainer
 from agent.core.state.effects import ContainerSpec
@@ -35,6 +38,7 @@ from agent.os_level.users import User
 from mesos_py.errors import InvalidValue
 from mesos_py.executor.environment import CA_FILE, ENDPOINT
 from mesos_py.model.images import has_image
+from mesos_py.model.stopping import signal_name
 from mesos_py.telemetry import logs
 from mesos_py.telemetry.metrics import Metrics
 
@@ -175,7 +179,7 @@ class ImageRuntime:
         mounted = mounts.mount_binds(bundle.path, binds)
         cgroup_v2 = (mounts.CGROUPS / "cgroup.controllers").exists()
         config = oci.configuration(spec, process, mounted, cgroup_v2=cgroup_v2)
-        bundle.write_config(config, image.digest)
+        bundle.write_config(config, image.digest, _stop_signal(image))
 
     def _agent_binds(self, bundle: Bundle, spec: ContainerSpec) -> dict[str, Bind]:
         """Return the files that the agent provides, by target."""
@@ -266,6 +270,10 @@ class ImageRuntime:
             report()
         return True
 
+    def stop_signal(self, container_id: str) -> str:
+        """Return the name of the STOPSIGNAL of a container's image, or "" if it has none."""
+        return self._containers[container_id].bundle.stop_signal()
+
     def is_starting(self, container_id: str) -> bool:
         return not self._containers[container_id].bundle.has_started()
 
@@ -293,6 +301,15 @@ class ImageRuntime:
         self.store.release(container_id)
         self._removals.submit(container.close_namespace)
         self._removals.submit(container.bundle.remove)
+
+
+def _stop_signal(image: Image) -> str:
+    try:
+        given = parse_stop_signal(config_blob(image.rootfs.parent, platform.machine()))
+        return signal_name("STOPSIGNAL", given) if given else ""
+    except (OSError, InvalidValue) as error:
+        log.warning("ignoring the image's STOPSIGNAL", image=image.digest, error=error)
+        return ""
 
 
 def _identity(user: User) -> oci.Identity:

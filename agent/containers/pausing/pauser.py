@@ -1,7 +1,7 @@
 """Execution of the core's PauseContainer and ResumeContainer effects.
 
     pause:  take a lease from the warden -> freeze
-    resume: thaw -> release the lease -> deliver a SIGTERM that had to wait
+    resume: thaw -> release the lease -> deliver the signals that had to wait
 
 A container is therefore frozen only while the warden knows how and when to thaw it.
 """
@@ -10,13 +10,19 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final, Protocol
 
 from agent.containers.pausing.freezer import Freezer
 from agent.containers.pausing.lease_client import LeaseClient
-from agent.containers.router import Containerizer
-from agent.core.state.effects import KillContainer, PauseContainer, ResumeContainer, Signal
+from agent.containers.router import Containerizer, send_signal
+from agent.core.state.effects import (
+    KillContainer,
+    PauseContainer,
+    ResumeContainer,
+    Signal,
+    SignalContainer,
+)
 from mesos_py.errors import MesosPyError
 from mesos_py.telemetry import logs
 from mesos_py.telemetry.metrics import Metrics
@@ -26,6 +32,8 @@ log = logs.get("agent.pauses")
 THAW_RETRY_S: Final = 1.0
 # The number of a thaw that the core has not asked for. It ignores the result.
 _UNASKED: Final = -1
+# How many signals are kept for a paused container.
+_MAX_OWED: Final = 64
 
 
 class PauseEvents(Protocol):
@@ -42,7 +50,8 @@ class _Container:
     order: PauseContainer | ResumeContainer
     freezer: Freezer | None = None
     worker: asyncio.Task[None] | None = None
-    owes_sigterm: bool = False
+    # The signals that wait for the thaw.
+    owed: list[KillContainer | SignalContainer] = field(default_factory=list)
 
 
 class Pauser:
@@ -87,21 +96,22 @@ class Pauser:
         if container.worker is None:
             container.worker = asyncio.create_task(self._work(container))
 
-    def kill(self, effect: KillContainer) -> None:
-        """Signal a container. SIGTERM waits until the container is thawed, but SIGKILL does not.
+    def kill(self, effect: KillContainer | SignalContainer) -> None:
+        """Signal a container. Every signal but SIGKILL waits until the container is thawed.
 
         A signal to a paused Docker container can thaw its cgroup without dockerd noticing.
         """
         container = self._containers.get(effect.container_id)
+        is_forced = isinstance(effect, KillContainer) and effect.signal is Signal.KILL
+        if container is None or is_forced:
+            send_signal(self._launcher, effect)
         if container is not None:
-            container.owes_sigterm = effect.signal is Signal.TERM
-        if container is None or not container.owes_sigterm:
-            self._launcher.kill(effect.container_id, effect.signal)
+            container.owed = [] if is_forced else [*container.owed[-_MAX_OWED:], effect]
 
     def forget(self, container_id: str) -> None:
         """Release an exited container's lease, and thaw any process that has outlived it."""
         if (container := self._containers.get(container_id)) is not None:
-            container.owes_sigterm = False
+            container.owed.clear()
             self.apply(ResumeContainer(container_id, _UNASKED))
 
     async def _work(self, container: _Container) -> None:
@@ -119,8 +129,8 @@ class Pauser:
         if isinstance(order, ResumeContainer):
             del self._containers[container_id]
             self._leases.release(container_id)
-            if container.owes_sigterm:
-                self._launcher.kill(container_id, Signal.TERM)
+            for effect in container.owed:
+                send_signal(self._launcher, effect)
         self._events.pause_applied(container_id, order.number, error)
 
     async def _try(self, container: _Container, order: PauseContainer | ResumeContainer) -> str:

@@ -77,6 +77,11 @@ class Orphans:
         self._orphans.signal(container_id, number)
         self._detached.signal(container_id, number)
 
+    def spare(self, container_id: str) -> None:
+        """Let a container's processes outlive the main one until SIGKILL, without a signal."""
+        self._orphans.spare(container_id)
+        self._detached.spare(container_id)
+
     def kill_all(self) -> None:
         """Kill all tracked containers, including nested ones."""
         for container_id in [*(each for each, _ in self._orphans.running()), *self._detached.ids()]:

@@ -93,6 +93,11 @@ class PidfdWatcher:
             with contextlib.suppress(ProcessLookupError, PermissionError):
                 syscalls.pidfd_send_signal(pidfd, number)
 
+    def spare(self, container_id: str) -> None:
+        """Let a container's processes outlive the main one until SIGKILL, without a signal."""
+        if (group := self._groups.get(container_id)) is not None:
+            group.in_grace = True
+
     def close(self) -> None:
         """Stop watching and leave the containers running."""
         loop = asyncio.get_running_loop()

@@ -4,6 +4,7 @@ Agent to warden:
 
     ["start", request]                       start a container (see spawn.StartRequest)
     ["signal", id, number]                   signal all processes of a container or probe
+    ["stop", id, [number, pid, ticks, init]] stop a container of any runtime (see ordered_stops)
     ["probe", request, [container, seconds]] run a probe with a timeout
     ["within", request, [container, stdio]]  start a nested container; stdio is 3 paths or null
     ["lease", id, [number, until, how]]      thaw a container at `until` (see leases)
@@ -42,7 +43,7 @@ _LENGTH: Final = struct.Struct(">I")
 # Far larger than any batch, so a longer frame means that the stream is corrupt.
 MAX_FRAME: Final = 256 * 1024 * 1024
 # Protocol version. After an upgrade, the agent may talk to an older warden.
-VERSION: Final = 5
+VERSION: Final = 6
 # The first version with nested containers.
 NESTED_SINCE: Final = 2
 # The first version that gives tasks a terminal or pipes.
@@ -51,6 +52,8 @@ RELAY_SINCE: Final = 3
 STDIN_SINCE: Final = 4
 # The first version that holds leases on pauses.
 LEASES_SINCE: Final = 5
+# The first version that stops a task's processes in order.
+STOPS_SINCE: Final = 6
 # The reason for starts that were still queued when the agent disconnected.
 AGENT_EXITED: Final = "the agent exited before the container was started"
 # Files in the work directory: the socket for a restarted agent, and the results that the warden

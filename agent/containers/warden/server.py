@@ -2,8 +2,8 @@
 
 Each agent runs one, as `python -m agent.containers.warden`. As the parent and subreaper of all
 tasks, it gets their wait status and their orphans. It outlives the agent while any task runs, and
-reports exits to the next agent. It also thaws paused tasks whose leases end. See
-docs/internals/decisions/0002-warden.md.
+reports exits to the next agent. It also thaws paused tasks whose leases end, and signals the
+processes of stopping tasks in order. See docs/internals/decisions/0002-warden.md.
 
 It is single-threaded and must stay small, so it may only depend on the standard library and
 `mesos_py.base.syscalls`.
@@ -35,6 +35,8 @@ from agent.os_level.processes import (
     reset_oom_score,
 )
 from agent.os_level.sandbox import open_root
+from agent.os_level.signalling.ordered_stops import OrderedStops
+from agent.os_level.signalling.targets import Target
 from agent.os_level.spawn import Spawner, StartError, StartRequest
 
 # Maximum reply delay while more starts are queued.
@@ -90,6 +92,7 @@ class Warden:
         self._selector = selectors.DefaultSelector()
         self._probes = Probes(self._spawner, self._selector)
         self._leases = Leases()
+        self._stops = OrderedStops()
         self._done = False
 
     def run(self) -> None:
@@ -112,6 +115,7 @@ class Warden:
                 self._reap()
             self._kill_probes(self._probes.overdue())
             self._leases.thaw_due()
+            self._stops.advance()
             if self._starts:
                 self._start(self._starts.popleft())
             if self._link is not None:
@@ -126,8 +130,8 @@ class Warden:
                 self._on_recovery_timeout()
 
     def _is_idle(self) -> bool:
-        # A Docker container has a lease, but no process here.
-        return not len(self._processes) and not self._leases.pending()
+        # A Docker container can have a lease or a stop, but no process here.
+        return not (len(self._processes) or self._leases.pending() or len(self._stops))
 
     def _woken(self, woken: socket.socket) -> None:
         woken.recv(4096)
@@ -149,7 +153,7 @@ class Warden:
             return IDENTIFY_RETRY_S
         if self._link is None and self._is_idle():
             return max(0.0, self._next_save_s - time.monotonic())
-        pauses = [self._probes.pause_s(), self._leases.wait_s()]
+        pauses = [self._probes.pause_s(), self._leases.wait_s(), self._stops.wait_s()]
         if self._recovery_deadline_s is not None:
             pauses.append(max(0.0, self._recovery_deadline_s - time.monotonic()))
         return min((each for each in pauses if each is not None), default=None)
@@ -186,6 +190,7 @@ class Warden:
             self._leases.expire(*self._leases.pending())
             self._leases.thaw_due()
             self._processes.kill_all()
+            self._stops.end_all()
             self._finish_thaws()
             self._close()
         elif self._link is not None:
@@ -228,6 +233,7 @@ class Warden:
         self._leases.expire(*self._leases.pending())
         for container_id, _ in self._processes.running():
             self._processes.signal(container_id, signal.SIGKILL)
+        self._stops.end_all()
 
     def _close(self) -> None:
         self._done = True
@@ -285,6 +291,10 @@ class Warden:
             self._start_nested(cast(StartRequest, message[1]), *message[2])
         elif message[0] == "signal":
             self._signal(message[1], message[2])
+        elif message[0] == "stop":
+            number, *where = message[2]
+            self._processes.spare(message[1])
+            self._stops.begin(Target(message[1], *where), number)
         elif message[0] == "lease":
             number, until_s, how = message[2]
             self._leases.hold(message[1], until_s, how)
@@ -312,6 +322,7 @@ class Warden:
             self._processes.signal(container_id, number, spare=spare)
             if number == signal.SIGKILL:
                 self._leases.expire(container_id)
+                self._stops.end(container_id)
 
     def _start(self, request: StartRequest) -> None:
         container_id = request["id"]
@@ -379,6 +390,7 @@ class Warden:
         # If the OOM killer takes the main process, the others must be thawed in order to die.
         self._leases.expire(*(each for each in paused if not self._processes.leader_alive(each)))
         for container_id, status in exited:
+            self._stops.end(container_id)
             if container_id not in self._probes:
                 self._kill_probes(self._probes.forget(container_id))
                 if self._link is not None and self._probes.has_nested(container_id):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from dataclasses import dataclass, field
 from typing import Protocol
 
@@ -116,6 +117,8 @@ class AgentState:
         self.moved = False
         # Whether this agent can pause tasks, and whether its master handles UPDATE_PAUSE.
         self.can_pause = True
+        # The master's --max-kill-grace.
+        self.max_grace_s = math.inf
         self.master_accepts_pauses = False
         # Whether the tasks in the last REGISTER held more CPUs than the agent has, due to a pause.
         self.reported_overdraft = False
@@ -194,10 +197,10 @@ class AgentState:
     ) -> None:
         """Terminate the container within `grace_s`. Later calls can only shorten the deadline.
 
-        SIGTERM is sent first unless `send_term` is false, as after a SHUTDOWN event. A paused task
-        is resumed, so that it can handle the signal.
+        The stop signal is sent first unless `send_term` is false, as after a SHUTDOWN event. A
+        paused task is resumed, so that it can handle the signal.
         """
-        deadline_s = now.monotonic_s + max(0.0, grace_s)
+        deadline_s = now.monotonic_s + min(max(0.0, grace_s), self.max_grace_s)
         first = executor.deadline_s is None
         if executor.deadline_s is not None:
             deadline_s = min(deadline_s, executor.deadline_s)
@@ -212,8 +215,15 @@ class AgentState:
             self.force_kill(executor)
             return
         if first and send_term:
-            self.effects.append(KillContainer(executor.container_id, Signal.TERM))
+            executor.stopping_since_s = now.monotonic_s
+            self.send_stop_signal(executor)
         self.timers.set(("force", executor.container_id), deadline_s)
+
+    def send_stop_signal(self, executor: Executor) -> None:
+        """Ask the container's processes to exit."""
+        task = None if executor.custom else next(iter(executor.tasks.values()), None)
+        name = None if task is None else task.stop_signal
+        self.effects.append(KillContainer(executor.container_id, Signal.TERM, name))
 
     def force_kill(self, executor: Executor) -> None:
         """Kill all processes of the container now."""
@@ -349,10 +359,9 @@ class AgentState:
         if is_terminal(status.state):
             task.executor.tasks.pop(task.key[1], None)
             self.stop_checks(task)
-            if task.executor.custom and task.info.HasField("max_completion_time"):
-                for kind in ("overtime", "overtime end"):
-                    self.timers.cancel((kind, task.executor.container_id, task.key[1]))
             if task.executor.custom:
+                for kind in ("overtime", "overtime end", "kill end"):
+                    self.timers.cancel((kind, task.executor.container_id, task.key[1]))
                 self.unlink_volumes(task)
             self.record_completion(task, now)
         if task.executor.abandoned:

@@ -127,6 +127,17 @@ class KillContainer:
 
     container_id: str
     signal: Signal
+    # If set, TERM stands for an ordered stop with the signal of this name, which goes to the
+    # program before its children. "" is the image's STOPSIGNAL, or else SIGTERM.
+    stop_signal: str | None = None
+
+
+@dataclass(slots=True)
+class SignalContainer:
+    """Effect that sends a signal, such as "SIGHUP", to the program of a running container."""
+
+    container_id: str
+    name: str
 
 
 @dataclass(slots=True)
@@ -234,6 +245,7 @@ Effect: TypeAlias = (
     | CloseExecutor
     | LaunchContainer
     | KillContainer
+    | SignalContainer
     | PauseContainer
     | ResumeContainer
     | ForgetContainer

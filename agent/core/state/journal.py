@@ -196,6 +196,7 @@ def _task(task: Task) -> bytes:
         group=task.group,
         unhealthy=task.unhealthy,
         ends_with_group=task.ends_with_group,
+        was_notified=task.was_notified,
     )
     _set_owner(record.owner, task.executor)
     record.framework_id.value = task.key[0]

@@ -13,6 +13,7 @@ from agent.core.state.effects import ExecutorKey, TaskKey
 from agent.core.state.pause_state import Pause
 from agent.core.state.usage_series import UsageSeries
 from mesos_py.base.clock import Now
+from mesos_py.model.stopping import signal_name
 from mesos_py.model.task_output import FOLLOWED_LABEL
 from mesos_py.model.task_states import is_terminal
 from mesos_py.resources import Resources
@@ -161,8 +162,12 @@ class Task:
     status_template: pb.TaskStatus | None = None
     # Custom executors: whether the task was sent to the executor.
     delivered: bool = False
-    # Policy of the last KILL, which is resent if the executor reconnects.
+    # Policy of the last KILL, which is resent if the executor reconnects. For a command task, it is
+    # set only by a kill that chooses the signal.
     kill: pb.KillPolicy | None = None
+    # Command tasks: the run time at which their timer is due, and whether they have had notice.
+    next_limit_s: float = 0.0
+    was_notified: bool = False
     # Custom executors: set if the agent itself is killing the task.
     cause: Cause | None = None
     # The master's reason for the first kill, reported in the terminal update.
@@ -205,6 +210,16 @@ class Task:
         return self.executor.killed or self.kill is not None
 
     @property
+    def stop_signal(self) -> str | None:
+        """The signal of an ordered stop, "" for the default, or None for SIGTERM to the group."""
+        policy = self.info.kill_policy
+        if self.kill is not None and self.kill.HasField("stop"):
+            policy = self.kill
+        if not policy.HasField("stop"):
+            return None
+        return signal_name("signal", policy.stop.signal) if policy.stop.signal else ""
+
+    @property
     def is_paused(self) -> bool:
         return self.pause is not None and self.pause.active
 
@@ -245,6 +260,8 @@ class Executor:
     # During termination: the deadline, whether SIGKILL was sent, and the reason.
     deadline_s: float | None = None
     forced: bool = False
+    # When the grace period began. It is not checkpointed.
+    stopping_since_s: float | None = None
     cause: Cause | None = None
     # Whether a command task was asked to die. It then ends as TASK_KILLED, however it exits.
     killed: bool = False

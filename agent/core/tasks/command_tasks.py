@@ -6,29 +6,35 @@ For Mesos compatibility, updates that an executor would send still use SOURCE_EX
 from __future__ import annotations
 
 from agent.core.state.agent_state import AgentState
+from agent.core.state.effects import SignalContainer
 from agent.core.state.records import Executor, Exit, Task
-from agent.core.tasks import completion_deadline
+from agent.core.tasks import completion_deadline, time_limits
+from agent.core.tasks.time_limits import Limit
 from mesos_py.base.clock import Now
+from mesos_py.base.human_units import format_duration
+from mesos_py.model.stopping import SIGNALS
 from mesos_py.model.task_states import may_follow
+from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import types_pb2 as pb
 
 AGENT = pb.TaskStatus.SOURCE_AGENT
 
 
 def started(s: AgentState, executor: Executor, now: Now) -> None:
-    """Report TASK_RUNNING and start the max_completion_time timer."""
+    """Report TASK_RUNNING and start the timer of the time limits."""
     for task in list(executor.tasks.values()):
         s.report(task, pb.TASK_RUNNING, now)
         if executor.killed:
             _report_killing(s, task, now)
-        limit_s = completion_deadline.limit_s(task.info)
-        if limit_s is not None:
-            s.timers.set(("completion", executor.container_id), now.monotonic_s + limit_s)
+        time_limits.watch(s, task, 0.0, now)
 
 
 def kill(s: AgentState, task: Task, policy: pb.KillPolicy | None, now: Now) -> None:
-    """Send SIGTERM to the task's processes, then SIGKILL after the grace period."""
+    """Send the task its stop signal, then SIGKILL after the grace period."""
     executor = task.executor
+    if policy is not None and policy.HasField("stop") and not executor.terminating:
+        task.kill = pb.KillPolicy(stop=policy.stop)
+        s.journal.task(task)
     grace_s = s.settings.kill_grace_s
     if policy is not None and policy.HasField("grace_period"):
         grace_s = policy.grace_period.nanoseconds / 1e9
@@ -69,13 +75,49 @@ def _report_killing(s: AgentState, task: Task, now: Now) -> None:
         s.report(task, pb.TASK_KILLING, now)
 
 
+def send_signal(s: AgentState, event: agent_pb2.Event.SignalTask) -> None:
+    """Handle SIGNAL_TASK."""
+    framework_id, task_id = event.framework_id.value, event.task_id.value
+    task = s.tasks.get((framework_id, task_id))
+    if task is None or task.executor.custom or task_id not in task.executor.tasks:
+        s.drop("signal for a task that is not running", framework=framework_id, task=task_id)
+    elif event.signal not in SIGNALS:
+        s.drop("unknown signal", signal=event.signal)
+    else:
+        s.effects.append(SignalContainer(task.executor.container_id, event.signal))
+
+
 def on_deadline(s: AgentState, executor: Executor, now: Now) -> None:
-    """Kill a task immediately at its max_completion_time, unless it is already being killed."""
-    if executor.killed:
-        return
-    for task in executor.tasks.values():
-        executor.cause = completion_deadline.cause(task.info)
-    s.terminate(executor, 0.0, now)
+    """Act on the time limit that the task has reached, and wait for the next one."""
+    for task in list(executor.tasks.values()):
+        match time_limits.reached(task):
+            case Limit.NOTICE:
+                time_limits.notify(s, task)
+            case Limit.STOP:
+                executor.cause = completion_deadline.stop_cause(task.info)
+                _report_killing(s, task, now)
+                s.terminate(executor, _task_grace_s(task, s.settings.kill_grace_s), now)
+            case Limit.KILL:
+                _kill_overdue(s, task, now)
+                continue
+        time_limits.watch(s, task, task.next_limit_s, now)
+
+
+def _kill_overdue(s: AgentState, task: Task, now: Now) -> None:
+    executor = task.executor
+    if not executor.killed:
+        executor.cause = executor.cause or completion_deadline.cause(task.info)
+    # As in Mesos, an earlier kill keeps its grace period, unless the limit has room for one.
+    if not executor.killed or task.info.kill_policy.stop.HasField("after"):
+        s.terminate(executor, 0.0, now)
+
+
+def _cut_short(task: Task, now: Now) -> str:
+    """Return a remark for the terminal update if an ordered stop ended in SIGKILL, or else ""."""
+    since_s = task.executor.stopping_since_s
+    if since_s is None or not task.executor.forced or task.stop_signal is None:
+        return ""
+    return f"; its grace period ran out after {format_duration(now.monotonic_s - since_s)}"
 
 
 def failed(s: AgentState, executor: Executor, message: str, now: Now) -> None:
@@ -96,13 +138,14 @@ def ended(s: AgentState, executor: Executor, exit: Exit, now: Now) -> None:
         # After a stall of the agent, the deadline can fire before an earlier exit is noticed.
         in_time = exit.status == 0 and executor.cause == completion_deadline.cause(task.info)
         if executor.cause is not None and not in_time:
-            s.report_cause(task, executor.cause, now, exit)
+            message = executor.cause.message + _cut_short(task, now)
+            s.report_cause(task, executor.cause._replace(message=message), now, exit)
             continue
         if executor.killed:
             state = pb.TASK_KILLED
         else:
             state = pb.TASK_FINISHED if exit.status == 0 else pb.TASK_FAILED
-        message = exit.text("Command")
+        message = exit.text("Command") + _cut_short(task, now)
         if task.unhealthy:
             message = f"{task.unhealthy}; {message}"
         if executor.last_limitation and state == pb.TASK_FAILED:

@@ -28,6 +28,14 @@ def cause(info: pb.TaskInfo) -> Cause:
     )
 
 
+def stop_cause(info: pb.TaskInfo) -> Cause:
+    """Build the failure cause for a task that is stopped gracefully at `kill_policy.stop.after`.
+
+    Unlike with `cause`, the task fails even if it exits with status 0, as it may on its signal.
+    """
+    return cause(info)._replace(message="Task was stopped at its time limit")
+
+
 def watch(s: AgentState, task: Task, since_s: float, now: Now) -> None:
     """Start the deadline timer of a custom executor's task, counting from `since_s`. Idempotent."""
     max_s = limit_s(task.info)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import enum
+import math
 from collections.abc import Iterable
 
 from agent.core.state.agent_state import AgentState
@@ -268,6 +269,10 @@ def kill(s: AgentState, task: Task, policy: pb.KillPolicy | None, now: Now) -> N
     s.journal.task(task)
     if executor.connected:
         _send_kill(s, task, task.kill)
+    key = ("kill end", executor.container_id, task.key[1])
+    if s.max_grace_s < math.inf and s.timers.at_s(key) is None:
+        # The executor gets some time to kill the task after the longest grace period.
+        s.timers.set(key, now.monotonic_s + s.max_grace_s + s.settings.kill_grace_s)
 
 
 def _group_of(task: Task) -> list[Task]:
@@ -280,6 +285,9 @@ def _send_kill(s: AgentState, task: Task, policy: pb.KillPolicy) -> None:
     event = Event.Kill(task_id=task.info.task_id)
     if policy.HasField("grace_period"):
         event.kill_policy.CopyFrom(policy)
+    given = policy if policy.HasField("grace_period") else task.info.kill_policy
+    if given.grace_period.nanoseconds > s.max_grace_s * 1e9:
+        event.kill_policy.grace_period.nanoseconds = int(s.max_grace_s * 1e9)
     _send(s, task.executor, Event(type=Event.KILL, kill=event))
 
 
@@ -305,14 +313,21 @@ def on_task_deadline(s: AgentState, executor: Executor, task_id: str, now: Now) 
 
 
 def on_kill_timeout(s: AgentState, executor: Executor, task_id: str, now: Now) -> None:
-    """Kill an executor that failed to end an overdue task, as the only sure way to stop it."""
+    """Kill an executor that failed to end an overdue task."""
+    _kill_for(s, executor, task_id, "after its max_completion_time", now)
+
+
+def on_kill_ignored(s: AgentState, executor: Executor, task_id: str, now: Now) -> None:
+    """Kill an executor that failed to end a killed task within the longest grace period."""
+    _kill_for(s, executor, task_id, "within the master's --max-kill-grace", now)
+
+
+def _kill_for(s: AgentState, executor: Executor, task_id: str, when: str, now: Now) -> None:
+    """Kill an executor, as the only sure way to stop one of its tasks."""
     if task_id not in executor.tasks or executor.terminating:
         return
-    executor.cause = Cause(
-        pb.TASK_FAILED,
-        pb.TaskStatus.REASON_EXECUTOR_TERMINATED,
-        f"Executor did not end task {task_id!r} after its max_completion_time",
-    )
+    reason = pb.TaskStatus.REASON_EXECUTOR_TERMINATED
+    executor.cause = Cause(pb.TASK_FAILED, reason, f"Executor did not end task {task_id!r} {when}")
     s.terminate(executor, 0.0, now)
 
 

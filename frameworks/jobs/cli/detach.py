@@ -42,7 +42,7 @@ _MAPPED: Final = frozenset(
     | {"image", "volumes", "network", "pull", "own_network", "hosts", "retry", "time_limit_s"}
     | {"together", "torch", "per_agent", "until_leader_exits", "resources"}
     | {"containerizer", "registry_config", "priority", "preemptible", "pausable"}
-    | {"spread", "same", "prefer_same"}
+    | {"spread", "same", "prefer_same", "kill_signal", "kill_grace_s", "time_limit_notice"}
     | {"master", "detach", "quiet"}
 )
 _ADVICE: Final = {
@@ -56,6 +56,7 @@ _ADVICE: Final = {
 _OPTION_OF_FIELD: Final = {
     "retries": "--retry",
     "timeout": "--time-limit",
+    "kill_grace": "--kill-grace",
     "mounts": "--volume",
     "uris": "--uri",
     "resources": "--resource",
@@ -176,6 +177,9 @@ def _request_of(options: dict[str, Any]) -> Json:
         "priority": spec.priority,
         "preemptible": spec.preemptible,
         "timeout": spec.time_limit_s and duration_text(spec.time_limit_s),
+        "kill_signal": spec.stopping and spec.stopping.signal,
+        "kill_grace": options["kill_grace_s"] is not None and duration_text(spec.grace_s),
+        "timeout_notice": options["time_limit_notice"],
         # As in an attached run, only --retry lets an instance run twice at once.
         "replace_after": None if spec.retries else "never",
     }

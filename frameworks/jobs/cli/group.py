@@ -18,7 +18,7 @@ from mesos_py.cli.env_option import HELP as VARIABLES_HELP
 from mesos_py.cli.env_option import variables_of
 from mesos_py.cli.options import DURATION, master_option, open_master, timeout_option
 from mesos_py.cli.summaries import SUMMARIES
-from mesos_py.errors import InvalidValue, MesosPyError, NotFound
+from mesos_py.errors import Conflict, InvalidValue, MesosPyError, NotFound
 
 if TYPE_CHECKING:
     from frameworks.jobs.client import JobClient
@@ -428,6 +428,31 @@ def start(
         job_path(name, "start"), env=variables or None, repeat=repeat, scheduled_time=scheduled_time
     )
     return session.finish(change, "started")
+
+
+@command.command("signal")
+@name_argument
+@click.argument("signal")
+@click.option("-i", "--index", type=click.IntRange(0), metavar="N", help="Only this instance.")
+@master_option
+@timeout_option
+def signal_(master: str | None, timeout_s: float, name: str, signal: str, index: int | None) -> int:
+    """Send SIGNAL, such as HUP or SIGUSR1, to the program of each running instance.
+
+    Exits with code 5 if only some of the instances could get the signal.
+    """
+    from frameworks.jobs.cli.log_tasks import MAX_TASKS
+    from mesos_py.cli.commands.tasks.signal import send
+    from mesos_py.model.stopping import signal_name
+
+    chosen = signal_name("SIGNAL", signal)
+    with connect(master, timeout_s) as client:
+        tasks = client.request("GET", job_path(name), {"limit": str(MAX_TASKS)})["tasks"]
+    if not (wanted := [each for each in tasks if index in (None, each["index"])]):
+        which = "" if index is None else f" with index {index}"
+        raise Conflict(f"job {name!r} has no running instance{which}")
+    with open_master(master, timeout_s) as operator:
+        return send(operator, chosen, ((each["framework_id"], each["task_id"]) for each in wanted))
 
 
 @command.command()

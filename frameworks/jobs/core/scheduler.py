@@ -30,6 +30,7 @@ from mesos_py.scheduler.outcomes import is_framework_removed
 from mesos_py.security.caller import Policy
 from mesos_py.v1.cell_pb2 import Watch
 from mesos_py.v1.scheduler_pb2 import Call, Calls, Event
+from mesos_py.v1.types_pb2 import GraceLimits
 
 # Requests are answered between rounds, so rounds must be short.
 JOBS_PER_ROUND: Final = 50
@@ -91,6 +92,8 @@ class JobScheduler:
         wall_clock.limit_stored_times(self.state)
         self.clock, self.durable, self.default_user = clock, durable, default_user
         self.on_error: Callable[[str, Exception], None] = _reraise
+        # What the master allows, if that is known.
+        self.grace_limits: GraceLimits | None = None
         self._streams: dict[int, tuple[Framework, Link]] = {}
         self._numbers = itertools.count(1)
         self._effects = Effects()

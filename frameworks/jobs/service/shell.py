@@ -20,6 +20,7 @@ from mesos_py.security.caller import UNRESTRICTED, Caller, Login, Policy
 from mesos_py.telemetry import logs
 from mesos_py.v1 import scheduler_pb2
 from mesos_py.v1.jobs_pb2 import Input, Output, Request
+from mesos_py.v1.types_pb2 import GraceLimits
 
 log = logs.get("jobs")
 
@@ -40,6 +41,10 @@ class Shell:
             default_user=_own_user(),
         )
         self._core.on_error = _log_failure
+        self._core.grace_limits = GraceLimits(
+            max_seconds=first.start.max_kill_grace_seconds,
+            revocation_seconds=first.start.revocation_kill_grace_seconds,
+        )
         self._acl_changes = 0
         self._marathon = adapter.Adapter(self._core.state)
         self._polls = LongPolls(self._handle, self._changes, clock)

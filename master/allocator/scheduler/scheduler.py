@@ -87,6 +87,8 @@ class Scheduler:
         self.timeline = Timeline(options.revocation_grace_s)
         self.pauses: dict[TaskKey, Pause] = {}
         self.outlooks: Mapping[str, Outlook] = {}
+        # Since when the oldest work that could run on the cluster has been waiting.
+        self.waiting_since_s = math.inf
         self.guesses: Mapping[Contender, Guess] = {}
         self.preempting: dict[str, Collection[tuple[str, str]]] = {}
         self.is_stale = False
@@ -129,6 +131,7 @@ class Scheduler:
             self._apply(done, now_s, may_preempt=may_preempt)
         else:
             self.calendar, self.outlooks = Calendar(), {}
+            self.waiting_since_s = min((each.since_s for each in waits), default=math.inf)
         offerable = (b.agent_id for b in self.calendar if b.is_offerable and b.owner.contending)
         return [*before.differences(self.calendar), *offerable]
 
@@ -249,6 +252,7 @@ class Scheduler:
     def _apply(self, done: Pass, now_s: float, *, may_preempt: bool) -> None:
         self.calendar = results.calendar_of(done)
         self.outlooks = results.outlooks_of(done, self.calendar)
+        self.waiting_since_s = min((each.since_s for each in done.verdicts), default=math.inf)
         # A transaction may have started work on account of a pause that is still to be fetched.
         self.pauses = {key: each for key, each in self.pauses.items() if each.until_s is not None}
         self.pauses |= {(each.framework_id, each.task_id): each for each in done.pauser.changes()}

@@ -260,6 +260,11 @@ CALLS: Final[Mapping[int, CallSpec]] = {
         mutates=True,
         in_console=True,
     ),
+    op.Call.SIGNAL_TASK: CallSpec(
+        lambda service, call, caller: service.changes.signal_task(call, caller),
+        requires=permissions.checked_by_handler,
+        mutates=True,
+    ),
     op.Call.RESERVE_RESOURCES: CallSpec(
         lambda service, call, caller: service.changes.reserve_resources(call, caller),
         requires=permissions.checked_by_handler,

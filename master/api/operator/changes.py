@@ -8,7 +8,10 @@ from master.api.operator import lookups
 from master.api.operator.visibility import Visibility, roles_of
 from master.api.runtime.shell import Shell
 from master.core.offers.operation_status import resources_of
+from master.core.state.records import Task
+from master.core.tasks import kills
 from mesos_py.errors import Conflict, Forbidden, InvalidValue, NotFound
+from mesos_py.model.stopping import check_kill_policy, signal_name
 from mesos_py.model.task_states import is_terminal, short_name
 from mesos_py.security.authorization.actions import Action
 from mesos_py.security.caller import Caller, concealed
@@ -38,6 +41,21 @@ class Changes:
 
     def kill_task(self, call: op.Call, caller: Caller) -> op.Response:
         wanted = call.kill_task
+        task = self._live_task(wanted, caller)
+        policy = wanted.kill_policy if wanted.HasField("kill_policy") else None
+        if policy is not None:
+            check_kill_policy(policy)
+        self._shell.core.kill_task(task, policy, self._shell.now())
+        return op.Response(type=op.Response.DONE)
+
+    def signal_task(self, call: op.Call, caller: Caller) -> op.Response:
+        task = self._live_task(call.signal_task, caller)
+        name = signal_name("signal", call.signal_task.signal)
+        kills.send_signal(self._shell.core.cluster, task, name)
+        return op.Response(type=op.Response.DONE)
+
+    def _live_task(self, wanted: op.Call.KillTask | op.Call.SignalTask, caller: Caller) -> Task:
+        """Find a task that has not ended and that the caller may end."""
         c = self._shell.core.cluster
         with lookups.named_task(c, wanted.framework_id.value, wanted.task_id.value, caller) as task:
             owner = lookups.find_framework(c, task.framework_id).info.principal
@@ -45,12 +63,7 @@ class Changes:
         if is_terminal(task.state):
             state = short_name(task.state)
             raise Conflict(f"task {task.task_id!r} has already ended: {state}", state=state)
-        policy = wanted.kill_policy if wanted.HasField("kill_policy") else None
-        if policy is not None and policy.grace_period.nanoseconds < 0:
-            given = policy.grace_period.nanoseconds
-            raise InvalidValue("kill_policy.grace_period", given, "must not be negative")
-        self._shell.core.kill_task(task, policy, self._shell.now())
-        return op.Response(type=op.Response.DONE)
+        return task
 
     def reserve_resources(self, call: op.Call, caller: Caller) -> op.Response:
         request = call.reserve_resources

@@ -15,7 +15,7 @@ from master.core.offers import inverse_offers, offer_lifecycle, operation_status
 from master.core.state import encoded_events
 from master.core.state.cluster import Cluster
 from master.core.state.records import Agent, ExpectedAgent, Framework, Task
-from master.core.tasks import master_updates
+from master.core.tasks import leftovers, master_updates
 from master.core.tasks.reconcile import resend_terminal_state
 from mesos_py import allocation as alloc
 from mesos_py.base.clock import Now
@@ -336,6 +336,8 @@ def _detach(c: Cluster, agent: Agent, why: str, now: Now) -> list[tuple[Framewor
     c.timers.cancel(("unreachable", agent_id))
     c.timers.cancel(("drained", agent_id))
     c.forget_lingering(agent_id)
+    leftovers.settle(c, agent_id, now)
+    c.timers.cancel(("leftovers", agent_id))
     revocation.agent_lost(c, agent_id, now)
     if c.ledger.has(agent_id):
         c.ledger.remove_agent(agent_id)

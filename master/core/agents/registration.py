@@ -361,6 +361,7 @@ def _complete(c: Cluster, admission: Admission, checked: _Validated, now: Now) -
     c.agent_of_link[admission.link] = agent_id
     agent.stream_attempt = admission.stream_attempt
     agent.pings_unanswered, agent.can_pause = 0, call.can_pause
+    agent.can_signal = call.can_signal
     # The agent may have restarted with sampling turned off.
     agent.network = None
     agent.origin, agent.problems = call.origin, health.parse(call.problems)
@@ -393,6 +394,7 @@ def _send_registered(c: Cluster, agent: Agent) -> None:
     registered.protocol_version = c.options.protocol_version
     registered.accepts_network_usage = registered.accepts_security_status = True
     registered.accepts_health = registered.accepts_devices = registered.accepts_pauses = True
+    registered.max_kill_grace_seconds = c.options.max_kill_grace_s
     c.to_agent(agent, event)
 
 

@@ -15,7 +15,7 @@ from master.core.offers import operation_status, pauses
 from master.core.state.cluster import Cluster
 from master.core.state.ledger import Holder
 from master.core.state.records import Agent, Executor, Framework, Task, cost_of, extras_of
-from master.core.tasks import kills, master_updates
+from master.core.tasks import kills, leftovers, master_updates
 from master.core.tasks.reconcile import resend_terminal_state
 from master.core.validation.framework_checks import checked_roles
 from mesos_py.base.clock import Now
@@ -149,6 +149,8 @@ def merge_report(c: Cluster, agent: Agent, report: Report, announce: bool, now: 
             c.linger(agent.agent_id, Holder(framework_id, "*", "executor", executor_id))
     for framework_id in sorted(ended):
         send_shutdown(c, agent, framework_id)
+        leftovers.watch(c, agent.agent_id, now)
+    leftovers.settle(c, agent.agent_id, now)
     _merge_executors(c, agent, report, held, now)
     for (framework_id, task_id), (item, _) in report.tasks.items():
         framework = c.frameworks.get(framework_id)
@@ -298,6 +300,7 @@ def _merge_task(
         task.update_uuid = item.status_update_uuid
     if task_id in framework.early_kills and not is_terminal(task.state):
         task.kill_pending, task.pending_kill = True, framework.early_kills.pop(task_id)
+        task.has_long_grace = True  # until `send_kill` below finds out
     pauses.on_reported(c, task, item, now)
     if is_terminal(task.state):
         task.released_wall_s = task.released_wall_s or now.wall_s

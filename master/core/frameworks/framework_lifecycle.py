@@ -11,7 +11,7 @@ from master.core.offers import inverse_offers, offer_lifecycle, operation_status
 from master.core.roles import guarantees, needs, plans
 from master.core.state.cluster import Cluster
 from master.core.state.records import Agent, Framework, StreamAttempt
-from master.core.tasks import master_updates
+from master.core.tasks import kills, leftovers
 from master.core.transactions import earmarks, watch
 from master.core.validation import permissions
 from master.core.validation.framework_checks import (
@@ -32,7 +32,7 @@ from mesos_py.errors import (
     UnsupportedProtocol,
     shortened,
 )
-from mesos_py.model.task_states import TASK_KILLED, is_terminal
+from mesos_py.model.task_states import is_terminal
 from mesos_py.resources import Resources
 from mesos_py.security.authorization.actions import Action
 from mesos_py.security.caller import Caller
@@ -112,6 +112,7 @@ def _send_subscribed(c: Cluster, framework: Framework, call: sched.Call, now: No
         master_info=c.info,
         protocol_version=standbys.protocol_of(c, call),
         guaranteed_share=guarantees.for_subscription(c, framework),
+        grace_limits=kills.grace_limits(c),
     )
     c.to_framework(framework, sched.Event(type=sched.Event.SUBSCRIBED, subscribed=subscribed))
     c.to_framework(framework, sched.Event(type=sched.Event.HEARTBEAT))
@@ -477,23 +478,17 @@ def remove(c: Cluster, framework: Framework, why: str, now: Now) -> None:
     earmarks.forget_framework(c, framework, now)
     for agent_id in sorted(agents_of(framework)):
         send_shutdown(c, c.agents[agent_id], framework_id)
+        leftovers.watch(c, agent_id, now)
     for task in [*framework.tasks.values(), *framework.unreachable_tasks.values()]:
         # The agent resumes a paused task in order to kill it.
         pauses.end_loan(c, task, now)
-        if c.ledger.allocation(task.agent_id, task.holder) is not None:
+        if is_charged := c.ledger.allocation(task.agent_id, task.holder) is not None:
             c.linger(task.agent_id, task.holder)
-        if not is_terminal(task.state):
-            task.state = TASK_KILLED
-            status = master_updates.master_status(
-                task.task_id,
-                task.agent_id,
-                TASK_KILLED,
-                pb.TaskStatus.REASON_FRAMEWORK_REMOVED,
-                f"the framework {why}",
-                now,
-            )
-            master_updates.record(c, task, status, now)
-        c.complete(framework, task, now)
+        if is_terminal(task.state):
+            c.complete(framework, task, now)
+        else:
+            handle = leftovers.keep if is_charged else leftovers.end
+            handle(c, framework, task, f"the framework {why}", now)
     for executor in framework.executors.values():
         # An executor without resources still keeps the agent from being drained.
         c.linger(executor.agent_id, executor.holder)

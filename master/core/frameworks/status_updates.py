@@ -9,12 +9,13 @@ from master.core.offers import pauses
 from master.core.state import encoded_events
 from master.core.state.cluster import Cluster
 from master.core.state.records import Agent, Framework, Task
-from master.core.tasks import master_updates, preemption, reconcile
+from master.core.tasks import leftovers, master_updates, preemption, reconcile
 from master.core.tasks.kills import copy_policy, send_kill
 from master.core.transactions import earmarks
 from mesos_py.base.clock import Now
 from mesos_py.base.ids import UUID_BYTES, check_id
 from mesos_py.errors import InvalidValue
+from mesos_py.model.stopping import check_kill_policy
 from mesos_py.model.task_states import (
     REPORTED,
     STORED,
@@ -54,6 +55,7 @@ def on_update(c: Cluster, agent: Agent, call: agent_pb2.Call.Update, now: Now) -
     if not here and latest in TERMINAL:
         # A forgotten task may still hold resources.
         c.release_lingering(agent.agent_id, framework_id, "task", task_id, now)
+        leftovers.settle(c, agent.agent_id, now, status)
     if framework is None or len(uuid) != UUID_BYTES:
         _handle_unacknowledgeable(c, agent, framework, task if here else None, call, now)
         return
@@ -216,11 +218,11 @@ def kill(c: Cluster, framework: Framework, call: sched.Call.Kill, now: Now) -> N
     task_id = call.task_id.value
     task = framework.tasks.get(task_id)
     policy = call.kill_policy if call.HasField("kill_policy") else None
-    if policy is not None and policy.grace_period.nanoseconds < 0:
-        error = InvalidValue(
-            "kill_policy.grace_period", policy.grace_period.nanoseconds, "must not be negative"
-        )
-        c.refuse_call(framework, sched.Call.KILL, error, now)
+    try:
+        if policy is not None:
+            check_kill_policy(policy)
+    except InvalidValue as invalid:
+        c.refuse_call(framework, sched.Call.KILL, invalid, now)
         return
     if task is None:
         if earmarks.withdraw(c, framework, task_id, now):

@@ -20,10 +20,10 @@ from typing import Final
 from master.core.offers import offer_lifecycle, pauses
 from master.core.state.cluster import Cluster
 from master.core.state.disclosure import Disclosure
-from master.core.state.records import MAX_GRACE_S, Framework, Task
+from master.core.state.records import Framework, Task
 from master.core.state.revocations import Account, AccountKey, ActiveRevocation, EndedRevocation
 from master.core.tasks import preemption
-from master.core.tasks.kills import send_kill
+from master.core.tasks.kills import revocation_policy, send_kill
 from mesos_py import allocation as alloc
 from mesos_py.base.clock import Now
 from mesos_py.resources import Resources
@@ -253,14 +253,13 @@ def _enforce(c: Cluster, revocation: ActiveRevocation, pool: dict[str, int], now
 
 
 def _kill(c: Cluster, revocation: ActiveRevocation, task: Task) -> None:
-    policy = None
-    if task.kill_grace_s > MAX_GRACE_S:
-        policy = pb.KillPolicy()
-        policy.grace_period.nanoseconds = int(MAX_GRACE_S * 1e9)
-    c.counters["tasks_preempted"] += 1
+    is_long = task.kill_grace_s > c.options.revocation_kill_grace_s
     revocation.killed += 1
-    preemption.mark(c, task, revocation.plan.reason)
-    send_kill(c, task, policy)
+    # A task that was already stopping loses only part of its grace period.
+    if not task.kill_pending:
+        c.counters["tasks_preempted"] += 1
+        preemption.mark(c, task, revocation.plan.reason)
+    send_kill(c, task, revocation_policy(c) if is_long else None)
 
 
 def _terminating_resources(c: Cluster, key: AccountKey) -> dict[str, int]:

@@ -78,6 +78,8 @@ class Options:
     first_offer_timeout_s: float = 2.0
     # Time between a revocation's inverse offer and the killing of its victims.
     revocation_grace_s: float = 5.0
+    max_kill_grace_s: float = 3600.0
+    revocation_kill_grace_s: float = 30.0
     # Whether agents with GPUs are only for frameworks with the GPU_RESOURCES capability.
     filter_gpu_resources: bool = True
     refuse_s: float = 5.0
@@ -194,6 +196,8 @@ class Cluster:
         self.standby_of_link: dict[int, str] = {}
         # Tasks and executors that are no longer tracked but hold resources until they exit.
         self.lingering: dict[tuple[str, str, str, str], Holder] = {}
+        # By agent: the lingering tasks of removed frameworks, each with the reason for its end.
+        self.leftovers: dict[str, list[tuple[Framework, Task, str]]] = {}
         self._lingering_on: dict[str, set[tuple[str, str, str, str]]] = {}
         # The durable maintenance schedule, and the latest one including pending writes.
         self.machines = self.latest_machines = Machines()
@@ -457,6 +461,9 @@ class Cluster:
         """Drop the agent's lingering records without releasing their resources."""
         for key in self._lingering_on.pop(agent_id, ()):
             del self.lingering[key]
+
+    def lingering_on(self, agent_id: str) -> list[Holder]:
+        return [self.lingering[key] for key in sorted(self._lingering_on.get(agent_id, ()))]
 
     def lingers(self, agent_id: str, framework_id: str, kind: str, name: str) -> bool:
         return (agent_id, framework_id, kind, name) in self.lingering

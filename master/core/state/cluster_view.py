@@ -60,7 +60,7 @@ class TenantLedger(Ledger):
         ]
 
     def tenants(self, agent_id: str) -> list[Tenant]:
-        """Return the agent's non-terminal tasks that are not already being killed."""
+        """Return the agent's tasks, except those that end as soon as a revocation could."""
         devices = self._agents[agent_id].devices if agent_id in self._agents else ()
         missing = {
             each.name: each.resource for each in devices if each.problem and not each.withheld
@@ -70,7 +70,7 @@ class TenantLedger(Ledger):
                 task, held, _take_missing(missing, task, held.unreserved) if missing else EMPTY
             )
             for task, held in self._tasks_on(agent_id)
-            if not task.kill_pending
+            if not task.is_terminating
         ]
 
     def tenants_of(self, framework_id: str) -> list[Tenant]:
@@ -78,7 +78,7 @@ class TenantLedger(Ledger):
         return [
             self._tenant(task, held)
             for task in (framework.tasks.values() if framework is not None else ())
-            if not (task.kill_pending or is_terminal(task.state))
+            if not task.is_terminating
             and (held := self.allocation(task.agent_id, task.holder)) is not None
         ]
 
@@ -129,6 +129,10 @@ class TenantLedger(Ledger):
         Whoever changes the task's pause must clear `task.tenant`.
         """
         unit, known, pause = task.unit, task.tenant, task.pause or _NEVER_PAUSED
+        # A task that is being killed serves nobody, and has no more work to lose.
+        is_stopping = task.kill_pending and task.has_long_grace
+        if is_stopping:
+            unit = unit._replace(gang="", service="", min_ready=0)
         can_pause = unit.pausable and task.can_pause_on(self._agents[task.agent_id])
         is_constant = missing is EMPTY and not unit.service
         if (
@@ -145,7 +149,7 @@ class TenantLedger(Ledger):
             task.task_id,
             held.unreserved,
             task.launched_s,
-            task.revocation_cost,
+            0.0 if is_stopping else task.revocation_cost,
             task.short,
             task.precedence,
             task.agent_id,

@@ -22,6 +22,7 @@ from mesos_py.base.clock import Now
 from mesos_py.constraints import Constraint, Host
 from mesos_py.model.job_requests import JOB_LABEL
 from mesos_py.model.precedence import precedence_of
+from mesos_py.model.stopping import grace_of
 from mesos_py.model.task_states import TASK_RUNNING, TASK_STAGING, TaskState, is_terminal
 from mesos_py.model.task_units import UnitLabels, unit_labels
 from mesos_py.model.whole_cores import has_whole_cores
@@ -38,8 +39,6 @@ _EXTRA_FIELDS: Final = (
     *("labels", "discovery", "container", "health_check", "kill_policy"),
     "max_completion_time",
 )
-# Cap on a revoked task's kill grace period, so that frameworks cannot stall revocation.
-MAX_GRACE_S: Final = 30.0
 ExecutorKey: TypeAlias = tuple[str, str]  # (agent_id, executor_id)
 
 
@@ -83,6 +82,8 @@ class Task:
     kill_pending: bool = False
     pending_kill: pb.KillPolicy | None = None
     kill_cause: KillCause | None = None
+    # Whether the pending kill allows more time than a revocation would.
+    has_long_grace: bool = False
     # When it ended or became unreachable. Unlike `ended_wall_s`, it is on the master's clock.
     released_wall_s: float | None = None
     # None if the task has never been paused.
@@ -113,15 +114,14 @@ class Task:
     @property
     def kill_grace_s(self) -> float:
         """The grace period of the pending kill or of the task's policy; 0 if unset."""
-        policy = self.pending_kill
-        if policy is None or not policy.HasField("grace_period"):
-            policy = self.extras.kill_policy if self.extras is not None else pb.KillPolicy()
-        return policy.grace_period.nanoseconds / 1e9
+        if (grace_s := grace_of(self.pending_kill)) is None and self.extras is not None:
+            grace_s = grace_of(self.extras.kill_policy)
+        return grace_s or 0.0
 
     @property
     def is_terminating(self) -> bool:
         """Whether the task has ended, or will end as soon as a revocation could make it."""
-        return is_terminal(self.state) or (self.kill_pending and self.kill_grace_s <= MAX_GRACE_S)
+        return is_terminal(self.state) or (self.kill_pending and not self.has_long_grace)
 
     @property
     def until_s(self) -> float:
@@ -577,6 +577,7 @@ class Agent:
     devices: tuple[Device, ...] = ()
     # Whether it handles PAUSE_TASK, and the number of the last one.
     can_pause: bool = False
+    can_signal: bool = False
     pause_sequence: int = 0
     # Whether a claim waits for victims here. A pause would give their CPUs to other work.
     is_preempting: bool = False

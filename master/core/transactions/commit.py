@@ -10,7 +10,7 @@ from typing import Final
 from master.core.offers import offer_lifecycle, revocation
 from master.core.roles.access import role_refusal
 from master.core.state.cluster import Cluster
-from master.core.state.records import MAX_GRACE_S, Framework
+from master.core.state.records import Framework
 from master.core.state.transactions import Earmark, History, PendingCommit
 from master.core.transactions import earmarks, results, watch
 from master.core.transactions.planning import AgentClaims, Planner
@@ -200,7 +200,7 @@ def _apply(
     if accepted and waits:
         timeout_s = limits.offer_protection_s + _TIMEOUT_MARGIN_S
         if call.preempt:
-            timeout_s += c.options.revocation_grace_s + MAX_GRACE_S
+            timeout_s += c.options.revocation_grace_s + c.options.revocation_kill_grace_s
         pending = PendingCommit(
             framework_id=framework.framework_id,
             role=planner.role,

@@ -16,6 +16,7 @@ from mesos_py.errors import InvalidValue, TooLarge
 from mesos_py.model.check_specs import check_plan, health_plan
 from mesos_py.model.executor_equality import same_executor
 from mesos_py.model.images import has_image
+from mesos_py.model.stopping import check_kill_policy
 from mesos_py.model.task_units import check_unit_labels
 from mesos_py.resources import Resources
 from mesos_py.resources.scalars import to_milli
@@ -227,7 +228,12 @@ def _check_volumes(field: str, container: pb.ContainerInfo) -> None:
 
 def _check_durations(task: pb.TaskInfo) -> None:
     if task.HasField("kill_policy"):
-        _check_grace_period("kill_policy.grace_period", task.kill_policy, "grace_period")
+        check_kill_policy(task.kill_policy)
+        stop = task.kill_policy.stop
+        for name in ("after", "notice_after") if task.HasField("executor") else ():
+            if stop.HasField(name):
+                given = getattr(stop, name).nanoseconds
+                raise InvalidValue(f"kill_policy.stop.{name}", given, "needs a command task")
     if task.HasField("max_completion_time") and task.max_completion_time.nanoseconds < 0:
         raise InvalidValue(
             "max_completion_time", task.max_completion_time.nanoseconds, "must not be negative"

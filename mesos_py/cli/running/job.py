@@ -19,6 +19,7 @@ from mesos_py.cell.demand import total_needs
 from mesos_py.cli.running.maintenance import MaintenanceNotes
 from mesos_py.cli.running.ready import ReadyQueue
 from mesos_py.config.types import duration_text
+from mesos_py.model.stopping import DEFAULT_GRACE_S, Notice, ordered_stop
 from mesos_py.model.task_input import STDIN_LABEL
 from mesos_py.model.task_output import FOLLOWED_LABEL, PIPED_LABEL
 from mesos_py.model.task_states import (
@@ -64,12 +65,25 @@ class Together:
 
 
 @dataclass(frozen=True)
+class Stopping:
+    """How instances are stopped. An empty `signal` is the image's STOPSIGNAL, or else SIGTERM.
+
+    Without `grace_s`, the default applies, but an offer for short tasks need not have room for it.
+    """
+
+    signal: str = ""
+    grace_s: float | None = None
+    notice: Notice | None = None
+
+
+@dataclass(frozen=True)
 class Spec:
     """The command, resources and retry policy of a job.
 
     `each` holds the resources of one instance, excluding ports. `ids` is a task id prefix unique to
     this run. `retry_delay_s` doubles with each retry. `time_limit_s` applies to each attempt.
     `is_gang` is true for every kind of gang, and `together` is set only for one that fails as one.
+    Without `stopping`, the agent's defaults apply, and the time limit has no grace period.
     """
 
     name: str
@@ -91,6 +105,19 @@ class Spec:
     pausable: bool = False
     spread: bool = False
     is_gang: bool = False
+    stopping: Stopping | None = None
+
+    @property
+    def grace_s(self) -> float:
+        """The time that an instance may run beyond its time limit, to exit."""
+        if self.stopping is None:
+            return 0.0
+        return DEFAULT_GRACE_S if self.stopping.grace_s is None else self.stopping.grace_s
+
+    @property
+    def hard_limit_s(self) -> float | None:
+        """The run time at which an instance gets SIGKILL, and with which the master plans."""
+        return None if self.time_limit_s is None else self.time_limit_s + self.grace_s
 
     @property
     def is_session(self) -> bool:
@@ -204,7 +231,7 @@ class Job:
         # The number of live instances on each agent that has any.
         self._occupied: Counter[str] = Counter()
         self._counts = Counter({Stage.WAITING: len(self.instances)})
-        self.maintenance = MaintenanceNotes(self.spec.time_limit_s)
+        self.maintenance = MaintenanceNotes(self.spec.hard_limit_s)
         # The indices of the running instances that the master has paused.
         self.paused: set[int] = set()
 
@@ -280,7 +307,7 @@ class Job:
             spec.each,
             count,
             gang=gang and not any(groups),
-            max_task_s=spec.time_limit_s,
+            max_task_s=spec.hard_limit_s,
             priority=spec.priority,
             preemptible=spec.preemptible,
         )
@@ -402,14 +429,7 @@ class Job:
         add_variables(task, self._variables(instance))
         if self.spec.container is not None:
             task.container.CopyFrom(self.spec.container)
-        limit_s = min(self.spec.time_limit_s or math.inf, self.cutoff_s())
-        # The master would refuse a task whose cutoff reaches into maintenance, as if that were its
-        # time limit. Without the cutoff, --failover-timeout still ends an abandoned task.
-        is_refused = not self.spec.time_limit_s and capacity.maintenance.excludes(
-            self.wall_s(), limit_s
-        )
-        if limit_s < math.inf and not is_refused:
-            task.max_completion_time.nanoseconds = int(limit_s * 1e9)
+        self._add_limits(task, capacity)
         task.labels.labels.add(key=FOLLOWED_LABEL)
         if self.spec.piped:
             task.labels.labels.add(key=PIPED_LABEL)
@@ -421,6 +441,26 @@ class Job:
         task.task_id.value = instance.task_id
         task.agent_id.value = instance.agent_id
         return task
+
+    def _add_limits(self, task: TaskInfo, capacity: OfferCapacity) -> None:
+        spec, offer, maintenance = self.spec, capacity.offer, capacity.maintenance
+        limit_s = min(spec.time_limit_s or math.inf, self.cutoff_s())
+        # The master would refuse a task whose cutoff reaches into maintenance, as if that were its
+        # time limit. Without the cutoff, --failover-timeout still ends an abandoned task.
+        if not spec.time_limit_s and maintenance.excludes(self.wall_s(), limit_s + spec.grace_s):
+            limit_s = math.inf
+        if limit_s < math.inf:
+            task.max_completion_time.nanoseconds = int((limit_s + spec.grace_s) * 1e9)
+        if spec.stopping is None:
+            return
+        if offer.HasField("max_task_duration"):
+            limits = (task.max_completion_time, offer.max_task_duration)
+            task.max_completion_time.nanoseconds = min(each.nanoseconds for each in limits)
+        policy, signal, notice = task.kill_policy, spec.stopping.signal, spec.stopping.notice
+        policy.grace_period.nanoseconds = int(spec.grace_s * 1e9)
+        policy.stop.CopyFrom(ordered_stop(signal, after_s=spec.time_limit_s, notice=notice))
+        if limit_s < math.inf:
+            policy.stop.after.nanoseconds = int(limit_s * 1e9)
 
     def _unit(self) -> UnitLabels:
         spec = self.spec
@@ -543,7 +583,8 @@ class Job:
 
     def _describe_status(self, status: TaskStatus) -> str:
         if is_overdue(status) and self.spec.time_limit_s is not None:
-            return f"killed at its --time-limit of {duration_text(self.spec.time_limit_s)}"
+            remark = "".join(status.message.partition("; ")[1:])
+            return f"killed at its --time-limit of {duration_text(self.spec.time_limit_s)}{remark}"
         parts = [short_name(status.state)]
         if is_maintenance(status) and status.source != TaskStatus.SOURCE_MASTER:
             parts.append("its agent was drained or stopped")
@@ -604,7 +645,9 @@ class OfferCapacity:
             taken = take_any(self.remaining, spec.each) if self.remaining.has_reserved else None
             if taken is None or not taken.has_reserved:
                 return False
-        return allows_duration(self.offer, spec.time_limit_s) and spec.slots_in(self.remaining) > 0
+        has_grace = spec.stopping is not None and spec.stopping.grace_s is not None
+        limit_s = spec.hard_limit_s if has_grace else spec.time_limit_s
+        return allows_duration(self.offer, limit_s) and spec.slots_in(self.remaining) > 0
 
     def take(self, spec: Spec) -> tuple[Resources, Sequence[int]]:
         wanted = spec.each

@@ -24,9 +24,12 @@ pause_option: Final = click.option(
 
 def is_pausable(options: Mapping[str, Any]) -> bool:
     """Return whether the master may pause the instances."""
+    from mesos_py.model.stopping import DEFAULT_GRACE_S
     from mesos_py.model.task_units import is_short
 
     if (given := options.get("pausable")) is not None:
         return bool(given)
     is_responsive = any(map(options.get, _RESPONSIVE_OPTIONS))
-    return not (is_responsive or gang_flag(options) or is_short(options.get("time_limit_s")))
+    limit_s, grace_s = options.get("time_limit_s"), options.get("kill_grace_s")
+    grace_s = DEFAULT_GRACE_S if grace_s is None else grace_s
+    return not (is_responsive or gang_flag(options) or is_short(limit_s and limit_s + grace_s))

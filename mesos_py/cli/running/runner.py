@@ -27,6 +27,7 @@ from mesos_py.cli.running.watchdog import Watchdog
 from mesos_py.config.types import duration_text
 from mesos_py.election import ELECTION_TIMEOUT_S
 from mesos_py.errors import FrameworkRemoved, InvalidValue, TooLarge
+from mesos_py.model.stopping import grace_warning
 from mesos_py.model.task_states import TASK_FAILED, TASK_FINISHED, TASK_KILLED
 from mesos_py.output.copies import Copies
 from mesos_py.output.multiplexer import Multiplexer
@@ -47,9 +48,10 @@ CONNECT_S: Final = 10.0
 FAILOVER_S: Final = 600.0
 EXPLAIN_AFTER_S: Final = 2.0
 EXPLAIN_AGAIN_S: Final = 5.0
-# How long to wait for killed tasks after an interrupt. The teardown kills any that remain.
+# How long to wait for killed tasks after an interrupt, beyond their grace period. The teardown
+# kills any that remain.
 KILL_WAIT_S: Final = 60.0
-# The same after --timeout. It lies between the agents' grace period and that of the `Deadline`.
+# The same after --timeout. It is less than the grace period of the `Deadline`.
 TIMED_OUT_WAIT_S: Final = 4.0
 # How long to wait for in-flight output after a task's agent is lost.
 LOST_OUTPUT_S: Final = 3.0
@@ -119,7 +121,7 @@ class Runner:
         self._signalled_at: float | None = None
         self._launched_at = 0.0
         self._waiting_line = WaitingLine()
-        self._warning = ""
+        self._warning = self._grace_warning = ""
         self._needs_timer: asyncio.TimerHandle | None = None
         # Offers of machines that are due for maintenance, kept until the timer fires.
         self._last_resort: dict[str, Offer] = {}
@@ -202,6 +204,7 @@ class Runner:
             async for event in events:
                 match event.type:
                     case Event.SUBSCRIBED:
+                        self._check_grace(event.subscribed)
                         self._start_watchdog()
                         live = [(each.task_id, each.agent_id) for each in self._job.live]
                         self._client.reconcile_tasks(live, until_answered=True)
@@ -224,6 +227,13 @@ class Runner:
                         self._info(f"the master refused a call: {event.refused.message}")
                 if self._bar is not None:
                     self._bar.update()
+
+    def _check_grace(self, subscribed: Event.Subscribed) -> None:
+        if subscribed.HasField("grace_limits"):
+            text = grace_warning("--kill-grace", self._job.spec.grace_s, subscribed.grace_limits)
+            if text and text != self._grace_warning:
+                self._info(f"warning: {text}")
+            self._grace_warning = text
 
     def _start_watchdog(self) -> None:
         if self._watchdog is None and os.name == "posix":
@@ -439,7 +449,8 @@ class Runner:
         self._update_demand()
         if self._job.done:
             self._finished.set()
-        asyncio.get_running_loop().call_later(KILL_WAIT_S if live else LOST_OUTPUT_S, self._abandon)
+        wait_s = self._job.spec.grace_s + KILL_WAIT_S if live else LOST_OUTPUT_S
+        asyncio.get_running_loop().call_later(wait_s, self._abandon)
 
     def _on_stdin_failed(self, task_id: str, reason: str) -> None:
         self._warn(f"error: cannot forward stdin to task {task_id}: {reason}")
@@ -475,7 +486,10 @@ class Runner:
     async def _enforce_timeout(self) -> None:
         await asyncio.sleep(self._deadline.left_s())
         self._abort(Exit.TIMED_OUT, self._deadline.message)
-        await asyncio.sleep(TIMED_OUT_WAIT_S)
+        # Without a master, the tasks have not been told to stop.
+        grace_s = self._job.spec.grace_s if self._job.live and self._client.connected else 0.0
+        self._deadline.extend(grace_s)
+        await asyncio.sleep(grace_s + TIMED_OUT_WAIT_S)
         self._abandon()
 
     # --- Progress messages -----------------------------------------------------------------------

@@ -15,6 +15,7 @@ from mesos_py.cli.running.container_options import container_of, set_directory
 from mesos_py.cli.running.gang_options import gang_flag, together_of
 from mesos_py.cli.running.pause_options import is_pausable
 from mesos_py.cli.running.resource_options import size_of
+from mesos_py.cli.running.stop_options import stopping_of
 from mesos_py.cli.uri_option import uri_of
 from mesos_py.errors import InvalidValue
 from mesos_py.model.task_output import needs_pipes
@@ -79,6 +80,7 @@ def spec_of(options: dict[str, Any]) -> Spec:
         pausable=is_pausable(options),
         spread=options.get("spread", False),
         is_gang=bool(gang_flag(options)),
+        stopping=stopping_of(options),
     )
 
 

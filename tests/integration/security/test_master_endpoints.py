@@ -133,6 +133,7 @@ def operator_calls(agent, spare, framework, task):
         "DRAIN_AGENT": (DENIED, spare),
         "MARK_AGENT_GONE": (DENIED, spare),
         "KILL_TASK": (UNKNOWN, {**framework, **task}),
+        "SIGNAL_TASK": (UNKNOWN, {**framework, **task, "signal": "SIGCONT"}),
         "TEARDOWN": (UNKNOWN, framework),
         "GET_TASK_HISTORY": (FILTERED, None),
         "GET_USAGE_REPORT": (OPEN, None),

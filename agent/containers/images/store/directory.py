@@ -15,7 +15,11 @@ from pathlib import Path
 from typing import Final
 
 from agent.containers.images.store.core.catalog import Proof, Record
-from agent.containers.images.store.core.manifests import ImageConfig
+from agent.containers.images.store.core.manifests import (
+    ImageConfig,
+    parse_manifest,
+    select_platform,
+)
 from agent.containers.images.store.core.references import DIGEST, parse_reference
 from agent.containers.images.store.core.space import Space
 from agent.isolation.disk.walk import measure_tree
@@ -156,6 +160,14 @@ class StoreDirectory:
 
 def blob_path(image: Path, digest: str) -> Path:
     return image / _BLOBS / _hex(digest)
+
+
+def config_blob(image: Path, machine: str) -> bytes:
+    """Read the configuration of a stored or staged image. Raises OSError or InvalidValue."""
+    # Conversion to OCI changes the digests, so start from skopeo's index.
+    digest = select_platform((image / LAYOUT / "index.json").read_bytes(), machine) or ""
+    config = parse_manifest(blob_path(image, digest).read_bytes()).config
+    return blob_path(image, config).read_bytes()
 
 
 def disk_usage(path: Path) -> int:

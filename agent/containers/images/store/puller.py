@@ -18,7 +18,7 @@ from agent.containers.images.store.core.catalog import Proof, Record
 from agent.containers.images.store.core.logins import Login
 from agent.containers.images.store.core.manifests import ImageConfig, Manifest
 from agent.containers.images.store.core.references import Reference
-from agent.containers.images.store.directory import LAYOUT, ROOTFS, blob_path, disk_usage
+from agent.containers.images.store.directory import ROOTFS, config_blob, disk_usage
 from agent.containers.images.store.tools import Tools
 from mesos_py.base.human_units import format_size
 from mesos_py.errors import InvalidValue, TooLarge, Unavailable
@@ -88,11 +88,7 @@ class Puller:
                 await in_thread(self._directory.delete, staging)
 
     def _read_config(self, staging: Path) -> ImageConfig:
-        # Conversion to OCI changes the digests, so start from skopeo's index.
-        index = (staging / LAYOUT / "index.json").read_bytes()
-        digest = manifests.select_platform(index, self._machine) or ""
-        config = manifests.parse_manifest(blob_path(staging, digest).read_bytes()).config
-        return manifests.parse_config(blob_path(staging, config).read_bytes(), self._machine)
+        return manifests.parse_config(config_blob(staging, self._machine), self._machine)
 
     async def _supervise(self, tool: Coroutine[Any, Any, None], staging: Path) -> None:
         """Run a tool until it ends or uses too much space. Declared sizes cannot be trusted."""

@@ -128,6 +128,7 @@ def deadline_s(s: State, job: Job, attempt: Attempt) -> float | None:
 
 
 def _kill_overdue(s: State, job: Job) -> None:
+    """Kill the attempts at their `timeout`, because older agents do not do so themselves."""
     for each in job.attempts.values():
         if each.kill_sent or each.lost_s or not each.confirmed:
             continue

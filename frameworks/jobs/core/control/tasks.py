@@ -11,6 +11,7 @@ from frameworks.jobs.core.spec.task import TaskSpec
 from frameworks.jobs.core.state.records import Attempt, Job, Run, Version, Want
 from mesos_py.builders.tasks import command_task
 from mesos_py.model.job_requests import JOB_LABEL
+from mesos_py.model.stopping import ordered_stop
 from mesos_py.model.task_output import PIPED_LABEL, needs_pipes
 from mesos_py.model.task_units import UnitLabels
 from mesos_py.resources import Resources
@@ -35,6 +36,7 @@ def template_of(version: Version) -> TaskInfo:
         secret_env=version.secret_env,
         secret_files={path: b64decode(data) for path, data in version.secret_files.items()},
         max_completion_s=spec.hard_limit_s,
+        stop=ordered_stop(spec.kill_signal, after_s=spec.timeout_s, notice=spec.timeout_notice),
     )
     if version.registry_config:
         secret = info.container.mesos.image.docker.config

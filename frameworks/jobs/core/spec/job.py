@@ -16,6 +16,7 @@ from frameworks.jobs.core.spec.task import INDEX, TaskSpec, parse_task
 from mesos_py.base.ids import check_role
 from mesos_py.config import fields
 from mesos_py.errors import InvalidValue
+from mesos_py.model.stopping import DEFAULT_GRACE_S, Notice, parse_notice, stop_signal_name
 from mesos_py.model.task_units import check_priority, is_short
 from mesos_py.scheduler.needs import MIN_TIME_LIMIT_S
 from mesos_py.scheduler.retry import RetryPolicy
@@ -33,14 +34,14 @@ _NAME_PART: Final = re.compile(r"[A-Za-z0-9_][A-Za-z0-9._-]*")
 _SERVICE_FIELDS: Final = ("ports", "health", "drain", "update")
 _BATCH_FIELDS: Final = (
     *("parallel", "retries", "timeout", "schedule", "paused", "delete_after"),
-    *("gang", "preemptible", "pausable"),
+    *("gang", "preemptible", "pausable", "timeout_notice"),
 )
 _COUNTED_FIELDS: Final = ("instances", "max_per", "spread", "replace_after")
 FIELDS: Final = (
     *("name", "type", "command", *job_fields.AMOUNTS, "resources", "role", "user", "env", "labels"),
     *("uris", "image", "docker", "network", "mounts", "volume", "secret_env", "secret_files"),
     *("kill_grace", "after", "require", "avoid", "compat_env", "containerizer", "registry_config"),
-    *("priority", *_COUNTED_FIELDS, *_SERVICE_FIELDS, *_BATCH_FIELDS),
+    *("priority", "kill_signal", *_COUNTED_FIELDS, *_SERVICE_FIELDS, *_BATCH_FIELDS),
 )
 _INAPPLICABLE: Final = {
     SERVICE: _BATCH_FIELDS,
@@ -92,6 +93,9 @@ class JobSpec:
     priority: int
     preemptible: bool
     pausable: bool | None
+    # Empty for the image's STOPSIGNAL, or else SIGTERM.
+    kill_signal: str = ""
+    timeout_notice: Notice | None = None
 
     @property
     def pausable_by_default(self) -> bool:
@@ -100,7 +104,7 @@ class JobSpec:
 
     @property
     def hard_limit_s(self) -> float | None:
-        """When the agent sends SIGKILL, even if the scheduler could not act on `timeout`."""
+        """When the agent sends SIGKILL to a task that has not exited after its `timeout`."""
         return None if self.timeout_s is None else self.timeout_s + self.kill_grace_s
 
     @property
@@ -121,6 +125,7 @@ def parse_job(document: object) -> JobSpec:
     task = parse_task(job)
     low, high = (1, MAX_BATCH_INSTANCES) if kind == BATCH else (0, MAX_SERVICE_INSTANCES)
     spread = job.get("spread", [] if kind == BATCH else "hostname")
+    timeout_s = _optional_duration(job, "timeout", MIN_TIME_LIMIT_S)
     spec = JobSpec(
         name=name,
         type=kind,
@@ -128,7 +133,7 @@ def parse_job(document: object) -> JobSpec:
         role=parse_role("role", job["role"]) if "role" in job else None,
         instances=fields.integer("instances", job.get("instances", 1), low, high),
         labels=_labels(job.get("labels", {})),
-        kill_grace_s=job_fields.duration("kill_grace", job.get("kill_grace", "10s")),
+        kill_grace_s=job_fields.duration("kill_grace", job.get("kill_grace", DEFAULT_GRACE_S)),
         after=fields.items("after", _listed(job.get("after", [])), MAX_PARENTS, check_name),
         replace_after_s=_replace_after(job, task),
         spread=fields.items("spread", _listed(spread), MAX_RULES, fields.name),
@@ -136,13 +141,15 @@ def parse_job(document: object) -> JobSpec:
         update=_update(job.get("update", {}), kind, task),
         parallel=fields.integer("parallel", job.get("parallel", high), 1, high),
         retries=fields.integer("retries", job.get("retries", 0), 0, 1000),
-        timeout_s=_optional_duration(job, "timeout", MIN_TIME_LIMIT_S),
+        timeout_s=timeout_s,
         schedule=parse_schedule(job["schedule"]) if "schedule" in job else None,
         paused=fields.boolean("paused", job.get("paused", False)),
         delete_after_s=_optional_duration(job, "delete_after", 1),
         priority=check_priority("priority", job.get("priority", 0)),
         preemptible=fields.boolean("preemptible", job.get("preemptible", False)),
         pausable=fields.boolean("pausable", job["pausable"]) if "pausable" in job else None,
+        kill_signal=_kill_signal(job),
+        timeout_notice=_notice(job, timeout_s),
     )
     _check_combinations(job, spec)
     check_label_size(spec, spec.instances)
@@ -207,6 +214,16 @@ def _listed(value: object) -> object:
 
 def _optional_duration(job: Mapping[str, Any], key: str, min_s: float) -> float | None:
     return job_fields.duration(key, job[key], min_s) if key in job else None
+
+
+def _kill_signal(job: Mapping[str, Any]) -> str:
+    return stop_signal_name("kill_signal", job["kill_signal"]) if "kill_signal" in job else ""
+
+
+def _notice(job: Mapping[str, Any], timeout_s: float | None) -> Notice | None:
+    if "timeout_notice" not in job:
+        return None
+    return parse_notice("timeout_notice", job["timeout_notice"], "timeout", timeout_s)
 
 
 def _labels(value: object) -> dict[str, str]:

@@ -27,7 +27,8 @@ if TYPE_CHECKING:
     "--grace",
     "grace_s",
     type=DURATION,
-    help="Time between SIGTERM and SIGKILL.  [default: the task's grace period, or the agent's]",
+    help="Time between the stop signal and SIGKILL. For a task that is already stopping, the most "
+    "time that it has left.  [default: the task's grace period, or the agent's]",
 )
 @with_master
 def command(

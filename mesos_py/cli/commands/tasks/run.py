@@ -21,6 +21,7 @@ from mesos_py.cli.running.container_options import container_of
 from mesos_py.cli.running.gang_options import gang_flag, gang_options, topology_of
 from mesos_py.cli.running.pause_options import pause_option
 from mesos_py.cli.running.spec_options import MAX_NAME, command_of, default_name, health_of, spec_of
+from mesos_py.cli.running.stop_options import stop_options
 from mesos_py.cli.summaries import SUMMARIES
 from mesos_py.cli.upload_option import upload_options, uploaded
 from mesos_py.cli.uri_option import uri_of
@@ -245,9 +246,10 @@ MAX_FAILOVER_S: Final = 365 * 86400.0
     "--time-limit",
     "time_limit_s",
     type=DURATION,
-    help="Kill an instance that has run this long, with code 124. Instances with a limit can use "
+    help="Stop an instance that has run this long, with code 124. Instances with a limit can use "
     "resources that are booked for a later start. With 10m or less, they can pause other tasks.",
 )
+@stop_options
 @click.option(
     "--health-cmd",
     metavar="COMMAND",
@@ -311,7 +313,7 @@ def command(master: str | None, **options: Any) -> int:
     means that a task never ran or was lost, 5 that input or output is missing, and 124 that
     --timeout or --time-limit expired.
 
-    Ctrl-C kills the tasks and waits for them to exit. A second Ctrl-C skips the wait.
+    Ctrl-C stops the tasks and waits for them to exit. A second Ctrl-C skips the wait.
     """
     if options["detach"]:
         # mesos_py must not import frameworks, so an entry point names the function that submits.
@@ -389,6 +391,7 @@ def settings_of(master: str, job: Job, options: dict[str, Any]) -> Settings:
         failover_timeout=FAILOVER_S if failover_s is None else failover_s,
     )
     framework.capabilities.add(type=FrameworkInfo.Capability.RESERVATION_REFINEMENT)
+    framework.capabilities.add(type=FrameworkInfo.Capability.TASK_KILLING_STATE)
     if options["gpus"]:
         framework.capabilities.add(type=FrameworkInfo.Capability.GPU_RESOURCES)
     else:

@@ -198,6 +198,5 @@ def test_invariant_check_detects_each_kind_of_inconsistency(scene, damage):
 def test_invariant_check_accepts_lingering_resources_of_a_removed_framework(scene):
     scene.teardown()
     check(scene.cluster)
-    assert scene.cluster.completed_frameworks[scene.ended.id].completed_tasks[-1].state == (
-        pb.TASK_KILLED
-    )
+    left = scene.cluster.completed_frameworks[scene.ended.id].tasks.values()
+    assert {task.state for task in left} == {pb.TASK_KILLING}

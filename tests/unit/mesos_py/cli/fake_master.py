@@ -176,7 +176,7 @@ class FakeMaster(OperatorServiceServicer):
     def _teardown(self, _):
         return pb.Response(type=pb.Response.DONE)
 
-    _kill_task = _teardown
+    _kill_task = _signal_task = _teardown
     _create_volumes = _destroy_volumes = _grow_volume = _shrink_volume = _teardown
     _deactivate_agent = _reactivate_agent = _mark_agent_gone = _teardown
     _reserve_resources = _unreserve_resources = _teardown

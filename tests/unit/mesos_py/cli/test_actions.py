@@ -134,6 +134,21 @@ def test_kill_sends_the_full_task_and_framework_ids(master, cli):
     assert order.kill_task.kill_policy.grace_period.nanoseconds == 2_000_000_000
 
 
+def test_signal_goes_to_the_named_tasks_or_to_all_of_a_framework(master, cli):
+    master.tasks += [fake.task("web-1"), fake.task("web-2"), fake.task("old", state=TASK_KILLED)]
+
+    master.frameworks.append(fake.framework(0, "web"))
+    assert cli("signal", "hup", "web-2").out == "sent SIGHUP to task web-2\n"
+    assert cli("signal", "10", "--framework", F0).code == 0
+
+    calls = [each.signal_task for each in master.calls if each.type == pb.Call.SIGNAL_TASK]
+    assert [(each.task_id.value, each.signal) for each in calls] == [
+        ("web-2", "SIGHUP"),
+        ("web-1", "SIGUSR1"),
+        ("web-2", "SIGUSR1"),
+    ]
+
+
 def test_kill_by_name_selects_the_live_task(master, cli):
     master.tasks += [
         fake.task("web-1", name="web", state=TASK_KILLED),

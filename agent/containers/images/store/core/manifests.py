@@ -113,6 +113,12 @@ def parse_config(data: bytes, machine: str) -> ImageConfig:
     )
 
 
+def parse_stop_signal(data: bytes) -> str:
+    """Return the STOPSIGNAL of an image's configuration as written, or "" if it has none."""
+    config = _typed("config", _document("configuration", data).get("config"), dict)
+    return _string("StopSignal", config.get("StopSignal"))
+
+
 def _platform(machine: str) -> tuple[str, tuple[str, ...]]:
     return _PLATFORMS.get(machine, (machine, ("",)))
 

@@ -1,4 +1,4 @@
-"""TEARDOWN and KILL_TASK."""
+"""TEARDOWN, KILL_TASK and SIGNAL_TASK."""
 
 import grpc
 import pytest
@@ -75,3 +75,32 @@ async def test_killing_a_terminal_task_is_a_conflict(scene):
     code, details = await scene.refused(Call.KILL_TASK, kill_task=kill())
     assert code == grpc.StatusCode.ABORTED
     assert details == "task 't1' has already ended: ERROR"
+
+
+@pytest.mark.parametrize(
+    ("signal", "state", "can_signal", "problem"),
+    [
+        ("hup", pb.TASK_RUNNING, True, ""),
+        ("hup", pb.TASK_KILLING, True, ""),
+        ("SIGHUPP", pb.TASK_RUNNING, True, "did you mean 'SIGHUP'"),
+        ("hup", pb.TASK_STARTING, True, "is not running: STARTING"),
+        ("hup", pb.TASK_RUNNING, False, "cannot send signals"),
+    ],
+)
+async def test_signal_goes_to_the_agent_or_is_refused_with_the_cause(
+    scene, signal, state, can_signal, problem
+):
+    agent, framework = scene.world.agent(), scene.world.framework()
+    agent.register(can_signal=can_signal)
+    framework.start("t1")
+    agent.report("t1", state, framework)
+    agent.take()
+    wanted = Call.SignalTask(**named(None, "t1"), signal=signal)
+
+    if problem:
+        assert problem in (await scene.refused(Call.SIGNAL_TASK, signal_task=wanted))[1]
+    else:
+        await scene.ask(Call.SIGNAL_TASK, signal_task=wanted)
+
+    sent = [each.signal_task.signal for each in agent.take(agent_pb2.Event.SIGNAL_TASK)]
+    assert sent == ([] if problem else ["SIGHUP"])

@@ -24,10 +24,11 @@ async def test_find_task_prefers_the_live_task_over_completed_ones(scene):
 
 
 async def test_find_task_finds_tasks_of_a_torn_down_framework(scene):
-    scene.world.agent()
-    framework = scene.world.framework()
+    agent, framework = scene.world.agent(), scene.world.framework()
     framework.start("t1")
     framework.call(type=sched.Call.TEARDOWN)
+    assert find_task(scene.world.cluster, "", "t1").state == pb.TASK_KILLING
+    agent.report("t1", pb.TASK_KILLED, framework, uuid=b"")
     assert find_task(scene.world.cluster, "", "t1").state == pb.TASK_KILLED
     assert find_task(scene.world.cluster, framework.id, "t1").state == pb.TASK_KILLED
 

@@ -18,6 +18,7 @@ Call = op.Call
 ABOUT_SOMEBODY = {
     Call.TEARDOWN,
     Call.KILL_TASK,
+    Call.SIGNAL_TASK,
     Call.DRAIN_AGENT,
     Call.DEACTIVATE_AGENT,
     Call.REACTIVATE_AGENT,

@@ -31,8 +31,8 @@ def test_recovered_framework_that_never_subscribes_is_removed(failover_s, within
     assert "old" in scene.cluster.frameworks
     scene.world.advance(1)
     assert "SHUTDOWN_FRAMEWORK" in scene.agents[0].orders()
-    (task,) = scene.cluster.completed_frameworks["old"].completed_tasks
-    assert task.state == pb.TASK_KILLED
+    (task,) = scene.cluster.completed_frameworks["old"].tasks.values()
+    assert task.state == pb.TASK_KILLING
     assert task.statuses[-1].message == (
         f"the framework has not subscribed to this master within {within_s} s"
     )

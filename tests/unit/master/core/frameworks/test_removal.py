@@ -97,6 +97,7 @@ def test_teardown_kills_tasks_drops_offers_and_closes_the_stream(world):
     assert framework.take() == []
     assert offer.id.value not in world.cluster.offers
     ended = world.cluster.completed_frameworks[framework.id]
+    agent.report("t1", pb.TASK_KILLED, framework, uuid=b"")
     (task,) = ended.completed_tasks
     assert task.state == pb.TASK_KILLED
     assert task.statuses[-1].reason == pb.TaskStatus.REASON_FRAMEWORK_REMOVED

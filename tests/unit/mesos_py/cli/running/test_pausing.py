@@ -81,6 +81,6 @@ def test_limited_run_declares_its_limit_and_uses_an_offer_of_lent_cpus():
     offer = offer_of(agent, agent.free)
     offer.max_task_duration.nanoseconds = 600 * 10**9
 
-    assert [need.max_task_s for need in run.job.needs()] == [600]
+    assert [need.max_task_s for need in run.job.needs()] == [610]
     [task] = run.job.on_offers([offer])[0].tasks
     assert task.max_completion_time == offer.max_task_duration

@@ -1,0 +1,42 @@
+"""The agent's side of ordered stops, which its warden carries out, and of other signals."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any
+
+from agent.os_level.signalling.targets import Target, notify
+
+
+class TaskSignals:
+    """Signals the programs of containers of every runtime. Use it on the event loop."""
+
+    def __init__(self, send: Callable[[list[Any]], None], flush: Callable[[], None]) -> None:
+        self._send = send
+        self._flush = flush
+        # Whether the warden is new enough to stop a task in order.
+        self.can_stop = True
+        # The "stop" message of each container, for the next warden if this one dies.
+        self._stops: dict[str, list[Any]] = {}
+        # One thread keeps the signals in order.
+        self._thread = ThreadPoolExecutor(1, thread_name_prefix="signals")
+
+    def stop(self, target: Target, number: int) -> None:
+        """Have the warden stop a task in order. It ignores a repeated request."""
+        name, *where = target
+        self._stops[name] = ["stop", name, [number, *where]]
+        self._send(self._stops[name])
+        self._flush()
+
+    def notify(self, target: Target, number: int) -> None:
+        """Send one signal to a task's program, in the background."""
+        asyncio.get_running_loop().run_in_executor(self._thread, notify, target, number)
+
+    def forget(self, container_id: str) -> None:
+        self._stops.pop(container_id, None)
+
+    def on_warden_lost(self) -> None:
+        for message in self._stops.values():
+            self._send(message)

@@ -1,0 +1,1 @@
+"""Delivery of signals to a task's program. The warden imports these modules."""

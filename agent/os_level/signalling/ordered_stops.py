@@ -1,0 +1,167 @@
+"""Stop a task from the top down, so that a program keeps its workers while it saves its state.
+
+1. The main process gets the signal, and so do the commands that a shell waits for (see
+   `recipients`).
+2. When a program that got the signal exits, its children get the signal.
+3. When all processes of step 1 have exited, the remaining orphans get the signal.
+
+SIGKILL at the end of the grace period is up to the caller.
+
+An init exits with the main process, and the kernel then kills everything in its PID namespace. The
+init is therefore suspended until the task has no process left.
+"""
+
+from __future__ import annotations
+
+import signal
+import time
+from typing import Final
+
+from agent.os_level.relay import LINGER_SIGNAL
+from agent.os_level.signalling.recipients import Pipes, catches, is_alive, recipients_of
+from agent.os_level.signalling.targets import Target, TaskProcesses, processes_of, send_quietly
+from agent.os_level.stopping import Process, ProcessTable, is_stopped
+
+# Bounds of the delay between checks for exits. Most tasks exit at once, so the delay grows.
+_MIN_POLL_S: Final = 0.005
+_MAX_POLL_S: Final = 0.1
+# How often all processes are read again even if none of the watched ones has exited.
+_RESCAN_S: Final = 1.0
+# How long a filter may take to write the rest of its input after the pipe has closed.
+_FLUSH_S: Final = 1.0
+
+
+class _OrderedStop:
+    """The progress of stopping one task."""
+
+    def __init__(self, target: Target, number: int, now_s: float) -> None:
+        self._target, self._number = target, number
+        self._began_s = self.poll_s = self._rescan_s = now_s
+        self._init: Process | None = None
+        self._known: dict[int, int] = {}
+        # The live processes of step 1, or None before that step.
+        self._first: list[Process] | None = None
+        self._signalled: set[Process] = set()
+        # The programs that got the signal, and the children that they have had.
+        self._programs: set[Process] = set()
+        self._heirs: set[Process] = set()
+        # Shells and wrappers that do nothing about the signal. Their children count as orphans.
+        self._passive: set[Process] = set()
+        # When each filter was last seen with a writer.
+        self._filters: dict[Process, float] = {}
+        # The processes whose exit can change what happens next.
+        self._watched: list[Process] = []
+
+    def poll(self, now_s: float) -> bool:
+        """Return whether `advance` is due, at a much lower cost than a process table."""
+        self.poll_s = now_s + min(_MIN_POLL_S + (now_s - self._began_s) / 10, _MAX_POLL_S)
+        return now_s >= self._rescan_s or not all(map(is_alive, self._watched))
+
+    def advance(self, table: ProcessTable, now_s: float) -> bool:
+        """Signal the processes whose turn has come. Return whether the task has any left."""
+        found = processes_of(table, self._target, self._known)
+        members, pipes = found.members, Pipes(found.members)
+        if self._first is None:
+            if found.main is None and table.get(self._target.pid, self._target.ticks):
+                return True  # The init or relay has yet to start the main process.
+            self._first = self._begin(table, found, pipes)
+        self._known = {each.pid: each.ticks for each in members}
+        for each in members:
+            if pipes.is_filter(each, self._number):
+                self._filters[each] = now_s
+        self._first = list(filter(is_alive, self._first))
+        # Signals can turn shells passive, and so make further orphans.
+        while due := [each for each in self._orphans(members) if self._is_due(each, now_s)]:
+            for each in due:
+                self._signal(table, each, pipes)
+        for each in self._programs.intersection(members):
+            self._heirs.update(table.children(each.pid))
+        passive = self._passive.intersection(members)
+        self._watched = [*self._first, *self._orphans(members), *passive]
+        self._rescan_s = now_s + _RESCAN_S
+        return bool(members)
+
+    def release(self) -> None:
+        """Let the init run again, so that it exits with the status of the main process."""
+        if self._init is not None:
+            send_quietly(self._init, signal.SIGCONT)
+
+    def _begin(self, table: ProcessTable, found: TaskProcesses, pipes: Pipes) -> list[Process]:
+        self._init = found.init
+        if found.init is not None:
+            send_quietly(found.init, signal.SIGSTOP)
+        if found.relay is not None:
+            send_quietly(found.relay, LINGER_SIGNAL)
+        if found.main is None or found.main not in found.members:
+            return []
+        self._signal(table, found.main, pipes)
+        return list(self._signalled)
+
+    def _orphans(self, members: list[Process]) -> list[Process]:
+        active = {each.pid: each for each in members if each not in self._passive}
+        return [each for each in active.values() if each.parent not in active]
+
+    def _is_due(self, orphan: Process, now_s: float) -> bool:
+        if orphan in self._signalled or now_s < self._filters.get(orphan, -_FLUSH_S) + _FLUSH_S:
+            return False
+        return orphan in self._heirs or not self._first
+
+    def _signal(self, table: ProcessTable, root: Process, pipes: Pipes) -> None:
+        found = recipients_of(table, root, self._number, pipes)
+        # The shells come first, or they would start their next command when a program exits.
+        for shell in found.passive:
+            # A shell ignores SIGQUIT or dumps core, but SIGTERM always ends its script.
+            has_other_trap = self._number != signal.SIGTERM and catches(shell, signal.SIGTERM)
+            _deliver(shell, self._number if has_other_trap else signal.SIGTERM)
+        for each in (*found.trapping, *found.programs):
+            if each not in self._signalled:
+                _deliver(each, self._number)
+        self._signalled.update(found.trapping, found.programs)
+        self._passive.update(found.passive, found.wrappers)
+        self._programs.update(found.programs)
+
+
+def _deliver(process: Process, number: int) -> None:
+    is_suspended = is_stopped(process)
+    send_quietly(process, number)
+    if is_suspended:
+        send_quietly(process, signal.SIGCONT)
+
+
+class OrderedStops:
+    """The tasks that are being stopped. Call `advance` when `wait_s` has passed."""
+
+    def __init__(self) -> None:
+        self._stops: dict[str, _OrderedStop] = {}
+
+    def __len__(self) -> int:
+        return len(self._stops)
+
+    def begin(self, target: Target, number: int) -> None:
+        """Start to stop a task, unless that has been done. `advance` sends the first signals."""
+        if target.container_id not in self._stops:
+            self._stops[target.container_id] = _OrderedStop(target, number, time.monotonic())
+
+    def end(self, container_id: str) -> None:
+        """Forget a task that has exited or is being killed."""
+        if (stop := self._stops.pop(container_id, None)) is not None:
+            stop.release()
+
+    def end_all(self) -> None:
+        for container_id in list(self._stops):
+            self.end(container_id)
+
+    def wait_s(self) -> float | None:
+        """Return the time until `advance` is due, or None if no task is being stopped."""
+        at_s = min((each.poll_s for each in self._stops.values()), default=None)
+        return None if at_s is None else max(0.0, at_s - time.monotonic())
+
+    def advance(self) -> None:
+        """Send the signals that are due. All tasks share one reading of the host's processes."""
+        now_s = time.monotonic()
+        polled = {name: each for name, each in self._stops.items() if each.poll_s <= now_s}
+        if due := [name for name, each in polled.items() if each.poll(now_s)]:
+            table = ProcessTable()
+            for container_id in due:
+                if not polled[container_id].advance(table, now_s):
+                    self.end(container_id)

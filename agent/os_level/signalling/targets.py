@@ -1,0 +1,84 @@
+"""The processes of a task, without those that mesos-py put around them."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+from collections.abc import Mapping
+from typing import NamedTuple
+
+from agent.os_level.signalling.recipients import Pipes, is_alive, is_init, listeners_of
+from agent.os_level.stopping import Process, ProcessTable, is_relay, send
+
+
+class Target(NamedTuple):
+    """A container. `pid` and `ticks` identify the process that the agent or dockerd started."""
+
+    container_id: str
+    pid: int
+    ticks: int
+    # Whether the task runs below an init process, in a PID namespace of its own.
+    has_init: bool = False
+
+
+class TaskProcesses(NamedTuple):
+    """The live processes of a task at one moment.
+
+    Attributes:
+        main: The task's first process, or None if it has not started or has been reaped.
+        members: All of the task's processes.
+        init: The init process of the task's PID namespace.
+        relay: The process that copies the output of a task without an init.
+    """
+
+    main: Process | None
+    members: list[Process]
+    init: Process | None = None
+    relay: Process | None = None
+
+
+def processes_of(table: ProcessTable, target: Target, known: Mapping[int, int]) -> TaskProcesses:
+    """Find a task's processes. `known` has the start times of those found before, by pid."""
+    first = table.get(target.pid, target.ticks)
+    if target.has_init:
+        chain = [] if first is None else [first, *table.descendants(first)]
+        if (init := next(filter(is_init, chain), None)) is None:
+            return TaskProcesses(None, [])
+        # Commands of `exec` and checks are in the namespace too, but not below the init.
+        members = list(filter(is_alive, table.descendants(init)))
+        return TaskProcesses(_oldest_child(table, init), members, init)
+    seeds = {**known, **_group_members(table, target), target.pid: target.ticks}
+    found = table.generations(target.container_id, target.pid, target.ticks, seeds, nested=False)
+    members = [each for generation in found for each in generation if is_alive(each)]
+    if first is not None and is_relay(first.pid):
+        return TaskProcesses(_oldest_child(table, first), members, relay=first)
+    return TaskProcesses(first, members)
+
+
+def _oldest_child(table: ProcessTable, parent: Process) -> Process | None:
+    return min(table.children(parent.pid), key=lambda each: (each.ticks, each.pid), default=None)
+
+
+def _group_members(table: ProcessTable, target: Target) -> dict[int, int]:
+    """Return the orphans of a task of the default executor, which has no session of its own."""
+    found = {}
+    for each in table.children(os.getpid()):
+        with contextlib.suppress(ProcessLookupError):
+            if os.getpgid(each.pid) == target.pid and each.ticks >= target.ticks:
+                found[each.pid] = each.ticks
+    return found
+
+
+def send_quietly(process: Process, number: int) -> None:
+    """Signal a process, unless it has exited or has changed to a user that is out of reach."""
+    with contextlib.suppress(PermissionError):
+        send(process, number)
+
+
+def notify(target: Target, number: int) -> None:
+    """Send a signal to a task's program, without stopping the task. Blocks."""
+    table = ProcessTable()
+    found = processes_of(table, target, {})
+    if found.main is not None:
+        for each in listeners_of(table, found.main, number, Pipes(found.members)):
+            send_quietly(each, number)

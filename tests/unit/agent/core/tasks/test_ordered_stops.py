@@ -1,0 +1,173 @@
+"""The signals and deadlines of tasks whose kill policy has a `stop`."""
+
+import pytest
+
+from agent.core.state.effects import KillContainer, Signal, SignalContainer
+from mesos_py import Notice, ordered_stop
+from mesos_py.v1 import types_pb2 as pb
+from mesos_py.v1.agent_pb2 import Event
+from tests.kit.agent.core import AgentWorld, command, for_executor, status
+
+OVERDUE = pb.TaskStatus.REASON_MAX_COMPLETION_TIME_REACHED
+
+
+def running(stop, grace_s=30, max_s=None):
+    world, task = AgentWorld(), command("t", grace_s=grace_s)
+    if stop is not None:
+        task.kill_policy.stop.CopyFrom(stop)
+    if max_s is not None:
+        task.max_completion_time.nanoseconds = max_s * 10**9
+    world.run(task)
+    world.started("t")
+    world.acknowledge_all("t")
+    return world
+
+
+def limited():
+    return running(ordered_stop("INT", after_s=100, notice=Notice(40)), max_s=130)
+
+
+def signals(world):
+    """Return the signals so far. "group" stands for SIGTERM to the whole process group."""
+    found = []
+    for each in world.effects:
+        if isinstance(each, SignalContainer):
+            found.append(each.name)
+        elif isinstance(each, KillContainer) and each.signal is Signal.KILL:
+            found.append("SIGKILL")
+        elif isinstance(each, KillContainer):
+            found.append("group" if each.stop_signal is None else f"stop {each.stop_signal}")
+    return found
+
+
+def limit_grace(world, seconds):
+    registered = Event.Registered(agent_id={"value": "A1"}, max_kill_grace_seconds=seconds)
+    world.master(Event(type=Event.REGISTERED, registered=registered))
+
+
+def drain(world):
+    world.master(Event(type=Event.DRAIN, drain={"config": {}}))
+
+
+def stop_agent(world):
+    world.core.on_stop(world.clock.now())
+    world.collect()
+
+
+CAUSES = [lambda world: world.kill("t"), AgentWorld.shut_down_framework, drain, stop_agent]
+
+
+@pytest.mark.parametrize("cause", CAUSES)
+@pytest.mark.parametrize(
+    ("stop", "expected"),
+    [(None, "group"), (ordered_stop(), "stop "), (pb.KillPolicy.Stop(signal="2"), "stop SIGINT")],
+)
+def test_every_cause_sends_the_signal_of_the_policy_and_allows_its_grace(cause, stop, expected):
+    world = running(stop)
+
+    cause(world)
+    world.advance(29.9)
+    assert signals(world) == [expected]
+    world.advance(0.2)
+    assert signals(world) == [expected, "SIGKILL"]
+
+
+@pytest.mark.parametrize("cause", CAUSES)
+def test_no_cause_allows_more_than_the_longest_grace_of_the_master(cause):
+    world = running(ordered_stop(), grace_s=10**6)
+    limit_grace(world, 600)
+
+    cause(world)
+    world.advance(600)
+
+    assert signals(world) == ["stop ", "SIGKILL"]
+
+
+def test_executor_that_ignores_a_kill_is_killed_after_the_longest_grace():
+    world = AgentWorld()
+    limit_grace(world, 600)
+    world.run(for_executor("t"))
+    world.started("ex")
+    world.subscribe("ex")
+    world.report("ex", status("t", pb.TASK_RUNNING))
+
+    world.kill("t", grace_s=10**6)
+    assert world.executor_events("ex")[-1].kill.kill_policy.grace_period.nanoseconds == 600 * 10**9
+    world.advance(600)
+    assert signals(world) == []
+    world.advance(10)
+    assert signals(world) == ["SIGKILL"]
+
+
+def test_signal_of_a_kill_request_replaces_that_of_the_task_also_after_a_restart():
+    world = running(ordered_stop("INT"))
+
+    world.kill("t", kill_policy=pb.KillPolicy(stop=ordered_stop("QUIT")))
+    assert signals(world) == ["stop SIGQUIT"]
+    world.restart()
+    world.collect()
+    assert signals(world) == ["stop SIGQUIT"]
+
+
+def test_time_limit_gives_notice_then_the_signal_then_sigkill_and_says_so():
+    world, seen = limited(), []
+
+    for seconds in (59, 2, 38, 2, 28, 1):
+        world.advance(seconds)
+        seen.append(len(signals(world)))
+    world.ended("t", 9)
+
+    assert signals(world) == ["SIGUSR1", "stop SIGINT", "SIGKILL"]
+    assert seen == [0, 1, 1, 2, 2, 3]
+    assert world.last("t").reason == OVERDUE
+    assert world.last("t").message.endswith("its grace period ran out after 30 s")
+
+
+def test_task_that_exits_cleanly_on_the_signal_of_its_time_limit_is_still_overdue():
+    world = limited()
+
+    world.advance(101)
+    world.ended("t", 0)
+
+    assert (world.last("t").state, world.last("t").reason) == (pb.TASK_FAILED, OVERDUE)
+
+
+def test_pause_postpones_the_notice_and_the_time_limit():
+    world = limited()
+    world.advance(50)
+    for sequence, (lease_s, wait_s) in enumerate([(3000, 500), (0, 9)], 1):
+        world.pause("t", lease_s, sequence)
+        world.pause_applied("t")
+        world.advance(wait_s)
+    assert signals(world) == []
+
+    world.advance(42)
+
+    assert signals(world) == ["SIGUSR1", "stop SIGINT"]
+
+
+@pytest.mark.parametrize(
+    ("up_s", "down_s", "expected"),
+    [(50, 20, ["SIGUSR1"]), (70, 1, []), (50, 60, ["stop SIGINT"]), (50, 100, ["SIGKILL"])],
+)
+def test_restarted_agent_acts_once_on_the_last_limit_that_has_passed(up_s, down_s, expected):
+    world = limited()
+    world.advance(up_s)
+
+    world.clock.advance(down_s)
+    world.restart()
+    world.advance(1)
+
+    assert signals(world) == expected
+
+
+def test_kill_with_a_long_grace_cannot_carry_a_task_past_its_time_limit():
+    world = limited()
+    world.advance(10)
+
+    world.kill("t", grace_s=3000)
+    world.advance(120)
+    world.ended("t", 9)
+
+    assert signals(world) == ["stop SIGINT", "SIGKILL"]
+    assert world.last("t").state == pb.TASK_KILLED

@@ -1,0 +1,159 @@
+"""Signals for real processes behind the wrappers that people write."""
+
+import contextlib
+import os
+import signal
+import subprocess
+import sys
+
+import pytest
+
+from agent.os_level.processes import start_ticks
+from agent.os_level.signalling.ordered_stops import OrderedStops
+from agent.os_level.signalling.targets import Target, notify
+from tests.kit.waiting import until
+
+# Like PyTorch, it fails if its worker is signalled first. It notes every signal that it gets.
+PROGRAM = """
+import os, signal, sys, time
+def note(text):
+    print(text, flush=True)
+    with open("log", "a") as log:
+        print(text, file=log)
+handled = {signal.SIGTERM, signal.SIGINT, signal.SIGQUIT, signal.SIGUSR1}
+for each in handled:
+    signal.signal(each, lambda *_: None)
+signal.pthread_sigmask(signal.SIG_BLOCK, handled)
+if not (worker := os.fork()):
+    note("ready")
+    note(f"worker {signal.sigwait(handled).name}")
+    os._exit(0)
+while (got := signal.sigwait(handled)) == signal.SIGUSR1:
+    note(got.name)
+note(got.name)
+time.sleep(0.2)
+note("signalled twice" if signal.sigpending() else "saved")
+"""
+STOPPED = ["ready", "{}", "saved", "worker {}"]
+PYTHON_WRAPPER = f"{sys.executable} -S -c 'import subprocess; subprocess.run([\"./program\"])'"
+
+
+class Task:
+    def __init__(self, directory):
+        self.directory, self.stops = directory, OrderedStops()
+        (directory / "program").write_text(f"#!{sys.executable} -S\n{PROGRAM}")
+        (directory / "program").chmod(0o755)
+        (directory / "log").touch()
+
+    def start(self, *argv):
+        self.process = subprocess.Popen(
+            ["env", "--default-signal", *argv],
+            cwd=self.directory,
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.DEVNULL,
+            start_new_session=True,
+        )
+        self.target = Target("c1", self.process.pid, start_ticks(self.process.pid))
+        until(lambda: "ready" in self.log())
+
+    def log(self, name="log"):
+        return (self.directory / name).read_text().splitlines()
+
+    def stop(self, number=signal.SIGTERM):
+        self.stops.begin(self.target, number)
+        until(lambda: self.stops.advance() or not self.stops)
+        return self.log()
+
+
+@pytest.fixture
+def task(tmp_path):
+    made = Task(tmp_path)
+    yield made
+    with contextlib.suppress(ProcessLookupError):
+        os.killpg(made.process.pid, signal.SIGKILL)
+    made.process.wait()
+
+
+def stopped(name="SIGTERM"):
+    return [each.format(name) for each in STOPPED]
+
+
+@pytest.mark.parametrize("shell", ["sh", "bash"])
+@pytest.mark.parametrize(
+    "script",
+    [
+        "exec ./program",
+        "./program; echo went on >> log",
+        "while :; do ./program; done",
+        "./program & wait",
+        "sleep 1000 & ./program; exit",
+        "trap exit TERM; ./program; echo went on >> log",
+        "trap '' TERM; ./program; exit",
+        "trap 'kill $!; wait' TERM; ./program & wait",
+        "sh -c './program; exit'; exit",
+        "timeout 1000 ./program; exit",
+        "setsid ./program; exit",
+        f"{PYTHON_WRAPPER}; exit",
+    ],
+)
+def test_program_behind_a_wrapper_gets_sigterm_once_and_before_its_worker(task, shell, script):
+    task.start(shell, "-c", script)
+
+    assert task.stop() == stopped()
+
+
+@pytest.mark.parametrize("shell", ["sh", "bash"])
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGQUIT])
+def test_signal_that_a_waiting_shell_ignores_reaches_its_program(task, shell, number):
+    task.start(shell, "-c", "./program; exit")
+
+    assert task.stop(number) == stopped(number.name)
+
+
+def test_trap_that_translates_the_signal_alone_decides_what_the_program_gets(task):
+    task.start("sh", "-c", "trap 'kill -INT $!; wait' TERM; ./program & wait")
+
+    assert task.stop() == ["ready", "SIGINT", "saved", "worker SIGTERM"]
+
+
+@pytest.mark.parametrize("script", ["./program | tee copy", "exec > >(tee copy); ./program; exit"])
+def test_tee_outlives_the_program_and_gets_its_last_lines(task, script):
+    task.start("bash", "-c", script)
+
+    assert task.stop() == task.log("copy") == stopped()
+
+
+def test_helper_in_the_background_is_signalled_only_after_the_program_has_exited(task):
+    helper = "trap 'echo helper >> log; exit' TERM; touch up; sleep 1000 & wait"
+    task.start("sh", "-c", f'sh -c "{helper}" & until [ -e up ]; do :; done; ./program; exit')
+
+    assert task.stop()[:3] == stopped()[:3]
+    assert sorted(task.log()[3:]) == ["helper", "worker SIGTERM"]
+
+
+def test_suspended_program_is_continued_so_that_it_can_handle_the_signal(task):
+    task.start("./program")
+    task.process.send_signal(signal.SIGSTOP)
+    os.waitid(os.P_PID, task.process.pid, os.WSTOPPED | os.WNOWAIT)
+
+    assert task.stop() == stopped()
+
+
+@pytest.mark.parametrize(
+    "script",
+    [
+        "./program; exit",
+        "./program | tee copy",
+        "trap 'echo cleaned up >> log' EXIT; ./program; exit",
+        "sleep 1000 & ./program & wait -n; echo a helper died >> log",
+    ],
+)
+def test_notice_reaches_the_program_and_ends_no_process_around_it(task, script):
+    task.start("bash", "-c", script)
+
+    for count in (1, 2):
+        notify(task.target, signal.SIGUSR1)
+        until(lambda: task.log().count("SIGUSR1") == count)  # noqa: B023
+
+    assert task.log() == ["ready", "SIGUSR1", "SIGUSR1"]
+    assert task.process.poll() is None
