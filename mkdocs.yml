@@ -63,6 +63,7 @@ nav:
       - tasks/images.md
       - tasks/gpus.md
       - tasks/placement.md
+      - tasks/stopping.md
       - tasks/pausing.md
       - tasks/health-checks.md
       - tasks/volumes.md

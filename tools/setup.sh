@@ -23,10 +23,10 @@ TEST_PACKAGES=(
     apache2-bin busybox-static chromium default-jre-headless docker-compose docker.io e2fsprogs haproxy
     hpcc httperf iproute2 libmpich-dev libopenmpi-dev mpich munge nftables openmpi-bin
     prometheus python3-http-parser python3-marathon runc slurm-wlm slurm-wlm-torque systemd wrk zookeeper
-    docker-registry skopeo tini umoci zstd
+    docker-registry postgresql skopeo tini umoci zstd
 )
-# Debian enables and starts these on all interfaces, but the tests start their own.
-SERVICES=(docker-registry prometheus)
+# Debian enables and starts these, but the tests start their own.
+SERVICES=(docker-registry postgresql prometheus)
 # What `make test-current` and `make test-vm` need to build and run their image.
 VM_PACKAGES=(debian-archive-keyring debootstrap e2fsprogs git iproute2 qemu-system-x86)
 

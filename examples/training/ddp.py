@@ -1,9 +1,10 @@
-r"""Train a small network with PyTorch's DistributedDataParallel, and resume after a failure.
+r"""Train a small network with PyTorch's DistributedDataParallel, and resume after a stop.
 
     mesos-py run --torch -n 2 --mem 1GB --retry 3 --upload examples/training/ddp.py \
         -- python3 ddp.py /shared/model.pt
 
-Every agent must see the checkpoint's directory. Each batch depends only on the step and the rank,
+Every agent must see the checkpoint's directory. The program saves a checkpoint regularly, and on
+SIGTERM, which a preemption or a time limit sends. Each batch depends only on the step and the rank,
 so a resumed run ends with the same weights as an uninterrupted one.
 """
 
@@ -11,23 +12,33 @@ from __future__ import annotations
 
 import argparse
 import os
+import signal
+import sys
+import threading
 import uuid
 from pathlib import Path
 
 import torch
 import torch.distributed as dist
 from torch import nn
+from torch.utils.data import DataLoader, Dataset
 
 FEATURES = 8
 BATCH_SIZE = 64
 CHECKPOINT_STEPS = 100
+LOADER_WORKERS = 2
 
 
-def batch(step: int) -> tuple[torch.Tensor, torch.Tensor]:
-    """Generate this rank's inputs and targets for a step."""
-    seed = step * dist.get_world_size() + dist.get_rank()
-    inputs = torch.randn(BATCH_SIZE, FEATURES, generator=torch.Generator().manual_seed(seed))
-    return inputs, inputs.sin().sum(dim=1, keepdim=True)
+class Batches(Dataset[tuple[torch.Tensor, torch.Tensor]]):
+    """This rank's inputs and targets, by step."""
+
+    def __init__(self) -> None:
+        self._rank, self._ranks = dist.get_rank(), dist.get_world_size()
+
+    def __getitem__(self, step: int) -> tuple[torch.Tensor, torch.Tensor]:
+        generator = torch.Generator().manual_seed(step * self._ranks + self._rank)
+        inputs = torch.randn(BATCH_SIZE, FEATURES, generator=generator)
+        return inputs, inputs.sin().sum(dim=1, keepdim=True)
 
 
 def save(state: dict[str, object], path: Path) -> None:
@@ -40,8 +51,17 @@ def save(state: dict[str, object], path: Path) -> None:
     partial.replace(path)
 
 
-def train(checkpoint: Path, steps: int) -> None:
-    """Train up to step `steps`, starting from the checkpoint if it exists."""
+def is_any_set(event: threading.Event) -> bool:
+    """Return whether the event is set in any rank, so that all ranks stop after the same step."""
+    count = torch.tensor(int(event.is_set()))
+    dist.all_reduce(count)
+    return bool(count)
+
+
+def train(checkpoint: Path, steps: int) -> bool:
+    """Train up to step `steps`, from the checkpoint if it exists. Return False if stopped early."""
+    stop = threading.Event()
+    signal.signal(signal.SIGTERM, lambda *_: stop.set())
     is_leader = dist.get_rank() == 0
     torch.manual_seed(0)
     model = nn.Sequential(nn.Linear(FEATURES, 32), nn.Tanh(), nn.Linear(32, 1))
@@ -58,17 +78,24 @@ def train(checkpoint: Path, steps: int) -> None:
     print(f"rank {dist.get_rank()} of {dist.get_world_size()} starts after step {done}", flush=True)
 
     parallel = nn.parallel.DistributedDataParallel(model)
-    for step in range(done + 1, steps + 1):
-        inputs, targets = batch(step)
+    todo = range(done + 1, steps + 1)
+    loader = DataLoader(Batches(), batch_size=None, sampler=todo, num_workers=LOADER_WORKERS)
+    is_stopped = False
+    for step, (inputs, targets) in zip(todo, loader, strict=True):
         loss = nn.functional.mse_loss(parallel(inputs), targets)
         optimizer.zero_grad()
         loss.backward()
         optimizer.step()
-        if is_leader and (step % CHECKPOINT_STEPS == 0 or step == steps):
+        is_stopped = is_any_set(stop) and step < steps
+        if is_leader and (step % CHECKPOINT_STEPS == 0 or step == steps or is_stopped):
             state = {"model": model.state_dict(), "optimizer": optimizer.state_dict(), "step": step}
             save(state, checkpoint)
             print(f"step {step}: loss {loss.item():.8f}", flush=True)
+        if is_stopped:
+            print(f"rank {dist.get_rank()} stops after step {step}", flush=True)
+            break
     dist.barrier()
+    return not is_stopped
 
 
 def main() -> None:
@@ -78,8 +105,9 @@ def main() -> None:
     parser.add_argument("--steps", type=int, default=2000)
     arguments = parser.parse_args()
     dist.init_process_group("gloo")
-    train(arguments.checkpoint, arguments.steps)
+    is_complete = train(arguments.checkpoint, arguments.steps)
     dist.destroy_process_group()
+    sys.exit(0 if is_complete else 128 + signal.SIGTERM)
 
 
 if __name__ == "__main__":

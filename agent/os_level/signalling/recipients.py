@@ -132,10 +132,13 @@ def _is_background(command: Process, shell: Process) -> bool:
     """Return whether a shell has started a command with `&`.
 
     POSIX has such a command ignore SIGINT and SIGQUIT, and read from a newly opened /dev/null. The
-    second sign counts only if the command has since replaced the first with handlers.
+    second sign counts only for a command that sets up both signals itself.
     """
-    numbers = (signal.SIGINT, signal.SIGQUIT)
-    if not all(catches(command, each) for each in numbers):
+    name, numbers = _program_name(command), (signal.SIGINT, signal.SIGQUIT)
+    if name in _SHELLS:
+        # Some shells always ignore SIGQUIT.
+        return _is_in_mask(command, b"SigIgn", signal.SIGINT)
+    if name not in _WRAPPERS and not all(catches(command, each) for each in numbers):
         return any(_is_in_mask(command, b"SigIgn", each) for each in numbers)
     is_reopened = _read(command, "fdinfo/0") != _read(shell, "fdinfo/0")
     return is_reopened and _descriptor(command, 0) == os.devnull

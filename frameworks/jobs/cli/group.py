@@ -457,12 +457,20 @@ def signal_(master: str | None, timeout_s: float, name: str, signal: str, index:
 
 @command.command()
 @name_argument
+@click.option(
+    "--grace",
+    "grace_s",
+    type=DURATION,
+    help="Signal the tasks without their drain time, and kill them after at most this long. Also "
+    "works for a job that is already stopping.",
+)
 @wait_options("its tasks have ended")
 @if_version_option
 @with_session
-def stop(session: _Session, name: str) -> int:
+def stop(session: _Session, name: str, grace_s: float | None) -> int:
     """Stop a job's tasks and schedule until `job start`."""
-    return session.finish(session.post(job_path(name, "stop")), "stopping", waiting.stopped)
+    change = session.post(job_path(name, "stop"), grace=grace_s)
+    return session.finish(change, "stopping", waiting.stopped)
 
 
 @command.command()

@@ -6,8 +6,18 @@ from collections.abc import Mapping
 from dataclasses import astuple, dataclass, field, replace
 from typing import Any
 
+from frameworks.common import job_fields
 from frameworks.jobs.core.api import access, definitions, effects
-from frameworks.jobs.core.control import jobs, rollbacks, runs, scaling, triggers, updates, versions
+from frameworks.jobs.core.control import (
+    attempts,
+    jobs,
+    rollbacks,
+    runs,
+    scaling,
+    triggers,
+    updates,
+    versions,
+)
 from frameworks.jobs.core.spec.job import BATCH, SERVICE
 from frameworks.jobs.core.state.records import Job, Version
 from frameworks.jobs.core.state.state import State
@@ -284,10 +294,13 @@ def promote(s: State, caller: Caller, job: Job, body: Mapping[str, Any]) -> Outc
 
 def stop(s: State, caller: Caller, job: Job, body: Mapping[str, Any]) -> Outcome:
     """Stop a job's instances and schedule, and keep its definition."""
-    if job.stopped:
-        return Outcome(changed=False)
-    jobs.stop(s, job, _by("stopped", caller))
-    return Outcome()
+    grace_s = None if body.get("grace") is None else job_fields.duration("grace", body["grace"])
+    if changed := not job.stopped:
+        jobs.stop(s, job, _by("stopped", caller))
+    if grace_s is not None and job.attempts:
+        attempts.hurry(s, job, grace_s)
+        changed = True
+    return Outcome(changed)
 
 
 def delete(s: State, caller: Caller, job: Job, body: Mapping[str, Any]) -> Outcome:

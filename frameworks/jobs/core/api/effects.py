@@ -15,9 +15,12 @@ _FIXED_AT_LAUNCH: Final = {
     "preemptible": "preemptible",
     "pausable": "pausable",
     "timeout": "timeout_s",
+    "timeout_notice": "timeout_notice",
     "spread": "spread",
     "labels": "labels",
 }
+# The scheduler sends these with its own kills, but the agent knows only those of the launch.
+_KILL_POLICY: Final = ("kill_signal", "kill_grace_s")
 
 
 def continues_with(job: Job, run: Run, new: Version) -> bool:
@@ -69,6 +72,11 @@ def delays(job: Job, new: Version, ending: Collection[Run]) -> list[str]:
     if staying and _changes_only_minimum(job, new):
         warnings.append(
             "update.unavailable: updates use the new value now, and preemption once a task starts"
+        )
+    if staying and any(getattr(job.spec, key) != getattr(new.spec, key) for key in _KILL_POLICY):
+        warnings.append(
+            "kill_signal and kill_grace: running tasks get the new values when this job stops or "
+            "replaces them, but the earlier ones on a preemption, timeout or failed health check"
         )
     return warnings
 

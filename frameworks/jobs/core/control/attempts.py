@@ -9,6 +9,7 @@ from frameworks.jobs.core.state.framework import Framework
 from frameworks.jobs.core.state.records import Attempt, Job, Retry
 from frameworks.jobs.core.state.state import State
 from mesos_py.base.local_hosts import agent_name
+from mesos_py.model.stopping import ordered_stop
 from mesos_py.model.task_states import TASK_UNKNOWN
 from mesos_py.v1.scheduler_pb2 import Call
 
@@ -69,16 +70,31 @@ def _kill_when_drained(s: State, job: Job, attempt: Attempt) -> None:
     elif attempt.confirmed:
         attempt.kill_sent = True
         framework = s.frameworks[attempt.framework_id]
-        kill(framework, attempt.task_id, attempt.agent_id, spec.kill_grace_s)
+        grace_s = min(spec.kill_grace_s, attempt.max_grace_s)
+        kill(framework, attempt.task_id, attempt.agent_id, grace_s, spec.kill_signal)
 
 
-def kill(framework: Framework, task_id: str, agent_id: str, grace_s: float | None = None) -> None:
-    """Queue a kill on a subscribed framework."""
+def hurry(s: State, job: Job, grace_s: float) -> None:
+    """Kill a stopped job's attempts without their drain time, and allow them at most `grace_s`."""
+    for each in job.attempts.values():
+        each.max_grace_s, each.kill_s, each.kill_sent = grace_s, s.now_s, False
+    s.wake(job)
+
+
+def kill(
+    framework: Framework,
+    task_id: str,
+    agent_id: str,
+    grace_s: float | None = None,
+    signal: str = "",
+) -> None:
+    """Queue a kill on a subscribed framework. `signal` applies only together with `grace_s`."""
     assert framework.link is not None
     call = Call.Kill()
     call.task_id.value, call.agent_id.value = task_id, agent_id
     if grace_s is not None:
         call.kill_policy.grace_period.nanoseconds = int(grace_s * 1e9)
+        call.kill_policy.stop.CopyFrom(ordered_stop(signal))
     framework.link.session.kill(call)
 
 

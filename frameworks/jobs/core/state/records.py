@@ -143,6 +143,8 @@ class Attempt:
     stopped_round: int = field(default=-1, init=False)
     kill_s: float | None = field(default=None, init=False)
     kill_sent: bool = field(default=False, init=False)
+    # The limit on its grace period that a stop request has set.
+    max_grace_s: float = field(default=math.inf, init=False)
     revocation: Revocation | None = field(default=None, init=False)
 
     @property

@@ -88,6 +88,7 @@ def stopped(name="SIGTERM"):
         "./program & wait",
         "sleep 1000 & ./program; exit",
         "trap exit TERM; ./program; echo went on >> log",
+        "trap exit TERM; bash -c './program; exit'; echo went on >> log",
         "trap '' TERM; ./program; exit",
         "trap 'kill $!; wait' TERM; ./program & wait",
         "sh -c './program; exit'; exit",

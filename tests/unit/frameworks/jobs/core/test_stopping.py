@@ -1,0 +1,82 @@
+"""The fields that say how a job's tasks are stopped, and `job stop --grace`."""
+
+import pytest
+
+from frameworks.jobs.core.spec import parse_job
+from mesos_py.errors import InvalidValue
+from mesos_py.v1.types_pb2 import GraceLimits
+from tests.kit.job_world.world import World, batch, service
+
+
+def kills(world):
+    """Return the signal and grace period of each kill that the master has sent."""
+    tasks = [t for each in world.core.cluster.frameworks.values() for t in each.tasks.values()]
+    policies = (each.pending_kill for each in tasks if each.kill_pending)
+    return [(each.stop.signal, each.grace_period.nanoseconds / 1e9) for each in policies]
+
+
+def test_task_carries_the_signals_and_times_so_that_its_agent_needs_no_master():
+    world = World()
+
+    world.apply(batch(kill_signal="int", kill_grace="1m", timeout="1h", timeout_notice="5m"))
+    world.run_for(1)
+
+    [task] = [each.info for each in world.alive()]
+    stop = task.kill_policy.stop
+    assert (stop.signal, stop.notice_signal) == ("SIGINT", "SIGUSR1")
+    times = (stop.notice_after, stop.after, task.max_completion_time)
+    assert [each.nanoseconds / 1e9 for each in times] == [3300, 3600, 3660]
+    assert world.shell.records["jobs/format"] == b"5"
+
+
+@pytest.mark.parametrize(
+    ("job", "field"),
+    [
+        (service(kill_signal="SIGFOO"), "kill_signal"),
+        (service(kill_signal=True), "kill_signal"),
+        (service(kill_signal=""), "kill_signal"),
+        (service(timeout_notice="1m"), "timeout_notice"),
+        (batch(timeout_notice="1m"), "timeout_notice"),
+        (batch(timeout="1m", timeout_notice="1m"), "timeout_notice"),
+    ],
+)
+def test_invalid_stop_field_is_refused_by_name(job, field):
+    with pytest.raises(InvalidValue) as raised:
+        parse_job(job)
+    assert raised.value.field == field
+
+
+def test_new_kill_signal_restarts_nothing_and_applies_to_the_next_stop():
+    world = World()
+    world.deploy(service(command="stop_s=1000"))
+
+    change = world.apply(service(command="stop_s=1000", kill_signal="QUIT", kill_grace="1m"))
+    world.post("web", "stop")
+    world.run_for(1)
+
+    assert "on a preemption" in change["warnings"][0]
+    assert len(world.launches()) == 1
+    assert kills(world) == [("SIGQUIT", 60)]
+
+
+@pytest.mark.parametrize("drain", ["0s", "1h"])
+def test_stop_with_a_grace_hurries_a_job_that_is_already_stopping(drain):
+    world = World(checked=False)
+    world.deploy(service(command="stop_s=1000", kill_grace="10m", drain=drain))
+    world.post("web", "stop")
+    world.run_for(60)
+    assert world.status()["state"] == "stopping"
+
+    assert world.post("web", "stop", grace="5s")["changed"]
+    world.run_for(1)
+
+    assert kills(world) == [("", 5)]
+
+
+def test_apply_warns_about_a_grace_period_that_the_master_would_shorten():
+    world = World()
+    world.shell.core.grace_limits = GraceLimits(max_seconds=3600, revocation_seconds=30)
+
+    [warning] = world.apply(service(kill_grace="2h"))["warnings"]
+
+    assert warning.startswith("kill_grace is 2h, but the master allows at most 1h")
