@@ -26,7 +26,8 @@ _SHELLS: Final = frozenset({b"sh", b"ash", b"bash", b"dash", b"ksh", b"mksh", b"
 # within seconds or signal its whole process group.
 _WRAPPERS: Final = frozenset({b"flock", b"runuser", b"su", b"time", b"timeout"})
 _SETS_TERM_TRAP: Final = re.compile(rb"\btrap\b[^;\n]*(TERM|\b15\b)", re.IGNORECASE)
-_QUOTED: Final = re.compile(rb"'[^']*'|\"[^\"]*\"")
+# Quoted text and subshells, whose traps are not those of the shell.
+_NESTED: Final = re.compile(rb"'[^']*'|\"[^\"]*\"|\([^()]*\)")
 # The patterns are not linear, and the warden serves all tenants.
 _MAX_SCRIPT_BYTES: Final = 8192
 
@@ -35,7 +36,7 @@ class Recipients(NamedTuple):
     """The processes that a signal for one process concerns.
 
     Attributes:
-        programs: The programs, including shells that wait for no command.
+        programs: The programs, including shells that handle the signal at once.
         trapping: The shells around the programs that have a trap for the signal.
         passive: The other shells around the programs.
         wrappers: The programs such as `su` around the programs.
@@ -72,8 +73,10 @@ def is_alive(process: Process) -> bool:
     return start_ticks(process.pid) == process.ticks
 
 
-def recipients_of(table: ProcessTable, root: Process, number: int, pipes: Pipes) -> Recipients:
-    """Look through the shells and wrappers from `root` down."""
+def recipients_of(
+    table: ProcessTable, root: Process, number: int, pipes: Pipes, *, stops: bool = True
+) -> Recipients:
+    """Look through the shells and wrappers from `root` down, for a signal that `stops` or not."""
     found, pending = Recipients([], [], [], []), [root]
     while pending:
         process = pending.pop()
@@ -84,11 +87,14 @@ def recipients_of(table: ProcessTable, root: Process, number: int, pipes: Pipes)
             pending += children
         elif name in _SHELLS:
             has_trap = _has_trap(process, number)
-            (found.trapping if has_trap else found.passive).append(process)
             commands = [each for each in children if not pipes.is_filter(each, number)]
             foreground = [each for each in commands if not _is_background(each, process)]
-            # A shell that only waits runs its trap at once, and the trap decides what to stop.
-            pending += foreground if foreground or has_trap else commands
+            if has_trap and not foreground and (stops or not _has_exit_trap(process)):
+                # A shell in `wait` runs its trap at once, and the trap decides what else to signal.
+                found.programs.append(process)
+            else:
+                (found.trapping if has_trap else found.passive).append(process)
+                pending += foreground or commands
         else:
             found.programs.append(process)
     return found
@@ -100,10 +106,9 @@ def listeners_of(table: ProcessTable, root: Process, number: int, pipes: Pipes) 
     Most signals end a process that has no handler, so these processes are left out if there is one
     that has a handler.
     """
-    found = recipients_of(table, root, number, pipes)
+    found = recipients_of(table, root, number, pipes, stops=False)
     handling = [each for each in found.programs if catches(each, number)]
-    # With a trap on EXIT, bash catches every fatal signal, and then exits.
-    shells = [each for each in found.trapping if not (handling and catches(each, signal.SIGVTALRM))]
+    shells = [each for each in found.trapping if not (handling and _has_exit_trap(each))]
     return [*shells, *handling] or found.programs
 
 
@@ -125,7 +130,12 @@ def _has_trap(shell: Process, number: int) -> bool:
     if number != signal.SIGTERM or not has_prefix:
         return True
     # TERM_TRAP stops nothing, so only a trap that replaces it counts.
-    return bool(_SETS_TERM_TRAP.search(_QUOTED.sub(b"", script[:_MAX_SCRIPT_BYTES])))
+    return bool(_SETS_TERM_TRAP.search(_NESTED.sub(b"", script[:_MAX_SCRIPT_BYTES])))
+
+
+def _has_exit_trap(shell: Process) -> bool:
+    """Return whether a shell catches every fatal signal, as bash does to run a trap on EXIT."""
+    return catches(shell, signal.SIGVTALRM)
 
 
 def _is_background(command: Process, shell: Process) -> bool:

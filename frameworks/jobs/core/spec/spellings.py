@@ -116,6 +116,13 @@ def _duration(value: object) -> object:
     return "".join(f"{'0' * n.startswith('.')}{n}{_UNITS[unit.lower()]}" for n, unit in words)
 
 
+def _notice(value: object) -> object:
+    if isinstance(value, str) and "@" in value:
+        signal, _, before = value.partition("@")
+        return f"{signal.strip()}@{_duration(before.strip())}"
+    return _duration(value)
+
+
 def _time(value: object) -> object:
     # Only a date that starts with the year has one reading.
     pattern = r"^([0-9]{4})/([0-9]{2})/([0-9]{2})"
@@ -196,6 +203,7 @@ _JOB: Final = _table(
         **_all(_entries(_pattern), "require avoid"),
         **_all(_entries(_number), "max_per resources"),
         "cpus": _cpus,
+        "timeout_notice": _notice,
         "command": _each(_text),
         "env": _entries(_text, dotted=False),
         "labels": _entries(_text),

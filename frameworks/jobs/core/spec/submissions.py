@@ -20,6 +20,7 @@ _MEANINGS: Final = {
     word: field
     for field, words in {
         "instances": "count replicas ntasks array completions",
+        "kill_signal": "stop_signal stopsignal signal",
         "mem": "memory memory_mb mem_mb ram",
         "cpus": "cpu cores vcpus",
         "gpus": "gpu",

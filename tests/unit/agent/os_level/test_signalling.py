@@ -146,6 +146,7 @@ def test_suspended_program_is_continued_so_that_it_can_handle_the_signal(task):
         "./program; exit",
         "./program | tee copy",
         "trap 'echo cleaned up >> log' EXIT; ./program; exit",
+        "trap 'echo cleaned up >> log' EXIT; ./program & wait",
         "sleep 1000 & ./program & wait -n; echo a helper died >> log",
     ],
 )
