@@ -21,7 +21,7 @@ from pathlib import Path
 import torch
 import torch.distributed as dist
 from torch import nn
-from torch.utils.data import DataLoader, Dataset
+from torch.utils.data import DataLoader
 
 FEATURES = 8
 BATCH_SIZE = 64
@@ -29,8 +29,8 @@ CHECKPOINT_STEPS = 100
 LOADER_WORKERS = 2
 
 
-class Batches(Dataset[tuple[torch.Tensor, torch.Tensor]]):
-    """This rank's inputs and targets, by step."""
+class Batches:
+    """A map-style dataset of this rank's inputs and targets, by step."""
 
     def __init__(self) -> None:
         self._rank, self._ranks = dist.get_rank(), dist.get_world_size()

@@ -30,6 +30,8 @@ def _busy_world():
     login = json.dumps({"auths": {"registry.example": {"auth": SECRET}}})
     private = batch("private", image="i", containerizer="runc", registry_config="c", paused=True)
     world.apply(private, secrets={"registry_config": login})
+    limits = {"kill_signal": "SIGINT", "timeout": "1h", "timeout_notice": "USR2@5m"}
+    world.apply(batch("noticed", paused=True, **limits))
     world.put(FULL_APP, "shop/api")
     world.put({"cpus": 99}, "shop/api", force=True)
     world.run_for(110)

@@ -15,7 +15,7 @@ from tests.kit.job_world.marathon import Marathon
 
 # One file for each format, and one written by each release that has jobs.
 FILES = [
-    *(f"job-records-format-{number}.json" for number in (1, 2, 3, 4)),
+    *(f"job-records-format-{number}.json" for number in (1, 2, 3, 4, 5)),
     *(f"{version}/jobs/records.json" for version in versions_since("0.3.0")),
 ]
 

@@ -38,7 +38,7 @@ def run(tmp_path):
             for line in lines:
                 text = ".*".join(map(re.escape, line.split("...")))
                 # The time that is left depends on the speed of the machine.
-                pattern = re.compile("(?m)^" + text.replace("59", r"\d+") + "$")
+                pattern = re.compile("(?m)^" + text.replace("50", r"\d+") + "$")
                 with contextlib.suppress(AssertionError):
                     until(lambda pattern=pattern: pattern.search(log.read_text()), LIMIT_S)
                 assert pattern.search(log.read_text()), f"{line!r} is not in:\n{log.read_text()}"
