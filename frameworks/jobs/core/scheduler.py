@@ -16,7 +16,7 @@ from frameworks.jobs.core import events
 from frameworks.jobs.core.control import attempts, jobs
 from frameworks.jobs.core.control import clock as wall_clock
 from frameworks.jobs.core.placement import claims, demand
-from frameworks.jobs.core.placement.placer import has_room
+from frameworks.jobs.core.placement.placer import find_blocker, has_room
 from frameworks.jobs.core.spec.job import BATCH
 from frameworks.jobs.core.state.framework import Framework, Link
 from frameworks.jobs.core.state.pace import Pace
@@ -201,7 +201,7 @@ class JobScheduler:
                 if job.wants:
                     s.demand_changed(framework)
         try:
-            jobs.reconcile(s, job, has_room)
+            jobs.reconcile(s, job, has_room, find_blocker)
             claims.place(s, job)
         except Exception as error:
             self.on_error(job.name, error)

@@ -158,7 +158,7 @@ def consequences(job: Job, new: Version, *, may_run: bool = True) -> list[str]:
         f"this version stops run {run.number} and starts again at index 0" for run in ending
     ]
     shrinks = job.type == SERVICE and new.spec.instances < job.spec.instances
-    if shrinks and (warning := scaling.describe_stand_ins(job, new.spec)):
+    if shrinks and (warning := scaling.describe_kept(job, new)):
         warnings.append(warning)
     if is_current(job, new):
         return warnings

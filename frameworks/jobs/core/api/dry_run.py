@@ -6,15 +6,12 @@ from typing import Final
 
 from frameworks.jobs.core.api.changes import supersedes_runs
 from frameworks.jobs.core.placement import gangs
-from frameworks.jobs.core.placement.placer import Placer
+from frameworks.jobs.core.placement.placer import Placer, release
 from frameworks.jobs.core.spec.job import BATCH, SYSTEM
 from frameworks.jobs.core.state.records import Attempt, Job, Slot, Version
 from frameworks.jobs.core.state.room import Room
 from frameworks.jobs.core.state.state import State
-from mesos_py.builders.volumes import volumes_in
 from mesos_py.errors import Unavailable
-from mesos_py.resources import Resources
-from mesos_py.resources.vector import EMPTY
 
 # Bounds the time of a request. If this many fit, the rest are not tried.
 MAX_TRIED: Final = 10_000
@@ -69,7 +66,7 @@ def unplaced(s: State, job: Job, version: Version) -> tuple[int, str | None]:
     ended = set(job.attempts.values() if job.type == BATCH else replaced(job, version))
     room = Room(watched.view, version.role, (), watched)
     for attempt in ended:
-        _release(room, job, attempt)
+        release(room, job, attempt)
     if spec.task.gang:
         obstacle = gangs.plan(s, job, version, room, ended).obstacle
         return (spec.instances, obstacle) if obstacle else (0, None)
@@ -98,16 +95,3 @@ def unplaced(s: State, job: Job, version: Version) -> tuple[int, str | None]:
     ):
         return 1, f"the update needs an additional instance: {reason}"
     return 0, None
-
-
-def _release(room: Room, job: Job, attempt: Attempt) -> None:
-    if (agent := room.view.agents.get(attempt.agent_id)) is None:
-        return
-    task = job.version_of(attempt).spec.task
-    room.release(agent, task.size)
-    if attempt.ports:
-        room.release(agent, Resources.of(ports=[(port, port) for port in set(attempt.ports)]))
-    if task.volume is not None:
-        volume_id = task.volume.id_for(attempt.index)
-        if volume_id not in volumes_in(room.free(agent)):
-            room.release(agent, volumes_in(room.total(agent)).get(volume_id, EMPTY))

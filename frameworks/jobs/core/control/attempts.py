@@ -128,6 +128,7 @@ def remove(s: State, job: Job, attempt: Attempt) -> None:
     """Forget an attempt."""
     framework = s.frameworks[attempt.framework_id]
     del job.attempts[attempt.task_id], framework.tasks[attempt.task_id]
+    job.freed_s = s.now_s
     s.erase(job, attempt)
     s.demand_changed(framework)
     s.wake(job)

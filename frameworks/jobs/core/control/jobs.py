@@ -14,13 +14,14 @@ from frameworks.jobs.core.control import (
     versions,
 )
 from frameworks.jobs.core.control.rollout import HasRoom
+from frameworks.jobs.core.control.scaling import FindBlocker
 from frameworks.jobs.core.spec.job import BATCH
 from frameworks.jobs.core.state.records import Job
 from frameworks.jobs.core.state.state import State
 from frameworks.jobs.core.state.store import Part
 
 
-def reconcile(s: State, job: Job, has_room: HasRoom) -> None:
+def reconcile(s: State, job: Job, has_room: HasRoom, find_blocker: FindBlocker) -> None:
     """Stop the attempts that the job should not have, and set `job.wants` to those it lacks."""
     service_ports.backfill(s, job)
     gangs.check_lost(s, job)
@@ -35,7 +36,7 @@ def reconcile(s: State, job: Job, has_room: HasRoom) -> None:
         triggers.fire(s, job)
         runs.reconcile(s, job)
     else:
-        services.reconcile(s, job, has_room)
+        services.reconcile(s, job, has_room, find_blocker)
     versions.prune(s, job)
     if not job.deleting and _has_expired(s, job):
         job.deleting = True

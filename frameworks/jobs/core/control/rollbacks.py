@@ -87,9 +87,14 @@ def _count_source(job: Job, target: Version) -> Version:
     return source
 
 
+def count_after(job: Job, target: Version) -> int:
+    """Return the number of instances that a rollback to `target` would lead to."""
+    return _count_source(job, target).spec.instances
+
+
 def restored(job: Job, target: Version) -> Version:
     """Copy an earlier version for a rollback, with the count that it should have now."""
-    count = _count_source(job, target).spec.instances
+    count = count_after(job, target)
     if job.type == SERVICE and count != target.spec.instances:
         document = {**target.document, "instances": count}
         # The version's volume or labels may not allow that count.

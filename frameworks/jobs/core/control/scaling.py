@@ -4,17 +4,30 @@ Suppose that a service goes from 2 instances to 1 while index 0 keeps crashing. 
 no use for indices, so its two instances trade them, and the one that serves remains. Any other
 instance may have taken its identity from its index. Index 1 therefore keeps running as a stand-in
 until index 0 is ready.
+
+Suppose instead that one file lowers the count from 6 to 2 and also changes the command. If that
+command is broken, the rollback needs all 6 instances again. Indices 2 to 5 therefore keep running
+as *reserves* until the new version is stable, or until it needs their room.
 """
 
 from __future__ import annotations
 
+import math
 from collections import defaultdict
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+from typing import Final, TypeAlias
 
-from frameworks.jobs.core.control import attempts
+from frameworks.jobs.core.control import attempts, rollbacks
 from frameworks.jobs.core.spec import JobSpec
-from frameworks.jobs.core.state.records import Job
+from frameworks.jobs.core.state.records import Attempt, Job, Version, Want
+from frameworks.jobs.core.state.room import drain_deadline_s
 from frameworks.jobs.core.state.state import State
+
+# Returns the first of the given attempts to stop, if their ends would make room for a want.
+FindBlocker: TypeAlias = Callable[[State, Job, Want, list[Attempt]], Attempt | None]
+
+# How long an instance waits before a reserve yields. Resources take a moment to show as free.
+_ROOM_WAIT_S: Final = 3.0
 
 
 def has_fixed_indices(spec: JobSpec) -> bool:
@@ -22,20 +35,68 @@ def has_fixed_indices(spec: JobSpec) -> bool:
     return bool(spec.task.volume) or spec.task.compat_env != "marathon"
 
 
-def stop_surplus(s: State, job: Job) -> None:
+def stop_surplus(s: State, job: Job, find_blocker: FindBlocker) -> None:
     """Stop the instances beyond the job's count, or less healthy ones in their place."""
     count = job.spec.instances
     if all(each.index < count or each.stopping for each in job.attempts.values()):
-        kept: list[int] = []
-    elif has_fixed_indices(job.spec):
-        kept = stand_ins(job, job.spec)
+        return
+    kept: set[int] = set()
+    if reserves := _reserves(job):
+        kept = {each.index for each in _staying(s, job, reserves, find_blocker)}
+    if kept or has_fixed_indices(job.spec):
+        # Reserves serve too, so other instances stand in only if the reserves are too few.
+        needed = stand_ins(job, job.spec)
+        kept.update([i for i in needed if i not in kept][: max(0, len(needed) - len(kept))])
     else:
-        kept, best = [], set(_by_health(job, count)[:count])
+        best = set(_by_health(job, count)[:count])
         weak = sorted(set(range(count)) - best)
         swap_indices(s, job, dict(zip(sorted(i for i in best if i >= count), weak, strict=True)))
     for attempt in job.attempts.values():
         if attempt.index >= count and not (attempt.index in kept and attempt.ready):
             attempts.stop(s, job, attempt, "scaled down")
+
+
+def _reserves(job: Job) -> list[Attempt]:
+    """Return the instances beyond the count that a rollback of the running update would keep."""
+    update, stable = job.update, job.stable
+    if stable is None or update is None or not (update.active or update.state == "failed"):
+        return []
+    return _stable_surplus(job, job.current, rollbacks.count_after(job, stable))
+
+
+def _stable_surplus(job: Job, new: Version, limit: int) -> list[Attempt]:
+    """Return the ready stable instances from a new version's count up to `limit`, highest first."""
+    # A version without instances can never prove itself.
+    if (stable := job.stable) is None or stable.revision == new.revision or not new.spec.instances:
+        return []
+    ready = (a for a in job.attempts.values() if a.ready and a.revision == stable.revision)
+    found = (each for each in ready if new.spec.instances <= each.index < limit)
+    return sorted(found, key=lambda each: -each.index)
+
+
+def _staying(
+    s: State, job: Job, reserves: list[Attempt], find_blocker: FindBlocker
+) -> list[Attempt]:
+    """Return the reserves that need not yield to a drain, a revocation or a waiting instance."""
+    if job.vacating:
+        room = s.watch(job.version_of(reserves[0]), job, always=True)
+        agents = {} if room is None else room.view.agents
+        reserves = [
+            each
+            for each in reserves
+            if each.revocation is None and drain_deadline_s(agents.get(each.agent_id)) == math.inf
+        ]
+    # `job.wants` still holds what the previous round could not place.
+    if not (reserves and job.wants) or job.wants[0].version.denial:
+        return reserves
+    if any(each.stopping and not each.lost_s for each in job.attempts.values()):
+        return reserves
+    # The room of a task that has just ended is tried first.
+    if s.now_s < (due_s := max(job.starved_s, job.freed_s) + _ROOM_WAIT_S):
+        s.wake(job, due_s)
+        return reserves
+    blocker = find_blocker(s, job, job.wants[0], reserves)
+    return [each for each in reserves if each is not blocker]
 
 
 def stand_ins(job: Job, spec: JobSpec) -> list[int]:
@@ -50,8 +111,14 @@ def stand_ins(job: Job, spec: JobSpec) -> list[int]:
     return sorted(index for index in best if index >= count)
 
 
-def describe_stand_ins(job: Job, spec: JobSpec) -> str:
-    """Return a warning if scaling down to a definition leaves higher indices running, or ""."""
+def describe_kept(job: Job, new: Version) -> str:
+    """Return a warning if a version with a lower count leaves higher indices running, or ""."""
+    spec = new.spec
+    # A lower count for the version that is already being deployed is scaling, and applies now.
+    is_release = new.revision != job.current.revision
+    if is_release and (count := len(_stable_surplus(job, new, job.spec.instances))):
+        which = "1 surplus instance keeps" if count == 1 else f"{count} surplus instances keep"
+        return f"{which} running until the new version is stable or needs the room"
     if not (has_fixed_indices(spec) and (kept := stand_ins(job, spec))):
         return ""
     which = f"index {kept[0]} keeps" if len(kept) == 1 else f"{len(kept)} higher indices keep"

@@ -21,10 +21,14 @@ MAX_BACKOFF_S: Final = 300.0
 RESET_BACKOFF_S: Final = 60.0
 
 
-def reconcile(s: State, job: Job, has_room: HasRoom) -> None:
+def reconcile(s: State, job: Job, has_room: HasRoom, find_blocker: scaling.FindBlocker) -> None:
     """Advance the update, stop instances, and set `job.wants` and `job.waits`."""
     _credit_readiness(s, job)
-    indices = _system_indices(s, job) if job.type == SYSTEM else _service_indices(s, job)
+    if job.type == SYSTEM:
+        indices = _system_indices(s, job)
+    else:
+        scaling.stop_surplus(s, job, find_blocker)
+        indices = dict.fromkeys(range(job.spec.instances), "")
     if indices is not None:
         updates.advance(s, job, indices)
     job.wants, job.waits = [], []
@@ -54,11 +58,6 @@ def _prune_retries(s: State, job: Job, update: Update, indices: Collection[int])
     ]
     attempts.drop_retries(s, job, unwanted)
     update.resets_backoff = False
-
-
-def _service_indices(s: State, job: Job) -> dict[int, str]:
-    scaling.stop_surplus(s, job)
-    return dict.fromkeys(range(job.spec.instances), "")
 
 
 def _system_indices(s: State, job: Job) -> dict[int, str] | None:

@@ -101,9 +101,14 @@ def _succeed(s: State, job: Job, update: Update, indices: Collection[int]) -> No
     if indices and not version.stable:
         version.stable = True
         s.save(job, version)
-    live = (each for each in job.attempts.values() if not each.lost_s)
-    if any(a.stopping or (a.revision != version.revision and a.index in indices) for a in live):
-        return
+        # The next round stops the instances that were kept for a rollback.
+        s.wake(job)
+    for each in job.attempts.values():
+        is_managed = each.index in indices or job.type != SYSTEM
+        if not each.lost_s and (
+            each.stopping or (is_managed and each.revision != version.revision)
+        ):
+            return
     if update.state == "rolling_back":
         enter(s, job, "rolled_back")
     else:

@@ -11,7 +11,7 @@ from itertools import chain, islice
 from typing import Final, NamedTuple
 
 from frameworks.jobs.core.spec.job import BATCH
-from frameworks.jobs.core.state.records import Attempt, Job, Slot, Version
+from frameworks.jobs.core.state.records import Attempt, Job, Slot, Version, Want
 from frameworks.jobs.core.state.room import Room, down_s
 from frameworks.jobs.core.state.state import State
 from mesos_py.base.local_hosts import agent_name
@@ -19,6 +19,7 @@ from mesos_py.builders.volumes import volume_at, volumes_in
 from mesos_py.cell.view import CellAgent
 from mesos_py.resources import Resources, ranges
 from mesos_py.resources.usable import take_any, usable
+from mesos_py.resources.vector import EMPTY
 from mesos_py.scheduler.maintenance import maintenance_of
 from mesos_py.scheduler.placement import best_fit
 
@@ -278,3 +279,30 @@ def has_room(s: State, job: Job, version: Version, slot: Slot, leaving: Attempt)
     """Return whether an instance could move to another agent now."""
     room = s.watch(version, job, always=True)
     return room is not None and Placer(s, job, version, room, [leaving]).choose(slot) is not None
+
+
+def find_blocker(s: State, job: Job, want: Want, candidates: list[Attempt]) -> Attempt | None:
+    """Return the first candidate to stop, if a want would fit once all candidates have ended."""
+    if (watched := s.watch(want.version, job, always=True)) is None:
+        return None
+    room = watched.copy()
+    for each in candidates:
+        release(room, job, each)
+    if (agent := Placer(s, job, want.version, room, candidates).choose(want.slots[0])) is None:
+        return None
+    # A candidate on another agent still counts against a quota or `max_per`.
+    return next((each for each in candidates if each.agent_id == agent.id), candidates[0])
+
+
+def release(room: Room, job: Job, attempt: Attempt) -> None:
+    """Count the resources of an attempt as free in a tentative room."""
+    if (agent := room.view.agents.get(attempt.agent_id)) is None:
+        return
+    task = job.version_of(attempt).spec.task
+    room.release(agent, task.size)
+    if attempt.ports:
+        room.release(agent, Resources.of(ports=[(port, port) for port in set(attempt.ports)]))
+    if task.volume is not None:
+        volume_id = task.volume.id_for(attempt.index)
+        if volume_id not in volumes_in(room.free(agent)):
+            room.release(agent, volumes_in(room.total(agent)).get(volume_id, EMPTY))

@@ -338,6 +338,8 @@ class Job:
     awaited_s: float | None = field(default=None, init=False)
     # Since when it has had wants without launching anything.
     starved_s: float = field(default=math.inf, init=False)
+    # When the latest of its tasks ended.
+    freed_s: float = field(default=-math.inf, init=False)
     # Whether an instance may be revoked, or on an agent with a drain or scheduled maintenance.
     vacating: bool = field(default=False, init=False)
     # When a service's instance last failed early, or a gang's member failed, on each agent.

@@ -84,7 +84,7 @@ class Room:
         self._free[agent.id] = without(self.free(agent), resources)
 
     def release(self, agent: CellAgent, resources: Resources) -> None:
-        """Count resources as free, for a dry run. Call this before `fitting`."""
+        """Count resources as free, in a tentative room. Call this before `fitting`."""
         self._free[agent.id] = (
             without(self.free(agent), Resources({}, resources.ranges)) + resources
         )

@@ -1,10 +1,10 @@
-"""Scaling down a service of which only some instances are ready."""
+"""Scaling down a service of which only some instances are ready, or together with an update."""
 
 import pytest
 
 from tests.kit.job_world.marathon import CHECKED, Marathon, app
 from tests.kit.job_world.planned import PlannedWorld
-from tests.kit.job_world.world import HTTP, service
+from tests.kit.job_world.world import HTTP, batch, service
 
 
 def crash(world, index):
@@ -62,3 +62,114 @@ def test_marathon_app_keeps_the_instances_that_serve(crashing):
 
     assert (world.alive(), len(world.launches())) == (serving, launches)
     assert (world.app()["tasksHealthy"], world.get("/deployments")) == (2, [])
+
+
+BROKEN = "broken healthy_s=inf"
+
+
+def six_instances(hosts=3, cpus=4):
+    world = PlannedWorld(hosts, cpus)
+    world.deploy(service(instances=6, **HTTP))
+    return world, world.alive()
+
+
+@pytest.mark.parametrize("fields", [{}, {"update": {"canary": 1}}, {"cpus": 99}])
+def test_broken_release_with_a_lower_count_stops_no_stable_instance(fields):
+    world, stable = six_instances()
+
+    reply = world.apply(service(command=BROKEN, instances=2, **HTTP, **fields))
+    world.run_for(20)
+    world.fail_over()
+
+    assert (world.finish_update(), world.alive()) == ("rolled_back", stable)
+    assert reply["warnings"] == [
+        "4 surplus instances keep running until the new version is stable or needs the room"
+    ]
+
+
+def test_surplus_instances_stop_after_the_new_ones_are_stable_and_before_the_update_completes():
+    world, stable = six_instances()
+
+    world.apply(service(command="v2", instances=2, **HTTP))
+    world.until(lambda: world.status()["update"]["state"] == "complete", every_s=0.1)
+
+    assert world.commands() == ["v2", "v2"]
+    stable_s = max(each.started_s for each in world.alive()) + 10
+    assert all(each.signalled_s > stable_s for each in stable[2:])
+
+
+@pytest.mark.parametrize("cpus", [1, 3])
+def test_surplus_instances_make_room_for_a_release_on_a_full_cluster(cpus):
+    world, _ = six_instances(hosts=1, cpus=6)
+
+    world.apply(service(command="v2 healthy_s=20", instances=2, cpus=cpus, **HTTP))
+    world.until(lambda: "v2 healthy_s=20" in world.commands())
+
+    assert world.commands().count("v1") == 6 - cpus
+    if cpus == 1:
+        assert (world.finish_update(), len(world.alive())) == ("complete", 2)
+
+
+def test_surplus_instance_makes_room_for_a_release_at_the_limit_of_its_role():
+    world = PlannedWorld()
+    world.set_role("shop", limits={"cpus": 6})
+    world.deploy(service(instances=6, role="shop", **HTTP))
+
+    world.apply(service(command="v2 healthy_s=20", instances=2, role="shop", **HTTP))
+    world.until(lambda: "v2 healthy_s=20" in world.commands())
+
+    assert (world.commands().count("v1"), world.finish_update()) == (5, "complete")
+
+
+def awaiting_promotion():
+    world, stable = six_instances()
+    world.apply(
+        service(command="v2", instances=2, update={"canary": 1, "promote": "manual"}, **HTTP)
+    )
+    world.run_for(30)
+    assert all(each.alive for each in stable)
+    return world, stable
+
+
+def test_surplus_instances_do_not_delay_a_drain():
+    world, stable = awaiting_promotion()
+    host = stable[5].host
+
+    world.drain(host)
+    world.until(lambda: world.is_drained(host), within_s=60)
+
+    assert all(each.alive for each in stable if each.host is not host)
+
+
+def test_revoked_surplus_instances_are_withdrawn_before_their_kill():
+    world, stable = awaiting_promotion()
+
+    world.set_role("crowd", guarantees={"cpus": 8})
+    world.apply(batch("crowd", "forever", role="crowd", instances=8))
+    world.until(lambda: len(world.alive("crowd")) == 8)
+
+    assert any(not each.alive for each in stable[2:])
+    assert world.invariants.applied["withdrawn-first"] >= 3
+
+
+def test_scaling_during_the_update_stops_the_surplus_instances_at_once():
+    world, stable = awaiting_promotion()
+
+    world.post("web", "scale", instances=3)
+    world.run_for(10)
+
+    assert [each.alive for each in stable] == [True] * 3 + [False] * 3
+
+
+def test_broken_marathon_deployment_with_a_lower_count_keeps_the_surplus_instances():
+    world = Marathon()
+    world.ok("POST", "/apps", app(instances=6, **CHECKED))
+    world.finish_update()
+    stable = world.alive()
+
+    deployment = world.put({"instances": 2, "cmd": "broken run_s=0.5 code=1"})
+    world.run_for(100)
+    world.ok("DELETE", f"/deployments/{deployment}")
+    world.finish_update()
+
+    assert world.alive() == stable
