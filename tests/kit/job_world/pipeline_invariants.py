@@ -62,6 +62,8 @@ class PipelineInvariants(Invariants):
         job, task = self._tasks[task_id]
         run = next(each for each in job["runs"] if each["run"] == task["run"])
         self._check_overlap(job, task)
+        if self._waits_for_dependents(job):
+            self._check_children_are_idle(job, task)
         for name in job["after"]:
             self._check_parent_is_idle(task_id, name)
         was_asked = (job["task_prefix"], run["scheduled_time"]) in self._by_hand
@@ -79,17 +81,36 @@ class PipelineInvariants(Invariants):
             others = [each for each in self._live(job) if each.run != task["run"]]
             self._check(not others, "no-overlap", task["task_id"], "would run beside", others)
 
+    def _waits_for_dependents(self, job):
+        return self._rules_of(job).job.get("wait_for_dependents", False)
+
+    def _check_children_are_idle(self, job, task):
+        children = (each for each in self._jobs.values() if job["name"] in each["after"])
+        readers = [process for each in children for process in self._live(each)]
+        self._check(not readers, "input-protected", task["task_id"], "starts beside", readers)
+
+    def _writing_runs(self, name):
+        """Return a parent's runs that can have touched its result, newest first."""
+        if (parent := self._jobs.get(name)) is None:
+            return []
+        runs = [each for each in parent["runs"] if each["state"] not in _NO_RUN]
+        if not self._waits_for_dependents(parent):
+            return runs
+        prefix = parent["task_prefix"]
+        launched = {each.run for each in self._world.launches() if each.task_id.startswith(prefix)}
+        launched.update(task["run"] for task in parent["tasks"])
+        return [each for each in runs if each["run"] in launched]
+
     def _check_parent_is_idle(self, task_id, name):
         if (parent := self._jobs.get(name)) is not None:
-            busy = [run["run"] for run in parent["runs"] if run["state"] == "running"]
+            busy = [run["run"] for run in self._writing_runs(name) if run["state"] == "running"]
             busy += self._live(parent)
             self._check(not busy, "parent-finished", task_id, "starts during", name, busy)
 
     def _check_inputs(self, job, run, task_id):
         nights = set()
         for name in job["after"]:
-            runs = self._jobs.get(name, {}).get("runs", ())
-            last = next((each for each in runs if each["state"] not in _NO_RUN), None)
+            last = next(iter(self._writing_runs(name)), None)
             is_good = last is not None and last["state"] == "succeeded"
             self._check(is_good, "parent-succeeded", task_id, "starts after", name, last)
             if name not in self.frequent and last["scheduled_time"]:

@@ -17,6 +17,8 @@ from tests.kit.job_world.pipeline_invariants import (
 from tests.kit.job_world.scenarios import check_deletion
 from tests.kit.job_world.world import World, batch
 
+# From this seed on, most jobs set `wait_for_dependents`.
+FIRST_WAITING_SEED = 1000
 _STEPS = 16
 _YEAR_S = 365 * 86400
 # The longest that a restarted scheduler, or one whose clock was set, may take to notice a time.
@@ -41,6 +43,9 @@ class PipelineScenario:
         world.invariants = world.shell.observer = PipelineInvariants(world, frequent=["often"])
         self._shape = _SHAPES[seed % len(_SHAPES)]
         self._jobs = {name: self._define(name) for name in self._shape}
+        for job in self._jobs.values() if seed >= FIRST_WAITING_SEED else ():
+            if job.get("schedule", {}).get("overlap") != "allow":
+                job["wait_for_dependents"] = self._pick(True, True, False)
         self._error_s = 0
         # Since when the scheduler and its clock have been left alone, and each job as well.
         self._calm_s, self._changed_s = 0.0, {}

@@ -6,7 +6,7 @@ import pytest
 
 from frameworks.jobs.core.control import nights, parents, runs, schedules, stuck
 from tests.kit.job_world.invariants import Violation
-from tests.kit.job_world.pipelines import run
+from tests.kit.job_world.pipelines import FIRST_WAITING_SEED, run
 from tests.kit.job_world.scenarios import check_convergence
 from tests.kit.job_world.world import World, batch
 
@@ -26,6 +26,16 @@ def test_invariants_hold_in_a_random_pipeline():
 @pytest.mark.parametrize("first", range(0, 100, CHUNK))
 def test_invariants_hold_and_every_check_applies_in_many_pipelines(first):
     assert sum(map(run, range(first, first + CHUNK)), Counter()).keys() >= CHECKS
+
+
+@pytest.mark.parametrize(
+    "count",
+    [pytest.param(1, marks=pytest.mark.long), pytest.param(CHUNK, marks=pytest.mark.extended)],
+)
+def test_invariants_hold_in_pipelines_that_wait_for_dependents(count):
+    seeds = range(FIRST_WAITING_SEED, FIRST_WAITING_SEED + count)
+
+    assert sum(map(run, seeds), Counter())["input-protected"]
 
 
 def wait_only_while_busy(original, s, job, run):

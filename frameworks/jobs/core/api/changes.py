@@ -139,6 +139,7 @@ def starts_run(job: Job, new: Version) -> bool:
         priority=spec.priority,
         preemptible=spec.preemptible,
         pausable=spec.pausable,
+        wait_for_dependents=spec.wait_for_dependents,
     )
 
 

@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from frameworks.jobs.core.api import access, changes
 from frameworks.jobs.core.api.changes import Outcome
-from frameworks.jobs.core.control import nights, parents, runs
+from frameworks.jobs.core.control import dependents, nights, parents, runs
 from frameworks.jobs.core.control.nights import time_text
 from frameworks.jobs.core.spec.job import BATCH
 from frameworks.jobs.core.spec.schedule import Cron
@@ -75,13 +75,27 @@ def _apply_overlap(s: State, job: Job) -> list[str]:
         return []
     names = f"run{'s' * (len(active) > 1)} {', '.join(str(run.number) for run in active)}"
     overlap = job.spec.schedule and job.spec.schedule.overlap
-    if overlap == "skip":
-        return [f'the new run waits for {names} to end, because schedule.overlap is "skip"']
     if overlap != "replace":
-        return [f"the new run starts beside the active {names}"]
+        return _describe_overlap(s, job, names)
     for run in active:
         runs.end(s, job, run, "stopped", "replaced by `job start`")
     return [f'the new run stops {names}, because schedule.overlap is "replace"']
+
+
+def _describe_overlap(s: State, job: Job, names: str) -> list[str]:
+    """Say when a new run starts, given the names of the active runs that continue."""
+    if job.spec.wait_for_dependents:
+        return [f"the new run waits for {names} and the jobs that follow to end"]
+    if job.spec.schedule and job.spec.schedule.overlap == "skip":
+        warnings = [f'the new run waits for {names} to end, because schedule.overlap is "skip"']
+    else:
+        warnings = [f"the new run starts beside the active {names}"]
+    if following := dependents.find(s, job):
+        warnings.append(
+            f"job {following[0].name!r} will run only once, after the last of these runs; "
+            f"with wait_for_dependents = true in job {job.name!r}, it runs after each"
+        )
+    return warnings
 
 
 def _add_run(s: State, job: Job, time_s: float | None, warnings: list[str]) -> Run:

@@ -155,3 +155,29 @@ def _overruns(result: Result) -> bool:
     """Return whether a source keeps outlasting its period, so that it can never catch up."""
     recent = (list(each.runs.values())[-4:] for each in result.sources)
     return any(sum(run.state == "skipped" for run in runs) > 1 for runs in recent)
+
+
+def is_realigned(pairs: Sequence[tuple[Result, Result]]) -> bool:
+    """Return whether the latest results belong together better than those that a child has used.
+
+    Each pair has the used and the latest result of a parent without a schedule. Suppose that a
+    script starts A and then B every night, and that A fails on Monday. A's success on Tuesday looks
+    like a repair, so the child runs with B's result of Monday. When B's next result turns out to be
+    much closer to A's, the child must run again, or it would stay a night behind for good.
+    """
+    replaced = [used for used, latest in pairs if used.run is not latest.run]
+    kept = [used for used, latest in pairs if used.run is latest.run]
+    if not any(_failed_before(one, other) for one in kept for other in replaced):
+        return False
+    before = [used.time_s for used, _ in pairs]
+    now = [latest.time_s for _, latest in pairs]
+    return max(now) - min(now) < (max(before) - min(before)) / 2
+
+
+def _failed_before(one: Result, other: Result) -> bool:
+    """Return whether a result ends a failure that had begun before another result's run."""
+    earlier = (run for run in one.job.runs.values() if run.number < one.run.number)
+    since_s = max((run.start_s for run in earlier if run.state == "succeeded"), default=0.0)
+    runs = (run for job in (one.job, *one.sources) for run in job.runs.values())
+    failed = (run for run in runs if run.state in ("failed", "stopped"))
+    return any(since_s < run.start_s < other.run.start_s < one.run.start_s for run in failed)

@@ -8,7 +8,7 @@ parent has succeeded since the job last used its parents' results.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from frameworks.jobs.core.control import nights, schedules
 from frameworks.jobs.core.control.dependencies import find_parent, watch
@@ -16,6 +16,9 @@ from frameworks.jobs.core.control.nights import Result, time_text
 from frameworks.jobs.core.spec.job import BATCH
 from frameworks.jobs.core.state.records import Job, Run
 from frameworks.jobs.core.state.state import State
+
+# Stands for the period of a pipeline that is started by hand.
+_UNSCHEDULED_PERIOD_S: Final = 3600.0
 
 
 class Problem(NamedTuple):
@@ -39,8 +42,22 @@ def obstacles(s: State, job: Job) -> list[Problem]:
     """Return what keeps a new run from starting, and wake the job when a parent changes."""
     if found := problems(s, job):
         return found
-    used = (each for each in _parents(s, job) if not _unused(job, each))
+    used = [each for each in _parents(s, job) if not _unused(job, each)]
+    if used and _catches_up(s, job):
+        return []
     return [Problem(each.name, "has not succeeded since the last run") for each in used]
+
+
+def _catches_up(s: State, job: Job) -> bool:
+    """Return whether the job's last run mixed two rounds of parents without schedules."""
+    pairs = []
+    for result in results(s, job):
+        good = [run for run in result.job.runs.values() if run.state == "succeeded"]
+        position = len(good) - 1 - _unused(job, result.job)
+        if result.period_s or result.job.id not in job.seen or not 0 <= position < len(good):
+            return False
+        pairs.append((result._replace(run=good[position]), result))
+    return nights.is_realigned(pairs)
 
 
 def has_new_results(s: State, job: Job) -> bool:
@@ -59,28 +76,28 @@ def problems(s: State, job: Job) -> list[Problem]:
     found = []
     for name in job.spec.after:
         watch(s, job, name)
-        if problem := _problem(s, name, find_parent(s, job.current, name)):
+        if problem := _problem(s, job, name, find_parent(s, job.current, name)):
             found.append(problem)
     if not found and len(job.spec.after) > 1 and (pair := nights.find_stale(results(s, job))):
         found.append(_staleness(*pair))
     return found
 
 
-def _problem(s: State, name: str, parent: Job | None) -> Problem | None:
+def _problem(s: State, job: Job, name: str, parent: Job | None) -> Problem | None:
     if parent is None:
         return Problem(name, "does not exist")
     if parent.type != BATCH:
         return Problem(name, f"is a {parent.type} job")
-    if active := parent.active_runs:
+    if active := [run for run in parent.active_runs if not _is_deferred(job, parent, run)]:
         advice = f"see `mesos-py job status {name}`"
         return Problem(name, f"has not finished run {active[0].number}", advice, is_busy=True)
     if any(not each.lost_s for each in parent.attempts.values()):
         return Problem(name, "still has tasks that are stopping", is_busy=True)
-    if _is_due(s, parent):
+    if not _waits_for(parent, job) and _is_due(s, parent):
         return Problem(name, "is about to start a run", is_busy=True)
-    if (run := parent.last_run) is None:
+    if (run := _last_run(job, parent)) is None:
         return Problem(name, "has not succeeded yet", _idleness(parent))
-    if run.state == "succeeded" and parent.last_result == "failed":
+    if run.state == "succeeded" and parent.last_result == "failed" and not _waits_for(parent, job):
         # An earlier run overlapped the latest one, and failed after it.
         run = next((r for r in reversed(parent.runs.values()) if r.state == "failed"), run)
     if run.state == "succeeded":
@@ -88,6 +105,24 @@ def _problem(s: State, name: str, parent: Job | None) -> Problem | None:
     what = "failed" if run.state == "failed" else "was stopped"
     advice = f"`mesos-py job start {name} --repeat {run.number}` repeats that run"
     return Problem(name, f"{what} in run {run.number}", advice)
+
+
+def _waits_for(parent: Job, job: Job) -> bool:
+    return parent.spec.wait_for_dependents and parent.current.owner == job.current.owner
+
+
+def _is_deferred(job: Job, parent: Job, run: Run) -> bool:
+    """Return whether a parent's run has changed nothing, and cannot begin while the job works."""
+    if run.has_begun or not _waits_for(parent, job):
+        return False
+    # A run that has given way to a later one counts as failed, but the failure is out of date.
+    return run.state != "failed" or run is not parent.last_run
+
+
+def _last_run(job: Job, parent: Job) -> Run | None:
+    """Return the parent's run whose result the job would read."""
+    ran = (run for run in reversed(parent.runs.values()) if not run.times)
+    return next((run for run in ran if not _is_deferred(job, parent, run)), None)
 
 
 def _is_due(s: State, parent: Job) -> bool:
@@ -128,7 +163,7 @@ def _unused(job: Job, parent: Job) -> int:
 
 def results(s: State, job: Job) -> list[Result]:
     """Return the latest run of each parent that has one."""
-    found = ((each, each.last_run) for each in _parents(s, job))
+    found = ((each, _last_run(job, each)) for each in _parents(s, job))
     return [Result(each, run, sources(s, job, each)) for each, run in found if run is not None]
 
 
@@ -143,6 +178,11 @@ def sources(s: State, job: Job, start: Job) -> frozenset[Job]:
         queue += above - known
         known |= above
     return nights.slowest(roots)
+
+
+def period_s(s: State, job: Job) -> float:
+    """Return the usual time between the runs of the job's pipeline."""
+    return max(map(nights.period_s, sources(s, job, job)), default=0.0) or _UNSCHEDULED_PERIOD_S
 
 
 def time_s(s: State, job: Job) -> float | None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from typing import Final
 
-from frameworks.jobs.core.control import attempts, gangs, parents
+from frameworks.jobs.core.control import attempts, dependents, gangs, parents
 from frameworks.jobs.core.state.pace import MAX_CLAIMS
 from frameworks.jobs.core.state.records import Attempt, Job, Run, Slot, Wait, Want
 from frameworks.jobs.core.state.state import State
@@ -88,7 +88,7 @@ def reconcile(s: State, job: Job) -> None:
     live = Counter(each.run for each in job.attempts.values())
     for run in active.values():
         was_held, run.held = run.held, False
-        if not run.has_begun and (reason := _predecessor(job, run, leftovers)):
+        if not run.has_begun and (reason := _predecessor(s, job, run, leftovers)):
             run.held = True
             job.waits.append(Wait(run.number, [(0, run.instances - 1)], reason))
         elif not job.versions[run.version].spec.task.gang:
@@ -97,18 +97,24 @@ def reconcile(s: State, job: Job) -> None:
             gangs.plan(s, job, run, live[run.number])
         if job.spec.after and (reason := parents.hold(s, job, run)):
             _withhold(job, run, reason)
+            if run.has_begun and not was_held:
+                _log_overlap(s, job, run)
         if was_held or run.held:
             run.progress_s = s.now_s
 
 
-def _predecessor(job: Job, run: Run, leftovers: list[Attempt]) -> str:
+def _predecessor(s: State, job: Job, run: Run, leftovers: list[Attempt]) -> str:
     """Return why a run must not launch its first task yet."""
     overlap = job.spec.schedule and job.spec.schedule.overlap
     if overlap == "skip" and (first := job.active_runs[0]) is not run:
         return f'waits for run {first.number} to end, because schedule.overlap is "skip"'
     if any(not (each.lost_s and overlap == "allow") for each in leftovers):
         return "waits for the tasks of a stopped run to end"
-    return ""
+    if not job.spec.wait_for_dependents:
+        return ""
+    if (first := job.active_runs[0]) is not run:
+        return f"waits for run {first.number} to end, because of wait_for_dependents"
+    return dependents.obstacle(s, job)
 
 
 def _withhold(job: Job, run: Run, reason: str) -> None:
@@ -119,6 +125,13 @@ def _withhold(job: Job, run: Run, reason: str) -> None:
         indices = [(slot.instance, slot.instance) for slot in want.slots]
         more = [(want.more[0], want.more[-1])] if want.more else []
         job.waits.append(Wait(run.number, indices + more, reason))
+
+
+def _log_overlap(s: State, job: Job, run: Run) -> None:
+    """Record that a parent may rewrite the input of a run that has begun."""
+    if busy := next((each for each in parents.problems(s, job) if each.is_busy), None):
+        risk = f"run {run.number} overlaps a run of job {busy.parent!r}, so its input may change"
+        s.log(job, f"{risk}; wait_for_dependents in that job prevents this")
 
 
 def deadline_s(s: State, job: Job, attempt: Attempt) -> float | None:

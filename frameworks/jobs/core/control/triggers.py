@@ -17,8 +17,6 @@ __all__ = ["CONFIRM_S", "fire", "next_time_s"]
 CONFIRM_S: Final = 30.0
 # A schedule follows the wall clock, which can be set forward.
 _CLOCK_CHECK_S: Final = 30.0
-# Stands for the period of a pipeline that is started by hand.
-_UNSCHEDULED_PERIOD_S: Final = 3600.0
 # Beyond this many rounds of counting, the number of missed times is estimated.
 _MAX_COUNTING_ROUNDS: Final = 10
 _ABSENT: Final = "the scheduler was not running, or the clock was set forward"
@@ -67,8 +65,7 @@ def _is_superseded(s: State, job: Job, run: Run) -> bool:
     """Return whether a run without tasks gives way, now that all parents have new results."""
     if run.cause != "start" and not run.succeeded:
         return True
-    period_s = max(map(nights.period_s, parents.sources(s, job, job)), default=0.0)
-    return stuck.is_stuck(s, job, run, period_s or _UNSCHEDULED_PERIOD_S)
+    return stuck.is_stuck(s, job, run, parents.period_s(s, job))
 
 
 def _is_in_doubt(s: State, job: Job) -> bool:

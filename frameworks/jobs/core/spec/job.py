@@ -34,7 +34,7 @@ _NAME_PART: Final = re.compile(r"[A-Za-z0-9_][A-Za-z0-9._-]*")
 _SERVICE_FIELDS: Final = ("ports", "health", "drain", "update")
 _BATCH_FIELDS: Final = (
     *("parallel", "retries", "timeout", "schedule", "paused", "delete_after"),
-    *("gang", "preemptible", "pausable", "timeout_notice"),
+    *("gang", "preemptible", "pausable", "timeout_notice", "wait_for_dependents"),
 )
 _COUNTED_FIELDS: Final = ("instances", "max_per", "spread", "replace_after")
 FIELDS: Final = (
@@ -96,6 +96,7 @@ class JobSpec:
     # Empty for the image's STOPSIGNAL, or else SIGTERM.
     kill_signal: str = ""
     timeout_notice: Notice | None = None
+    wait_for_dependents: bool = False
 
     @property
     def pausable_by_default(self) -> bool:
@@ -150,6 +151,9 @@ def parse_job(document: object) -> JobSpec:
         pausable=fields.boolean("pausable", job["pausable"]) if "pausable" in job else None,
         kill_signal=_kill_signal(job),
         timeout_notice=_notice(job, timeout_s),
+        wait_for_dependents=fields.boolean(
+            "wait_for_dependents", job.get("wait_for_dependents", False)
+        ),
     )
     _check_combinations(job, spec)
     check_label_size(spec, spec.instances)
@@ -194,6 +198,10 @@ def _check_combinations(job: Mapping[str, Any], spec: JobSpec) -> None:
         fields.refuse(job, ("schedule", "delete_after"), "cannot be combined with after")
     if spec.schedule:
         fields.refuse(job, ("delete_after",), "cannot be combined with schedule")
+        if spec.wait_for_dependents and spec.schedule.overlap == "allow":
+            raise InvalidValue(
+                "schedule.overlap", "allow", "cannot be combined with wait_for_dependents"
+            )
     if spec.task.gang:
         fields.refuse(job, ("parallel",), "cannot be combined with gang")
         if spec.instances > MAX_MEMBERS:

@@ -183,6 +183,42 @@ def test_parent_that_always_outlasts_its_period_does_not_starve_the_child():
     assert len(world.dates("join")) == 3
 
 
+def scripted(steps):
+    """Start parents without schedules at given times. A name that ends in "!" fails."""
+    names = sorted({name.rstrip("!") for name in steps.values()})
+    world = Nights(*(batch(name, paused=True) for name in names), batch("join", after=names))
+    for time, name in steps.items():
+        world.leap_to(time)
+        world.post(name.rstrip("!"), "start")
+        world.run_for(2)
+        if name.endswith("!"):
+            world.alive(name[:-1])[0].exit(1)
+        world.run_for(15)
+    return world
+
+
+@pytest.mark.parametrize(("names", "failing"), [("ab", "a"), ("abc", "a"), ("abc", "b")])
+def test_parents_without_schedules_get_back_in_step_after_a_failure(names, failing):
+    steps = {
+        f"0{day}T0{hour}:00": name + "!" * ((day, name) == (2, failing))
+        for day in (1, 2, 3, 4)
+        for hour, name in enumerate(names, 1)
+    }
+
+    dates = scripted(steps).dates("join")
+
+    assert dates[-2:] == [f"0{day}T0{len(names)}:00" for day in (3, 4)]
+
+
+@pytest.mark.parametrize(("first", "second"), [("a!", "b"), ("b", "a!")])
+def test_late_repair_of_a_parent_without_a_schedule_adds_no_run(first, second):
+    steps = {"01T01:00": first, "01T03:00": second, "01T22:00": "a"}
+
+    world = scripted(steps | {"02T01:00": first[0], "02T03:00": second[0]})
+
+    assert world.dates("join") == ["01T22:00", "02T03:00"]
+
+
 def queued_child():
     """Return a world whose child waits for a second agent, while its parent runs again."""
     world = Nights(nightly("parent"), batch("child", after=["parent"], require={"hostname": "h1"}))

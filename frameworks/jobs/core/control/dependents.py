@@ -1,0 +1,64 @@
+"""The condition that `wait_for_dependents` sets for a batch job.
+
+The job's run launches its first task only when no job that follows it is at work. In return, those
+jobs ignore a run that has not begun (see `parents`), so that neither side waits for the other.
+Only jobs of the same owner count, because another tenant could otherwise stop the schedule.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from typing import Final
+
+from frameworks.jobs.core.control import parents
+from frameworks.jobs.core.spec.job import BATCH
+from frameworks.jobs.core.state.records import Job, Run
+from frameworks.jobs.core.state.state import State
+
+# Each round of a job wakes its children, so a parent that watched them would never rest.
+_POLL_S: Final = 5.0
+_MIN_PATIENCE_S: Final = 600.0
+
+
+def find(s: State, job: Job) -> list[Job]:
+    """Return the owner's batch jobs that follow a job, directly or not, nearest first."""
+    children = defaultdict(list)
+    for each in s.jobs.values():
+        if each.type == BATCH and each.current.owner == job.current.owner:
+            for name in each.spec.after:
+                children[name].append(each)
+    found, known = [job], {job}
+    for parent in found:
+        found += [each for each in children[parent.name] if each not in known]
+        known.update(children[parent.name])
+    return found[1:]
+
+
+def obstacle(s: State, job: Job) -> str:
+    """Return why a run must not begin yet, and look again soon if there is a reason."""
+    busy = next((each for each in find(s, job) if _is_at_work(s, each)), None)
+    if busy is None:
+        return ""
+    s.wake(job, s.now_s + _POLL_S)
+    advice = f"see `mesos-py job status {busy.name}`"
+    return f"wait_for_dependents: job {busy.name!r} has not finished; {advice}"
+
+
+def _is_at_work(s: State, job: Job) -> bool:
+    """Return whether a job has tasks, or will have some without another run of its parents."""
+    if any(not each.lost_s for each in job.attempts.values()):
+        return True
+    if job.stopped:
+        return False
+    if any(_can_proceed(s, job, run) for run in job.active_runs):
+        return True
+    return not (job.active_runs or job.spec.paused or parents.obstacles(s, job))
+
+
+def _can_proceed(s: State, job: Job, run: Run) -> bool:
+    if parents.hold(s, job, run):
+        # A run that has begun can continue after another parent's tasks, such as an hourly job's.
+        waited_for = (s.jobs.get(each.parent) for each in parents.problems(s, job))
+        return run.has_begun and all(each and each.attempts for each in waited_for)
+    patience_s = max(parents.period_s(s, job) / 2, _MIN_PATIENCE_S)
+    return s.now_s - max(run.progress_s, s.started_s) < patience_s
