@@ -127,9 +127,13 @@ def _cron(given: dict[str, object], zone: ZoneInfo) -> Cron:
     if text.lstrip().startswith("@") and len(words) != 5:
         reason = f'must be one of {", ".join(_ALIASES)}; for an interval, write every = "5m"'
         raise InvalidValue("schedule.cron", text, reason)
+    if text.lstrip().startswith(("CRON_TZ=", "TZ=")):
+        reason = "must not name a time zone; move the zone to schedule.timezone"
+        raise InvalidValue("schedule.cron", text, reason)
     if len(words) != 5 or len(text) > 500:
         reason = "must have five fields (minute, hour, day, month, weekday) in 500 characters"
         reason += ", without seconds, a year or a command" * (len(words) > 5)
+        reason += '; for example, "30 2 * * *" is every day at 02:30' * (len(words) < 5)
         raise InvalidValue("schedule.cron", text, reason)
     cron = Cron(" ".join(words), zone)
     try:

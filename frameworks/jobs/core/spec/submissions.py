@@ -33,6 +33,7 @@ _MEANINGS: Final = {
         "retries": "retry max_retries backoff_limit",
         "parallel": "parallelism",
         "after": "depends_on dependencies",
+        "wait_for_dependents": "wait_for_downstream",
         "require": "constraint constraints",
         "mounts": "volumes",
         "uris": "fetch artifact",
