@@ -108,16 +108,17 @@ class _OrderedStop:
 
     def _signal(self, table: ProcessTable, root: Process, pipes: Pipes) -> None:
         found = recipients_of(table, root, self._number, pipes)
-        # The shells come first, or they would start their next command when a program exits.
-        for shell in found.passive:
-            # A shell ignores SIGQUIT or dumps core, but SIGTERM always ends its script.
-            has_other_trap = self._number != signal.SIGTERM and catches(shell, signal.SIGTERM)
-            _deliver(shell, self._number if has_other_trap else signal.SIGTERM)
-        for each in (*found.trapping, *found.programs):
+        # From the top down, or a shell would start its next command when a child exits.
+        for shell, has_trap in found.shells.items():
+            (self._signalled if has_trap else self._passive).add(shell)
+            # A shell ignores SIGQUIT or dumps core, but SIGTERM ends a script that has no trap.
+            is_terminated = not (has_trap or catches(shell, signal.SIGTERM))
+            _deliver(shell, signal.SIGTERM if is_terminated else self._number)
+        for each in found.programs:
             if each not in self._signalled:
                 _deliver(each, self._number)
-        self._signalled.update(found.trapping, found.programs)
-        self._passive.update(found.passive, found.wrappers)
+        self._signalled.update(found.programs)
+        self._passive.update(found.wrappers)
         self._programs.update(found.programs)
 
 

@@ -37,14 +37,13 @@ class Recipients(NamedTuple):
 
     Attributes:
         programs: The programs, including shells that handle the signal at once.
-        trapping: The shells around the programs that have a trap for the signal.
-        passive: The other shells around the programs.
+        shells: The shells around the programs, with parents before children, and whether each has
+            a trap for the signal.
         wrappers: The programs such as `su` around the programs.
     """
 
     programs: list[Process]
-    trapping: list[Process]
-    passive: list[Process]
+    shells: dict[Process, bool]
     wrappers: list[Process]
 
 
@@ -77,7 +76,7 @@ def recipients_of(
     table: ProcessTable, root: Process, number: int, pipes: Pipes, *, stops: bool = True
 ) -> Recipients:
     """Look through the shells and wrappers from `root` down, for a signal that `stops` or not."""
-    found, pending = Recipients([], [], [], []), [root]
+    found, pending = Recipients([], {}, []), [root]
     while pending:
         process = pending.pop()
         children = [each for each in table.children(process.pid) if is_alive(each)]
@@ -93,7 +92,7 @@ def recipients_of(
                 # A shell in `wait` runs its trap at once, and the trap decides what else to signal.
                 found.programs.append(process)
             else:
-                (found.trapping if has_trap else found.passive).append(process)
+                found.shells[process] = has_trap
                 pending += foreground or commands
         else:
             found.programs.append(process)
@@ -108,7 +107,8 @@ def listeners_of(table: ProcessTable, root: Process, number: int, pipes: Pipes) 
     """
     found = recipients_of(table, root, number, pipes, stops=False)
     handling = [each for each in found.programs if catches(each, number)]
-    shells = [each for each in found.trapping if not (handling and _has_exit_trap(each))]
+    trapping = (each for each, has_trap in found.shells.items() if has_trap)
+    shells = [each for each in trapping if not (handling and _has_exit_trap(each))]
     return [*shells, *handling] or found.programs
 
 

@@ -142,11 +142,11 @@ async def test_maintenance_is_shown_only_with_its_permissions(scene):
     for action, word, fetch in (
         (Action.GET_MAINTENANCE_STATUSES, "north", lambda: scene.call("GET_MAINTENANCE_STATUS")),
         (Action.GET_MAINTENANCE_SCHEDULES, "north", lambda: scene.call("GET_MAINTENANCE_SCHEDULE")),
-        (Action.DRAIN_AGENTS, "schedule", lambda: scene.get(f"/ui/api/agent?id={scene.agent.id}")),
     ):
         assert word in (await fetch())[1]
         deny(scene.guard, action)
         assert word not in (await fetch())[1]
+    assert "schedule" not in (await scene.get(f"/ui/api/agent?id={scene.agent.id}"))[1]
 
 
 async def test_usage_omits_hidden_containers_and_reservations(scene, monkeypatch):

@@ -308,8 +308,8 @@ export function TaskPage() {
                 run={() => kill(task.revision)}
               >
                 <p>
-                  The task gets SIGTERM, and SIGKILL after its grace period. Its framework may start
-                  it again.
+                  The task gets its stop signal, and SIGKILL after its grace period. Its framework
+                  may start it again.
                 </p>
               </Action>
             )}

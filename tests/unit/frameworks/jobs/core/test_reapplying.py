@@ -106,6 +106,7 @@ def test_apply_during_a_canary_does_not_count_the_restarts_of_the_running_update
         (batch(), {"paused": True}, "paused: run 1 continues"),
         (batch(schedule=DAILY), {"cpus": 2}, "run 1 continues with version 1; the next run"),
         (batch(schedule=DAILY), {"instances": 2}, "run 1 continues with version 1; the next run"),
+        (service(), {"kill_grace": "1s"}, "the earlier ones on a preemption"),
     ],
 )
 @pytest.mark.parametrize("dry_run", [False, True])
@@ -125,7 +126,7 @@ def test_change_that_running_tasks_do_not_get_is_named(job, change, warning, dry
     ("job", "change"),
     [
         (service(), {"priority": 5, "command": "v2"}),
-        (service(), {"drain": "1s", "kill_grace": "1s"}),
+        (service(), {"drain": "1s"}),
         (batch(), {"retries": 2, "parallel": 1}),
     ],
 )
