@@ -130,9 +130,10 @@ class Groups:
             self._kill(task, _grace_s(task.info) if grace_s is None else grace_s)
 
     def shut_down(self, grace_s: float) -> None:
-        """Kill all tasks with the given grace period."""
+        """Kill all tasks with the given grace period, or with their own if they have a `stop`."""
         for task in list(self._tasks.values()):
-            self._kill(task, grace_s)
+            has_own = task.info.kill_policy.HasField("stop")
+            self._kill(task, _grace_s(task.info) if has_own else grace_s)
 
     def _kill(self, task: _Task, grace_s: float) -> None:
         task_id = task.info.task_id.value

@@ -22,7 +22,7 @@ from agent.core.state.effects import ContainerSpec
 from agent.core.state.volume_mounts import PATH_FIELD, VolumeMount
 from agent.core.tasks.images import SANDBOX, mount_target
 from agent.core.tasks.nested import terminal_size
-from agent.os_level.signalling.recipients import TERM_TRAP
+from agent.os_level.signalling.traps import TERM_TRAP
 from agent.volumes.secrets import SecretStore
 from agent.volumes.store import path_of
 from mesos_py.base.enums import name_of

@@ -15,7 +15,7 @@ from agent.core.tasks.launch import SHELL
 from agent.core.tasks.nested import NestedSpec
 from agent.devices.oci import apply_edits
 from agent.isolation.base import Preparation
-from agent.os_level.signalling.recipients import TERM_TRAP
+from agent.os_level.signalling.traps import TERM_TRAP
 from mesos_py.errors import InvalidValue
 from mesos_py.model.images import normalize_path
 from mesos_py.v1 import types_pb2 as pb

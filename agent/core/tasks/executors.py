@@ -13,6 +13,7 @@ from agent.core.state.volume_mounts import mounts_in, without_volumes
 from agent.core.tasks import check_schedule, completion_deadline
 from agent.core.tasks.environment import shutdown_grace_s
 from mesos_py.base.clock import Now
+from mesos_py.model.stopping import grace_of
 from mesos_py.model.task_states import TERMINAL, is_terminal
 from mesos_py.v1 import agent_pb2, executor_pb2
 from mesos_py.v1 import types_pb2 as pb
@@ -338,7 +339,11 @@ def shut_down(s: AgentState, executor: Executor, now: Now) -> None:
     s.timers.cancel(("registration", executor.container_id))
     if executor.connected:
         _send(s, executor, Event(type=Event.SHUTDOWN))
-    s.terminate(executor, shutdown_grace_s(s, executor.info), now, send_term=not executor.connected)
+    policies = [each.info.kill_policy for each in executor.tasks.values() if executor.default]
+    # The default executor gives a task with a `stop` its own grace period.
+    own_s = max((grace_of(each) or 0 for each in policies if each.HasField("stop")), default=0)
+    grace_s = own_s + shutdown_grace_s(s, executor.info)
+    s.terminate(executor, grace_s, now, send_term=not executor.connected)
 
 
 def message(s: AgentState, key: ExecutorKey, data: bytes) -> None:

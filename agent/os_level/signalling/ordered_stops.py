@@ -1,7 +1,8 @@
 """Stop a task from the top down, so that a program keeps its workers while it saves its state.
 
-1. The main process gets the signal, and so do the commands that a shell waits for (see
-   `recipients`).
+1. The main process gets the signal. If it is a shell, the commands that it waits for get the signal
+   instead (see `recipients`). The shell is suspended until those commands have exited, and is only
+   then signalled. It therefore neither cleans up too early nor starts another command.
 2. When a program that got the signal exits, its children get the signal.
 3. When all processes of step 1 have exited, the remaining orphans get the signal.
 
@@ -15,10 +16,11 @@ from __future__ import annotations
 
 import signal
 import time
-from typing import Final
+from typing import Final, TypeAlias
 
 from agent.os_level.relay import LINGER_SIGNAL
-from agent.os_level.signalling.recipients import Pipes, catches, is_alive, recipients_of
+from agent.os_level.signalling.process_facts import is_alive
+from agent.os_level.signalling.recipients import Pipes, Shell, recipients_of
 from agent.os_level.signalling.targets import Target, TaskProcesses, processes_of, send_quietly
 from agent.os_level.stopping import Process, ProcessTable, is_stopped
 
@@ -29,6 +31,13 @@ _MAX_POLL_S: Final = 0.1
 _RESCAN_S: Final = 1.0
 # How long a filter may take to write the rest of its input after the pipe has closed.
 _FLUSH_S: Final = 1.0
+
+# The pid and start time of a process. Unlike its parent, these never change.
+_Key: TypeAlias = tuple[int, int]
+
+
+def _key(process: Process) -> _Key:
+    return process.pid, process.ticks
 
 
 class _OrderedStop:
@@ -41,14 +50,17 @@ class _OrderedStop:
         self._known: dict[int, int] = {}
         # The live processes of step 1, or None before that step.
         self._first: list[Process] | None = None
-        self._signalled: set[Process] = set()
+        # The processes that have had the signal, or will get it as suspended shells.
+        self._signalled: set[_Key] = set()
+        self._suspended: list[Shell] = []
+        self._wrappers: list[Process] = []
         # The programs that got the signal, and the children that they have had.
-        self._programs: set[Process] = set()
-        self._heirs: set[Process] = set()
+        self._programs: set[_Key] = set()
+        self._heirs: set[_Key] = set()
         # Shells and wrappers that do nothing about the signal. Their children count as orphans.
-        self._passive: set[Process] = set()
+        self._passive: set[_Key] = set()
         # When each filter was last seen with a writer.
-        self._filters: dict[Process, float] = {}
+        self._filters: dict[_Key, float] = {}
         # The processes whose exit can change what happens next.
         self._watched: list[Process] = []
 
@@ -65,24 +77,26 @@ class _OrderedStop:
             if found.main is None and table.get(self._target.pid, self._target.ticks):
                 return True  # The init or relay has yet to start the main process.
             self._first = self._begin(table, found, pipes)
-        self._known = {each.pid: each.ticks for each in members}
-        for each in members:
-            if pipes.is_filter(each, self._number):
-                self._filters[each] = now_s
-        self._first = list(filter(is_alive, self._first))
+        self._known = dict(map(_key, members))
+        self._first = [each for each in self._first if self._is_member(each)]
+        self._filters |= {_key(e): now_s for e in members if pipes.is_filter(e, self._number)}
         # Signals can turn shells passive, and so make further orphans.
         while due := [each for each in self._orphans(members) if self._is_due(each, now_s)]:
             for each in due:
                 self._signal(table, each, pipes)
-        for each in self._programs.intersection(members):
-            self._heirs.update(table.children(each.pid))
-        passive = self._passive.intersection(members)
-        self._watched = [*self._first, *self._orphans(members), *passive]
+        self._resume_shells()
+        for pid, _ in self._programs.intersection(self._known.items()):
+            self._heirs.update(map(_key, table.children(pid)))
+        self._watched = self._orphans(members) + [
+            each for each in members if _key(each) in self._signalled or _key(each) in self._passive
+        ]
         self._rescan_s = now_s + _RESCAN_S
         return bool(members)
 
     def release(self) -> None:
-        """Let the init run again, so that it exits with the status of the main process."""
+        """Let all that is suspended run again. The init exits with the main process's status."""
+        self._known = {}
+        self._resume_shells()
         if self._init is not None:
             send_quietly(self._init, signal.SIGCONT)
 
@@ -92,34 +106,52 @@ class _OrderedStop:
             send_quietly(found.init, signal.SIGSTOP)
         if found.relay is not None:
             send_quietly(found.relay, LINGER_SIGNAL)
-        if found.main is None or found.main not in found.members:
-            return []
-        self._signal(table, found.main, pipes)
-        return list(self._signalled)
+        if found.main is not None and found.main in found.members:
+            self._signal(table, found.main, pipes)
+        return [each for each in found.members if _key(each) in self._signalled]
+
+    def _is_member(self, process: Process) -> bool:
+        return self._known.get(process.pid) == process.ticks
 
     def _orphans(self, members: list[Process]) -> list[Process]:
-        active = {each.pid: each for each in members if each not in self._passive}
+        active = {each.pid: each for each in members if _key(each) not in self._passive}
         return [each for each in active.values() if each.parent not in active]
 
     def _is_due(self, orphan: Process, now_s: float) -> bool:
-        if orphan in self._signalled or now_s < self._filters.get(orphan, -_FLUSH_S) + _FLUSH_S:
+        key = _key(orphan)
+        if key in self._signalled or now_s < self._filters.get(key, -_FLUSH_S) + _FLUSH_S:
             return False
-        return orphan in self._heirs or not self._first
+        return key in self._heirs or not self._first
 
     def _signal(self, table: ProcessTable, root: Process, pipes: Pipes) -> None:
         found = recipients_of(table, root, self._number, pipes)
-        # From the top down, or a shell would start its next command when a child exits.
-        for shell, has_trap in found.shells.items():
-            (self._signalled if has_trap else self._passive).add(shell)
-            # A shell ignores SIGQUIT or dumps core, but SIGTERM ends a script that has no trap.
-            is_terminated = not (has_trap or catches(shell, signal.SIGTERM))
-            _deliver(shell, signal.SIGTERM if is_terminated else self._number)
+        for shell in found.shells:
+            send_quietly(shell.process, signal.SIGSTOP)
+            (self._signalled if shell.has_trap else self._passive).add(_key(shell.process))
         for each in found.programs:
-            if each not in self._signalled:
+            if _key(each) not in self._signalled:
                 _deliver(each, self._number)
-        self._signalled.update(found.programs)
-        self._passive.update(found.wrappers)
-        self._programs.update(found.programs)
+        self._signalled.update(map(_key, found.programs))
+        self._programs.update(map(_key, found.programs))
+        self._passive.update(map(_key, found.wrappers))
+        self._suspended += found.shells
+        self._wrappers += found.wrappers
+
+    def _resume_shells(self) -> None:
+        """Signal and resume the shells whose commands have exited."""
+        shells, self._suspended = self._suspended, []
+        for shell in shells:
+            if any(map(self._is_member, shell.commands)):
+                self._suspended.append(shell)
+                continue
+            # A shell can ignore SIGINT and SIGQUIT, but SIGTERM ends a script that has no trap.
+            send_quietly(shell.process, self._number if shell.has_trap else signal.SIGTERM)
+            send_quietly(shell.process, signal.SIGCONT)
+        # `su` suspends itself when its child is suspended, and resumes the child when it resumes.
+        waiting = {each.process.parent for each in self._suspended}
+        for wrapper in self._wrappers:
+            if wrapper.pid not in waiting and is_stopped(wrapper):
+                send_quietly(wrapper, signal.SIGCONT)
 
 
 def _deliver(process: Process, number: int) -> None:

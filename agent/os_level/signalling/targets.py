@@ -7,7 +7,8 @@ import os
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from agent.os_level.signalling.recipients import Pipes, is_alive, is_init, listeners_of
+from agent.os_level.signalling.process_facts import is_alive, is_init
+from agent.os_level.signalling.recipients import Pipes, listeners_of
 from agent.os_level.stopping import Process, ProcessTable, is_relay, send
 
 
@@ -79,6 +80,9 @@ def notify(target: Target, number: int) -> None:
     """Send a signal to a task's program, without stopping the task. Blocks."""
     table = ProcessTable()
     found = processes_of(table, target, {})
-    if found.main is not None:
-        for each in listeners_of(table, found.main, number, Pipes(found.members)):
+    pids, pipes = {each.pid for each in found.members}, Pipes(found.members)
+    # While a task is being stopped, its other processes can outlive the main one.
+    orphans = [each for each in found.members if each.parent not in pids]
+    for root in [found.main] if found.main is not None and found.main.pid in pids else orphans:
+        for each in listeners_of(table, root, number, pipes):
             send_quietly(each, number)

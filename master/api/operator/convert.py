@@ -78,7 +78,7 @@ def agent_message(c: Cluster, agent: Agent) -> op.Response.GetAgents.Agent:
         ),
         capabilities=[pb.AgentInfo.Capability(type=kind) for kind in agent.capabilities],
         state=state,
-        running_tasks=sum(_is_active_task(c, *key) for key in agent.tasks),
+        running_tasks=_running_tasks(c, agent),
         service_instances=len(service_instances(c, agent)),
         evacuating=agent.evacuating or None,
     )
@@ -117,6 +117,12 @@ def absent_agent_message(
         total_resources=info.resources,
         state=state,
     )
+
+
+def _running_tasks(c: Cluster, agent: Agent) -> int:
+    """Count an agent's tasks, with those of removed frameworks that have yet to exit."""
+    lingering = sum(each.kind == "task" for each in c.lingering_on(agent.agent_id))
+    return lingering + sum(_is_active_task(c, *key) for key in agent.tasks)
 
 
 def _is_active_task(c: Cluster, framework_id: str, task_id: str) -> bool:

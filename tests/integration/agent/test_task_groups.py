@@ -19,6 +19,7 @@ from mesos_py.builders.tasks import (
     executor_task,
     health_command,
 )
+from mesos_py.model.stopping import ordered_stop
 from mesos_py.model.task_states import (
     TASK_ERROR,
     TASK_FAILED,
@@ -173,6 +174,20 @@ def test_killing_one_task_kills_its_group_after_the_grace_period(cluster, framew
     framework.status("gentle", TASK_KILLED)
     assert framework.status("deaf", TASK_KILLED).exit_status.signal == signal.SIGKILL
     assert all(gone(pid) for pid in pids)
+
+
+def test_group_task_with_a_stop_gets_its_signal_and_its_own_grace_on_a_teardown(cluster, tmp_path):
+    # The executor alone would allow 60% of its shutdown grace period.
+    program = f"cd {tmp_path}; trap 'sleep 2; touch saved; exit' HUP; touch up; sleep 600 & wait"
+    options = {"env": {"PROGRAM": program}, "kill_grace_s": 600, "stop": ordered_stop("HUP")}
+    with Framework(cluster.address) as framework:
+        offer = framework.offer()
+        task = command_task("t", "t", offer, 'sh -c "$PROGRAM"; exit', cpus=0.3, mem=32, **options)
+        executor = default_executor("pod", shutdown_grace_s=1)
+        framework.driver.launch_group(offer, executor, [task], filters=0)
+        until((tmp_path / "up").exists)
+    until(lambda: not executors(cluster) and not cluster.strays())
+    assert (tmp_path / "saved").exists()
 
 
 @pytest.mark.needs("root")

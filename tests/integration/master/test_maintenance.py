@@ -83,6 +83,21 @@ def test_restarted_master_resends_inverse_offers(cluster, framework):
     )
 
 
+def test_maintenance_start_returns_only_after_the_tasks_have_exited(cluster, framework, tmp_path):
+    cluster.start_agent("a")
+    script = f"cd {tmp_path}; trap 'sleep 1; touch saved; exit' TERM; touch up; sleep 600 & wait"
+    running = framework.run(script, kill_grace_s=600)
+    cluster.wait_until((tmp_path / "up").exists)
+    cluster.operator.update_maintenance_schedule(Schedule(windows=[window("a")]))
+
+    assert cluster.cli("maintenance", "start", "a").code == 0
+
+    assert (tmp_path / "saved").exists()
+    killed = framework.status(running.task_id.value, TASK_KILLED)
+    assert killed.reason == TaskStatus.REASON_AGENT_DRAINING
+    assert cluster.agents[0].wait() == 1
+
+
 def test_agent_is_shut_down_and_refused_until_maintenance_stops(cluster, framework):
     agent = cluster.start_agent("a", registration_backoff="50ms")
     cluster.start_agent("b")
@@ -90,7 +105,7 @@ def test_agent_is_shut_down_and_refused_until_maintenance_stops(cluster, framewo
     with pytest.raises(InvalidValue, match="'a': is not in the schedule"):
         cluster.operator.start_maintenance([machine("a")])
     cluster.operator.update_maintenance_schedule(Schedule(windows=[window("a")]))
-    assert cluster.cli("maintenance", "start", "a").code == 0
+    assert cluster.cli("maintenance", "start", "a", "--force").code == 0
     lost = framework.status(running.task_id.value, TASK_LOST)
     assert lost.reason == TaskStatus.REASON_AGENT_REMOVED
     assert "down for maintenance" in lost.message

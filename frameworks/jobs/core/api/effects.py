@@ -75,8 +75,8 @@ def delays(job: Job, new: Version, ending: Collection[Run]) -> list[str]:
         )
     if staying and any(getattr(job.spec, key) != getattr(new.spec, key) for key in _KILL_POLICY):
         warnings.append(
-            "kill_signal and kill_grace: running tasks get the new values when this job stops or "
-            "replaces them, but the earlier ones on a preemption, timeout or failed health check"
+            "kill_signal and kill_grace: running tasks get the new values when this job stops, "
+            "moves or restarts them, but the earlier ones on a preemption or any other kill"
         )
     return warnings
 

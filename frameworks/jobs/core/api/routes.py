@@ -73,7 +73,7 @@ def handle(
     given, job = _body(body, *keys), access.find_to_change(s, caller, name)
     if repeated := _repeated(job, given):
         return repeated
-    _check_state(job, given, allow_deleting=method == "DELETE")
+    _check_state(job, given, allow_deleting=method == "DELETE" or action == "stop")
     return _finish(s, caller, job, action or "delete", given, change(s, caller, job, given))
 
 

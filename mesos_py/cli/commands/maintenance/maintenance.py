@@ -125,7 +125,7 @@ def cancel(client: OperatorClient, *, machines: tuple[str, ...]) -> None:
 @command.command(short_help="Mark scheduled machines as down.")
 @click.argument("machines", nargs=-1, required=True, metavar="MACHINE...")
 @evacuation.deadline_option
-@click.option("--force", is_flag=True, help="Shut down now, without waiting for services.")
+@click.option("--force", is_flag=True, help="Shut down now, and report all tasks as lost.")
 @with_master
 def start(
     client: OperatorClient,
@@ -136,9 +136,9 @@ def start(
 ) -> None:
     """Mark scheduled machines as down and shut down their agents.
 
-    Agents that still run instances of services are first drained, as by `mesos-py drain`.
-    Remaining tasks are lost. Agents on these machines cannot register until `mesos-py maintenance
-    stop`.
+    Agents that still run tasks are first drained, as by `mesos-py drain`, so that services move and
+    other tasks get their grace period. Agents on these machines cannot register until `mesos-py
+    maintenance stop`.
     """
     from mesos_py.cli.commands.maintenance import windows
 
@@ -147,21 +147,21 @@ def start(
     named = [windows.entry_of(now, text) for text in machines]
     if within_s:
         try:
-            _move_services(client, named, within_s, deadline_s)
+            _empty_agents(client, named, within_s, deadline_s)
         except Forbidden as error:
             # Earlier releases asked only for the right to start maintenance.
             if deadline_s is not None:
                 raise
-            text = f"mesos-py: warning: not waiting for services to move: {error.message}"
+            text = f"mesos-py: warning: not waiting for tasks to end: {error.message}"
             click.echo(output.printable(text), err=True)
     client.start_maintenance(named)
     click.echo(f"down: {', '.join(machines)}")
 
 
-def _move_services(
+def _empty_agents(
     client: OperatorClient, named: list[MachineID], within_s: float, deadline_s: float | None
 ) -> None:
-    """Drain the machines' agents that run services, and wait until those instances have ended."""
+    """Drain the machines' agents that run tasks, and wait until those tasks have exited."""
     from mesos_py.cli.commands.maintenance import drain, windows
 
     def agents() -> list[Response.GetAgents.Agent]:
@@ -177,19 +177,22 @@ def _move_services(
             raise Conflict("an agent was reactivated while waiting; no machine was marked as down")
         if busy := [a for a in left if a.state == "connected" and a.service_instances]:
             return services.progress(busy)
+        if count := sum(a.running_tasks for a in left if a.state == "connected"):
+            return f"{count} task{'s' * (count > 1)} to exit"
         return unregistered(left)
 
     drain.wait_until_clear("maintenance start", lambda: unregistered(agents()))
     found, services = agents(), evacuation.Services(client)
     for each in found:
         evacuation.require_support(each, deadline_s)
-    found = [each for each in found if each.service_instances]
+    found = [each for each in found if each.service_instances or each.running_tasks]
     drained = {each.agent_info.id.value for each in found}
     for each in found:
         # A drain that is under way keeps its options, unless the operator gives a new deadline.
         if deadline_s is not None or not each.HasField("drain_info"):
             client.drain_agent(each.agent_info.id.value, deadline_s=within_s)
-            click.echo(output.printable(services.announcement([each], within_s)), err=True)
+            if each.service_instances:
+                click.echo(output.printable(services.announcement([each], within_s)), err=True)
     if drained:
         drain.wait_until_clear("maintenance start", blocker)
 

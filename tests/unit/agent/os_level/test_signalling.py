@@ -87,6 +87,11 @@ def stopped(name="SIGTERM"):
         "while :; do ./program; done",
         "./program & wait",
         "sleep 1000 & ./program; exit",
+        "./program & sleep 1000; exit",
+        "./program & exec sleep 1000",
+        "output=$(./program); exit",
+        "./program | gzip > /dev/null",
+        "trap exit TERM; ./program | cat; echo went on >> log",
         "trap exit TERM; ./program; echo went on >> log",
         "trap exit TERM; bash -c './program; exit'; echo went on >> log",
         "trap '' TERM; ./program; exit",
@@ -106,9 +111,30 @@ def test_program_behind_a_wrapper_gets_sigterm_once_and_before_its_worker(task, 
 @pytest.mark.parametrize("shell", ["sh", "bash"])
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGQUIT])
 def test_signal_that_a_waiting_shell_ignores_reaches_its_program(task, shell, number):
-    task.start(shell, "-c", "./program; exit")
+    (task.directory / "script").write_text("while :; do ./program; done")
+    task.start(shell, "script")
 
     assert task.stop(number) == stopped(number.name)
+
+
+@pytest.mark.parametrize(
+    ("shell", "script", "number"),
+    [
+        ("sh", "trap upload TERM; sh -c './program; exit'", signal.SIGTERM),
+        ("bash", "trap upload TERM; bash -c './program; exit'", signal.SIGTERM),
+        ("bash", "trap upload INT; ./program", signal.SIGINT),
+        ("bash", "trap upload EXIT; ./program", signal.SIGTERM),
+        ("bash", "trap upload EXIT; ./program & wait", signal.SIGTERM),
+    ],
+)
+def test_trap_runs_after_the_program_has_saved(task, shell, script, number):
+    (task.directory / "script").write_text(f"upload() {{ echo upload >> log; }}\n{script}\nexit")
+    task.start(shell, "script")
+
+    log = task.stop(number)
+
+    assert log[:3] == stopped(number.name)[:3]
+    assert sorted(log[3:]) == ["upload", f"worker {number.name}"]
 
 
 def test_trap_that_translates_the_signal_alone_decides_what_the_program_gets(task):
@@ -147,6 +173,8 @@ def test_suspended_program_is_continued_so_that_it_can_handle_the_signal(task):
         "./program | tee copy",
         "trap 'echo cleaned up >> log' EXIT; ./program; exit",
         "trap 'echo cleaned up >> log' EXIT; ./program & wait",
+        "./program & sleep 1000; exit",
+        f"{PYTHON_WRAPPER}; exit",
         "sleep 1000 & ./program & wait -n; echo a helper died >> log",
     ],
 )

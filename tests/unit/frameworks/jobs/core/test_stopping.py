@@ -59,13 +59,13 @@ def test_new_kill_signal_restarts_nothing_and_applies_to_the_next_stop():
     assert kills(world) == [("SIGQUIT", 60)]
 
 
-@pytest.mark.parametrize("drain", ["0s", "1h"])
-def test_stop_with_a_grace_hurries_a_job_that_is_already_stopping(drain):
+@pytest.mark.parametrize(("drain", "deletes"), [("0s", False), ("1h", False), ("0s", True)])
+def test_stop_with_a_grace_hurries_a_job_that_is_already_stopping(drain, deletes):
     world = World(checked=False)
     world.deploy(service(command="stop_s=1000", kill_grace="10m", drain=drain))
-    world.post("web", "stop")
+    world.delete("web") if deletes else world.post("web", "stop")
     world.run_for(60)
-    assert world.status()["state"] == "stopping"
+    assert world.status()["state"] == ("deleting" if deletes else "stopping")
 
     assert world.post("web", "stop", grace="5s")["changed"]
     world.run_for(1)

@@ -207,7 +207,7 @@ def test_maintenance_start_warns_a_caller_who_may_not_drain(master, cli):
     assert cli("maintenance", "start", "host0", "--deadline", "1m").code != 0
     assert master.calls[-1].type == pb.Call.DRAIN_AGENT
     ended = cli("maintenance", "start", "host0")
-    assert (ended.code, "warning: not waiting for services to move" in ended.err) == (0, True)
+    assert (ended.code, "warning: not waiting for tasks to end" in ended.err) == (0, True)
 
 
 # ---- status ----------------------------------------------------------------------------------

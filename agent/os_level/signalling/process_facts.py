@@ -1,0 +1,59 @@
+"""What /proc tells about a process. A process that has exited has empty or false values."""
+
+from __future__ import annotations
+
+import os
+
+from agent.os_level.processes import read_file, start_ticks
+from agent.os_level.stopping import Process
+
+
+def is_alive(process: Process) -> bool:
+    """Return whether a process exists and is not a zombie."""
+    return start_ticks(process.pid) == process.ticks
+
+
+def catches(process: Process, number: int) -> bool:
+    """Return whether a process has a handler for a signal."""
+    return _is_in_mask(process, b"SigCgt", number)
+
+
+def ignores(process: Process, number: int) -> bool:
+    return _is_in_mask(process, b"SigIgn", number)
+
+
+def is_init(process: Process) -> bool:
+    """Return whether a process is the first of a PID namespace below this one."""
+    pids = _status_field(process, b"NSpid").split()
+    return len(pids) > 1 and pids[-1] == b"1"
+
+
+def program_name(process: Process) -> bytes:
+    """Return the name of a process's program. The kernel would name a shell after its script."""
+    names = [word.rpartition(b"/")[2] for word in read(process, "cmdline").split(b"\0")[:2]]
+    return names[-1] if names[0] == b"busybox" else names[0].removeprefix(b"-")
+
+
+def descriptor(process: Process, fd: int) -> str:
+    """Return what a file descriptor refers to, such as "/dev/null" or "pipe:[123]"."""
+    try:
+        return os.readlink(f"/proc/{process.pid}/fd/{fd}")  # noqa: PTH115
+    except OSError:
+        return ""
+
+
+def read(process: Process, name: str) -> bytes:
+    """Return the content of one of the process's files in /proc."""
+    try:
+        return read_file(f"/proc/{process.pid}/{name}")
+    except OSError:
+        return b""
+
+
+def _is_in_mask(process: Process, field: bytes, number: int) -> bool:
+    return bool(int(_status_field(process, field) or b"0", 16) >> (number - 1) & 1)
+
+
+def _status_field(process: Process, field: bytes) -> bytes:
+    rest = read(process, "status").partition(b"\n" + field + b":")[2]
+    return rest.partition(b"\n")[0].strip()

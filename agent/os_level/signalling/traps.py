@@ -1,0 +1,72 @@
+"""Whether a shell script has set a trap for a signal.
+
+Usually the shell then has a handler for the signal, and otherwise none. In three cases a shell has
+a handler without a trap of the user's, and only the text of the script can tell:
+
+- The command of a task in an image starts with `TERM_TRAP`.
+- bash always handles SIGINT.
+- With a trap on EXIT, bash handles every fatal signal.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import re
+import signal
+import stat
+from typing import Final
+
+from agent.os_level.signalling.process_facts import catches, program_name, read
+from agent.os_level.stopping import Process
+
+# The prefix of shell commands in images. When the whole process group gets SIGTERM, the trap makes
+# the shell wait for its children. Status 0 becomes 128 + SIGTERM: the script was cut short.
+TERM_TRAP: Final = "trap 'set -- $(($? ? $? : 143)); wait; exit $1' TERM; "
+
+_SETS_TERM_TRAP: Final = re.compile(rb"\btrap\b[^;\n]{0,200}(TERM|\b15\b)", re.IGNORECASE)
+# Quoted text and subshells, whose traps are not those of the shell.
+_NESTED: Final = re.compile(rb"'[^']*'|\"[^\"]*\"|\([^()]*\)")
+_MAX_SCRIPT_BYTES: Final = 65536
+# The descriptor from which bash reads a script file.
+_BASH_SCRIPT_FD: Final = 255
+
+
+def has_trap(shell: Process, number: int) -> bool:
+    """Return whether a shell will run the user's commands on a signal."""
+    if not catches(shell, number):
+        return False
+    command_line = read(shell, "cmdline")[:_MAX_SCRIPT_BYTES]
+    _, has_prefix, command = command_line.partition(TERM_TRAP.encode())
+    if has_prefix and number == signal.SIGTERM:
+        return bool(_SETS_TERM_TRAP.search(_NESTED.sub(b"", command)))
+    has_exit_trap = catches(shell, signal.SIGVTALRM)
+    if program_name(shell) != b"bash" or not (has_exit_trap or number == signal.SIGINT):
+        return True
+    script = command_line + _script_file(shell)
+    if b"trap" not in script:
+        # A trap on EXIT must then come from another file, which may set further traps.
+        return has_exit_trap
+    return _names_signal(script, number)
+
+
+def _names_signal(script: bytes, number: int) -> bool:
+    """Return whether a script has the signal's name anywhere, or its number beside a trap."""
+    name = next((each.name[3:] for each in signal.Signals if each == number), "RTMIN")
+    pattern = rf"\b(SIG)?{name}\b|\btrap\b[^\n]{{0,200}} {number}\b(?!>)"
+    return bool(re.search(pattern.encode(), script, re.IGNORECASE))
+
+
+def _script_file(shell: Process) -> bytes:
+    """Return the start of bash's script, or b"" if that is not a readable regular file."""
+    with contextlib.suppress(OSError):
+        # The task controls the descriptor, and opening a device or a pipe could have effects.
+        handle = os.open(f"/proc/{shell.pid}/fd/{_BASH_SCRIPT_FD}", os.O_PATH | os.O_CLOEXEC)
+        try:
+            found = os.fstat(handle)
+            if stat.S_ISREG(found.st_mode):
+                with open(f"/proc/self/fd/{handle}", "rb", buffering=0) as file:  # noqa: PTH123
+                    return file.read(min(found.st_size, _MAX_SCRIPT_BYTES))
+        finally:
+            os.close(handle)
+    return b""
