@@ -18,7 +18,7 @@ from tests.kit.waiting import until
 RESOURCES = "cpus:2;mem:2048;disk:100"
 # Images have no Python, so the program and its worker are shell scripts that wait in `wait`.
 WORKER = """
-trap 'sleep 0.2; echo worker finished; exit' $SIGNAL
+trap 'sleep 0.4; echo worker finished; exit' $SIGNAL
 echo ready
 sleep 1000 & wait
 """

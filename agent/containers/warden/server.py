@@ -36,7 +36,7 @@ from agent.os_level.processes import (
 )
 from agent.os_level.sandbox import open_root
 from agent.os_level.signalling.ordered_stops import OrderedStops
-from agent.os_level.signalling.targets import Target
+from agent.os_level.signalling.targets import Target, send_quietly
 from agent.os_level.spawn import Spawner, StartError, StartRequest
 
 # Maximum reply delay while more starts are queued.
@@ -93,6 +93,8 @@ class Warden:
         self._probes = Probes(self._spawner, self._selector)
         self._leases = Leases()
         self._stops = OrderedStops()
+        # Exits to report once a stop has ended the processes that only it knows of.
+        self._outlived: dict[str, int | None] = {}
         self._done = False
 
     def run(self) -> None:
@@ -115,7 +117,7 @@ class Warden:
                 self._reap()
             self._kill_probes(self._probes.overdue())
             self._leases.thaw_due()
-            self._stops.advance()
+            self._advance_stops()
             if self._starts:
                 self._start(self._starts.popleft())
             if self._link is not None:
@@ -128,6 +130,11 @@ class Warden:
                 and time.monotonic() >= self._recovery_deadline_s
             ):
                 self._on_recovery_timeout()
+
+    def _advance_stops(self) -> None:
+        self._stops.advance()
+        for container_id in [each for each in self._outlived if each not in self._stops]:
+            self._on_exit(container_id, self._outlived.pop(container_id))
 
     def _is_idle(self) -> bool:
         # A Docker container can have a lease or a stop, but no process here.
@@ -212,9 +219,10 @@ class Warden:
         self._replies.clear()
         self._kill_probes(self._probes.all())
         self._leases.on_agent_lost()
-        for container_id, status in self._delayed.items():
+        for container_id, status in (self._delayed | self._outlived).items():
             self._results[container_id] = ["ended", container_id, status]
         self._delayed.clear()
+        self._outlived.clear()
         for container_id in self._waiting:
             failed = ["failed", container_id, protocol.AGENT_EXITED]
             self._results[container_id] = failed
@@ -322,6 +330,8 @@ class Warden:
             self._processes.signal(container_id, number, spare=spare)
             if number == signal.SIGKILL:
                 self._leases.expire(container_id)
+                for each in self._stops.survivors(container_id):
+                    send_quietly(each, signal.SIGKILL)
                 self._stops.end(container_id)
 
     def _start(self, request: StartRequest) -> None:
@@ -390,13 +400,11 @@ class Warden:
         # If the OOM killer takes the main process, the others must be thawed in order to die.
         self._leases.expire(*(each for each in paused if not self._processes.leader_alive(each)))
         for container_id, status in exited:
-            self._stops.end(container_id)
+            if self._stops.survivors(container_id):
+                self._outlived[container_id] = status
+                continue
             if container_id not in self._probes:
-                self._kill_probes(self._probes.forget(container_id))
-                if self._link is not None and self._probes.has_nested(container_id):
-                    self._delayed[container_id] = status
-                else:
-                    self._result(["ended", container_id, status])
+                self._on_exit(container_id, status)
                 continue
             parent_id = self._probes.container_of(container_id)
             output, reason = self._probes.ended(container_id)
@@ -404,6 +412,14 @@ class Warden:
                 self._replies.append(["probed", container_id, [status, output, reason]])
             if parent_id in self._delayed and not self._probes.has_nested(parent_id):
                 self._result(["ended", parent_id, self._delayed.pop(parent_id)])
+
+    def _on_exit(self, container_id: str, status: int | None) -> None:
+        self._stops.end(container_id)
+        self._kill_probes(self._probes.forget(container_id))
+        if self._link is not None and self._probes.has_nested(container_id):
+            self._delayed[container_id] = status
+        else:
+            self._result(["ended", container_id, status])
 
     def _result(self, answer: list[Any]) -> None:
         self._results[answer[1]] = answer

@@ -47,6 +47,7 @@ class _OrderedStop:
         self._target, self._number = target, number
         self._began_s = self.poll_s = self._rescan_s = now_s
         self._init: Process | None = None
+        self._members: list[Process] = []
         self._known: dict[int, int] = {}
         # The live processes of step 1, or None before that step.
         self._first: list[Process] | None = None
@@ -77,7 +78,7 @@ class _OrderedStop:
             if found.main is None and table.get(self._target.pid, self._target.ticks):
                 return True  # The init or relay has yet to start the main process.
             self._first = self._begin(table, found, pipes)
-        self._known = dict(map(_key, members))
+        self._members, self._known = members, dict(map(_key, members))
         self._first = [each for each in self._first if self._is_member(each)]
         self._filters |= {_key(e): now_s for e in members if pipes.is_filter(e, self._number)}
         # Signals can turn shells passive, and so make further orphans.
@@ -92,6 +93,10 @@ class _OrderedStop:
         ]
         self._rescan_s = now_s + _RESCAN_S
         return bool(members)
+
+    def survivors(self) -> list[Process]:
+        """Return the processes of the last `advance` that are still alive."""
+        return list(filter(is_alive, self._members))
 
     def release(self) -> None:
         """Let all that is suspended run again. The init exits with the main process's status."""
@@ -174,6 +179,13 @@ class OrderedStops:
         """Start to stop a task, unless that has been done. `advance` sends the first signals."""
         if target.container_id not in self._stops:
             self._stops[target.container_id] = _OrderedStop(target, number, time.monotonic())
+
+    def __contains__(self, container_id: str) -> bool:
+        return container_id in self._stops
+
+    def survivors(self, container_id: str) -> list[Process]:
+        """Return the live processes that a stop has seen, even if nothing else marks them."""
+        return self._stops[container_id].survivors() if container_id in self._stops else []
 
     def end(self, container_id: str) -> None:
         """Forget a task that has exited or is being killed."""
