@@ -44,7 +44,9 @@ def context(cluster, **conf):
         yield made
     finally:
         made.stop()
-    until(lambda: executors(cluster) == [], LIMIT_S)
+    # A task on an agent that was killed stays TASK_KILLING until the master gives the agent up.
+    up = {each.agent_info.id.value for each in cluster.operator.agents() if each.active}
+    until(lambda: not any(each.agent_id.value in up for each in executors(cluster)), LIMIT_S)
 
 
 def executors(cluster):

@@ -311,6 +311,8 @@ def executor_call(world: World, name: str, executor: str) -> executor_pb2.Call:
 
 def test_every_executor_call_requires_the_executors_own_token(world):
     # SUBSCRIBE replaces the executor's stream, so it gets an executor of its own and goes last.
+    # If an offer has expired since the first test, the master waits for a sign of life.
+    world.alice.revive()
     status = run_executor(world.alice, "e3")
     own, other = (world.bearer(env[TOKEN]) for env in (environment_of(status), world.env("e1")))
     found = {}

@@ -78,7 +78,9 @@ def _fetch_explanations(
     ]
     if waiting:
         return waiting
-    if held := _explain_job(client, subject):
+    # A request about a job would start the job scheduler on a cluster that has no jobs.
+    is_task_id = any(each.task_id.value == subject for each in client.tasks(task_id=subject))
+    if not is_task_id and (held := _explain_job(client, subject)):
         return held
     try:
         found = find.task(client, subject)
