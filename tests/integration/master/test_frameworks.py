@@ -207,6 +207,7 @@ def test_failover_timeout_removes_the_framework_and_kills_its_tasks(cluster):
         first.driver.abort()
     cluster.wait_until(lambda: ended(cluster, first.id))
     until(lambda: gone(pid_of(running)))
+    cluster.wait_for_history(first.id)
     (task,) = cluster.history(first.id)
     assert task.state == TASK_KILLED
     assert task.statuses[-1].message == "the framework did not come back within 0.5 s"

@@ -26,7 +26,12 @@ for each in handled:
 signal.pthread_sigmask(signal.SIG_BLOCK, handled)
 if not (worker := os.fork()):
     note("ready")
-    note(f"worker {signal.sigwait(handled).name}")
+    text = f"worker {signal.sigwait(handled).name}"
+    try:
+        note(text)
+    except BrokenPipeError:  # The shell that read the program's output has been stopped too.
+        sys.stdout = None
+        note(text)
     os._exit(0)
 while (got := signal.sigwait(handled)) == signal.SIGUSR1:
     note(got.name)
