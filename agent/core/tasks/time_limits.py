@@ -13,6 +13,7 @@ from agent.core.state.effects import SignalContainer
 from agent.core.state.records import Task
 from agent.core.tasks import completion_deadline
 from mesos_py.base.clock import Now
+from mesos_py.model.stopping import signal_name
 
 
 class Limit(enum.IntEnum):
@@ -54,5 +55,5 @@ def notify(s: AgentState, task: Task) -> None:
     """Send the task its notice."""
     task.was_notified = True
     s.journal.task(task)
-    name = task.info.kill_policy.stop.notice_signal
+    name = signal_name("notice_signal", task.info.kill_policy.stop.notice_signal)
     s.effects.append(SignalContainer(task.executor.container_id, name))

@@ -123,6 +123,15 @@ def test_time_limit_gives_notice_then_the_signal_then_sigkill_and_says_so():
     assert world.last("t").message.endswith("its grace period ran out after 30 s")
 
 
+@pytest.mark.parametrize("spelling", ["usr1", "10", " SIGUSR1"])
+def test_notice_is_sent_in_every_spelling_that_the_master_accepts(spelling):
+    world = running(pb.KillPolicy.Stop(notice_signal=spelling, notice_after={"nanoseconds": 1}))
+
+    world.advance(1)
+
+    assert signals(world) == ["SIGUSR1"]
+
+
 def test_task_that_exits_cleanly_on_the_signal_of_its_time_limit_is_still_overdue():
     world = limited()
 
