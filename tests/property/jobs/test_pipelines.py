@@ -4,7 +4,8 @@ from collections import Counter
 
 import pytest
 
-from frameworks.jobs.core.control import nights, parents, runs, schedules, stuck
+from frameworks.jobs.core.control import nights, parents, runs, schedules
+from frameworks.jobs.core.state.records import Job
 from tests.kit.job_world.invariants import Violation
 from tests.kit.job_world.pipelines import FIRST_WAITING_SEED, run
 from tests.kit.job_world.scenarios import check_convergence
@@ -50,7 +51,7 @@ MUTATIONS = [
     ("own-date", parents, "time_s", lambda *_: None),
     ("no-overlap", runs, "_predecessor", lambda *_: ""),
     ("every-night", schedules, "follow_clock", lambda *_: None),
-    ("recovers", stuck, "has_tasks", lambda *_: True),
+    ("recovers", Job, "has_tasks", lambda *_: True),
 ]
 
 

@@ -44,7 +44,7 @@ def delays(job: Job, new: Version, ending: Collection[Run]) -> list[str]:
     runs = [run for run in job.active_runs if run not in ending]
     behind = [run for run in runs if not continues_with(job, run, new)]
     warnings = [_fate(job, run, new) for run in behind]
-    if any(stuck.has_tasks(job, run) for run in runs):
+    if any(job.has_tasks(run) for run in runs):
         warnings += [each.reason for each in stuck.advice(job)]
     if runs and new.spec.paused and not job.spec.paused:
         warnings.append(f"paused: run {runs[-1].number} continues; `job stop` ends it")

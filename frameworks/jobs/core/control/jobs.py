@@ -32,7 +32,7 @@ def reconcile(s: State, job: Job, has_room: HasRoom, find_blocker: FindBlocker) 
         clear(s, job)
     elif job.type == BATCH:
         job.wants, job.waits = [], []
-        runs.settle_gangs(s, job)
+        runs.settle(s, job)
         triggers.fire(s, job)
         runs.reconcile(s, job)
     else:

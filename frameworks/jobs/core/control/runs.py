@@ -69,12 +69,23 @@ def end(s: State, job: Job, run: Run, state: str, message: str = "") -> None:
     s.wake(job)
 
 
-def settle_gangs(s: State, job: Job) -> None:
+def settle(s: State, job: Job) -> None:
     """Stop the members of aborted gangs, and end the runs that have a result."""
     for run in job.active_runs:
         if job.versions[run.version].spec.task.gang and (result := gangs.settle(s, job, run)):
             job.last_result = result
             end(s, job, run, result)
+        elif (reason := _failure_limit(job, run)) and not job.has_tasks(run):
+            job.last_result = "failed"
+            left = run.instances - run.succeeded - run.failed
+            summary = f"{reason}, so {left} of {run.instances} indices were left out"
+            end(s, job, run, "failed", f"{summary}; {run.message}")
+
+
+def _failure_limit(job: Job, run: Run) -> str:
+    """Return why a run has too many failed indices to launch another task, or ""."""
+    limit = job.versions[run.version].spec.max_failures
+    return f"max_failures = {limit} is reached" if run.failed >= limit else ""
 
 
 def reconcile(s: State, job: Job) -> None:
@@ -164,6 +175,8 @@ def _plan(s: State, job: Job, run: Run, live: int) -> None:
     reason = f"parallel = {version.spec.parallel} is reached"
     if len(retries) >= MAX_RETRYING and allowed > len(due):
         allowed, reason = len(due), f"{len(retries)} indices are waiting for a retry"
+    if limit := _failure_limit(job, run):
+        allowed, reason = 0, limit
     fresh = range(run.next_index, run.instances)[: max(0, allowed - len(due))]
     held = [(index, index) for index in due[allowed:]]
     if (first_held := run.next_index + len(fresh)) < run.instances:

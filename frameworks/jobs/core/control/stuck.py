@@ -16,11 +16,6 @@ from frameworks.jobs.core.state.state import State
 _MIN_PATIENCE_S: Final = 600.0
 
 
-def has_tasks(job: Job, run: Run) -> bool:
-    """Return whether a task of the run may exist."""
-    return any(each.run == run.number for each in job.attempts.values())
-
-
 def _is_outdated(job: Job, run: Run, version: Version) -> bool:
     own = job.versions[run.version]
     return (own.revision, run.instances) != (version.revision, version.spec.instances)
@@ -32,7 +27,7 @@ def is_renewed_by(job: Job, run: Run, version: Version) -> bool:
     spec = version.spec
     if spec.paused or not (spec.schedule or spec.after):
         return False
-    return _is_outdated(job, run, version) and not (run.succeeded or has_tasks(job, run))
+    return _is_outdated(job, run, version) and not (run.succeeded or job.has_tasks(run))
 
 
 def renew_outdated(s: State, job: Job) -> None:
@@ -47,7 +42,7 @@ def renew_outdated(s: State, job: Job) -> None:
 
 def is_stuck(s: State, job: Job, run: Run, period_s: float) -> bool:
     """Return whether a run has no task, and has finished no index for half a period."""
-    if run.held or has_tasks(job, run):
+    if run.held or job.has_tasks(run):
         return False
     patience_s = period_s / 2
     is_failing = any(each.failures for each in job.retries.values() if each.run == run.number)

@@ -127,5 +127,5 @@ def _stuck_runs(s: State, job: Job, schedule: Schedule) -> list[Run]:
     if schedule.overlap == "allow":
         return found[:1] if len(active) >= runs.MAX_ACTIVE_RUNS else []
     # The later runs only wait behind the first.
-    is_blocked = found[:1] == active[:1] and not any(stuck.has_tasks(job, run) for run in active)
+    is_blocked = found[:1] == active[:1] and not any(job.has_tasks(run) for run in active)
     return active if is_blocked else []

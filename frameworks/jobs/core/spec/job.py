@@ -34,7 +34,7 @@ _NAME_PART: Final = re.compile(r"[A-Za-z0-9_][A-Za-z0-9._-]*")
 _SERVICE_FIELDS: Final = ("ports", "health", "drain", "update")
 _BATCH_FIELDS: Final = (
     *("parallel", "retries", "timeout", "schedule", "paused", "delete_after"),
-    *("gang", "preemptible", "pausable", "timeout_notice", "wait_for_dependents"),
+    *("gang", "preemptible", "pausable", "timeout_notice", "wait_for_dependents", "max_failures"),
 )
 _COUNTED_FIELDS: Final = ("instances", "max_per", "spread", "replace_after")
 FIELDS: Final = (
@@ -97,6 +97,7 @@ class JobSpec:
     kill_signal: str = ""
     timeout_notice: Notice | None = None
     wait_for_dependents: bool = False
+    max_failures: int = MAX_BATCH_INSTANCES
 
     @property
     def pausable_by_default(self) -> bool:
@@ -154,6 +155,7 @@ def parse_job(document: object) -> JobSpec:
         wait_for_dependents=fields.boolean(
             "wait_for_dependents", job.get("wait_for_dependents", False)
         ),
+        max_failures=fields.integer("max_failures", job.get("max_failures", high), 1, high),
     )
     _check_combinations(job, spec)
     check_label_size(spec, spec.instances)
@@ -203,7 +205,7 @@ def _check_combinations(job: Mapping[str, Any], spec: JobSpec) -> None:
                 "schedule.overlap", "allow", "cannot be combined with wait_for_dependents"
             )
     if spec.task.gang:
-        fields.refuse(job, ("parallel",), "cannot be combined with gang")
+        fields.refuse(job, ("parallel", "max_failures"), "cannot be combined with gang")
         if spec.instances > MAX_MEMBERS:
             raise InvalidValue(
                 "instances", spec.instances, f"a gang may have at most {MAX_MEMBERS}"

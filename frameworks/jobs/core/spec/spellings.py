@@ -196,7 +196,7 @@ _PORT: Final = _table(
 _JOB: Final = _table(
     {
         **_all(_lower, "type containerizer compat_env"),
-        **_all(_number, "instances gpus parallel retries priority"),
+        **_all(_number, "instances gpus parallel retries max_failures priority"),
         **_all(_boolean, "paused preemptible pausable wait_for_dependents"),
         **_all(_duration, "kill_grace drain timeout delete_after"),
         **_all(_listed(), "mounts secret_env"),

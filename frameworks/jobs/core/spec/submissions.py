@@ -31,6 +31,7 @@ _MEANINGS: Final = {
         "labels": "meta tags",
         "timeout": "time time_limit walltime",
         "retries": "retry max_retries backoff_limit",
+        "max_failures": "max_failed_indexes fail_fast",
         "parallel": "parallelism",
         "after": "depends_on dependencies",
         "wait_for_dependents": "wait_for_downstream",

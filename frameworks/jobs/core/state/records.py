@@ -391,6 +391,10 @@ class Job:
         given = self.spec.pausable
         return version.spec.pausable_by_default if given is None else given
 
+    def has_tasks(self, run: Run) -> bool:
+        """Return whether a task of the run may exist."""
+        return any(each.run == run.number for each in self.attempts.values())
+
     def version_of(self, attempt: Attempt) -> Version:
         """Return the newest version that describes an attempt."""
         return next(v for v in reversed(self.versions.values()) if v.revision == attempt.revision)

@@ -18,7 +18,7 @@ FORMAT: Final = 5
 _LOWEST_WRITTEN_FORMAT: Final = 3
 _JOB_FILE_FORMATS: Final = {
     **dict.fromkeys(("priority", "preemptible", "pausable", "gang.same", "gang.prefer_same"), 4),
-    **dict.fromkeys(("kill_signal", "timeout_notice", "wait_for_dependents"), 5),
+    **dict.fromkeys(("kill_signal", "timeout_notice", "wait_for_dependents", "max_failures"), 5),
 }
 FORMAT_KEY: Final = "jobs/format"
 JOB: Final = "jobs/job/"

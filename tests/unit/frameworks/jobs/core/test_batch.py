@@ -36,6 +36,35 @@ def test_index_fails_after_its_retries_even_across_a_failover():
     assert [each.env["MESOS_PY_ATTEMPT"] for each in world.launches()] == ["0", "1", "2"]
 
 
+def test_array_with_a_broken_command_ends_at_max_failures():
+    world = World()
+    world.apply(batch(command="run_s=1 code=127", instances=100_000, parallel=1, max_failures=3))
+
+    run = world.finish_run()
+
+    assert (run["state"], run["failed_indices"], indices(world)) == ("failed", "0-2", [0, 1, 2])
+    assert "max_failures = 3 is reached, so 99997 of 100000 indices" in run["message"]
+    assert world.shell.records["jobs/format"] == b"5"
+
+
+@pytest.mark.parametrize(("new_limit", "succeeded"), [(1, 1), (2, 3)])
+def test_max_failures_lets_running_tasks_finish_and_can_be_raised(new_limit, succeeded):
+    world, job = World(), batch(command="run_s=60", instances=4, parallel=2)
+    world.apply(job | {"max_failures": 1})
+    world.run_for(5)
+    world.alive()[0].exit(1)
+    world.run_for(5)
+    assert "max_failures = 1" in world.wait_reason(job["name"])
+
+    world.fail_over()
+    world.run_for(10)
+    world.apply(job | {"max_failures": new_limit})
+    run = world.finish_run()
+
+    assert (run["run"], run["state"], run["succeeded"]) == (1, "failed", succeeded)
+    assert not any(each.signals for each in world.launches())
+
+
 def test_timeout_sends_sigterm_first_and_fails_the_attempt():
     world = World()
     world.apply(batch(command="stop_s=inf", timeout="20s"))
