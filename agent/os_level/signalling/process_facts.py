@@ -30,7 +30,9 @@ def is_init(process: Process) -> bool:
 
 def program_name(process: Process) -> bytes:
     """Return the name of a process's program. The kernel would name a shell after its script."""
-    names = [word.rpartition(b"/")[2] for word in read(process, "cmdline").split(b"\0")[:2]]
+    if (command_line := read(process, "cmdline")).startswith(b"npm "):
+        return b"npm"  # npm replaces its command line with one word, such as "npm run train".
+    names = [word.rpartition(b"/")[2] for word in command_line.split(b"\0")[:2]]
     return names[-1] if names[0] == b"busybox" else names[0].removeprefix(b"-")
 
 

@@ -28,6 +28,10 @@ _SHELLS: Final = frozenset({b"sh", b"ash", b"bash", b"dash", b"ksh", b"mksh", b"
 # These programs exit with their child. If they are signalled, they die at once, kill the child
 # within seconds or signal its whole process group.
 _WRAPPERS: Final = frozenset({b"flock", b"runuser", b"su", b"time", b"timeout"})
+# These programs run one command after another, like a script without a trap. They pass only some
+# signals on, and often just to the shell around a command.
+_RUNNERS: Final = frozenset({b"gmake", b"make", b"npm", b"xargs"})
+_LAUNCHERS: Final = _SHELLS | _WRAPPERS | _RUNNERS
 # These filters handle signals only to clean up, and then die.
 _FILTERS: Final = frozenset({b"bzip2", b"gzip", b"pigz", b"pv", b"sort", b"xz", b"zstd"})
 
@@ -70,8 +74,12 @@ class Pipes:
         Its death would break the pipe, and so end the program at its next line of output.
         """
         source = descriptor(process, 0)
-        is_fed = source.startswith("pipe:") and source in self._outputs
-        return is_fed and (not catches(process, number) or program_name(process) in _FILTERS)
+        if not (source.startswith("pipe:") and source in self._outputs):
+            return False
+        if (name := program_name(process)) in _SHELLS:
+            # A `while read` loop has a handler for SIGINT even without a trap.
+            return number == signal.SIGINT or not traps.has_trap(process, number)
+        return name in _FILTERS or not catches(process, number)
 
 
 def recipients_of(table: ProcessTable, root: Process, number: int, pipes: Pipes) -> Recipients:
@@ -83,6 +91,9 @@ def recipients_of(table: ProcessTable, root: Process, number: int, pipes: Pipes)
         name = program_name(process) if children else b""
         if name in _WRAPPERS:
             found.wrappers.append(process)
+            pending += children
+        elif name in _RUNNERS:
+            found.shells.append(Shell(process, children, has_trap=False))
             pending += children
         elif name in _SHELLS:
             has_trap = traps.has_trap(process, number)
@@ -111,7 +122,7 @@ def listeners_of(table: ProcessTable, root: Process, number: int, pipes: Pipes) 
     generation = [root]
     while not listeners and generation:
         generation = [child for each in generation for child in table.children(each.pid)]
-        programs = (each for each in generation if program_name(each) not in _SHELLS | _WRAPPERS)
+        programs = (each for each in generation if program_name(each) not in _LAUNCHERS)
         listeners = [each for each in programs if catches(each, number)]
     return listeners or found.programs
 

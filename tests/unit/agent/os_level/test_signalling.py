@@ -142,6 +142,18 @@ def test_trap_runs_after_the_program_has_saved(task, shell, script, number):
     assert sorted(log[3:]) == ["upload", f"worker {number.name}"]
 
 
+@pytest.mark.parametrize("shell", ["sh", "bash"])
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
+@pytest.mark.parametrize(
+    "script", ["make", "seq 2 | xargs -n1 ./program", "./program | while read line; do :; done"]
+)
+def test_make_xargs_and_a_read_loop_let_the_program_save(task, shell, number, script):
+    (task.directory / "Makefile").write_text("all:\n\t./program | cat\n\techo went on >> log\n")
+    task.start(shell, "-c", script)
+
+    assert task.stop(number) == stopped(number.name)
+
+
 def test_trap_that_translates_the_signal_alone_decides_what_the_program_gets(task):
     task.start("sh", "-c", "trap 'kill -INT $!; wait' TERM; ./program & wait")
 
@@ -180,6 +192,7 @@ def test_suspended_program_is_continued_so_that_it_can_handle_the_signal(task):
         "trap 'echo cleaned up >> log' EXIT; ./program & wait",
         "./program & sleep 1000; exit",
         f"{PYTHON_WRAPPER}; exit",
+        "echo 1 | xargs ./program",
         "sleep 1000 & ./program & wait -n; echo a helper died >> log",
     ],
 )
