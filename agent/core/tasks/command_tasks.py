@@ -96,7 +96,8 @@ def on_deadline(s: AgentState, executor: Executor, now: Now) -> None:
             case Limit.STOP:
                 executor.cause = completion_deadline.stop_cause(task.info)
                 _report_killing(s, task, now)
-                s.terminate(executor, _task_grace_s(task, s.settings.kill_grace_s), now)
+                grace_s = _task_grace_s(task, s.settings.kill_grace_s)
+                s.terminate(executor, min(grace_s, time_limits.max_grace_s(task)), now)
             case Limit.KILL:
                 _kill_overdue(s, task, now)
                 continue

@@ -7,6 +7,7 @@ grace period, and `max_completion_time`, at which it is killed. One timer stands
 from __future__ import annotations
 
 import enum
+import math
 
 from agent.core.state.agent_state import AgentState
 from agent.core.state.effects import SignalContainer
@@ -30,7 +31,9 @@ def _remaining(task: Task) -> list[tuple[float, Limit]]:
             found.append((stop.notice_after.nanoseconds / 1e9, Limit.NOTICE))
         if stop.HasField("after"):
             found.append((stop.after.nanoseconds / 1e9, Limit.STOP))
-    if (kill_s := completion_deadline.limit_s(task.info)) is not None:
+    # A stop at the time limit has its own deadline; see `max_grace_s`.
+    kill_s, cause = completion_deadline.limit_s(task.info), task.executor.cause
+    if kill_s is not None and (cause is None or cause != completion_deadline.stop_cause(task.info)):
         found.append((kill_s, Limit.KILL))
     return sorted(found)
 
@@ -46,9 +49,17 @@ def watch(s: AgentState, task: Task, ran_s: float, now: Now) -> None:
 def reached(task: Task) -> Limit | None:
     """Return the limit for which the timer has fired, or None if that no longer applies.
 
-    If several have passed while the agent was down, only the last one matters.
+    If several have passed while the agent was down, the task still gets its stop signal and grace.
     """
-    return max((kind for at_s, kind in _remaining(task) if at_s <= task.next_limit_s), default=None)
+    passed = [kind for at_s, kind in _remaining(task) if at_s <= task.next_limit_s]
+    return Limit.STOP if Limit.STOP in passed else max(passed, default=None)
+
+
+def max_grace_s(task: Task) -> float:
+    """Return the time that `max_completion_time` leaves after the stop signal."""
+    if (kill_s := completion_deadline.limit_s(task.info)) is None:
+        return math.inf
+    return kill_s - task.info.kill_policy.stop.after.nanoseconds / 1e9
 
 
 def notify(s: AgentState, task: Task) -> None:

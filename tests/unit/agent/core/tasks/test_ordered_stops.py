@@ -157,7 +157,7 @@ def test_pause_postpones_the_notice_and_the_time_limit():
 
 @pytest.mark.parametrize(
     ("up_s", "down_s", "expected"),
-    [(50, 20, ["SIGUSR1"]), (70, 1, []), (50, 60, ["stop SIGINT"]), (50, 100, ["SIGKILL"])],
+    [(50, 20, ["SIGUSR1"]), (70, 1, []), (50, 60, ["stop SIGINT"])],
 )
 def test_restarted_agent_acts_once_on_the_last_limit_that_has_passed(up_s, down_s, expected):
     world = limited()
@@ -168,6 +168,19 @@ def test_restarted_agent_acts_once_on_the_last_limit_that_has_passed(up_s, down_
     world.advance(1)
 
     assert signals(world) == expected
+
+
+@pytest.mark.parametrize("down_s", [100, 120, 500])
+def test_task_gets_the_grace_within_its_limit_even_if_its_agent_was_down_then(down_s):
+    world = running(ordered_stop("INT", after_s=100), grace_s=3000, max_s=130)
+
+    world.clock.advance(down_s)
+    world.restart()
+    world.advance(0)
+    world.advance(29)
+    assert signals(world) == ["stop SIGINT"]
+    world.advance(2)
+    assert signals(world) == ["stop SIGINT", "SIGKILL"]
 
 
 def test_kill_with_a_long_grace_cannot_carry_a_task_past_its_time_limit():
