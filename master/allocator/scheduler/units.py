@@ -98,10 +98,15 @@ def cpus_of(tasks: Iterable[Tenant]) -> int:
     return sum(task.resources.scalars.get("cpus", 0) for task in tasks)
 
 
+def ready_without(instances: Sequence[Tenant], stopped: Iterable[Unit]) -> int:
+    """Count the ready instances of a service that are not among the stopped units."""
+    gone = {(task.framework_id, task.task_id) for unit in stopped for task in unit.tasks}
+    return sum(each.ready and (each.framework_id, each.task_id) not in gone for each in instances)
+
+
 def keeps_minimum(instances: Sequence[Tenant], stopped: Iterable[Unit]) -> bool:
     """Return whether enough of a service's instances are ready without the stopped units."""
-    gone = {(task.framework_id, task.task_id) for unit in stopped for task in unit.tasks}
-    ready = sum(each.ready and (each.framework_id, each.task_id) not in gone for each in instances)
+    ready = ready_without(instances, stopped)
     # Scaling restarts nothing, so the newest instance has the current minimum.
     return ready >= max(1, max(instances, key=lambda each: each.since_s).unit.min_ready)
 

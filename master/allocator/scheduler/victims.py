@@ -15,7 +15,7 @@ from master.allocator.scheduler.entitlement import units_within_guarantee
 from master.allocator.scheduler.model import Model, Site
 from master.allocator.scheduler.policy import Cause, Spent
 from master.allocator.scheduler.rights import Claim
-from master.allocator.scheduler.units import Unit, keeps_minimum
+from master.allocator.scheduler.units import Unit, keeps_minimum, ready_without
 from master.allocator.scheduler.waits import Wait
 from mesos_py.resources import Resources
 from mesos_py.resources.overlap import overlap
@@ -359,13 +359,16 @@ class Search:
         return Choice(unit, right.cause, Price(tier, *costs))
 
     def _harm(self, unit: Unit) -> int:
-        """Rank batch work first, then unready instances, then those that a service can spare."""
+        """Rank batch work, then instances that are unready, spare, needed, and a service's last."""
         task, model = unit.first, self._model
         if not task.unit.service:
             return 0
         if not task.ready:
             return 1
-        return 2 if keeps_minimum(model.units.instances_of(task), (*model.stopped, unit)) else 3
+        instances, stopped = model.units.instances_of(task), (*model.stopped, unit)
+        if keeps_minimum(instances, stopped):
+            return 2
+        return 3 if ready_without(instances, stopped) else 4
 
     def _is_reserved_elsewhere(self, unit: Unit, site: Site) -> bool:
         """Return whether a unit runs in an advance reservation of another role, on another agent.

@@ -436,6 +436,15 @@ def test_guarantee_takes_what_services_can_spare_before_their_minimum():
     assert victim in roomy
 
 
+def test_guarantee_takes_the_only_instance_of_a_service_last():
+    h = cluster("cpus:4", policies={"*": RolePolicy(guarantee={"cpus": 1000})})
+    hog(h, "a0", "cpus:1", 1, ran_s=9.0, cost=None, service="single", min_ready=1)
+    several = hog(h, "a0", "cpus:1", 3, ran_s=9000.0, cost=None, service="several", min_ready=3)
+    h.framework("f", needs=(need("cpus:1"),))
+    (victim,) = victims(h.round())
+    assert victim in several
+
+
 def test_newest_instance_sets_the_minimum_of_a_service():
     h, (first, *_) = serving(min_ready=4)
     h.end(first)
