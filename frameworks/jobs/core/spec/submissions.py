@@ -93,7 +93,17 @@ def _reason(error: InvalidValue) -> str:
 
 def doubts(document: Mapping[str, Any], spec: JobSpec) -> list[str]:
     """Return warnings about valid values that probably do not mean what their author meant."""
-    return [*_sizes(document), *_custom_resources(document), *_cron_steps(spec)]
+    return [
+        *_sizes(document),
+        *_custom_resources(document),
+        *_cron_steps(spec),
+        *_escapes(document),
+    ]
+
+
+def _escapes(document: Mapping[str, Any]) -> Iterator[str]:
+    if "\b" in "".join(document.get("command", "")):
+        yield "command: \\b in double quotes is a backspace; for a backslash, use single quotes"
 
 
 def _sizes(document: Mapping[str, Any]) -> Iterator[str]:

@@ -111,3 +111,10 @@ def test_attempt_to_delete_a_hidden_job_is_audited():
         world.delete("web")
 
     assert [each["principal"] for each in world.audit if each["outcome"] == "denied"] == ["bob"]
+
+
+@pytest.mark.parametrize("command", ["grep \bfoo", ["grep", "\bfoo"]])
+def test_backspace_in_a_command_gives_a_warning(command):
+    assert (
+        "is a backspace" in World().apply(batch(paused=True) | {"command": command})["warnings"][0]
+    )
