@@ -207,6 +207,9 @@ class Invariants(Unchecked):
                 enough = task["index"] in ready or len(ready) >= len(wanted) - rules.unavailable
                 self._check(enough, "availability", "stopping", task["task_id"], "leaves", ready)
 
+    def _uses_surge(self, task, rules):
+        return task["task_id"] not in self._lost
+
     def _check_surge(self, job):
         if job["type"] != "service" or all(t["task_id"] in self._tasks for t in job["tasks"]):
             return
@@ -214,7 +217,7 @@ class Invariants(Unchecked):
         counts = Counter(
             task["index"]
             for task in job["tasks"]
-            if task["index"] < job["instances"] and task["task_id"] not in self._lost
+            if task["index"] < job["instances"] and self._uses_surge(task, rules)
         )
         # A lower limit does not end the instances that an earlier update added.
         if any(counts[t["index"]] > 1 for t in job["tasks"] if t["task_id"] not in self._tasks):

@@ -62,7 +62,7 @@ class PipelineInvariants(Invariants):
         job, task = self._tasks[task_id]
         run = next(each for each in job["runs"] if each["run"] == task["run"])
         self._check_overlap(job, task)
-        if self._waits_for_dependents(job):
+        if self._waits_for_dependents(job) or run["backfill"]:
             self._check_children_are_idle(job, task)
         for name in job["after"]:
             self._check_parent_is_idle(task_id, name)
@@ -94,12 +94,10 @@ class PipelineInvariants(Invariants):
         if (parent := self._jobs.get(name)) is None:
             return []
         runs = [each for each in parent["runs"] if each["state"] not in _NO_RUN]
-        if not self._waits_for_dependents(parent):
-            return runs
-        prefix = parent["task_prefix"]
+        prefix, waits = parent["task_prefix"], self._waits_for_dependents(parent)
         launched = {each.run for each in self._world.launches() if each.task_id.startswith(prefix)}
         launched.update(task["run"] for task in parent["tasks"])
-        return [each for each in runs if each["run"] in launched]
+        return [each for each in runs if each["run"] in launched or not (waits or each["backfill"])]
 
     def _check_parent_is_idle(self, task_id, name):
         if (parent := self._jobs.get(name)) is not None:

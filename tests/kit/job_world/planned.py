@@ -26,14 +26,15 @@ class Availability(Invariants):
 
     Attributes:
         deadlines: The virtual time of each drained host's deadline.
+        lengths: The length of each host's drain. Its instances use no surge in the second half.
         is_calm: Whether machines and networks work. Otherwise only the general invariants hold.
     """
 
     def __init__(self, world, *, is_calm=True):
         super().__init__(world)
-        self.deadlines, self.is_calm = {}, is_calm
+        self.deadlines, self.lengths, self.is_calm = {}, {}, is_calm
         self._started_s = -math.inf
-        self._overdue = set()
+        self._overdue, self._late = set(), set()
 
     @classmethod
     def of(cls, world, **options):
@@ -49,6 +50,8 @@ class Availability(Invariants):
         world, before, listed = self._world, self._jobs, self._listed
         for process in world.launches():
             left_s = self.deadlines.get(process.host.name, math.inf) - world.now_s
+            if process.alive and left_s <= self.lengths.get(process.host.name, 0) / 2:
+                self._late.add(process.task_id)
             if process.alive and left_s <= _LEAD_S:
                 self._overdue.add(process.task_id)
                 if self.is_calm:
@@ -63,6 +66,10 @@ class Availability(Invariants):
 
     def _is_voluntary(self, task):
         return task["task_id"] not in self._overdue and super()._is_voluntary(task)
+
+    def _uses_surge(self, task, rules):
+        is_late = rules.surge and task["task_id"] in self._late
+        return not is_late and super()._uses_surge(task, rules)
 
     def _check_withdrawal(self, process):
         # The master does not extend a deadline for a scheduler that is down.
@@ -105,6 +112,7 @@ def drain(world, host, deadline_s, **config):
     """Drain a host, and tell the world's `Availability` the deadline."""
     World.drain(world, host, deadline_s, **config)
     world.invariants.deadlines[host.name] = world.now_s + deadline_s
+    world.invariants.lengths[host.name] = deadline_s
 
 
 class PlannedScenario(Scenario):

@@ -52,9 +52,11 @@ def start(s: State, caller: Caller, job: Job, body: Mapping[str, Any]) -> Outcom
     _check_run(s, job, env)
     if job.stopped:
         changes.resume_job(s, caller, job)
-    warnings += _apply_overlap(s, job)
+    is_other_night = time_s not in (None, job.last_run and job.last_run.scheduled_s)
+    is_backfill = is_other_night and bool(dependents.find(s, job))
+    warnings += _apply_overlap(s, job, is_backfill)
     run = _add_run(s, job, time_s, warnings)
-    run.env = env
+    run.env, run.backfill = env, is_backfill
     return Outcome(run=run.number, warnings=warnings, details={_FIELD: run.scheduled_s})
 
 
@@ -69,12 +71,14 @@ def _check_run(s: State, job: Job, env: dict[str, str]) -> None:
         raise Conflict(f"job {job.name!r} already has {runs.MAX_ACTIVE_RUNS} active runs")
 
 
-def _apply_overlap(s: State, job: Job) -> list[str]:
+def _apply_overlap(s: State, job: Job, is_backfill: bool) -> list[str]:
     """Stop the active runs if the schedule says so, and say what happens to them."""
     if not (active := job.active_runs):
         return []
     names = f"run{'s' * (len(active) > 1)} {', '.join(str(run.number) for run in active)}"
     overlap = job.spec.schedule and job.spec.schedule.overlap
+    if overlap not in ("replace", "allow") and (is_backfill or job.spec.wait_for_dependents):
+        return [f"the new run waits for {names} and the jobs that follow to end"]
     if overlap != "replace":
         return _describe_overlap(s, job, names)
     for run in active:
@@ -84,8 +88,6 @@ def _apply_overlap(s: State, job: Job) -> list[str]:
 
 def _describe_overlap(s: State, job: Job, names: str) -> list[str]:
     """Say when a new run starts, given the names of the active runs that continue."""
-    if job.spec.wait_for_dependents:
-        return [f"the new run waits for {names} and the jobs that follow to end"]
     if job.spec.schedule and job.spec.schedule.overlap == "skip":
         warnings = [f'the new run waits for {names} to end, because schedule.overlap is "skip"']
     else:

@@ -140,6 +140,7 @@ def _run(run: Run) -> Json:
         "message": run.message,
         "times": run.times or 1,
         "restarts": run.restarts,
+        "backfill": run.backfill,
     }
 
 

@@ -1,4 +1,4 @@
-"""The condition that `wait_for_dependents` sets for a batch job.
+"""The condition that `wait_for_dependents` sets for a batch job, and that every backfill has.
 
 The job's run launches its first task only when no job that follows it is at work. In return, those
 jobs ignore a run that has not begun (see `parents`), so that neither side waits for the other.
@@ -41,7 +41,8 @@ def obstacle(s: State, job: Job) -> str:
         return ""
     s.wake(job, s.now_s + _POLL_S)
     advice = f"see `mesos-py job status {busy.name}`"
-    return f"wait_for_dependents: job {busy.name!r} has not finished; {advice}"
+    cause = "wait_for_dependents" if job.spec.wait_for_dependents else "the last result is in use"
+    return f"{cause}: job {busy.name!r} has not finished; {advice}"
 
 
 def _is_at_work(s: State, job: Job) -> bool:

@@ -12,7 +12,7 @@ from typing import Final
 
 from frameworks.jobs.core.control import attempts
 from frameworks.jobs.core.spec.job import SERVICE, SYSTEM
-from frameworks.jobs.core.state.records import Attempt, Job
+from frameworks.jobs.core.state.records import Attempt, Drain, Job
 from frameworks.jobs.core.state.room import down_s, drain_deadline_s
 from frameworks.jobs.core.state.state import State
 from mesos_py.cell.view import CellAgent
@@ -32,7 +32,11 @@ def needs_notice(job: Job, attempt: Attempt) -> bool:
 
 def review(s: State, job: Job) -> None:
     """Act on the drains, maintenance and revocations that affect a service or system job."""
-    if not job.vacating:
+    # A forced drain sends no inverse offer, so the agent's kill is the first sign of it.
+    is_killed = job.type == SERVICE and any(
+        each.dying and not each.stopping for each in job.attempts.values()
+    )
+    if not (job.vacating or is_killed):
         return
     live = [each for each in job.attempts.values() if not each.lost_s and needs_notice(job, each)]
     for attempt in live:
@@ -44,6 +48,8 @@ def review(s: State, job: Job) -> None:
     windows = {each: down_s(agents.get(each.agent_id)) for each in live}
     scheduled = {each: at_s for each, at_s in windows.items() if at_s < math.inf}
     job.vacating = bool(drained or scheduled) or any(each.revocation for each in live)
+    for attempt, deadline_s in deadlines.items():
+        _follow_drain(s, job, attempt, deadline_s)
     for attempt, deadline_s in drained.items():
         _leave_drained_agent(s, job, attempt, deadline_s)
     if drained:
@@ -63,6 +69,16 @@ def _agents_of(s: State, job: Job, live: list[Attempt]) -> dict[str, CellAgent] 
         return None
     known = room.view.agents
     return {each.agent_id: known[each.agent_id] for each in live if each.agent_id in known}
+
+
+def _follow_drain(s: State, job: Job, attempt: Attempt, deadline_s: float) -> None:
+    """Mark an attempt as late once half of the time until its drain's deadline has passed."""
+    if attempt.drain is None or attempt.drain.deadline_s != deadline_s:
+        attempt.drain = Drain(deadline_s, (s.now.wall_s + deadline_s) / 2)
+    is_late = attempts.is_due(s, job, attempt.drain.halfway_s, MAX_LEAD_S)
+    if is_late != attempt.is_late:
+        attempt.is_late = is_late
+        s.demand_changed(s.frameworks[attempt.framework_id])
 
 
 def _must_withdraw(s: State, job: Job, attempt: Attempt, deadline_s: float) -> bool:

@@ -107,13 +107,14 @@ def _problem(s: State, job: Job, name: str, parent: Job | None) -> Problem | Non
     return Problem(name, f"{what} in run {run.number}", advice)
 
 
-def _waits_for(parent: Job, job: Job) -> bool:
-    return parent.spec.wait_for_dependents and parent.current.owner == job.current.owner
+def _waits_for(parent: Job, job: Job, *, is_backfill: bool = False) -> bool:
+    waits = is_backfill or parent.spec.wait_for_dependents
+    return waits and parent.current.owner == job.current.owner
 
 
 def _is_deferred(job: Job, parent: Job, run: Run) -> bool:
     """Return whether a parent's run has changed nothing, and cannot begin while the job works."""
-    if run.has_begun or not _waits_for(parent, job):
+    if run.has_begun or not _waits_for(parent, job, is_backfill=run.backfill):
         return False
     # A run that has given way to a later one counts as failed, but the failure is out of date.
     return run.state != "failed" or run is not parent.last_run

@@ -1,11 +1,16 @@
-"""Compare a service's instances with a version, and stop or want instances within its limits."""
+"""Compare a service's instances with a version, and stop or want instances within its limits.
+
+An instance is *late* if it is still on a drained agent halfway to the deadline. Waiting longer
+would risk an outage, so its successor starts regardless of `surge`, and with the version that is
+known to work. A `surge` of 0 still holds, because it can mean that an index must not run twice.
+"""
 
 from __future__ import annotations
 
 import math
 from collections import Counter, defaultdict
 from collections.abc import Callable, Mapping
-from typing import TypeAlias
+from typing import Final, TypeAlias
 
 from frameworks.jobs.core.control import attempts, evictions, rights
 from frameworks.jobs.core.spec.job import SERVICE
@@ -13,7 +18,9 @@ from frameworks.jobs.core.state.records import Attempt, Job, Slot, Version, Wait
 from frameworks.jobs.core.state.room import Room, down_s, drain_deadline_s
 from frameworks.jobs.core.state.state import State
 from mesos_py.base.local_hosts import agent_name
+from mesos_py.resources.usable import usable
 
+NO_AGENT: Final = "no agent that matches the new version is large enough for it"
 # Returns whether an instance could be placed now, if the given attempt had ended.
 HasRoom: TypeAlias = Callable[[State, Job, Version, Slot, Attempt], bool]
 
@@ -25,9 +32,10 @@ class Rollout:
         self._s, self._job, self._indices, self._has_room = s, job, indices, has_room
         self._policy = job.spec.update
         self._live = [each for each in job.attempts.values() if each.index in indices]
+        self._late = {each for each in self._live if each.is_late and self._policy.surge}
         # Attempts that are stopping still hold resources, so they count against `surge`.
-        self._tasks = Counter(each.index for each in self._live)
-        self._extra = len(self._live) - len(self._tasks)
+        self._tasks = Counter(each.index for each in self._live if each not in self._late)
+        self._extra = self._tasks.total() - len(self._tasks)
         self._room: Room | None = None
 
     @property
@@ -47,7 +55,8 @@ class Rollout:
         job, groups = self._job, defaultdict(list)
         canary = job.current.revision if version.revision != job.current.revision else None
         for each in self._live:
-            if not each.stopping and each.revision != canary:
+            is_ending = each.stopping or (each.dying and each in self._late)
+            if not is_ending and each.revision != canary:
                 groups[each.index].append(each)
         limit = self._policy.surge + len({a.index for a in self._live if a.revision == canary})
         for index in self._indices:
@@ -61,7 +70,9 @@ class Rollout:
         if not rights.may_launch(self._s, job, version) or self._room is None:
             return
         self._release_canaries(canary)
-        known = (group for group in groups.values() if all(_is_settled(job, a) for a in group))
+        known = [group for group in groups.values() if all(_is_settled(job, a) for a in group)]
+        if self._late and job.stable is not None and job.stable.revision != version.revision:
+            known = self._move_without_update(job.stable, known, limit)
         sole = [last for group in known if (last := self._thin(group, version)) is not None]
         old = [each for each in sole if replace and each.revision != version.revision]
         moving = [each for each in sole if not replace or each.revision == version.revision]
@@ -71,6 +82,19 @@ class Rollout:
         self._move(version, urgent, limit)
         self._update(version, old, limit)
         self._move(version, [each for each in moving if self._down_s(each) > -math.inf], limit)
+
+    def _move_without_update(
+        self, stable: Version, groups: list[list[Attempt]], limit: int
+    ) -> list[list[Attempt]]:
+        """Give late instances a successor of the stable version. Return the other groups."""
+        others = []
+        for group in groups:
+            ready = [each for each in group if each.ready]
+            if self._late.isdisjoint(ready) or any(a.revision != stable.revision for a in ready):
+                others.append(group)
+            elif (last := self._thin(group, stable)) is not None and last in self._late:
+                self._want(stable, Slot(last.index, leaves=last.agent_id), limit)
+        return others
 
     def _release_canaries(self, revision: int | None) -> None:
         """Stop canaries on drained agents unless they serve alone. `canaries` replaces them."""
@@ -104,16 +128,25 @@ class Rollout:
 
     def _update(self, version: Version, old: list[Attempt], limit: int) -> None:
         spare = self._available(version) - self._min_available
+        is_futile = bool(old) and spare > 0 and not self._fits_an_idle_agent(version)
         for each in sorted(old, key=lambda each: (each.ready, self._down_s(each), each.index)):
-            if not each.ready or spare > 0:
+            if each.ready and is_futile:
+                self._wait(each.index, NO_AGENT)
+            elif not each.ready or spare > 0:
                 spare -= each.ready
                 self._stop(each, version)
-            elif self._extra < limit:
+            elif self._extra < limit or each in self._late:
                 self._want(version, self._slot(each.index), limit)
             elif not limit:
                 self._wait(
                     each.index, "is updated once more instances are ready (update.unavailable)"
                 )
+
+    def _fits_an_idle_agent(self, version: Version) -> bool:
+        room, task = self._room, version.spec.task
+        assert room is not None
+        matching = (each for each in room.view if not task.rules.mismatch(room.attributes(each)))
+        return any(usable(room.total(each)).contains(task.size) for each in matching)
 
     def _move(self, version: Version, moving: list[Attempt], limit: int) -> None:
         available = self._available(version) if moving else 0
@@ -127,7 +160,7 @@ class Rollout:
                 self._stop(each, version)
                 return
             may_stop &= not each.ready
-            if self._extra < limit:
+            if self._extra < limit or each in self._late:
                 self._want(version, slot, limit)
             else:
                 host = agent_name(each.host)

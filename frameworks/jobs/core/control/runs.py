@@ -121,10 +121,10 @@ def _predecessor(s: State, job: Job, run: Run, leftovers: list[Attempt]) -> str:
         return f'waits for run {first.number} to end, because schedule.overlap is "skip"'
     if any(not (each.lost_s and overlap == "allow") for each in leftovers):
         return "waits for the tasks of a stopped run to end"
-    if not job.spec.wait_for_dependents:
+    if not (job.spec.wait_for_dependents or run.backfill):
         return ""
-    if (first := job.active_runs[0]) is not run:
-        return f"waits for run {first.number} to end, because of wait_for_dependents"
+    if overlap != "allow" and (first := job.active_runs[0]) is not run:
+        return f"waits for run {first.number} and the jobs that follow to end"
     return dependents.obstacle(s, job)
 
 

@@ -49,11 +49,13 @@ def reconcile(s: State, job: Job, has_room: HasRoom, find_blocker: scaling.FindB
 
 
 def _prune_retries(s: State, job: Job, update: Update, indices: Collection[int]) -> None:
+    # During a drain, the stable version may have to start again beside an update.
+    wanted = job.current.revision, job.stable.revision if job.stable and job.vacating else None
     unwanted = [
         each
         for each in job.retries.values()
         if update.resets_backoff
-        or (update.promoted and each.revision != job.current.revision)
+        or (update.promoted and each.revision not in wanted)
         or (each.index not in indices and each.due_s <= s.now_s)
     ]
     attempts.drop_retries(s, job, unwanted)

@@ -38,10 +38,14 @@ def renew_outdated(s: State, job: Job) -> None:
             new = runs.start(s, job, "apply", run.scheduled_s)
             new.env, new.queued_s = run.env, run.queued_s or run.start_s
             new.needs_parents = run.needs_parents or run.cause == "after"
+            new.backfill = run.backfill
 
 
 def is_stuck(s: State, job: Job, run: Run, period_s: float) -> bool:
     """Return whether a run has no task, and has finished no index for half a period."""
+    if run.backfill and not (run.has_begun or job.spec.wait_for_dependents):
+        # A dependent job that hangs must not stop the schedule for good.
+        return s.now.wall_s - run.start_s >= period_s / 2
     if run.held or job.has_tasks(run):
         return False
     patience_s = period_s / 2

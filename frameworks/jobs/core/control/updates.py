@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection
 
 from frameworks.jobs.core.control import dependencies, rollbacks, versions
+from frameworks.jobs.core.control.rollout import NO_AGENT
 from frameworks.jobs.core.spec.job import SYSTEM
 from frameworks.jobs.core.state.records import Job, Update
 from frameworks.jobs.core.state.state import State
@@ -60,7 +61,7 @@ def advance(s: State, job: Job, indices: Collection[int]) -> None:
     )
     goal = len(indices) if update.promoted else min(policy.canary, len(indices))
     known = all(each.confirmed for each in live)
-    if done > update.best or not known or done >= goal > 0:
+    if _awaits_exits(job, update) or done > update.best or not known or done >= goal > 0:
         update.best, update.progress_s = max(done, update.best), s.now_s
     if update.active and update.failures >= policy.failures:
         _fail(s, job, f"{update.failures} of the new tasks failed; the last: {update.message}")
@@ -74,6 +75,19 @@ def advance(s: State, job: Job, indices: Collection[int]) -> None:
         _check_deadline(s, job, update, f"{done} of {goal} instances are updated")
 
 
+def _awaits_exits(job: Job, update: Update) -> bool:
+    """Return whether old instances were using their drain time or grace since the last round.
+
+    That time says nothing about the new version, so it does not count towards the deadline.
+    """
+    was_waiting, revision = update.awaits_exits, job.current.revision
+    update.awaits_exits = any(
+        each.stopping and not each.lost_s and each.revision != revision
+        for each in job.attempts.values()
+    )
+    return was_waiting
+
+
 def _check_deadline(s: State, job: Job, update: Update, progress: str) -> None:
     deadline_s = job.spec.update.deadline_s
     if s.now_s < update.progress_s + deadline_s:
@@ -85,6 +99,8 @@ def _check_deadline(s: State, job: Job, update: Update, progress: str) -> None:
         cause = "an instance is unreachable"
     if job.wants or job.pace.limit or job.pace.refusals:
         cause = job.pace.limit or "an instance found no room"
+    if any(each.reason == NO_AGENT for each in job.waits):
+        cause = NO_AGENT
     cause = job.current.denial or cause
     _fail(s, job, f"no progress for {duration_text(deadline_s)}: {progress}; {cause}")
 

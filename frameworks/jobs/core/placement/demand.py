@@ -124,7 +124,8 @@ def _need_of(job: Job, version: Version, count: int = 1) -> Need:
 
 
 def _ready_indices(job: Job) -> set[int]:
-    return {each.index for each in job.attempts.values() if each.ready}
+    """Return the indices that are ready, and that no drain is about to stop."""
+    return {each.index for each in job.attempts.values() if each.ready and not each.is_late}
 
 
 def _within(needs: list[Need], limit: int) -> Iterable[Need]:

@@ -92,6 +92,13 @@ class Revocation:
     called_off_s: float = math.inf
 
 
+class Drain(NamedTuple):
+    """The Unix times of a drain's deadline, and of the point halfway to that deadline."""
+
+    deadline_s: float
+    halfway_s: float
+
+
 @dataclass(eq=False, slots=True)
 class Attempt:
     """A task that may exist on an agent."""
@@ -146,6 +153,9 @@ class Attempt:
     # The limit on its grace period that a stop request has set.
     max_grace_s: float = field(default=math.inf, init=False)
     revocation: Revocation | None = field(default=None, init=False)
+    # The drain of its agent, and whether that is half over, so that its successor cannot wait.
+    drain: Drain | None = field(default=None, init=False)
+    is_late: bool = field(default=False, init=False)
 
     @property
     def is_revoked(self) -> bool:
@@ -218,6 +228,8 @@ class Run:
     not_before_s: float = 0.0
     # Whether it waits for good results of its parents although `after` did not start it.
     needs_parents: bool = field(default=False, metadata=FORMAT_5)
+    # Whether it was started for another night than the job's last result, which it may overwrite.
+    backfill: bool = field(default=False, metadata=FORMAT_5)
     # Whether the clock was ahead by hours when it ran, so that its time may run again.
     premature: bool = field(default=False, metadata=FORMAT_5)
     avoidance: Avoidance = field(default_factory=Avoidance, init=False)
@@ -257,6 +269,8 @@ class Update:
     # The most instances that have counted, and when that number last grew.
     best: int = field(default=-1, init=False)
     progress_s: float = field(default=math.inf, init=False)
+    # Whether old instances were shutting down in the latest round.
+    awaits_exits: bool = field(default=False, init=False)
     # Whether the next round should drop the job's retries.
     resets_backoff: bool = field(default=False, init=False)
 

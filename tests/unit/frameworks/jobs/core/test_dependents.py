@@ -150,12 +150,49 @@ def test_history_records_a_parent_that_starts_during_a_run_by_default():
     assert sum("run 1 overlaps a run of job 'parent'" in each for each in messages) == 1
 
 
-def test_start_warns_by_default_that_the_child_gets_only_the_last_queued_night():
+def test_child_gets_every_queued_night_by_default():
     world = Nights(nightly("parent"), batch("child", after=["parent"]), start="2027-01-10T12:00")
-    world.post("parent", "start", scheduled_time="2027-01-05")
 
-    warnings = world.post("parent", "start", scheduled_time="2027-01-06")["warnings"]
+    for day in ("05", "06"):
+        world.post("parent", "start", scheduled_time=f"2027-01-{day}")
+    world.run_for(60)
+
+    assert world.dates("child") == ["05T02:00", "06T02:00"]
+
+
+def test_start_warns_that_the_child_runs_once_after_queued_runs_without_a_date():
+    world = Nights(nightly("parent"), batch("child", after=["parent"]), start="2027-01-10T12:00")
+    world.post("parent", "start")
+
+    warnings = world.post("parent", "start")["warnings"]
     world.run_for(30)
 
     assert "job 'child' will run only once" in warnings[1]
-    assert world.dates("child") == ["06T02:00"]
+    assert len(world.launches("child")) == 1
+
+
+@pytest.mark.parametrize("time", ["02T02:00:02", "02T02:00:40"], ids=["parent", "child"])
+def test_repeated_night_waits_until_the_pipeline_has_finished_the_current_one(time):
+    child = batch("child", "run_s=20", after=["parent"], instances=3, parallel=1)
+    world = Nights(nightly("parent"), child)
+    world.fail("parent", "01T02:00:02")
+    world.leap_to(time)
+
+    world.post("parent", "start", repeat=1)
+    world.fail_over()
+    world.run_for(200)
+
+    assert [each.run for each in world.launches()] == [1, 2, 1, 1, 1, 3, 2, 2, 2]
+    assert (world.states("child"), overlaps(world, "parent", "child")) == (["succeeded"] * 2, [])
+
+
+def test_repeated_night_that_waits_for_a_hung_child_gives_way_to_the_schedule():
+    world = Nights(nightly("parent", "02:00"), batch("child", "hangs", after=["parent"]))
+    world.leap_to("01T02:01")
+    world.post("parent", "start", scheduled_time="2026-12-24")
+    world.run_for(10)
+    assert "job 'child' has not finished" in world.wait_reason("parent")
+
+    world.leap_to("02T02:01")
+
+    assert world.states("parent") == ["succeeded", "failed", "succeeded"]

@@ -4,7 +4,7 @@ import pytest
 
 from mesos_py.errors import Conflict
 from tests.kit.job_world.planned import PlannedWorld
-from tests.kit.job_world.world import HTTP, batch, service, system
+from tests.kit.job_world.world import HTTP, World, batch, service, system
 
 FIXED_PORT = {"ports": [{"name": "http", "host": 31050}]}
 
@@ -89,6 +89,44 @@ def test_drain_during_a_rolling_update_finishes_both():
 
     assert (fewest, took_s < 100, world.finish_update()) == (4, True, "complete")
     assert world.commands() == ["v2"] * 4
+
+
+@pytest.mark.parametrize("broken", [{"command": "v2 run_s=1 code=1 healthy_s=9"}, {"cpus": 64}])
+def test_drain_during_a_failing_update_moves_the_version_that_works(broken):
+    fields = {"instances": 2, "update": {"rollback": False}}
+    world = deployed(**fields)
+    world.apply(service(**HTTP | fields | broken))
+    world.run_for(20)
+
+    assert drain(world, "h0", deadline_s=120)[1] == 2
+    world.run_for(60)
+    assert [(p.command, p.host.name) for p in world.alive() if p.serving] == [("v1", "h1")] * 2
+
+
+@pytest.mark.parametrize("command", ["v1 healthy_s=20", "v1 stop_s=100"])
+def test_drain_starts_all_successors_if_moving_one_by_one_is_too_slow(command):
+    world = deployed(command=command, instances=8, cpus=0.1, kill_grace="2m")
+
+    assert drain(world, "h0", deadline_s=200, max_grace_period={"nanoseconds": 25 * 10**9})[1] == 8
+
+
+def test_forced_drain_replaces_instances_during_their_grace_period():
+    world = World(1, checked=False)
+    world.deploy(service(command="v1 stop_s=600", instances=3, kill_grace="15m", **HTTP))
+    world.add_host()
+
+    world.drain(world.hosts["h0"], 0)
+    world.run_for(20)
+
+    assert (world.status()["ready"], len(world.alive())) == (3, 6)
+
+
+def test_drain_on_a_full_cluster_preempts_the_owners_batch_work_before_the_deadline():
+    world = deployed()
+    world.apply(batch(command="run_s=36000", instances=20))
+    world.run_for(120)
+
+    assert drain(world, "h0", deadline_s=200)[1] == 1
 
 
 def test_drain_moves_a_canary_that_awaits_promotion():

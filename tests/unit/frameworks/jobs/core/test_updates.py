@@ -315,3 +315,22 @@ def test_update_during_an_outage_of_all_agents_still_waits_for_promotion():
     world.run_for(40)
 
     assert world.commands() == ["v1", "v1", "v1", "v2"]
+
+
+@pytest.mark.parametrize("limits", [{}, {"surge": 0, "unavailable": 1}])
+def test_grace_period_of_old_instances_does_not_count_towards_the_deadline(limits):
+    world, fields = World(), {"kill_grace": "2m", "update": {"deadline": "30s", **limits}}
+    world.deploy(web("v1 stop_s=80", instances=2, **fields))
+
+    assert world.deploy(web("v2", instances=2, **fields)) == "complete"
+
+
+@pytest.mark.parametrize("mistake", [{"cpus": 500}, {"require": {"hostname": "nowhere"}}])
+def test_update_that_fits_no_agent_stops_no_instance(mistake):
+    world, policy = World(), {"surge": 0, "unavailable": 1, "deadline": "30s"}
+    world.deploy(web("v1", update=policy))
+
+    assert world.deploy(web("v2", update=policy, **mistake)) == "rolled_back"
+
+    assert world.alive() == world.launches()
+    assert "no agent that matches" in world.status()["update"]["message"]
