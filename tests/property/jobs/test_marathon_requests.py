@@ -7,6 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from frameworks.jobs.core.spec import submissions
 from frameworks.jobs.marathon.api.adapter import Adapter
 from frameworks.jobs.marathon.api.calls import Call
 from mesos_py.errors import MesosPyError
@@ -48,7 +49,7 @@ def check_service(job):
         return
     for each in world.get("/apps")["apps"]:
         world.put(each, each["id"][1:], force=True)
-        assert world.definition(job["name"]) == job
+        assert world.definition(job["name"]) == submissions.read(job).document
 
 
 @given(st.sampled_from(REQUESTS), st.data())
