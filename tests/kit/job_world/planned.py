@@ -50,7 +50,7 @@ class Availability(Invariants):
         world, before, listed = self._world, self._jobs, self._listed
         for process in world.launches():
             left_s = self.deadlines.get(process.host.name, math.inf) - world.now_s
-            if process.alive and left_s <= self.lengths.get(process.host.name, 0) / 2:
+            if left_s <= self.lengths.get(process.host.name, 0) / 2:
                 self._late.add(process.task_id)
             if process.alive and left_s <= _LEAD_S:
                 self._overdue.add(process.task_id)

@@ -14,7 +14,8 @@ from tests.kit.job_world.planned import run
 CHUNK = 50
 
 
-@pytest.mark.parametrize("seed", [1, 2, 3])
+# The last two seeds scale down to one instance during an update in place.
+@pytest.mark.parametrize("seed", [1, 2, 3, 7032, 7052])
 def test_services_stay_up_in_a_random_scenario(seed):
     run(seed)
 

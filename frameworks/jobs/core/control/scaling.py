@@ -107,6 +107,10 @@ def stand_ins(job: Job, spec: JobSpec) -> list[int]:
     missing = sum(index not in placed for index in range(count))
     needed = max(min(1, count), count - min(missing, spec.update.unavailable))
     ready = {each.index for each in live if each.ready}
+    is_replacing = job.update is not None and job.update.active and job.update.promoted
+    if is_replacing and spec.update.unavailable >= count:
+        # The update may stop all of the remaining old instances at once.
+        ready -= {a.index for a in live if a.index < count and a.revision != job.current.revision}
     best = [index for index in _by_health(job, count) if index in ready][:needed]
     return sorted(index for index in best if index >= count)
 
