@@ -190,6 +190,67 @@ class PastUsage(_message.Message):
 Global___PastUsage: _TypeAlias = PastUsage  # noqa: Y015
 
 @_typing.final
+class Cluster(_message.Message):
+    """Record `cluster`: the identity of the cluster, which a backup and a restore preserve."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ID_FIELD_NUMBER: _builtins.int
+    CREATED_FIELD_NUMBER: _builtins.int
+    id: _builtins.str
+    @_builtins.property
+    def created(self) -> _types_pb2.TimeInfo: ...
+    def __init__(
+        self,
+        *,
+        id: _builtins.str = ...,
+        created: _types_pb2.TimeInfo | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["created", b"created"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["created", b"created", "id", b"id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Cluster: _TypeAlias = Cluster  # noqa: Y015
+
+@_typing.final
+class Restoration(_message.Message):
+    """Record `restoration`: written by `registry restore`, to tell the next leader that the operator
+    chose this older state on purpose.
+    """
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ID_FIELD_NUMBER: _builtins.int
+    BACKUP_TIME_FIELD_NUMBER: _builtins.int
+    RESTORE_TIME_FIELD_NUMBER: _builtins.int
+    RESUME_RUNS_FIELD_NUMBER: _builtins.int
+    id: _builtins.str
+    """Random, and different for each restore."""
+    resume_runs: _builtins.bool
+    """Continue the batch runs that were unfinished in the backup, although that can repeat work."""
+    @_builtins.property
+    def backup_time(self) -> _types_pb2.TimeInfo: ...
+    @_builtins.property
+    def restore_time(self) -> _types_pb2.TimeInfo: ...
+    def __init__(
+        self,
+        *,
+        id: _builtins.str = ...,
+        backup_time: _types_pb2.TimeInfo | None = ...,
+        restore_time: _types_pb2.TimeInfo | None = ...,
+        resume_runs: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["backup_time", b"backup_time", "restore_time", b"restore_time"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup_time", b"backup_time", "id", b"id", "restore_time", b"restore_time", "resume_runs", b"resume_runs"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Restoration: _TypeAlias = Restoration  # noqa: Y015
+
+@_typing.final
 class Weight(_message.Message):
     """Record `weight/ROLE`."""
 

@@ -35,6 +35,8 @@ JOBS: Final = "jobs/"
 # Advance reservations. Storage uses format 6 once it holds one, which older masters would ignore.
 CALENDAR: Final = "calendar/"
 PAST_USAGE: Final = "past-usage"
+CLUSTER: Final = "cluster"
+RESTORATION: Final = "restoration"
 # By key, or by prefix up to the first slash.
 _FORMATS: Final = {OWNERS: 2, PLAN: 3, SECURITY_POLICY: 4, JOBS: 5, CALENDAR: 6}
 
