@@ -68,6 +68,7 @@ def command(**options: Any) -> None:
 
 
 command.table = TABLE
+command.flags_class = AgentFlags
 
 
 def review(flags: AgentFlags, warn: config.Warn) -> AgentFlags:

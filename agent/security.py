@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Self
+from typing import TYPE_CHECKING, Self
 
+from mesos_py.base.address import parse_address
 from mesos_py.config import flags as config
 from mesos_py.config.flags import flag
 from mesos_py.config.types import json_or_path
@@ -16,6 +17,10 @@ from mesos_py.security.flags import GROUP, DaemonSecurityFlags, authentication_f
 from mesos_py.security.guard import Guard, Realm, operator_realms
 from mesos_py.security.identity import Identity, parse_credential
 from mesos_py.security.reloading import is_world_readable, json_setting
+from mesos_py.security.tls.contexts import CA_FIELD, CERT_FIELD, KEY_FIELD, read_pem
+
+if TYPE_CHECKING:
+    from mesos_py.security.joining.renewal import Renewal
 
 
 def _check_inline_credential(given: str) -> None:
@@ -38,6 +43,13 @@ class AgentSecurityFlags(DaemonSecurityFlags):
         secret=True,
         group=GROUP,
         help='Login at the master, as {"principal": ..., "secret": ...} (default: the certificate)',
+    )
+    renew_from: tuple[str, ...] = flag(
+        (),
+        kind=config.text_list,
+        group=GROUP,
+        help="HTTP addresses (host:port) of the masters that renew a certificate from "
+        "`mesos-py setup agent`",
     )
     http_credentials: str | None = flag(
         None,
@@ -78,6 +90,27 @@ def make_guard(flags: AgentSecurityFlags) -> Guard:
     """Load the security settings. Raises InvalidValue."""
     realms = operator_realms(flags)
     return Guard(flags, realms, flags.http_credentials, "mesos-agent", "--http-credentials")
+
+
+def renewal_of(flags: AgentSecurityFlags) -> Renewal | None:
+    """Return the renewal of the agent's certificate, if it is enabled. Raises InvalidValue."""
+    if not flags.renew_from:
+        return None
+    from mesos_py.security.joining import client
+    from mesos_py.security.joining.renewal import Renewal
+
+    masters = [parse_address(each, "renew-from") for each in flags.renew_from]
+    ca, cert, key = flags.tls_ca_file, flags.tls_cert_file, flags.tls_key_file
+    if ca is None or cert is None or key is None:
+        raise InvalidValue("renew-from", ",".join(flags.renew_from), "requires --security-dir")
+
+    def obtain() -> bytes:
+        body = client.renewal_request(
+            read_pem(KEY_FIELD, key), read_pem(CERT_FIELD, cert), str(cert.parent)
+        )
+        return client.request_certificate(masters, read_pem(CA_FIELD, ca), body).chain.encode()
+
+    return Renewal(cert, obtain)
 
 
 def identity_of(flags: AgentSecurityFlags, guard: Guard) -> Identity:

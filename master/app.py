@@ -9,6 +9,7 @@ import os
 import signal
 import socket
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from master.api.http.metrics import http_families
 from master.api.http.server import MasterHttpServer
@@ -19,6 +20,7 @@ from master.api.operator.agent_client import AgentChannels
 from master.api.runtime import memory
 from master.api.runtime.fair_queue import FairQueue
 from master.api.server import GrpcServer, LeaderState, OperatorRouter
+from master.core.state.cluster import Cluster
 from master.flags import MasterFlags, parse_weights
 from master.history import store as history_store
 from master.history.service import TaskHistory
@@ -54,6 +56,9 @@ from mesos_py.transport import rpc
 from mesos_py.v1 import types_pb2 as pb
 from mesos_py.version import MESOS_VERSION, VERSION
 
+if TYPE_CHECKING:
+    from master.issuing import Issuing
+
 log = logs.get("master")
 
 
@@ -87,6 +92,7 @@ class MasterDaemon:
         self._zk: ZooKeeperUrl | None = None
         self._guard = Guard()
         self._policy = PolicyKeeper(self._guard)
+        self._issuing: Issuing | None = None
         self._reset_policy = flags.reset_policy
         self._rate_limits: Reloadable[RateLimits] | None = None
         # Set if peers must connect by host name, because the certificate does not list the IP.
@@ -186,6 +192,12 @@ class MasterDaemon:
     def _start_security(self, stack: contextlib.AsyncExitStack) -> None:
         """Load the certificates and policy, and start watching their files."""
         flags = self.flags
+        if flags.issuer_file is not None:
+            from master.issuing import Issuing
+
+            self._issuing = Issuing(flags, self._hostname)
+            # The key, the issuer or the clock may have changed since the last run.
+            self._issuing.renewal.renew()
         guard = self._guard = make_guard(flags)
         stack.callback(guard.close)
         self._policy = PolicyKeeper(guard, flags.work_dir)
@@ -356,6 +368,7 @@ class MasterDaemon:
         drivers = v0.DriverApi(self._leader_state, self._guard, settings)
         server.server.receive_messages(drivers.handle, drivers.is_trusted)
         stack.push_async_callback(drivers.close)
+        self._serve_certificates(stack, server)
         self.http = server
         server.starting = asyncio.get_running_loop().create_future()
         self.http_port = await server.server.start(flags.ip, flags.http_port)
@@ -363,6 +376,20 @@ class MasterDaemon:
         advertised = flags.advertise_http_port or self.http_port
         self._leader_state.own_http = Address(self._hostname, advertised)
         return server
+
+    def _serve_certificates(self, stack: contextlib.AsyncExitStack, http: MasterHttpServer) -> None:
+        """Sign for agents and renew this master's certificate, if the master has an issuer."""
+        if (issuing := self._issuing) is None:
+            return
+        from master.api.http.certificates import CertificatesApi
+
+        def led_cluster() -> Cluster | None:
+            term = self._leadership.term if self._leadership is not None else None
+            return None if term is None else term.shell.core.cluster
+
+        issuing.guard = self._guard
+        CertificatesApi(http.server, self._policy, issuing.issuer, led_cluster).add_to(http.routes)
+        stack.callback(asyncio.create_task(issuing.renewal.run(self._guard)).cancel)
 
     async def _serve_metrics(self, stack: contextlib.AsyncExitStack, stats: MasterMetrics) -> None:
         """Start the dedicated Prometheus server if a port is set. Raises PortInUse."""

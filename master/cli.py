@@ -43,6 +43,7 @@ def command(**options: Any) -> None:
 
 
 command.table = TABLE
+command.flags_class = MasterFlags
 
 
 def review(flags: MasterFlags, warn: config.Warn) -> MasterFlags:

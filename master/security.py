@@ -43,6 +43,27 @@ class MasterSecurityFlags(DaemonSecurityFlags):
         help="On first becoming the leader, replace the cluster's security policy by this master's "
         "files, without any checks. For recovery only",
     )
+    issuer_file: Path | None = flag(
+        None,
+        kind=config.path,
+        group=GROUP,
+        help="Key and certificate from `mesos-py setup master`, with which this master writes its "
+        "own tls-cert-file and signs for agents that join or renew",
+    )
+    issuer_masters: tuple[str, ...] = flag(
+        (),
+        kind=config.text_list,
+        group=GROUP,
+        help="Hosts of all masters. The issuer reports them to agents, and gives no agent their "
+        "names",
+    )
+    issuer_lifetime_s: float = flag(
+        90 * 86400.0,
+        kind=config.duration_s,
+        check=config.between(10, 3650 * 86400),
+        group=GROUP,
+        help="Validity of the certificates that the issuer signs",
+    )
     rate_limits: str | None = flag(
         None,
         kind=json_or_path,
@@ -80,6 +101,9 @@ def warnings_of(flags: MasterSecurityFlags, ip: str) -> list[str]:
             f"without {', '.join(unprotected)}, those callers need no login, and ACLs treat them "
             "as anonymous"
         )
+    has_lifetime = flags.issuer_lifetime_s != MasterSecurityFlags.issuer_lifetime_s
+    if flags.issuer_file is None and (flags.issuer_masters or has_lifetime):
+        found.append("--issuer-masters and --issuer-lifetime are unused without --issuer-file")
     if flags.reset_policy:
         found.append("--reset-policy can undo revocations at every start; remove it afterwards")
     risks = {

@@ -59,6 +59,8 @@ async def acquire(
     Returns None if the agent was told to exit while it waited for disk space.
     """
     work_dir = flags.work_dir.absolute()
+    if (renewal := security.renewal_of(flags)) is not None:
+        await asyncio.to_thread(renewal.renew_if_unusable)
     guard = security.make_guard(flags)
     stack.callback(guard.close)
     identity = security.identity_of(flags, guard)
@@ -82,6 +84,8 @@ async def acquire(
         await asyncio.to_thread(hide_ids, str(work_dir))
     policy = PolicyKeeper(guard, work_dir)
     guard.start()
+    if renewal is not None:
+        stack.callback(asyncio.create_task(renewal.run(guard)).cancel)
     signer = None
     if flags.authenticate_http_executors or flags.jwt_secret_key is not None:
         # Loading may create the key, so it needs the work directory lock.

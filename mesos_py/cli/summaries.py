@@ -7,6 +7,7 @@ from typing import Final
 SECTIONS: Final[dict[str, dict[str, str]]] = {
     "Cluster": {
         "local": "Run a master and agents on this machine.",
+        "setup": "Install masters and agents as systemd services.",
         "master": "Run a master.",
         "agent": "Run an agent.",
         "plan": "Check, apply and inspect resource plans.",

@@ -268,6 +268,8 @@ class MesosCommand(config.GroupedCommand):
     """A daemon command that also accepts Mesos flags. Assign `table` after construction."""
 
     table: Table | None = None
+    # The daemon's flags, for commands that check a configuration without importing the daemon.
+    flags_class: type[Any] | None = None
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         if "--version" in args:

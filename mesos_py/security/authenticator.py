@@ -24,6 +24,7 @@ class PeerCertificate(NamedTuple):
 
     # The principal. A certificate without a common name supplies its URI or DNS name.
     common_name: str
+    # For a joined agent, the membership number, which stays the same across renewals.
     serial: int
     expires_s: float
     path: tuple[PathEntry, ...] = ()

@@ -36,10 +36,11 @@ from mesos_py.security.directory.names import (
 from mesos_py.security.directory.state import State
 from mesos_py.security.flags import ACLS_FILE, CRL_FILE, POLICY_DIR, TOKENS_FILE
 from mesos_py.security.identity import CA_FILE, CERT_FILE, KEY_FILE, TOKEN_FILE
+from mesos_py.security.joining import members
 from mesos_py.security.tls import certificates
 
 ADMIN: Final = "admin"
-MASTER: Final = "master"
+MASTER: Final = members.MASTER
 LIFETIME: Final = datetime.timedelta(days=365)
 CA_LIFETIME: Final = datetime.timedelta(days=3650)
 # Every server certificate is valid for clients on its own host.
@@ -90,6 +91,15 @@ class Authority:
         hosts = checked_hosts(hosts)
         check_wildcards(hosts)
         master = configs.master_at(hosts) if master is None else checked_master(master)
+        authority = cls.create_for_admin(directory, State(master), lifetime)
+        authority.issue_daemon(MASTER, MASTER, hosts, lifetime)
+        return authority
+
+    @classmethod
+    def create_for_admin(
+        cls, directory: Path, state: State, lifetime: datetime.timedelta = LIFETIME
+    ) -> Authority:
+        """Create a directory like `create`, but without an identity for the masters."""
         if lifetime >= CA_LIFETIME:
             raise InvalidValue("days", lifetime.days, f"must be less than {CA_LIFETIME.days}")
         if directory.exists() and any(directory.iterdir()):
@@ -101,15 +111,14 @@ class Authority:
         (ca.path / "issued").mkdir(parents=True)
         ca.path.chmod(0o700)
         policy.mkdir()
-        pair = new_authority(CA_LIFETIME)
+        pair = new_authority(CA_LIFETIME, has_issuers=bool(state.master_ids))
         write_durably(policy / ACLS_FILE, grants.format_acls({"permissive": False}).encode())
         crl = certificates.revocation_list(pair, (), now())
         write_durably(policy / CRL_FILE, certificates.pem_of(crl))
-        ca.save(State(master))
+        ca.save(state)
         ca.install(pair)
         authority = cls(directory)
         authority._write_tokens([])
-        authority.issue_daemon(MASTER, MASTER, hosts, lifetime)
         authority.issue_certificate(ADMIN, (), lifetime)
         authority.grant(ADMIN, grants.ADMIN)
         return authority

@@ -124,6 +124,8 @@ class Guard:
         self._expiry_check_s = self._expiry_warning_s = self._quiet_until_s = 0.0
         self._overdue: list[str] = []
         self.failed_logins = 0
+        # Why the last attempt to renew this server's certificate failed.
+        self.renewal_error = ""
 
     # --- Life cycle ------------------------------------------------------------------------------
 
@@ -186,6 +188,7 @@ class Guard:
         return Authenticator(
             {name: digest_of(secret) for name, secret in secrets.items()},
             rules.tokens,
+            revoked=rules.revocations.own_serials,
             keys=secrets,
             revocations=rules.revocations.entries,
             authorities=self.tls.current.trust.keys if self.tls else frozenset(),

@@ -37,4 +37,7 @@ def security_families(prefix: str, guard: Guard) -> list[Metric]:
         name = f"{prefix}certificate_expiry_seconds"
         text = "Unix time at which this server's certificate or a CA above it expires"
         found.append(GaugeMetricFamily(name, text, value=guard.tls.current.expires_s))
+        name = f"{prefix}certificate_renewal_failing"
+        text = "1 if the last attempt to renew this server's certificate failed"
+        found.append(GaugeMetricFamily(name, text, value=bool(guard.renewal_error)))
     return found

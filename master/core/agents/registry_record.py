@@ -24,6 +24,15 @@ def record_of(c: Cluster, agent_id: str) -> reg.Agent | None:
     return c.registry.read(key_of(agent_id), reg.Agent())
 
 
+def owns_agent(c: Cluster, principal: str) -> bool:
+    """Return whether a principal owns the ID of an agent that is not marked as gone."""
+    name = principal.encode()
+    # Searching the bytes first avoids parsing every record of a large cluster.
+    candidates = (each for each in c.registry.encoded(AGENT).values() if name in each)
+    records = map(reg.Agent.FromString, candidates)
+    return any(each.owner == principal and not is_gone(each) for each in records)
+
+
 def change(
     c: Cluster,
     agent_id: str,

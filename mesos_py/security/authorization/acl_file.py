@@ -16,6 +16,7 @@ from mesos_py.security.authorization.actions import (
     Action,
 )
 from mesos_py.security.authorization.authorizer import Authorizer, Entity, Rule
+from mesos_py.security.joining.members import AGENT_PREFIX, ALL_AGENTS
 
 FIELD: Final = "acls"
 _BOOLEANS: Final = {"true": True, "false": False}
@@ -64,6 +65,8 @@ def _dumped(entity: Entity) -> dict[str, object]:
 def _rule(field: str, entry: object, key: str, action: Action | None) -> Rule:
     content = fields.json_object(field, entry, ("principals", key), ("principals", key))
     principals = _entity(f"{field}.principals", content["principals"])
+    if action is Action.REGISTER_AGENTS and ALL_AGENTS in (principals.values or ()):
+        principals = Entity(principals.values, (AGENT_PREFIX,))
     field = f"{field}.{key}"
     objects = _entity(field, content[key])
     if objects.values is None:

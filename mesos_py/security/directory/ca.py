@@ -5,6 +5,7 @@ cert.pem, key.pem   the authority that signs
 issued/             a copy of each issued certificate
 state.json          see `state`
 old.pem, new.pem    the key and certificate of both authorities, during a rotation
+zookeeper*          see `cluster`
 ```
 """
 
@@ -38,9 +39,16 @@ def now() -> datetime.datetime:
     return datetime.datetime.now(datetime.UTC)
 
 
-def new_authority(lifetime: datetime.timedelta) -> KeyPair:
+def new_authority(lifetime: datetime.timedelta, *, has_issuers: bool = False) -> KeyPair:
     """Create an authority with a unique name."""
-    return certificates.create_authority(f"{OWN_AUTHORITY} {os.urandom(4).hex()}", now(), lifetime)
+    name = f"{OWN_AUTHORITY} {os.urandom(4).hex()}"
+    return certificates.create_authority(name, now(), lifetime, has_issuers=has_issuers)
+
+
+def read_pair(field: str, path: Path) -> KeyPair:
+    """Read a file that has both a key and its certificate. Raises InvalidValue."""
+    pem = read_pem(field, path)
+    return certificates.parse_pair(str(path), pem, pem)
 
 
 def read_certificate(path: Path) -> x509.Certificate | None:
@@ -89,8 +97,7 @@ class CaFiles:
 
     def pair(self, name: str) -> KeyPair:
         """Read OLD_FILE or NEW_FILE."""
-        pem = read_pem("ca", self.path / name)
-        return certificates.parse_pair(str(self.path / name), pem, pem)
+        return read_pair("ca", self.path / name)
 
     def signer(self) -> KeyPair:
         """Return the authority that signs new certificates."""
@@ -130,8 +137,12 @@ class CaFiles:
 
     def revoke(self, revoked: Iterable[x509.Certificate], *also: KeyPair) -> None:
         """Add to the lists of the trusted authorities and of `also`, with a new CRL number."""
+        self.revoke_entries(map(entry_of, revoked), *also)
+
+    def revoke_entries(self, revoked: Iterable[tuple[str, int]], *also: KeyPair) -> None:
+        """Revoke like `revoke`, by issuer and serial number."""
         current, moment = self.revocations(), now()
-        entries = current.entries | set(map(entry_of, revoked))
+        entries = current.entries | set(revoked)
         number = max(each.number for each in current.lists) + 1
         signers = {
             each.certificate.subject.rfc4514_string(): each for each in (*also, *self.trusted())

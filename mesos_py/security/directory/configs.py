@@ -36,12 +36,13 @@ def daemon_config(kind: str, hosts: Sequence[str], master: str) -> str:
 
 
 def _listen_ip(hosts: Sequence[str]) -> str:
-    if hosts and all(map(_is_loopback, hosts)):
+    if hosts and all(map(is_loopback, hosts)):
         return "127.0.0.1" if hosts[0] == "localhost" else hosts[0]
     return "::" if all(":" in host for host in hosts) else "0.0.0.0"
 
 
-def _is_loopback(host: str) -> bool:
+def is_loopback(host: str) -> bool:
+    """Return whether a name or address can be reached only from its own host."""
     try:
         return ipaddress.ip_address(host).is_loopback
     except ValueError:

@@ -48,6 +48,16 @@ def checked_hosts(hosts: Sequence[str]) -> list[str]:
     return checked
 
 
+def checked_host(field: str, host: str) -> str:
+    """Return the name or address of one machine in canonical form. Raises InvalidValue."""
+    if "*" in host or "%" in host:
+        raise InvalidValue(field, host, "must name one machine, without a wildcard or zone")
+    try:
+        return checked_hosts([host])[0]
+    except InvalidValue as error:
+        raise InvalidValue(field, host, error.reason) from None
+
+
 def check_wildcards(hosts: Sequence[str]) -> None:
     """Raise InvalidValue for a wildcard that OpenSSL never matches."""
     for host in hosts:

@@ -58,14 +58,18 @@ def rotate(authority: Authority, stage: Stage | None = None) -> Rotated:
             for name in (ca.OLD_FILE, ca.NEW_FILE):
                 (files.path / name).unlink(missing_ok=True)
         valid = {each.principal for each in authority.issued() if each.is_valid}
-        return Rotated(stage, sorted(valid))
+        return Rotated(stage, sorted(filter(_has_directory, valid)))
+
+
+def _has_directory(principal: str) -> bool:
+    # Issuers and join keys exist only in tokens, which `setup token` writes again.
+    return "/" not in principal
 
 
 def _create_authority(files: ca.CaFiles) -> None:
-    pairs = {ca.OLD_FILE: files.signer(), ca.NEW_FILE: ca.new_authority(CA_LIFETIME)}
-    for name, pair in pairs.items():
-        pem = pair.key_pem + certificates.pem_of(pair.certificate)
-        write_durably(files.path / name, pem, private=True)
+    new = ca.new_authority(CA_LIFETIME, has_issuers=bool(files.state().master_ids))
+    for name, pair in {ca.OLD_FILE: files.signer(), ca.NEW_FILE: new}.items():
+        write_durably(files.path / name, pair.pem, private=True)
 
 
 def _record(files: ca.CaFiles, state: State) -> None:
@@ -109,7 +113,7 @@ def _reissue(authority: Authority, old: list[x509.Certificate]) -> None:
     revoked = authority.ca.revocations().entries
     valid: dict[str, list[x509.Certificate]] = {}
     for each in sorted(old, key=lambda each: each.not_valid_before_utc):
-        if ca.entry_of(each) not in revoked:
+        if ca.entry_of(each) not in revoked and _has_directory(certificates.common_name(each)):
             valid.setdefault(certificates.common_name(each), []).append(each)
     for name, found in valid.items():
         current = ca.read_certificate(authority.directory / name / CERT_FILE)

@@ -1,10 +1,15 @@
-"""`ca/state.json`, which has the version of the directory. Version 1 lacks the file."""
+"""`ca/state.json`, which has the version of the directory. Version 1 lacks the file.
+
+Version 3 adds `master_ids`, and is written only for a directory from `setup cluster`.
+"""
 
 from __future__ import annotations
 
 import json
+from collections.abc import Mapping
 from enum import StrEnum, auto
 from pathlib import Path
+from types import MappingProxyType
 from typing import Final, NamedTuple
 
 from mesos_py.base.atomic_files import write_durably
@@ -12,9 +17,11 @@ from mesos_py.config import fields, textfiles
 from mesos_py.errors import InvalidValue
 from mesos_py.formats import FORMAT_KEY, pop_format
 from mesos_py.security.defaults import check_master
+from mesos_py.security.directory.names import checked_host
 
 FILE: Final = "state.json"
-FORMAT: Final = 2
+FORMAT: Final = 3
+MAX_SERVER_ID: Final = 255
 
 
 class Stage(StrEnum):
@@ -35,6 +42,8 @@ class State(NamedTuple):
     # The last stage of a rotation that was started, and whether it ran to its end.
     stage: Stage | None = None
     complete: bool = True
+    # The ZooKeeper server ID of each master's host. Empty in a directory from `security init`.
+    master_ids: Mapping[str, int] = MappingProxyType({})
 
     @property
     def is_rotating(self) -> bool:
@@ -48,8 +57,8 @@ def read_state(path: Path) -> State:
     source = str(path)
     text = textfiles.read_text("directory", path)
     content = textfiles.parse_strict_json("directory", text, source=source)
-    pop_format(source, content, FORMAT)
-    content = fields.json_object(source, content, State._fields, State._fields)
+    keys = State._fields if pop_format(source, content, FORMAT) >= 3 else State._fields[:-1]
+    content = fields.json_object(source, content, keys, keys)
     if master := fields.string(f"{source}: master", content["master"]):
         check_master(f"{source}: master", master)
     field = f"{source}: revoked"
@@ -59,10 +68,22 @@ def read_state(path: Path) -> State:
         raise InvalidValue(f"{source}: stage", stage, f"must be null or one of {', '.join(Stage)}")
     if not isinstance(complete, bool):
         raise InvalidValue(f"{source}: complete", complete, "must be true or false")
-    return State(master, revoked, stage and Stage(stage), complete)
+    master_ids = parse_master_ids(f"{source}: master_ids", content.get("master_ids", {}))
+    return State(master, revoked, stage and Stage(stage), complete, master_ids)
+
+
+def parse_master_ids(field: str, value: object) -> dict[str, int]:
+    """Validate ZooKeeper server IDs by host. Raises InvalidValue."""
+    return {
+        checked_host(field, host): fields.integer(f"{field}.{host}", number, 1, MAX_SERVER_ID)
+        for host, number in fields.json_object(field, value).items()
+    }
 
 
 def write_state(path: Path, state: State) -> None:
     """Replace the file atomically."""
     content = {FORMAT_KEY: FORMAT, **state._asdict()}
+    if not state.master_ids:
+        del content["master_ids"]
+        content[FORMAT_KEY] = 2
     write_durably(path, (json.dumps(content, indent=2) + "\n").encode())

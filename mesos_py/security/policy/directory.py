@@ -27,7 +27,7 @@ from mesos_py.security.tokens import parse_tokens
 HISTORY_FILE: Final = ".policy-history.json"
 FORMAT: Final = 1
 _MAX_DIGESTS: Final = 30_000
-_FILES: Final = {"acls": ACLS_FILE, "tokens": TOKENS_FILE, "crl": CRL_FILE}
+POLICY_FILES: Final = {"acls": ACLS_FILE, "tokens": TOKENS_FILE, "crl": CRL_FILE}
 _PARSERS: Final[dict[str, Callable[[str, str], object]]] = {
     "acls": parse_acls,
     "tokens": parse_tokens,
@@ -39,12 +39,12 @@ class PolicyDirectory:
     """The files in DIR/policy. Methods raise InvalidValue, or OSError if they cannot write."""
 
     def __init__(self, directory: Path) -> None:
-        self._paths = {part: directory / POLICY_DIR / name for part, name in _FILES.items()}
+        self._paths = {part: directory / POLICY_DIR / name for part, name in POLICY_FILES.items()}
         self._history = directory / HISTORY_FILE
 
     def read(self, *, validate: bool = True) -> PolicyText:
         """Read the files, of which only the ACLs are required."""
-        texts = dict.fromkeys(_FILES, "")
+        texts = dict.fromkeys(POLICY_FILES, "")
         for part, path in self._paths.items():
             if part == "acls" or os.path.lexists(path):
                 texts[part] = textfiles.read_text(part, path)

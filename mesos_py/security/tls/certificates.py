@@ -21,11 +21,15 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from mesos_py.errors import InvalidValue
 from mesos_py.security.authenticator import PeerCertificate
+from mesos_py.security.joining.members import ISSUER_UNIT
 from mesos_py.security.tls.revocation import parse_revocations
 
 # Certificates are backdated to tolerate clock skew.
 _SKEW: Final = datetime.timedelta(hours=1)
 _BEGIN: Final = b"-----BEGIN CERTIFICATE-----"
+_ISSUER_MARK: Final = x509.NameAttribute(NameOID.ORGANIZATIONAL_UNIT_NAME, ISSUER_UNIT)
+# id-kp-cmcRA (RFC 6402): the key signs certificate requests.
+_JOIN_USAGE: Final = x509.ObjectIdentifier("1.3.6.1.5.5.7.3.28")
 
 
 class KeyPair(NamedTuple):
@@ -36,11 +40,19 @@ class KeyPair(NamedTuple):
 
     @property
     def key_pem(self) -> bytes:
-        return self.key.private_bytes(
-            serialization.Encoding.PEM,
-            serialization.PrivateFormat.PKCS8,
-            serialization.NoEncryption(),
-        )
+        return pem_of_key(self.key)
+
+    @property
+    def pem(self) -> bytes:
+        """The key, followed by the certificate."""
+        return self.key_pem + pem_of(self.certificate)
+
+
+def pem_of_key(key: ec.EllipticCurvePrivateKey) -> bytes:
+    """Encode a private key without encryption."""
+    return key.private_bytes(
+        serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
+    )
 
 
 def pem_of(item: x509.Certificate | x509.CertificateRevocationList) -> bytes:
@@ -51,11 +63,34 @@ def pem_of(item: x509.Certificate | x509.CertificateRevocationList) -> bytes:
 # --- Issuing -------------------------------------------------------------------------------------
 
 
-def create_authority(name: str, now: datetime.datetime, lifetime: datetime.timedelta) -> KeyPair:
-    """Create a self-signed certificate authority."""
-    key = ec.generate_private_key(ec.SECP256R1())
-    builder = _builder(name, key, now, lifetime, is_authority=True).issuer_name(_name(name))
-    return KeyPair(builder.sign(key, hashes.SHA256()), key)
+def new_key() -> ec.EllipticCurvePrivateKey:
+    """Generate a P-256 key."""
+    return ec.generate_private_key(ec.SECP256R1())
+
+
+def create_authority(
+    name: str, now: datetime.datetime, lifetime: datetime.timedelta, *, has_issuers: bool = False
+) -> KeyPair:
+    """Create a self-signed certificate authority, which may have one level of issuers below it."""
+    key = new_key()
+    builder = _builder(_name(name), key.public_key(), now, lifetime, int(has_issuers))
+    return KeyPair(builder.issuer_name(_name(name)).sign(key, hashes.SHA256()), key)
+
+
+def create_issuer(authority: KeyPair, name: str, now: datetime.datetime) -> KeyPair:
+    """Create a master's issuer, which is valid for as long as the authority."""
+    key, lifetime = new_key(), authority.certificate.not_valid_after_utc - now
+    builder = _builder(_name(name, _ISSUER_MARK), key.public_key(), now, lifetime, 0)
+    return KeyPair(_signed(builder, authority), key)
+
+
+def create_join_key(
+    authority: KeyPair, name: str, now: datetime.datetime, lifetime: datetime.timedelta
+) -> KeyPair:
+    """Create the key of a join token. TLS rejects its certificate, so the key cannot log in."""
+    key, usage = new_key(), x509.ExtendedKeyUsage([_JOIN_USAGE])
+    builder = _builder(_name(name), key.public_key(), now, lifetime)
+    return KeyPair(_signed(builder.add_extension(usage, critical=True), authority), key)
 
 
 def issue(
@@ -66,19 +101,29 @@ def issue(
     lifetime: datetime.timedelta,
 ) -> KeyPair:
     """Issue a client certificate, which is also a server certificate if it has `hosts`."""
-    key = ec.generate_private_key(ec.SECP256R1())
-    usages = [ExtendedKeyUsageOID.CLIENT_AUTH]
-    builder = (
-        _builder(principal, key, now, lifetime, is_authority=False)
-        .issuer_name(authority.certificate.subject)
-        .add_extension(_key_identifier(authority), critical=False)
-    )
+    key = new_key()
+    return KeyPair(certify(authority, key.public_key(), principal, hosts, now, lifetime), key)
+
+
+def certify(
+    authority: KeyPair,
+    key: ec.EllipticCurvePublicKey,
+    principal: str,
+    hosts: Sequence[str],
+    now: datetime.datetime,
+    lifetime: datetime.timedelta,
+    membership: int | None = None,
+) -> x509.Certificate:
+    """Issue a certificate like `issue`, but for an existing key."""
+    subject, usages = _name(principal), [ExtendedKeyUsageOID.CLIENT_AUTH]
+    if membership is not None:
+        subject = _name(principal, x509.NameAttribute(NameOID.SERIAL_NUMBER, f"{membership:x}"))
+    builder = _builder(subject, key, now, lifetime)
     if hosts:
         usages.append(ExtendedKeyUsageOID.SERVER_AUTH)
         names = x509.SubjectAlternativeName([_general_name(host) for host in hosts])
         builder = builder.add_extension(names, critical=False)
-    builder = builder.add_extension(x509.ExtendedKeyUsage(usages), critical=False)
-    return KeyPair(builder.sign(authority.key, hashes.SHA256()), key)
+    return _signed(builder.add_extension(x509.ExtendedKeyUsage(usages), critical=False), authority)
 
 
 def revocation_list(
@@ -104,13 +149,13 @@ def revocation_list(
 
 
 def _builder(
-    name: str,
-    key: ec.EllipticCurvePrivateKey,
+    subject: x509.Name,
+    key: ec.EllipticCurvePublicKey,
     now: datetime.datetime,
     lifetime: datetime.timedelta,
-    *,
-    is_authority: bool,
+    path_length: int | None = None,
 ) -> x509.CertificateBuilder:
+    is_authority = path_length is not None
     usage = x509.KeyUsage(
         digital_signature=True,
         content_commitment=False,
@@ -122,22 +167,30 @@ def _builder(
         encipher_only=False,
         decipher_only=False,
     )
-    constraints = x509.BasicConstraints(ca=is_authority, path_length=0 if is_authority else None)
+    constraints = x509.BasicConstraints(ca=is_authority, path_length=path_length)
     return (
         x509.CertificateBuilder()
-        .subject_name(_name(name))
-        .public_key(key.public_key())
+        .subject_name(subject)
+        .public_key(key)
         .serial_number(x509.random_serial_number())
         .not_valid_before(now - _SKEW)
         .not_valid_after(now + lifetime)
         .add_extension(constraints, critical=True)
         .add_extension(usage, critical=True)
-        .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
+        .add_extension(x509.SubjectKeyIdentifier.from_public_key(key), critical=False)
     )
 
 
-def _name(common_name: str) -> x509.Name:
-    return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, common_name)])
+def _signed(builder: x509.CertificateBuilder, authority: KeyPair) -> x509.Certificate:
+    return (
+        builder.issuer_name(authority.certificate.subject)
+        .add_extension(_key_identifier(authority), critical=False)
+        .sign(authority.key, hashes.SHA256())
+    )
+
+
+def _name(common_name: str, *others: x509.NameAttribute[str]) -> x509.Name:
+    return x509.Name([*others, x509.NameAttribute(NameOID.COMMON_NAME, common_name)])
 
 
 def _key_identifier(authority: KeyPair) -> x509.AuthorityKeyIdentifier:
@@ -182,13 +235,37 @@ def parse_bundle(field: str, source: str, pem: bytes) -> list[x509.Certificate]:
 
 def parse_pair(source: str, certificate_pem: bytes, key_pem: bytes) -> KeyPair:
     """Parse a pair that this module created. Raises InvalidValue."""
+    key = parse_key(source, key_pem)
+    return KeyPair(parse_certificates("certificate", source, certificate_pem)[0], key)
+
+
+def parse_key(source: str, key_pem: bytes) -> ec.EllipticCurvePrivateKey:
+    """Parse a key that this module created. Raises InvalidValue."""
     try:
         key = serialization.load_pem_private_key(key_pem, None)
     except (ValueError, TypeError, UnsupportedAlgorithm):
         key = None
     if not isinstance(key, ec.EllipticCurvePrivateKey):
         raise InvalidValue("key", source, "is not an unencrypted elliptic-curve key")
-    return KeyPair(parse_certificates("certificate", source, certificate_pem)[0], key)
+    return key
+
+
+def is_daemon_issuer(name: x509.Name) -> bool:
+    """Return whether a subject or issuer name is that of a master's issuer."""
+    return _ISSUER_MARK in name
+
+
+def membership_of(certificate: x509.Certificate) -> int | None:
+    """Return the membership number of a joined agent, or None. Raises ValueError."""
+    if not is_daemon_issuer(certificate.issuer):
+        return None
+    found = certificate.subject.get_attributes_for_oid(NameOID.SERIAL_NUMBER)
+    return int(found[0].value, 16) if found else None
+
+
+def lifetime_of(certificate: x509.Certificate) -> datetime.timedelta:
+    """Return the lifetime with which this module issued a certificate."""
+    return certificate.not_valid_after_utc - certificate.not_valid_before_utc - _SKEW
 
 
 def why_not_current(certificate: x509.Certificate, now: datetime.datetime) -> str | None:

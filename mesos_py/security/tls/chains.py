@@ -19,6 +19,7 @@ from cryptography.hazmat.primitives import serialization
 from mesos_py.errors import Unauthenticated
 from mesos_py.security.authenticator import PeerCertificate
 from mesos_py.security.caller import PathEntry
+from mesos_py.security.joining import members
 from mesos_py.security.tls import certificates
 
 # Bounds the signature checks that one client can cause.
@@ -95,9 +96,18 @@ class TrustStore:
                     for each in path
                 )
                 principal = certificates.principal_of(chain[0])
+                serial = certificates.membership_of(chain[0]) or entries[0].serial
+                _require_within_issuer_rights(principal, path)
         except (ValueError, x509.InvalidVersion, x509.DuplicateExtension) as error:
             raise Unauthenticated(f"the client certificate cannot be parsed: {error}") from None
-        return PeerCertificate(principal, entries[0].serial, expiry_s(path), entries)
+        return PeerCertificate(principal, serial, expiry_s(path), entries)
+
+
+def _require_within_issuer_rights(principal: str, path: Sequence[x509.Certificate]) -> None:
+    """Keep a stolen issuer from creating users. X.509 cannot constrain a part of a common name."""
+    is_from_master = any(certificates.is_daemon_issuer(each.issuer) for each in path)
+    if is_from_master and not members.is_daemon(principal):
+        raise Unauthenticated(f"a master's issuer cannot sign for the principal {principal!r}")
 
 
 def expiry_s(path: Iterable[x509.Certificate]) -> float:

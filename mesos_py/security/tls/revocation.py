@@ -45,6 +45,10 @@ class Revocations:
     def __init__(self, lists: Iterable[RevocationList] = ()) -> None:
         self.lists = tuple(lists)
         self.entries = frozenset(entry for each in self.lists for entry in each.entries)
+        # Includes the membership numbers of agents, which outlast a replacement of the authority.
+        self.own_serials = frozenset(
+            serial for each in self.lists if each.is_own for _, serial in each.entries
+        )
         # The latest list of each issuer.
         self.latest = {each.issuer: each for each in sorted(self.lists, key=lambda x: x.order)}
 

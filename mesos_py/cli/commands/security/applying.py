@@ -83,7 +83,7 @@ def apply(directory: Path, master: str | None, wait_s: float, *, force: bool) ->
 def _apply(directory: Path, master: str | None, wait_s: float, *, force: bool = False) -> int:
     files = _policy_in(directory)
     text = files.read()
-    with _connect(directory, master) as client:
+    with connect(directory, master) as client:
         # Agents that the policy disconnects, as at the end of a CA rotation, are awaited too.
         expected = {row["id"] for row in _agents(client) if row["state"] == "connected"}
         summary = _replace(client, directory, text, force=force)
@@ -132,7 +132,7 @@ def _replace(
 @master_option
 def fetch(directory: Path, master: str | None) -> None:
     """Replace the policy in DIR by the one in force. Replaced files are kept as NAME.old."""
-    with _connect(directory, master) as client:
+    with connect(directory, master) as client:
         found = client.security_policy()
     if not found.revision.version:
         raise NotFound("security policy", "applied", "does not exist; the daemons use their files")
@@ -154,7 +154,7 @@ def _text_of(summary: Summary) -> PolicyText:
     return PolicyText(summary.policy.acls, summary.policy.tokens, summary.policy.crl)
 
 
-def _connect(directory: Path, master: str | None) -> OperatorClient:
+def connect(directory: Path, master: str | None) -> OperatorClient:
     from mesos_py.election import ELECTION_TIMEOUT_S
     from mesos_py.operator import OperatorClient
     from mesos_py.security.authority import ADMIN

@@ -10,13 +10,14 @@ import click
 
 from mesos_py.cli import output
 from mesos_py.cli.commands.security import directory as reports
-from mesos_py.cli.commands.security.applying import with_apply
+from mesos_py.cli.commands.security.applying import connect, with_apply
 from mesos_py.cli.commands.security.directory import directory_argument, open_authority
 from mesos_py.cli.options import json_option
 from mesos_py.cli.output import Column
-from mesos_py.errors import InvalidValue
+from mesos_py.errors import InvalidValue, NotFound
 from mesos_py.security.authorization import rights
 from mesos_py.security.authorization.actions import Action
+from mesos_py.security.joining import members
 
 if TYPE_CHECKING:
     from mesos_py.security.authority import Authority
@@ -35,15 +36,29 @@ _COLUMNS: Final = [
 @directory_argument
 @click.argument("name")
 @click.option("--id", "only", help="Revoke only this credential; see `security list`.")
+@click.option("--force", is_flag=True, help="Revoke agents/HOST without looking the agent up.")
 @with_apply
-def revoke(directory: Path, name: str, only: str | None) -> None:
+def revoke(directory: Path, name: str, only: str | None, force: bool = False) -> None:
     """Revoke the certificates and tokens of the principal NAME.
 
     Daemons close the principal's connections. With its last credential, it also loses
     register_frameworks, so its jobs launch no more tasks. Its other rights remain until
     `remove-rights`, or until `issue` uses the name again.
+
+    In a cluster from `mesos-py setup`, NAME can also be agents/HOST, masters/HOST, or join/agents
+    for the join tokens.
     """
     authority = open_authority(directory)
+    if name.startswith(members.AGENT_PREFIX):
+        if only is not None:
+            raise InvalidValue("--id", only, "does not apply to a joined agent")
+        _revoke_agent(authority, name.removeprefix(members.AGENT_PREFIX).lower(), force=force)
+        return
+    if force:
+        raise InvalidValue("--force", name, "applies only to agents/HOST")
+    if authority.ca.state().master_ids and all(e.principal != name for e in authority.issued()):
+        reason = "has no certificate or token; name a machine as agents/HOST or masters/HOST"
+        raise NotFound("principal", name, reason)
     for each in authority.revoke(name, only):
         click.echo(f"Revoked {each.kind} {each.id} of {name}.")
     # Only a warning, because a stolen credential must be revocable, even with damaged ACLs.
@@ -55,6 +70,30 @@ def revoke(directory: Path, name: str, only: str | None) -> None:
         _withdraw_roles(authority, name)
     if not is_valid and (authority.directory / name / "master.conf").exists():
         reports.warn(f"agents will refuse to send logs to the masters until {name} is reissued")
+    if name.startswith(members.ISSUER_PREFIX):
+        reports.warn(
+            "agents whose certificate this issuer signed must join again, with a token from "
+            "`mesos-py setup token --replace`"
+        )
+    reports.policy_changed(authority)
+
+
+def _revoke_agent(authority: Authority, host: str, *, force: bool) -> None:
+    from mesos_py.security.directory.cluster import ClusterDirectory
+
+    cluster = ClusterDirectory(authority.directory)
+    if not force:
+        # The directory has no record of joined agents, so a mistyped name would appear to work.
+        with connect(authority.directory, None) as client:
+            if all(each.agent_info.hostname != host for each in client.agents()):
+                raise NotFound(
+                    "agent", host, "is not in `mesos-py agents`; --force revokes it anyway"
+                )
+    cluster.revoke_agent(host)
+    click.echo(f"Revoked the certificates of the agent {host}.")
+    valid = {each.principal for each in authority.issued() if each.is_valid}
+    for name in sorted(valid & {members.JOIN, members.REPLACE}):
+        reports.warn(f"a host that kept its token can join again, unless you also revoke {name}")
     reports.policy_changed(authority)
 
 

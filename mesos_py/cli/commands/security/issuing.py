@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 import click
 
+from mesos_py.base.ids import check_role
 from mesos_py.cli.commands.security import directory as reports
 from mesos_py.cli.commands.security.applying import with_apply
 from mesos_py.cli.commands.security.directory import (
@@ -22,6 +23,7 @@ from mesos_py.errors import InvalidValue, Refused
 from mesos_py.security.authorization import grants, rights
 from mesos_py.security.authorization.actions import Action
 from mesos_py.security.directory.names import check_wildcards, checked_hosts, checked_master
+from mesos_py.security.joining import members
 
 if TYPE_CHECKING:
     from mesos_py.security.authority import Authority
@@ -98,7 +100,7 @@ def init(
     "roles",
     multiple=True,
     help="Allow frameworks in this role. Repeatable; the first becomes the default.  "
-    "[default: * for a principal without a role]",
+    "[default for a principal without a role: NAME in a cluster from `setup`, else *]",
 )
 @click.option("--reserve", is_flag=True, help="Allow reservations and volumes in the given roles.")
 @click.option(
@@ -136,9 +138,12 @@ def issue(
     _check_options(kind, {"run-as": users, "role": roles, "token": token, **switches})
     asked = Selection.parse(users, roles, **switches)
     is_tenant = _is_tenant(authority, name, adds_role=bool(asked.roles))
+    if authority.ca.state().master_ids:
+        asked = _for_managed_cluster(name, asked, is_tenant=is_tenant)
     wanted = grants.AGENT if kind == "agent" else asked.to_grant(name, is_tenant=is_tenant)
     _require_kind(authority, name, kind)
     served = _hosts_to_serve(authority, kind, name, split(hosts), token=token)
+    lost_hosts = [each for each in authority.hosts_of(name) if each not in served]
     if master is not None:
         checked_master(master)
     if not token:
@@ -160,6 +165,11 @@ def issue(
         overriding = authority.grant(name, wanted)
         update_defaults(authority, name, asked)
     click.echo(f"Wrote {created}.")
+    if lost_hosts:
+        reports.warn(
+            f"the new certificate is not valid for {', '.join(lost_hosts)}; --host replaces the "
+            "list, so name every host that uses this identity"
+        )
     if kind == "user":
         _report_user(authority, name, had_rules=had_rules, dropped=dropped)
     else:
@@ -168,6 +178,16 @@ def issue(
         reports.policy_changed(authority)
     if overriding:
         raise Refused(f"earlier rules deny some of the new permissions: {', '.join(overriding)}")
+
+
+def _for_managed_cluster(name: str, asked: Selection, *, is_tenant: bool) -> Selection:
+    """Give a new tenant of a cluster from `setup` its own role, and with the role its own share."""
+    if name == members.MASTER:
+        # Every master's issuer can sign for this name, and would gain any rights that it is given.
+        raise InvalidValue("name", name, "is reserved; use `mesos-py setup token --master HOST`")
+    if asked.users and not (asked.roles or asked.admin or is_tenant):
+        return asked._replace(roles=[check_role("name", name)])
+    return asked
 
 
 def _is_tenant(authority: Authority, name: str, *, adds_role: bool) -> bool:

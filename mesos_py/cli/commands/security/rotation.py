@@ -53,6 +53,11 @@ def rotate_ca(directory: Path, stage: str | None) -> None:
     click.echo(f"Stage {number} of {len(Stage)} ({done}) is complete: {result}.\n{instruction}")
     for name in identities:
         click.echo(f"  {authority.directory / name}")
+    if authority.ca.state().master_ids:
+        click.echo(
+            "Also write new tokens with `mesos-py setup cluster`. Run `mesos-py setup master "
+            "--join FILE` on each master in turn, and then `mesos-py setup agent` on every agent."
+        )
     if done is Stage.FINISH:
         reports.policy_changed(authority)
     else:

@@ -1,0 +1,90 @@
+"""The route at which agents join the cluster and renew their certificates."""
+
+from __future__ import annotations
+
+import asyncio
+import ipaddress
+from collections.abc import Callable
+
+from aiohttp import web
+
+from master.core.agents import registry_record
+from master.core.state.cluster import Cluster
+from mesos_py.errors import Conflict, InvalidValue, Refused, Unavailable
+from mesos_py.http.access import PUBLIC, caller_of
+from mesos_py.http.error_responses import not_allowed
+from mesos_py.http.server import HttpServer, Routes, as_json
+from mesos_py.security.joining import requests
+from mesos_py.security.joining.client import Reply
+from mesos_py.security.joining.issuer import Approval, Issuer
+from mesos_py.security.policy.keeper import PolicyKeeper
+
+
+class CertificatesApi:
+    """Every master renews certificates. Only the leader, which knows the agents, lets one join."""
+
+    def __init__(
+        self,
+        server: HttpServer,
+        policy: PolicyKeeper,
+        issuer: Callable[[], Issuer],
+        led_cluster: Callable[[], Cluster | None],
+    ) -> None:
+        self._server = server
+        self._policy = policy
+        self._issuer = issuer
+        self._led_cluster = led_cluster
+
+    def add_to(self, routes: Routes) -> None:
+        """Register the route, which checks the signature of a request instead of a login."""
+        routes.add(requests.PATH, self._answer, exact=True, access=PUBLIC)
+
+    async def _answer(self, http: web.Request) -> web.StreamResponse:
+        if http.method != "POST":
+            raise not_allowed(http.method, "POST")
+        body, guard = await self._server.body(http, requests.MAX_BYTES), self._policy.guard
+        issuer = self._issuer()
+        try:
+            request = requests.verify(body)
+            approval = issuer.approve(request)
+            if not approval.is_renewal:
+                self._require_free_name(approval, request.host)
+                await _require_resolvable(request.host)
+        except (Refused, Conflict) as error:
+            guard.reject(http.remote or "", error.message)
+            raise
+        chain = issuer.sign(request.key, approval.principal, request.host, approval.membership)
+        caller_of(http).record(
+            "renew_certificate" if approval.is_renewal else "join",
+            object=approval.principal,
+            credential=f"{request.credential[0].serial_number:x}",
+        )
+        assert guard.tls is not None
+        text = self._policy.text if self._policy.revision.version else guard.files.text
+        ca = (guard.tls.current.ca or b"").decode()
+        reply = Reply(chain.decode(), ca, list(issuer.masters), text._asdict(), approval.is_renewal)
+        return as_json(reply._asdict())
+
+    def _require_free_name(self, approval: Approval, host: str) -> None:
+        if (cluster := self._led_cluster()) is None:
+            raise Unavailable("this master is not the leader")
+        if not approval.may_replace and registry_record.owns_agent(cluster, approval.principal):
+            raise Conflict(
+                f"host: {host!r}: the cluster already has an agent of this name; choose another "
+                "--name, or replace that agent with a token from `mesos-py setup token --replace`"
+            )
+
+
+async def _require_resolvable(host: str) -> None:
+    """Refuse a name under which the agent would run tasks whose logs no one could read."""
+    try:
+        ipaddress.ip_address(host)
+    except ValueError:
+        try:
+            await asyncio.get_running_loop().getaddrinfo(host, None)
+        except OSError as error:
+            reason = (
+                f"does not resolve on the master ({error.strerror}); add the name to DNS, or pass "
+                "the agent's full name or IP address as --name"
+            )
+            raise InvalidValue("host", host, reason) from None

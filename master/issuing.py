@@ -1,0 +1,54 @@
+"""The master's issuer, and the renewal of the master's own certificate."""
+
+from __future__ import annotations
+
+import datetime
+
+from master.flags import MasterFlags
+from mesos_py.errors import InvalidValue
+from mesos_py.security.directory.ca import now, read_pair
+from mesos_py.security.directory.names import checked_host
+from mesos_py.security.guard import Guard
+from mesos_py.security.joining import members
+from mesos_py.security.joining.issuer import Issuer
+from mesos_py.security.joining.renewal import Renewal
+from mesos_py.security.tls import certificates
+from mesos_py.security.tls.chains import TrustStore
+from mesos_py.security.tls.contexts import CA_FIELD, KEY_FIELD, read_pem
+
+
+class Issuing:
+    """The issuer of --issuer-file. Creating it raises InvalidValue."""
+
+    def __init__(self, flags: MasterFlags, hostname: str) -> None:
+        source = str(flags.issuer_file)
+        if not (
+            flags.issuer_file and flags.tls_ca_file and flags.tls_cert_file and flags.tls_key_file
+        ):
+            raise InvalidValue("--issuer-file", source, "requires --security-dir")
+        self._pair = read_pair("--issuer-file", flags.issuer_file)
+        # Servers limit only the issuers that carry the mark to the principals of daemons.
+        if not certificates.is_daemon_issuer(self._pair.certificate.subject):
+            raise InvalidValue("--issuer-file", source, "is not from `mesos-py setup master`")
+        self._host = checked_host("--hostname", hostname)
+        masters = [checked_host("--issuer-masters", each) for each in flags.issuer_masters]
+        self._masters = list(dict.fromkeys((*masters, self._host)))
+        self._lifetime = datetime.timedelta(seconds=flags.issuer_lifetime_s)
+        self._ca_file, self._key_file = flags.tls_ca_file, flags.tls_key_file
+        # Loading the real guard needs a certificate, so the first one is signed without it.
+        self.guard = Guard()
+        self.renewal = Renewal(flags.tls_cert_file, self._own_chain)
+
+    def issuer(self) -> Issuer:
+        """Return the issuer under the current trust and revocations. Raises InvalidValue."""
+        if self.guard.tls is not None:
+            trust = self.guard.tls.current.trust
+        else:
+            pem = read_pem(CA_FIELD, self._ca_file)
+            trust = TrustStore(certificates.parse_bundle(CA_FIELD, str(self._ca_file), pem))
+        revocations = self.guard.revocations
+        return Issuer(self._pair, self._masters, self._lifetime, trust, revocations, now())
+
+    def _own_chain(self) -> bytes:
+        key = certificates.parse_key(str(self._key_file), read_pem(KEY_FIELD, self._key_file))
+        return self.issuer().sign(key.public_key(), members.MASTER, self._host)

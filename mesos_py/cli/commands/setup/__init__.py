@@ -1,0 +1,24 @@
+"""The `mesos-py setup` commands."""
+
+from __future__ import annotations
+
+import click
+
+from mesos_py.cli.commands.setup import agent, master, tokens
+from mesos_py.cli.summaries import SUMMARIES
+
+
+@click.group(
+    short_help=SUMMARIES["setup"],
+    commands=[tokens.cluster, tokens.token, master.command, agent.command],
+)
+def command() -> None:
+    """Install a secure cluster as systemd services.
+
+    \b
+    mesos-py setup cluster prod m1               # on your own machine
+    mesos-py setup master --join m1.token        # on m1, as root
+    mesos-py setup agent --join agents.token     # on each agent, as root
+
+    The commands download nothing, and are safe to repeat.
+    """

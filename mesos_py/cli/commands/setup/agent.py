@@ -1,0 +1,216 @@
+"""`setup agent`."""
+
+from __future__ import annotations
+
+import contextlib
+import socket
+import time
+from collections.abc import Sequence
+from typing import Final
+
+import click
+
+from mesos_py.base.address import Address, parse_address
+from mesos_py.cli.commands.setup.daemon import HTTP_PORT, ISSUER_FILE, Daemon, listen_ip, new_key
+from mesos_py.cli.commands.setup.host import Host, pass_host
+from mesos_py.cli.commands.setup.options import daemon_options, read_token, refuse_with_undo
+from mesos_py.errors import Conflict, InvalidValue, MasterUnreachable, Refused
+from mesos_py.security.directory import configs
+from mesos_py.security.directory.ca import now
+from mesos_py.security.directory.names import checked_host
+from mesos_py.security.identity import CA_FILE, CERT_FILE, KEY_FILE
+from mesos_py.security.joining import client, renewal, requests
+from mesos_py.security.joining.token import JoinToken
+from mesos_py.security.tls import certificates
+
+# The limits that keep one tenant's task from exhausting a shared machine.
+DEFAULTS: Final = {
+    "isolation": "cgroups,rlimits,disk",
+    "cgroups-pids-limit": 4096,
+    "enforce-container-disk-quota": True,
+    "container-disk-default-quota": "10GB",
+}
+_MANAGED: Final = ("master", "renew-from", "port-file", "recover")
+_RETRY_S: Final = 2.0
+
+
+@click.command("agent", short_help="Join this host to a cluster as an agent.")
+@daemon_options
+@click.option(
+    "--name",
+    metavar="HOST",
+    help="Name or IP address by which masters and users reach this host.  [default: the host name]",
+)
+@click.option("--force", is_flag=True, help="With --undo, kill the tasks that still run.")
+@pass_host
+def command(
+    host: Host,
+    *,
+    join: str | None,
+    assignments: tuple[str, ...],
+    wait_s: float,
+    dry_run: bool,
+    undo: bool,
+    name: str | None,
+    force: bool,
+) -> None:
+    """Create a key, get a certificate from the masters, and start the agent under systemd.
+
+    \b
+    mesos-py setup agent --join agents.token --set attributes=rack:a
+
+    Running it again needs no token. The command then applies --set, and fetches the current CA and
+    list of masters. It restarts the agent only after a change, and tasks keep running.
+    """
+    if force and not undo:
+        raise InvalidValue("--force", "true", "requires --undo")
+    if undo:
+        refuse_with_undo(join=join, set=assignments, name=name)
+    token = read_token(join, "agent")
+    with host.changing(dry_run=dry_run):
+        agent = Daemon(host, "agent", "root")
+        if undo:
+            _undo(agent, force=force)
+        else:
+            _configure(agent, token, name, assignments)
+            _install(agent, token, wait_s)
+
+
+def _configure(
+    agent: Daemon, token: JoinToken | None, name: str | None, assignments: Sequence[str]
+) -> None:
+    stored = agent.settings.get("hostname")
+    if token is None and not stored:
+        raise InvalidValue("--join", "", "is required, because this host has no agent yet")
+    # With a token, compare the host's own name, which differs on a clone of another agent's disk.
+    name = checked_host("--name", name or (socket.gethostname() if token else str(stored)))
+    if stored and name != stored:
+        raise Conflict(
+            f"this host is set up as {stored}, not {name}; pass --name {stored}, or run "
+            "`mesos-py setup agent --undo` first"
+        )
+    agent.configure({**DEFAULTS, "ip": listen_ip(name)}, assignments, _MANAGED)
+    agent.settings |= {"hostname": name, "port-file": str(agent.host.runtime / "agent.port")}
+    if token is not None:
+        if configs.is_loopback(name) and not all(map(configs.is_loopback, token.master_ids)):
+            raise InvalidValue("--name", name, "cannot be reached from other hosts")
+        agent.require_same_cluster(token.ca)
+        agent.settings.setdefault("master", configs.master_at(list(token.master_ids)))
+    agent.check()
+
+
+def _install(agent: Daemon, token: JoinToken | None, wait_s: float) -> None:
+    host, name = agent.host, agent.settings["hostname"]
+    if host.dry_run:
+        click.echo("A dry run does not ask the masters for a certificate, their CA or their list.")
+        agent.install()
+        agent.write(agent.directory / KEY_FILE, agent.own_key())
+        agent.start()
+        return
+    # Nothing is written before a master has accepted this host.
+    key, reply = _obtain(agent, token, wait_s)
+    agent.settings["master"] = configs.master_at(reply.masters)
+    agent.settings["renew-from"] = [str(Address(each, HTTP_PORT)) for each in reply.masters]
+    agent.install()
+    agent.write(agent.directory / KEY_FILE, key)
+    agent.write(agent.directory / CA_FILE, reply.ca.encode())
+    if not _is_as_good(host.read(agent.directory / CERT_FILE), reply):
+        agent.write(agent.directory / CERT_FILE, reply.chain.encode(), private=False)
+    agent.write_policy(reply.policy)
+    # The agent writes this file when it has registered.
+    port_file = host.runtime / "agent.port"
+    if agent.will_start:
+        port_file.unlink(missing_ok=True)
+    agent.start()
+    agent.wait_until(port_file.exists, "register with a master", wait_s)
+    click.echo(f"The agent {name} is running and has registered.")
+
+
+def _obtain(agent: Daemon, token: JoinToken | None, wait_s: float) -> tuple[bytes, client.Reply]:
+    """Return a key and its certificate, by renewing if possible, and otherwise by joining."""
+    read = agent.host.read
+    key = read(agent.directory / KEY_FILE)
+    masters = [parse_address(each, "renew-from") for each in agent.settings.get("renew-from", ())]
+    ca = read(agent.directory / CA_FILE)
+    if token is not None:
+        # Either the token or the agent's files can be the more recent ones.
+        masters += [Address(each, HTTP_PORT) for each in token.master_ids]
+        ca = token.ca.encode() + (ca if _is_pem(ca) else b"")
+    try:
+        body = client.renewal_request(key, read(agent.directory / CERT_FILE), str(agent.directory))
+        return key, _request(masters, ca, body, wait_s)
+    except (InvalidValue, Refused) as error:
+        if token is None:
+            hint = "To join again, pass --join with a token from `mesos-py setup token --replace`"
+            raise Refused(f"{error.message}. {hint}") from None
+    name, pem = agent.settings["hostname"], token.credential.encode()
+    if name in token.master_ids:
+        pem = read(agent.host.etc / "master" / ISSUER_FILE) or pem
+    signer, key = certificates.parse_pair("the token", pem, pem), new_key()
+    public_key = certificates.parse_key(KEY_FILE, key).public_key()
+    body = requests.sign(requests.Request(name, public_key, [signer.certificate]), signer.key)
+    return key, _request(masters, ca, body, wait_s)
+
+
+def _is_pem(pem: bytes) -> bool:
+    with contextlib.suppress(InvalidValue):
+        return bool(certificates.parse_certificates("ca", CA_FILE, pem))
+    return False
+
+
+def _request(masters: Sequence[Address], ca: bytes, body: bytes, wait_s: float) -> client.Reply:
+    """Retry until a master answers, so that masters and agents can be set up at the same time."""
+    deadline_s, reported = time.monotonic() + wait_s, ""
+    while True:
+        try:
+            return client.request_certificate(list(dict.fromkeys(masters)), ca, body)
+        except MasterUnreachable as error:
+            if time.monotonic() >= deadline_s:
+                raise
+            if error.message != reported:
+                reported = error.message
+                click.echo(f"waiting: {reported}", err=True)
+        time.sleep(_RETRY_S)
+
+
+def _is_as_good(old_pem: bytes, reply: client.Reply) -> bool:
+    """Return whether the agent can keep its certificate, so that a repeated run changes nothing."""
+    if not _is_pem(old_pem):
+        return False
+    old, new = (
+        certificates.parse_certificates("certificate", CERT_FILE, each)
+        for each in (old_pem, reply.chain.encode())
+    )
+    has_same_root = old[-1].issuer == new[-1].issuer
+    return reply.is_renewal and has_same_root and not renewal.is_due(old[0], now())
+
+
+def _undo(agent: Daemon, *, force: bool) -> None:
+    host = agent.host
+    if agent.unit_file.exists() and agent.config_file.exists():
+        if not force and _may_have_tasks(agent):
+            raise Refused(
+                "tasks may still run on this agent; move them with `mesos-py drain "
+                f"{agent.settings['hostname']}`, or kill them with --force"
+            )
+        # SIGUSR1 makes the agent stop its tasks in order and leave the cluster.
+        drop_in = host.root / f"run/systemd/system/{agent.name}.service.d/undo.conf"
+        try:
+            host.write(drop_in, b"[Service]\nKillSignal=SIGUSR1\n")
+            host.run("systemctl", "daemon-reload")
+            agent.stop()
+        finally:
+            host.remove(drop_in)
+        if (agent.work_dir / "checkpoint.sqlite").exists():
+            # An agent that was not running has left its tasks and its ID behind.
+            flags = (f"--config={agent.config_file}", "--cgroups-root=/mesos_py")
+            host.run(str(host.program()), "agent", *flags, "--recover=cleanup")
+    agent.uninstall()
+
+
+def _may_have_tasks(agent: Daemon) -> bool:
+    if "cgroups" not in agent.settings.get("isolation", ""):
+        return True
+    top = agent.host.root / "sys/fs/cgroup"
+    roots = (*top.glob("mesos_py*"), *top.glob("memory/mesos_py*"))
+    return any(agent.host.read(each) for root in roots for each in root.rglob("cgroup.procs"))

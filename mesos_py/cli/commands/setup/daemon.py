@@ -1,0 +1,171 @@
+"""What the services of masters and agents have in common: a configuration file and an identity."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+from collections.abc import Collection, Mapping, Sequence
+from pathlib import Path
+from typing import Any, Final
+
+import click
+
+from mesos_py.cli import main
+from mesos_py.cli.commands.setup.host import Host
+from mesos_py.cli.commands.setup.service import MARK, Service, require_ours, shipped, unit_path
+from mesos_py.config import flags as config
+from mesos_py.config import textfiles
+from mesos_py.config.mesos_compat import MesosCommand
+from mesos_py.errors import Conflict, InvalidValue
+from mesos_py.security.flags import POLICY_DIR
+from mesos_py.security.identity import CA_FILE, KEY_FILE
+from mesos_py.security.policy.directory import POLICY_FILES
+from mesos_py.security.tls import certificates
+
+HTTP_PORT: Final = 5050
+ISSUER_FILE: Final = "issuer.pem"
+_SHIPPED_PROGRAM: Final = "/opt/mesos-py/bin/mesos-py"
+
+
+def listen_ip(name: str) -> str:
+    """Return the wildcard address on which a daemon with this name or address listens."""
+    return "::" if ":" in name else "0.0.0.0"
+
+
+def new_key() -> bytes:
+    """Generate a key. A host that joins again needs one, because its old key may be stolen."""
+    return certificates.pem_of_key(certificates.new_key())
+
+
+class Daemon(Service):
+    """The service of a master or an agent. Raises Conflict for a manual installation."""
+
+    def __init__(self, host: Host, kind: str, account: str) -> None:
+        super().__init__(host, kind, account)
+        self.config_file = host.etc / f"{kind}.conf"
+        self._logrotate_file = host.root / f"etc/logrotate.d/{self.name}"
+        for path in (self.config_file, self.directory / f"{kind}.conf"):
+            require_ours(host, path)
+        self._stored: dict[str, Any] = {}
+        if self.config_file.exists():
+            source = str(self.config_file)
+            text = textfiles.read_text("config", source)
+            self._stored = textfiles.parse_toml("config", text, source=source).get(kind, {})
+        self.settings = dict(self._stored)
+
+    @property
+    def work_dir(self) -> Path:
+        return Path(self.settings.get("work-dir", self.host.data / self.kind))
+
+    # --- Configuration ---------------------------------------------------------------------------
+
+    def configure(
+        self, defaults: Mapping[str, Any], assignments: Sequence[str], managed: Collection[str]
+    ) -> None:
+        """Apply --set to the stored settings, and fill in defaults. Raises InvalidValue."""
+        known = {name: each for each in config.flags_of(self._flags_class) for name in each.names}
+        old_work_dir = self.work_dir
+        for assignment in assignments:
+            name, equals, value = assignment.partition("=")
+            name = name.strip().removeprefix("--").replace("_", "-")
+            name = known[name].name if name in known else name
+            if not equals:
+                raise InvalidValue("--set", assignment, "must be FLAG=VALUE")
+            if name in (*managed, "security-dir", "hostname"):
+                raise InvalidValue("--set", name, "is managed by `mesos-py setup`")
+            if value or (name not in known and name not in self.settings):
+                self.settings[name] = value
+            else:
+                self.settings.pop(name, None)
+        common = {"work-dir": str(self.work_dir), "audit-log": "audit.log"}
+        self.settings = {**common, **defaults, **self.settings, "security-dir": str(self.directory)}
+        unit_path("work-dir", self.work_dir)
+        if self._stored and self.work_dir != old_work_dir:
+            reason = f"would leave the state behind in {old_work_dir}; run --undo first"
+            raise InvalidValue("work-dir", str(self.work_dir), reason)
+
+    def check(self) -> None:
+        """Raise InvalidValue for settings or an installation that the daemon could not use."""
+        unit_path("installation", self.host.program())
+        prefix, source = f"MESOS_PY_{self.kind.upper()}_", f"{self.config_file} or --set"
+        config.load(self._flags_class, prefix, config_text=self._config_text(), config_name=source)
+
+    @property
+    def _flags_class(self) -> type[Any]:
+        command = main.group.get_command(click.get_current_context(), self.kind)
+        assert isinstance(command, MesosCommand)
+        assert command.flags_class is not None
+        return command.flags_class
+
+    def _config_text(self) -> str:
+        lines = [f"{MARK} Change a flag with `mesos-py setup {self.kind} --set FLAG=VALUE`."]
+        lines.append(f"[{self.kind}]")
+        for name, value in sorted(self.settings.items()):
+            key = name if name.replace("-", "").isalnum() else json.dumps(name)
+            lines.append(f"{key} = {json.dumps(value, ensure_ascii=False)}")
+        return "\n".join(lines) + "\n"
+
+    # --- Identity --------------------------------------------------------------------------------
+
+    def own_key(self) -> bytes:
+        """Return the daemon's key, or generate a key if the file is missing or damaged."""
+        pem = self.host.read(self.directory / KEY_FILE)
+        try:
+            certificates.parse_key(KEY_FILE, pem)
+        except InvalidValue:
+            return new_key()
+        return pem
+
+    def require_same_cluster(self, ca: str) -> None:
+        """Raise Conflict if the daemon trusts none of the authorities in a token."""
+        offered = certificates.parse_certificates("--join", "the token", ca.encode())
+        with contextlib.suppress(InvalidValue):
+            pem = self.host.read(self.directory / CA_FILE)
+            if set(offered).isdisjoint(certificates.parse_certificates("ca", CA_FILE, pem)):
+                raise Conflict(
+                    f"this {self.kind} belongs to another cluster than the token; run "
+                    f"`mesos-py setup {self.kind} --undo` first"
+                )
+
+    def write_policy(self, policy: Mapping[str, str]) -> None:
+        """Write the missing policy files. Later versions come from the leader, not from files."""
+        self.host.make_directory(self.directory / POLICY_DIR, self.account)
+        for part, name in POLICY_FILES.items():
+            path = self.directory / POLICY_DIR / name
+            self.write(path, self.host.read(path) or f"{policy.get(part, '')}\n".encode())
+
+    # --- Installation ----------------------------------------------------------------------------
+
+    def install(self, writable: Path | None = None) -> None:
+        """Write the unit, the configuration and the rotation of the audit log.
+
+        `writable` is a directory outside the work directory to which the daemon must write.
+        """
+        replacements = {
+            _SHIPPED_PROGRAM: str(self.host.program()),
+            f"MountsFor=/var/lib/mesos-py/{self.kind}": f"MountsFor={self.work_dir}",
+        }
+        if writable is not None:
+            # The dash lets the daemon start while the directory's file system is away.
+            path = unit_path("--set", writable)
+            replacements["[Service]"] = f"[Service]\nReadWritePaths=-{path}"
+        self.write_unit(replacements)
+        if writable is not None and not writable.exists():
+            self.host.run("install", "-d", "-m", "700", "-o", self.account, str(writable))
+            self.request_restart()
+        # An unchanged file keeps the operator's comments.
+        is_same = self.settings == self._stored
+        text = self.host.read(self.config_file) if is_same else self._config_text().encode()
+        self.write(self.config_file, text)
+        audit_log = json.dumps(str(self.work_dir / self.settings["audit-log"]))
+        rules = shipped("logrotate").partition("{")[2]
+        self.host.write(self._logrotate_file, f"{MARK}\n{audit_log} {{{rules}".encode())
+
+    def uninstall(self) -> None:
+        """Remove the files of a stopped daemon. Its account and data stay."""
+        if not (self.config_file.exists() or self.unit_file.exists()):
+            return
+        self.remove()
+        self.host.remove(self._logrotate_file)
+        self.host.remove(self.config_file)
+        click.echo(f"The data of the {self.kind} stays in {self.work_dir}.")

@@ -1,0 +1,98 @@
+"""Ask the masters for an agent's certificate."""
+
+from __future__ import annotations
+
+import contextlib
+import http.client
+import json
+import ssl
+from collections.abc import Sequence
+from typing import Final, NamedTuple
+
+from cryptography import x509
+
+from mesos_py.base.address import Address
+from mesos_py.errors import MasterUnreachable, Refused, Unavailable, shortened
+from mesos_py.security.directory.ca import now
+from mesos_py.security.joining import members, requests
+from mesos_py.security.tls import certificates
+from mesos_py.security.tls.chains import TrustStore
+from mesos_py.security.tls.contexts import new_context
+
+_TIMEOUT_S: Final = 10.0
+_MAX_REPLY_BYTES: Final = 16 * 1024 * 1024
+
+
+class Reply(NamedTuple):
+    """A certificate chain, and what else an agent needs in order to start."""
+
+    chain: str
+    ca: str
+    masters: list[str]
+    # The contents of the policy files, by the field names of `PolicyText`.
+    policy: dict[str, str]
+    is_renewal: bool
+
+
+def renewal_request(key_pem: bytes, chain_pem: bytes, source: str) -> bytes:
+    """Build the request that renews an agent's certificate. Raises InvalidValue or Refused."""
+    key = certificates.parse_key(source, key_pem)
+    chain = certificates.parse_certificates("certificate", source, chain_pem)
+    principal = certificates.common_name(chain[0])
+    for host in certificates.hosts_of(chain[0]):
+        if members.principal_for(members.AGENT_PREFIX, host) == principal:
+            return requests.sign(requests.Request(host, key.public_key(), chain), key)
+    raise Refused(f"the certificate in {source} is not from `mesos-py setup agent`")
+
+
+def request_certificate(masters: Sequence[Address], ca_pem: bytes, body: bytes) -> Reply:
+    """Send a signed request to each master in turn, trusting only the authorities in `ca_pem`.
+
+    Raises Refused if a master denies the request, and MasterUnreachable if none can answer.
+    """
+    context, failures = new_context(ssl.PROTOCOL_TLS_CLIENT), []
+    trust = TrustStore(certificates.parse_certificates("ca", "the CA file", ca_pem))
+    context.load_verify_locations(cadata=ca_pem.decode())
+    for master in masters:
+        try:
+            reply = _ask(master, context, body)
+            _require_usable(reply, trust)
+        except ssl.SSLCertVerificationError as error:
+            hint = "check the clock, and that the master belongs to this cluster"
+            failures.append(
+                f"{master}: its certificate is rejected: {error.verify_message}; {hint}"
+            )
+        except (OSError, ValueError, KeyError, http.client.HTTPException, Unavailable) as error:
+            failures.append(f"{master}: {error}")
+        else:
+            return reply
+    raise MasterUnreachable(f"no master issued a certificate ({'; '.join(failures)})")
+
+
+def _ask(master: Address, context: ssl.SSLContext, body: bytes) -> Reply:
+    connection = http.client.HTTPSConnection(
+        master.host, master.port, timeout=_TIMEOUT_S, context=context
+    )
+    with contextlib.closing(connection):
+        connection.connect()
+        served = x509.load_der_x509_certificate(connection.sock.getpeercert(True) or b"")
+        if certificates.common_name(served) != members.MASTER:
+            raise Unavailable("the server does not have a master's certificate")
+        connection.request("POST", requests.PATH, body, {"Content-Type": "application/json"})
+        with connection.getresponse() as response:
+            status, text = response.status, response.read(_MAX_REPLY_BYTES).decode().strip()
+    if status in (400, 401, 403, 409):
+        raise Refused(f"the master {master.host} refused the request: {shortened(text)}")
+    if status != 200:
+        raise Unavailable(shortened(text) or f"HTTP status {status}")
+    content = json.loads(text)
+    return Reply(*(content[name] for name in Reply._fields))
+
+
+def _require_usable(reply: Reply, trust: TrustStore) -> None:
+    """Keep a master with a wrong clock or CA from replacing a certificate that still works."""
+    chain = x509.load_pem_x509_certificates(reply.chain.encode())
+    if trust.path(chain) is None:
+        raise Unavailable("the new certificate is from a CA that this host does not trust")
+    if (reason := certificates.why_not_current(chain[0], now())) is not None:
+        raise Unavailable(reason)

@@ -1,0 +1,108 @@
+"""The rules by which a master signs the certificates of daemons. No I/O."""
+
+from __future__ import annotations
+
+import datetime
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Final, NamedTuple
+
+from cryptography import x509
+from cryptography.hazmat.primitives.asymmetric import ec
+
+from mesos_py.errors import Refused, Unauthenticated, Unavailable
+from mesos_py.security.authority import LOCAL_HOSTS
+from mesos_py.security.directory.ca import entry_of
+from mesos_py.security.joining import members
+from mesos_py.security.joining.requests import Request
+from mesos_py.security.tls import certificates
+from mesos_py.security.tls.certificates import KeyPair
+from mesos_py.security.tls.chains import TrustStore
+from mesos_py.security.tls.revocation import Revocations
+
+# How long after its expiry a certificate can still be renewed.
+RENEWAL_GRACE: Final = datetime.timedelta(days=365)
+_NEW_TOKEN: Final = "write a new token with `mesos-py setup token`"
+
+
+class Approval(NamedTuple):
+    """The certificate that a request may have."""
+
+    principal: str
+    membership: int
+    is_renewal: bool = False
+    # Whether the host may take the name of an agent that the cluster already has.
+    may_replace: bool = True
+
+
+@dataclass(frozen=True)
+class Issuer:
+    """A master's issuer, with the trust and revocations that are in force at the time `now`."""
+
+    pair: KeyPair
+    masters: Sequence[str]
+    lifetime: datetime.timedelta
+    trust: TrustStore
+    revocations: Revocations
+    now: datetime.datetime
+
+    def approve(self, request: Request) -> Approval:
+        """Decide on an agent's request to join or to renew. Raises Refused."""
+        path = self.trust.path(request.credential)
+        if path is None:
+            raise Unauthenticated("the token or certificate is not from this cluster's CA")
+        self._require_not_revoked(path)
+        principal = members.principal_for(members.AGENT_PREFIX, request.host)
+        # Only the root signs the credentials for joining, so that an issuer cannot create any.
+        if len(path) == 2:
+            return self._approve_join(request, principal)
+        return self._approve_renewal(request, principal)
+
+    def sign(
+        self,
+        key: ec.EllipticCurvePublicKey,
+        principal: str,
+        host: str,
+        membership: int | None = None,
+    ) -> bytes:
+        """Return the PEM chain for a daemon. Raises Unavailable if no peer would accept it."""
+        own = self.pair.certificate
+        if entry_of(own) in self.revocations.entries or self.trust.path([own]) is None:
+            raise Unavailable("this master's issuer was revoked or is not trusted")
+        if (reason := certificates.why_not_current(own, self.now)) is not None:
+            raise Unavailable(f"this master's issuer cannot sign: {reason}")
+        hosts = list(dict.fromkeys((host, *LOCAL_HOSTS)))
+        leaf = certificates.certify(
+            self.pair, key, principal, hosts, self.now, self.lifetime, membership
+        )
+        return certificates.pem_of(leaf) + certificates.pem_of(own)
+
+    def _require_not_revoked(self, path: Sequence[x509.Certificate]) -> None:
+        for each in path:
+            numbers = {each.serial_number, certificates.membership_of(each)}
+            if not self.revocations.own_serials.isdisjoint(numbers):
+                raise Unauthenticated(f"{certificates.common_name(each)} was revoked; {_NEW_TOKEN}")
+
+    def _approve_join(self, request: Request, principal: str) -> Approval:
+        name = certificates.common_name(request.credential[0])
+        # An agent on a master's host proves its right to that name with the master's issuer.
+        is_on_master = name == members.principal_for(members.ISSUER_PREFIX, request.host)
+        if not is_on_master and name not in (members.JOIN, members.REPLACE):
+            raise Unauthenticated(f"the certificate of {name!r} is not a join token")
+        if (reason := certificates.why_not_current(request.credential[0], self.now)) is not None:
+            raise Unauthenticated(f"the join token is not valid: {reason}; {_NEW_TOKEN}")
+        if request.host in self.masters and not is_on_master:
+            raise Refused(f"host: {request.host!r}: is the name of a master")
+        membership = members.current_membership(principal, self.revocations.own_serials)
+        return Approval(principal, membership, may_replace=name != members.JOIN)
+
+    def _approve_renewal(self, request: Request, principal: str) -> Approval:
+        old = request.credential[0]
+        membership = certificates.membership_of(old)
+        is_same = certificates.common_name(old) == principal and old.public_key() == request.key
+        if membership is None or not is_same:
+            raise Unauthenticated("a renewal must keep the name and key of an agent's certificate")
+        if self.now > old.not_valid_after_utc + RENEWAL_GRACE:
+            days = RENEWAL_GRACE.days
+            raise Unauthenticated(f"the certificate expired over {days} days ago; {_NEW_TOKEN}")
+        return Approval(principal, membership, is_renewal=True)

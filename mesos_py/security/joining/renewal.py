@@ -1,0 +1,76 @@
+"""Renew a daemon's certificate before it expires.
+
+A renewal keeps the key and replaces one file, so a crash cannot leave a mismatched pair.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import datetime
+from collections.abc import Callable
+from pathlib import Path
+from typing import Final
+
+from cryptography import x509
+
+from mesos_py.base.atomic_files import write_durably
+from mesos_py.errors import InvalidValue, MesosPyError
+from mesos_py.security.directory.ca import now, read_certificate
+from mesos_py.security.guard import Guard
+from mesos_py.security.tls import certificates
+from mesos_py.telemetry import logs
+
+log = logs.get("security")
+
+# The wall clock can jump, so the daemon polls instead of sleeping until the due time.
+_POLL_S: Final = 30.0
+_MAX_RETRY_S: Final = 600.0
+
+
+def is_due(certificate: x509.Certificate, moment: datetime.datetime) -> bool:
+    """Return whether a certificate should be renewed, which is after 40 to 50% of its lifetime."""
+    # The random serial number spreads the renewals of agents that joined together.
+    share_left = 0.5 + certificate.serial_number % 10_000 / 100_000
+    due = certificate.not_valid_after_utc - certificates.lifetime_of(certificate) * share_left
+    return not certificate.not_valid_before_utc <= moment < due
+
+
+class Renewal:
+    """The certificate file of a daemon, and the blocking function that obtains its next chain."""
+
+    def __init__(self, path: Path, obtain: Callable[[], bytes]) -> None:
+        self._path = path
+        self._obtain = obtain
+
+    def renew(self) -> str:
+        """Replace the certificate. Log and return the reason for a failure, or return ""."""
+        try:
+            write_durably(self._path, self._obtain())
+        except (MesosPyError, OSError) as error:
+            log.error("cannot renew the certificate", error=error)
+            return str(error)
+        log.info("certificate renewed", path=str(self._path))
+        return ""
+
+    def renew_if_unusable(self) -> None:
+        """Replace a certificate with which the daemon could not start, as after a long outage."""
+        try:
+            found = read_certificate(self._path)
+        except InvalidValue:
+            found = None
+        if found is None or certificates.why_not_current(found, now()) is not None:
+            self.renew()
+
+    async def run(self, guard: Guard) -> None:
+        """Renew the guard's certificate whenever a renewal is due, until cancelled."""
+        assert guard.tls is not None
+        delay_s = _POLL_S
+        while True:
+            current, error = guard.tls.current.chain[0], ""
+            if is_due(current, now()):
+                error = await asyncio.to_thread(self.renew)
+                guard.reload()
+            guard.renewal_error = error
+            delay_s = min(2 * delay_s, _MAX_RETRY_S) if error else _POLL_S
+            tenth_s = max(1.0, certificates.lifetime_of(current).total_seconds() / 10)
+            await asyncio.sleep(min(delay_s, tenth_s))
