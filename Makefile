@@ -19,7 +19,7 @@ SEED ?=
 # make fuzz FUZZ_SECONDS=300
 FUZZ_SECONDS ?= 300
 
-.PHONY: help setup demo console proto proto-check docs docs-check format lint types test test-system test-frozen test-all test-current test-vm test-training test-compiled test-fast compiled coverage chaos fuzz bench clean distclean
+.PHONY: help setup demo console proto proto-check docs docs-check format lint types test test-system test-frozen test-all test-current test-vm test-vm-cluster test-training test-compiled test-fast compiled coverage chaos fuzz bench clean distclean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-17s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -78,6 +78,9 @@ test-current: setup-for-vm ## test on Debian 13, in a virtual machine and a chro
 
 test-vm: setup-for-vm ## run only the virtual machine's part: cgroup v2 and systemd
 	@$(BIN)/python -m tests.vm.run --only vm --tests '$(TESTS)' -- $(PYTEST_ARGS)
+
+test-vm-cluster: setup-for-vm ## install, age, reboot and rebuild a cluster in the virtual machine
+	@$(BIN)/python -m tests.vm.cluster
 
 test-training: setup ## run the PyTorch and Ray examples; installs both into .cache
 	@tests/training/run.sh $(PYTEST_ARGS)

@@ -71,6 +71,7 @@ nav:
       - tasks/nested-containers.md
   - Cluster setup:
       - operations/install.md
+      - operations/manual-install.md
       - operations/sizing.md
       - operations/compiled-master.md
       - operations/supported-versions.md
@@ -82,6 +83,7 @@ nav:
       - operations/plans.md
   - Security:
       - operations/security.md
+      - operations/certificates.md
       - operations/access-control.md
       - operations/policy.md
       - operations/threat-model.md

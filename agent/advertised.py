@@ -67,7 +67,9 @@ async def problems(
     if not local:
         return [f"{advertised} is not on this host; check --advertise-ip unless NAT forwards it"]
     found = []
-    if all(ipaddress.ip_address(ip).is_loopback for ip in resolved):
+    # Debian gives the host's own name this address, which says nothing about other hosts' DNS.
+    is_alias = not info.ip and resolved == ["127.0.1.1"] and listening.ip in ("0.0.0.0", "::")
+    if not is_alias and all(ipaddress.ip_address(ip).is_loopback for ip in resolved):
         masters = await _resolve(master_host)
         if masters and not any(map(_is_local, masters)):
             found.append(f"{advertised} is loopback, but the master is at {master_host}; set --ip")

@@ -78,14 +78,23 @@ class Guest:
     def __exit__(self, *_: object) -> None:
         self._cleanup.close()
 
+    @property
+    def files(self) -> Path:
+        """The directory whose contents are laid over the guest's root."""
+        return self._scratch / "upper"
+
     def run_in_chroot(self, script: str, within_s: float) -> Result:
         """Run a shell script on the host's kernel, in private namespaces."""
         command = [ROOT / "tools" / "isolated.sh", "unshare", "--mount", "--uts", "--ipc"]
         command += [SCRIPTS / "enter.sh", CACHE / "root", self._scratch, "sh", "-c", script]
         return _run(command, within_s, self._echo, self._interrupted)
 
-    def run_in_vm(self, script: str, within_s: float) -> Result:
-        """Boot, run a shell script as a systemd service, and power off."""
+    def run_in_vm(self, script: str, within_s: float, *, own_time: bool = False) -> Result:
+        """Boot, run a shell script as a systemd service, and power off.
+
+        With `own_time`, an emulated machine's clock counts instructions, so that default timeouts
+        hold however slow the emulation is.
+        """
         upper, payload = self._scratch / "upper", self._scratch / "payload.tar"
         (upper / "payload.sh").write_text(script)
         subprocess.run(["tar", "-C", upper, "-cf", payload, "."], check=True)
@@ -94,6 +103,8 @@ class Guest:
         # Tests of disk limits need /tmp on a disk.
         options += " systemd.mask=tmp.mount"
         command = _qemu(accelerator(), options)
+        if own_time and accelerator() == "tcg":
+            command += ["-icount", "shift=0,sleep=off"]
         command += ["-initrd", CACHE / "initrd"]
         command += ["-drive", f"file={CACHE / 'disk.img'},format=raw,if=virtio,snapshot=on"]
         command += ["-drive", f"file={payload},format=raw,if=virtio,readonly=on"]
@@ -124,7 +135,7 @@ def _qemu(accel: str, options: str) -> list[str | Path]:
     # With a thread per emulated CPU, the kernel can crash while it patches its own code.
     accel, cpu = ("kvm", "host") if accel == "kvm" else ("tcg,thread=single", "Nehalem")
     return [
-        *("qemu-system-x86_64", "-accel", accel, "-cpu", cpu, "-m", "4096", "-smp", "2"),
+        *("qemu-system-x86_64", "-accel", accel, "-cpu", cpu, "-m", "6144", "-smp", "2"),
         *("-display", "none", "-no-reboot", "-nodefaults", "-serial", "stdio"),
         *("-device", "virtio-rng-pci", "-kernel", CACHE / "kernel"),
         *("-append", f"console=ttyS0 panic=-1 {options}"),

@@ -1,4 +1,4 @@
-"""The shipped units, installed as docs/operations/install.md says, with the system's dockerd."""
+"""The shipped units, installed as manual-install.md says, with the system's dockerd."""
 
 from __future__ import annotations
 

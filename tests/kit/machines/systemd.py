@@ -125,6 +125,7 @@ class Machine:
         command = ["nsenter", f"--target={self._network_pid}", "--net"]
         # Only the child enters the groups, because systemd must be alone in its root group.
         command += ["unshare", "--mount", "--uts", "--ipc", "--pid", "--kill-child"]
+        command = ["setpriv", "--pdeathsig", "KILL", *command]
         command += ["sh", "-ec", f'{enter}exec unshare --cgroup sh "$@"', "sh"]
         command += [Path(__file__).with_name("boot.sh"), self.root, self.name, ROOT]
         command.append(sysconfig.get_path("purelib"))

@@ -17,7 +17,14 @@ _RECHECK_S: Final = 5.0
 
 def require_launch(caller: Caller, version: Version) -> None:
     """Raise Forbidden unless the caller may launch a version."""
-    caller.require(Action.REGISTER_FRAMEWORKS, version.role)
+    try:
+        caller.require(Action.REGISTER_FRAMEWORKS, version.role)
+    except Forbidden as error:
+        if version.role != "*":
+            raise
+        # The job probably names no role, and identities from 0.2.0 have no default role.
+        hint = "set the job's role, or get a default role by having the identity issued again"
+        raise Forbidden(f"{error.message}; {hint}", **error.fields) from None
     caller.require(Action.WATCH_CELL_STATE, version.role)
     authorize_task(caller, template_of(version), version.user)
 

@@ -14,6 +14,7 @@ from mesos_py.base.address import Address, parse_address
 from mesos_py.cli.commands.setup.daemon import HTTP_PORT, ISSUER_FILE, Daemon, listen_ip, new_key
 from mesos_py.cli.commands.setup.host import Host, pass_host
 from mesos_py.cli.commands.setup.options import daemon_options, read_token, refuse_with_undo
+from mesos_py.config.flags import print_warning
 from mesos_py.errors import Conflict, InvalidValue, MasterUnreachable, Refused
 from mesos_py.security.directory import configs
 from mesos_py.security.directory.ca import now
@@ -124,6 +125,12 @@ def _install(agent: Daemon, token: JoinToken | None, wait_s: float) -> None:
     agent.start()
     agent.wait_until(port_file.exists, "register with a master", wait_s)
     click.echo(f"The agent {name} is running and has registered.")
+    with contextlib.suppress(OSError):
+        if not configs.is_loopback(name) and configs.is_loopback(ip := socket.gethostbyname(name)):
+            print_warning(
+                f"{name} is {ip} on this host, so other hosts cannot reach a task that listens on "
+                "that name; put the host's real address in /etc/hosts"
+            )
 
 
 def _obtain(agent: Daemon, token: JoinToken | None, wait_s: float) -> tuple[bytes, client.Reply]:
