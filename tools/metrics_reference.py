@@ -12,7 +12,7 @@ from unittest.mock import Mock
 
 from agent.api.http.server import AgentHttp
 from agent.usage.statistics import STATISTICS, Kind
-from master.api.metrics import catalog
+from master.api.metrics import catalog, ensemble, protections
 from master.api.metrics.agents import MAX_SERIES
 from master.api.metrics.role_metrics import MAX_FRAMEWORKS
 from mesos_py.security.metrics import security_families
@@ -101,7 +101,14 @@ may view, unless its identity was issued with `--metrics`.
 
 ### Process
 
-{_table(catalog.PROCESS)}
+{_table(catalog.PROCESS | protections.HELP)}
+
+### ZooKeeper and the election
+
+Every master with `--zk` exports its own view. `own` is `true` for the exporting master.
+[Monitoring](../operations/monitoring.md#zookeeper) lists the values of `state`.
+
+{_table(ensemble.HELP)}
 
 ### Leader
 

@@ -23,7 +23,9 @@ from agent.core.agent import AgentCore
 from agent.usage.collector import UsageCollector, UsageOf
 from agent.usage.exporter import families
 from mesos_py.base.clock import Now, SystemClock
+from mesos_py.config.flags import size_bytes
 from mesos_py.http.jsonpb import as_object
+from mesos_py.security.guard import Guard, Realm
 from mesos_py.security.metrics import security_families
 from mesos_py.telemetry.host import HostMetrics
 from mesos_py.telemetry.metrics import Metrics, rendered
@@ -65,10 +67,7 @@ def serve_operator_api(
     usage = UsageCollector(state, usage_of, clock)
     stack.push_async_callback(usage.close)
     _watch(core, metrics)
-    isolators = startup.flags.get("isolation", "").split(",")
-    metrics.gauge("cgroups_isolation", "Whether the agent uses the cgroups isolator").set(
-        any(name.strip().partition("/")[0] == "cgroups" for name in isolators)
-    )
+    _watch_protections(startup.flags, http.logins.guard, metrics)
     host = HostMetrics(PREFIX, Path(state.settings.work_dir))
 
     def read_metrics() -> dict[str, float]:
@@ -115,6 +114,31 @@ def usage_reader(launcher: Launcher, docker: DockerLauncher | None) -> UsageOf:
         return launcher.isolator_runner.read_usage(container_id)
 
     return used
+
+
+def _watch_protections(flags: Mapping[str, str], guard: Guard, metrics: Metrics) -> None:
+    """Export the settings that protect tenants from each other, which `doctor` checks."""
+    isolators = flags.get("isolation", "").split(",")
+    metrics.gauge("cgroups_isolation", "Whether the agent uses the cgroups isolator").set(
+        any(name.strip().partition("/")[0] == "cgroups" for name in isolators)
+    )
+    metrics.gauge("container_pids_limit", "Configured process limit per container, or 0").set(
+        int(flags.get("cgroups_pids_limit", "0"))
+    )
+    metrics.gauge("disk_quota_enforced", "Whether containers over their disk quota are killed").set(
+        flags.get("enforce_container_disk_quota") == "true"
+    )
+    metrics.gauge("default_disk_quota_bytes", "Quota of containers that request no disk, or 0").set(
+        size_bytes.parse(flags.get("container_disk_default_quota", "0B"))
+    )
+    metrics.gauge("logins_required", "Whether both reading and writing need a login").set(
+        guard.realms >= {Realm.READ, Realm.WRITE}
+    )
+    metrics.watch(
+        "default_deny",
+        "Whether the ACLs deny whatever no rule allows",
+        lambda: not guard.policy.authorizer.permissive,
+    )
 
 
 def _watch(core: AgentCore, metrics: Metrics) -> None:

@@ -11,7 +11,10 @@ import pytest
 
 from master.api.http.metrics import http_families
 from master.api.metrics import catalog
+from master.api.metrics.ensemble import EnsembleMonitor
 from master.api.metrics.exporter import PREFIX, MasterMetrics
+from master.api.metrics.protections import protection_families
+from mesos_py.security.guard import Guard
 from mesos_py.security.metrics import security_families
 from tests.kit.master.core import World
 from tests.kit.metrics import REFERENCE, documented
@@ -61,6 +64,8 @@ def test_new_leader_exports_each_documented_metric_once(tmp_path):
     election = Mock(shell=Mock(core=SimpleNamespace(cluster=World().cluster)))
     families = [
         *MasterMetrics(election, tmp_path).families(),
+        *EnsembleMonitor().families(),
+        *protection_families(Guard()),
         *http_families(Mock(answered={})),
         *security_families(PREFIX, Mock()),
     ]

@@ -1,0 +1,54 @@
+"""Find the certificate of a chain that expires first."""
+
+from __future__ import annotations
+
+import asyncio
+import ssl
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from mesos_py.security.guard import peer_chain
+from mesos_py.security.tls.contexts import Tls
+
+if TYPE_CHECKING:
+    from cryptography import x509
+
+_X509_V_ERR_CERT_HAS_EXPIRED: Final = 10
+
+
+class Expiry(NamedTuple):
+    """When a chain expires. `authority` is the subject of a CA that expires first, or ""."""
+
+    expires_s: float
+    authority: str = ""
+
+
+def own_expiry(tls: Tls) -> Expiry:
+    """Return the expiry of an identity, which may consist of trusted CAs alone."""
+    return Expiry(
+        tls.expires_s, _authority([*tls.chain[1:], *tls.trust.authorities], tls.expires_s)
+    )
+
+
+def server_expiry(tls: Tls, connection: ssl.SSLSocket | ssl.SSLObject) -> Expiry:
+    """Return the expiry of a server's chain, up to a CA that `tls` trusts. Raises InvalidValue."""
+    from mesos_py.security.tls import certificates, chains
+
+    pem = peer_chain(asyncio.BaseTransport({"ssl_object": connection})) or b""
+    sent = certificates.parse_certificates("certificate", "the server's", pem)
+    # Without a path, an extra certificate may be an obsolete one that verification ignored.
+    path = tls.trust.path(sent) or sent[:1]
+    expires_s = chains.expiry_s(path)
+    return Expiry(expires_s, _authority(path[1:], expires_s))
+
+
+def is_expiry_error(error: BaseException) -> bool:
+    """Return whether a handshake failed because the server's chain has expired."""
+    return getattr(error, "verify_code", None) == _X509_V_ERR_CERT_HAS_EXPIRED
+
+
+def _authority(authorities: Sequence[x509.Certificate], expires_s: float) -> str:
+    for each in authorities:
+        if each.not_valid_after_utc.timestamp() == expires_s:
+            return each.subject.rfc4514_string()
+    return ""
