@@ -20,6 +20,16 @@ groups:
           summary: "Master {{ $labels.instance }} cannot be scraped"
           description: "Start the master, or see the error on Prometheus's targets page."
 
+      - alert: MesosPyMasterNotInElection
+        expr: |
+          max by (master) (mesos_py_master_election_candidate) == 0
+          unless on () up{job="mesos-py-master"} == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Master {{ $labels.master }} has left the election"
+          description: "Start the master, or check its connection to ZooKeeper. If you removed it, restart the other masters one at a time."
+
       - alert: MesosPyFrequentFailovers
         expr: max(mesos_py_master_epoch) - min(min_over_time((mesos_py_master_epoch > 0)[30m:1m])) >= 3
         labels: {severity: warning}
@@ -36,6 +46,37 @@ groups:
         annotations:
           summary: "Registry writes take {{ $value | humanizeDuration }}"
           description: "Check the disks of ZooKeeper, or of a standalone master."
+
+      - alert: MesosPyRegistrySuspect
+        expr: mesos_py_master_registry_suspect > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "The registry of {{ $labels.instance }} is empty, out of date or from another cluster"
+          description: "Run `mesos-py registry restore FILE` or `mesos-py registry accept`. See docs/operations/lost-registry.md."
+
+      - alert: MesosPyRegistryUnused
+        expr: mesos_py_master_registry_unused > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Master {{ $labels.instance }} uses ZooKeeper, but also has an unused SQLite registry"
+          description: "Restore that registry into ZooKeeper, or move it away if it is obsolete. See docs/operations/lost-registry.md."
+
+      - alert: MesosPyBackupFailing
+        expr: mesos_py_master_backup_failing > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Master {{ $labels.instance }} cannot back up the registry"
+          description: "Check the space and permissions of --backup-dir. The master's log has the cause."
+
+      - alert: MesosPyBackupOld
+        expr: time() - max(mesos_py_master_backup_last_success_timestamp_seconds) > 2 * 86400
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "No master has backed up the registry for two days"
+          description: "Check the leader's --backup-dir, backup interval and log."
 
       - alert: MesosPyHistoryFailing
         expr: |
@@ -57,6 +98,34 @@ groups:
         annotations:
           summary: "{{ or $labels.hostname $labels.instance }} had an internal error"
           description: "Report the traceback in its log as a bug."
+
+  - name: mesos-py-zookeeper
+    rules:
+      - alert: MesosPyZooKeeperServerDown
+        expr: min by (server) (mesos_py_master_zookeeper_server_up) == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "ZooKeeper server {{ $labels.server }} does not serve every master"
+          description: "`mesos-py doctor` gives the reason. Without a majority of the servers, no master can lead."
+
+      - alert: MesosPyZooKeeperVersionUnsafe
+        expr: max by (server) (mesos_py_master_zookeeper_server_unsafe_version) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "ZooKeeper server {{ $labels.server }} runs a version that can lose committed writes"
+          description: "Upgrade ZooKeeper to 3.9.4 or newer, one server at a time."
+
+      - alert: MesosPyZooKeeperCertificateExpiring
+        expr: |
+          min by (server) (mesos_py_master_zookeeper_server_certificate_expiry_seconds) - time() < 30 * 86400
+          or mesos_py_master_zookeeper_client_certificate_expiry_seconds - time() < 30 * 86400
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The ZooKeeper certificate chain of {{ or $labels.server $labels.instance }} expires in {{ $value | humanizeDuration }}"
+          description: "Renew the certificate or its CA. Restart ZooKeeper servers one at a time."
 
   - name: mesos-py-agents
     rules:
@@ -184,7 +253,17 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The certificate chain of {{ or $labels.hostname $labels.instance }} expires in {{ $value | humanizeDuration }}"
-          description: "Renew it with `mesos-py security issue`, or rotate the CA if that is expiring."
+          description: "`mesos-py doctor` says whether the certificate or a CA expires, and how to renew it."
+
+      - alert: MesosPyCertificateRenewalFailing
+        expr: |
+          mesos_py_master_certificate_renewal_failing > 0
+          or mesos_py_agent_certificate_renewal_failing > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ or $labels.hostname $labels.instance }} cannot renew its certificate"
+          description: "The daemon's log has the cause. Correct it before the certificate expires."
 
       - alert: MesosPySecuritySettingsStale
         expr: |

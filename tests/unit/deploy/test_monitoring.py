@@ -12,6 +12,8 @@ from tests.kit.prometheus import SHIPPED, dashboard_queries
 
 pytestmark = pytest.mark.long
 
+# A 90-day certificate just before its automatic renewal.
+HALF_LIFE = f"{45 * 86400}+0"
 # Series by name, in promtool's notation: START+STEP for each minute.
 HEALTHY = {
     'up{job="mesos-py-master"}': "1+0",
@@ -31,6 +33,7 @@ HEALTHY = {
     'master_resources{resource="cpus",state="offered"}': "2+0",
     'master_task_states_total{state="TASK_FINISHED"}': "0+10",
     'master_task_states_total{state="TASK_FAILED"}': "0+2",
+    'master_election_candidate{master="m2"}': "1+0x9 0 0 1+0",
     "master_job_storage_limit_bytes": "100+0",
     'master_job_missed_runs_total{name="nightly",instance="m1"}': "3+0x4 stale _",
     'master_job_failures_total{name="once",type="batch"}': "0+5",
@@ -40,6 +43,11 @@ FAULTS = [
     ("NoLeader", {"master_leading": "0+0"}),
     ("NoLeader", {"master_leading": "_"}),
     ("MasterDown", {'up{job="mesos-py-master"}': "0+0"}),
+    ("MasterNotInElection", {'master_election_candidate{master="m2"}': "0+0"}),
+    (
+        "MasterDown",
+        {'master_election_candidate{master="m2"}': "0+0", 'up{job="mesos-py-master"}': "0+0"},
+    ),
     ("FrequentFailovers", {"master_epoch": "7+1"}),
     ("RegistrySlow", {"master_registry_write_seconds_total": "0+20"}),
     ("HistoryFailing", {"master_history_write_failures_total": "0+1"}),
@@ -80,6 +88,31 @@ for alert, name, good, bad in (
 ):
     HEALTHY[f"master_job_{name}"] = good
     FAULTS.append((f"Job{alert}", {f"master_job_{name}": bad}))
+for alert, name, good, bad in (
+    ("RegistrySuspect", "registry_suspect", "0+0", "1+0"),
+    ("RegistryUnused", "registry_unused", "0+0", "1+0"),
+    ("BackupFailing", "backup_failing", "0+0", "1+0"),
+    ("BackupOld", 'backup_last_success_timestamp_seconds{instance="m1"}', "-86400+0", "-200000+0"),
+    ("ZooKeeperServerDown", 'zookeeper_server_up{server="z",instance="m1"}', "1+0x9 0 1+0", "0+0"),
+    ("ZooKeeperVersionUnsafe", 'zookeeper_server_unsafe_version{server="z"}', "0+0", "1+0"),
+    (
+        "ZooKeeperCertificateExpiring",
+        "zookeeper_server_certificate_expiry_seconds",
+        HALF_LIFE,
+        "9+0",
+    ),
+    (
+        "ZooKeeperCertificateExpiring",
+        "zookeeper_client_certificate_expiry_seconds",
+        HALF_LIFE,
+        "9+0",
+    ),
+):
+    HEALTHY[f"master_{name}"] = good
+    FAULTS.append((alert, {f"master_{name}": bad}))
+# A standby that led long ago, and that reaches ZooKeeper even when m1 does not.
+HEALTHY['master_backup_last_success_timestamp_seconds{instance="m2"}'] = "-900000+0"
+HEALTHY['master_zookeeper_server_up{server="z",instance="m2"}'] = "1+0"
 for daemon in ("master", "agent"):
     for alert, name, good, bad in (
         ("DiskLow", "work_dir_free_bytes", "50+0", "4+0"),
@@ -87,7 +120,8 @@ for daemon in ("master", "agent"):
         ("DescriptorsLow", "open_fds", "50+0", "90+0"),
         ("ClockSkew", "time_seconds", "1+60", "-20+60"),
         ("DaemonRestarting", "start_time_seconds", "0+0x20 1+0", "0+60"),
-        ("CertificateExpiring", "security_certificate_expiry_seconds", "9000000+0", "90000+0"),
+        ("CertificateExpiring", "security_certificate_expiry_seconds", HALF_LIFE, "90000+0"),
+        ("CertificateRenewalFailing", "certificate_renewal_failing", "1+0x9 0+0", "1+0"),
         ("SecuritySettingsStale", "security_stale_settings", "0+0", "1+0"),
         ("AuditRecordsLost", "security_lost_audit_records_total", "3+0", "0+1"),
     ):
@@ -147,7 +181,7 @@ def test_queries_name_only_real_metrics_and_labels():
     known = {name: labels for name, (_, labels) in documented().items()} | {"up": set()}
     for query in (*dashboard_queries(), *(each["expr"] for each in rules())):
         # Remove strings, function names and keywords.
-        rest = re.sub(r'".*?"|\w+\(|\b(sum|max|by|on|or|unless|offset)\b', " ", query)
+        rest = re.sub(r'".*?"|\w+\(|\b(sum|min|max|by|on|or|unless|offset)\b', " ", query)
         words = set(re.findall(r"\b[a-z]\w*", rest))
         names = words & known.keys()
         assert names, query
