@@ -6,10 +6,17 @@ import socket
 
 import pytest
 
-from tests.kit.cluster import LOOPBACK
+from tests.kit.cluster import LOOPBACK, ON
 from tests.kit.metrics import assert_documented
 from tests.kit.security import SecureCluster, request
 from tests.kit.waiting import until
+
+LIMITS = {
+    "isolation": "disk",
+    "cgroups_pids_limit": "100",
+    "enforce_container_disk_quota": ON,
+    "container_disk_default_quota": "1GB",
+}
 
 
 @pytest.fixture(scope="module")
@@ -39,10 +46,18 @@ def test_healthy_cluster_has_no_problem_or_skipped_check(cluster):
     assert "cgroups" in checks(rows, "warning", "agent a")
 
 
+def test_secure_cluster_with_default_settings_lacks_limits_and_separate_roles(cluster):
+    rows = [r for r in doctor(cluster)[1] if r["check"] == "tenants" and r["subject"] != "agent b"]
+    wanted = ("2 tenants share", "no process limit", "disk quotas are not", "no default disk quota")
+    for row, start in zip(rows, wanted, strict=True):
+        assert row["status"] == "warning"
+        assert row["message"].startswith(start)
+
+
 def test_tenant_is_told_which_checks_could_not_run(cluster):
     code, rows = doctor(cluster, principal="alice")
     assert code == 5
-    assert checks(rows, "skipped", "agent a") == {"cgroups", "disk", "descriptors"}
+    assert checks(rows, "skipped", "agent a") == {"cgroups", "disk", "descriptors", "tenants"}
     assert checks(rows, "ok", "agent a") >= {"reachability", "clock", "certificate", "policy"}
     assert "alice" not in (cluster.directory / "a.audit").read_text()
 
@@ -56,7 +71,7 @@ def test_closed_port_failing_script_and_expiring_certificate_are_problems(cluste
     with socket.socket() as closed:
         closed.bind((LOOPBACK, 0))
         port = str(closed.getsockname()[1])
-        agent = cluster.agent("b", advertise_port=port, health_script="/bin/false")
+        agent = cluster.agent("b", advertise_port=port, health_script="/bin/false", **LIMITS)
         cluster.authority.issue_daemon("agent", "b", ["b"], datetime.timedelta(days=2))
         agent.start()
         try:
@@ -68,5 +83,6 @@ def test_closed_port_failing_script_and_expiring_certificate_are_problems(cluste
             agent.stop()
     assert code == 1
     assert checks(rows, "problem", "agent b") == {"reachability", "health", "certificate"}
+    assert "tenants" in checks(rows, "ok", "agent b")
     assert checks(rows, "problem", "agent a") == set()
     assert [row["check"] for row in rows if row["subject"] == "new/work"] == ["disk"]

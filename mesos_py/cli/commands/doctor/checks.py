@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterator, Mapping
-from typing import Final, NamedTuple
+from typing import Final
 
 from mesos_py.base.human_units import format_duration, format_size
+from mesos_py.cli.commands.doctor import certificates, registry, tenants, zookeeper
 from mesos_py.cli.commands.doctor.facts import (
     Agent,
     Cluster,
@@ -17,15 +18,20 @@ from mesos_py.cli.commands.doctor.facts import (
     Unknown,
     Values,
 )
-from mesos_py.cli.commands.doctor.findings import Finding, Status
-
-OK, SKIPPED, WARNING, PROBLEM = Status.OK, Status.SKIPPED, Status.WARNING, Status.PROBLEM
-HERE: Final = "this host"
+from mesos_py.cli.commands.doctor.findings import Finding
+from mesos_py.cli.commands.doctor.verdicts import (
+    HERE,
+    OK,
+    PROBLEM,
+    SKIPPED,
+    WARNING,
+    Verdict,
+    read,
+    skipped,
+)
 
 SKEW_WARNING_S: Final = 2
 SKEW_PROBLEM_S: Final = 15
-EXPIRY_WARNING_DAYS: Final = 30
-EXPIRY_PROBLEM_DAYS: Final = 7
 LOW_DISK_FRACTION: Final = 0.05
 DISK_WARNING_BYTES: Final = 10 << 30
 DISK_PROBLEM_BYTES: Final = 256 << 20
@@ -33,10 +39,12 @@ DISK_PROBLEM_INODES: Final = 5000
 MIN_FD_LIMIT: Final = 4096
 MAX_FD_FRACTION: Final = 0.8
 
-_RENEW: Final = "Renew it with `mesos-py security issue`, or rotate the CA if that is expiring."
 _RAISE_LIMIT: Final = "Set LimitNOFILE=65536 or more in the daemon's unit, or raise `ulimit -n`."
 _FREE_DISK: Final = "Free space and inodes on the work directory's file system, or enlarge it."
 _SEE_LOG: Final = "See the agent's log."
+_EXPIRED: Final = Verdict(
+    PROBLEM, "serves an expired certificate", "Follow the fix of the `certificate` check."
+)
 _HEALTH_FIXES: Final = {
     "work_dir": "Make the work directory writable, and look for disk errors in the kernel log.",
     "disk_space": _FREE_DISK,
@@ -49,14 +57,8 @@ _HEALTH_FIXES: Final = {
 _WITHOUT_HEALTH: Final = frozenset({"0.1.0", "0.2.0"})
 _CLUSTER_CHECKS: Final = (
     *("reachability", "health", "clock", "certificate", "version"),
-    *("policy", "cgroups", "disk", "descriptors"),
+    *("policy", "cgroups", "disk", "descriptors", "tenants"),
 )
-
-
-class Verdict(NamedTuple):
-    status: Status
-    message: str
-    fix: str = ""
 
 
 def check_host(host: Host) -> Iterator[Finding]:
@@ -69,9 +71,10 @@ def check_host(host: Host) -> Iterator[Finding]:
         yield Finding("images", HERE, *verdict)
 
 
-def check_identity(expires_s: float, now_s: float) -> Finding:
-    """Judge the expiry of the caller's own certificate chain."""
-    return Finding("certificate", "this identity", *_expiry(expires_s, now_s))
+def check_identity(name: str, expires_s: float, authority: str, now_s: float) -> Finding:
+    """Judge the expiry of one of the caller's own certificate chains."""
+    verdict = certificates.expiry(expires_s, now_s, certificates.RENEW, authority)
+    return Finding("certificate", name, *verdict)
 
 
 def unusable_identity(error: str) -> Iterator[Finding]:
@@ -87,19 +90,22 @@ def check_cluster(cluster: Cluster, own_version: str, now_s: float) -> Iterator[
     leader = leaders[0] if leaders else Master("", Probe.missing(Unknown("no leader answers")))
     if cluster.error:
         fix = "Check --master and MESOS_PY_IDENTITY, and that the masters and any ZooKeeper run."
+        if any(each.probe.expired for each in cluster.masters):
+            fix = _EXPIRED.fix
         yield Finding("reachability", "leader", PROBLEM, cluster.error, fix)
         yield from _skip_all("agents", "no leader listed them")
     elif not cluster.agents:
         fix = "Start an agent. If one is running, its log says why it cannot register."
         yield Finding("reachability", "agents", WARNING, "found no registered agent to check", fix)
     for gap in cluster.gaps:
-        yield Finding("reachability", "cluster", *_skipped(gap))
+        yield Finding("reachability", "cluster", *skipped(gap))
     if len(leaders) > 1:
         names = ", ".join(each.name for each in leaders)
         fix = "Give all masters the same --zk, and list each only once in --master."
         yield Finding("reachability", "cluster", PROBLEM, f"several leaders: {names}", fix)
     yield Finding("clock", HERE, *_clock(Offset(0, 0), leader.probe.clock))
     yield Finding("version", HERE, *_version(own_version, leader.version))
+    yield from zookeeper.check(cluster, now_s)
     for master in cluster.masters:
         for check, verdict in _master(master, leader, now_s):
             yield Finding(check, master.name, *verdict)
@@ -113,7 +119,12 @@ def check_cluster(cluster: Cluster, own_version: str, now_s: float) -> Iterator[
 
 def _master(master: Master, leader: Master, now_s: float) -> Iterator[tuple[str, Verdict]]:
     probe, metrics = master.probe, master.probe.metrics
-    if error := master.error or probe.error:
+    if probe.expired:
+        yield "reachability", _EXPIRED
+    elif master.error and master.remembered:
+        fix = "Start the master. If you removed it for good, restart the others one at a time."
+        yield "reachability", Verdict(PROBLEM, f"has left the election; {master.error}", fix)
+    elif error := master.error or probe.error:
         fix = "Start the master, and check its certificate and the firewall for both its ports."
         yield "reachability", Verdict(PROBLEM, error, fix)
     else:
@@ -123,6 +134,9 @@ def _master(master: Master, leader: Master, now_s: float) -> Iterator[tuple[str,
         yield "version", _version(master.version, leader.version)
     yield "policy", _master_policy(metrics, leader.probe.metrics)
     yield from _process(probe, now_s)
+    yield from registry.of_master(master, now_s)
+    for verdict in tenants.of_master(probe):
+        yield "tenants", verdict
     # A master without --work-dir reports its process but no disk.
     if isinstance(metrics, Unknown) or "max_fds" not in metrics or "work_dir_inodes" in metrics:
         yield "disk", _disk(metrics)
@@ -156,22 +170,30 @@ def _agent(agent: Agent, leader: Master, now_s: float) -> Iterator[tuple[str, Ve
     yield from _process(probe, now_s)
     yield "disk", _disk(probe.metrics)
     yield "cgroups", _isolation(probe.metrics)
+    for verdict in tenants.of_agent(probe):
+        yield "tenants", verdict
 
 
 def _agent_reachability(agent: Agent) -> Iterator[Verdict]:
     record, probe = agent.record, agent.probe
+    if probe.expired:
+        yield _EXPIRED
+        return
     if record.state != "connected":
         status = WARNING if record.deactivated else PROBLEM
         state = f"is {record.state}" + (" and deactivated" if record.deactivated else "")
         if probe.error:
-            fix = "Restore the agent, or run `mesos-py gone AGENT` if it will not return."
+            fix = (
+                "Start the agent. If it exits, its log has the cause, such as an expired "
+                "certificate. Run `mesos-py gone AGENT` only if it will not return."
+            )
             yield Verdict(status, f"{state}; {probe.error}", fix)
         else:
             fix = "Run `mesos-py doctor --host` there, and see the agent's log."
             yield Verdict(status, f"{state}, but its address answers this host", fix)
         return
     if isinstance(agent.callback_error, Unknown):
-        yield _skipped(agent.callback_error)
+        yield skipped(agent.callback_error)
     elif agent.callback_error:
         fix = "Open the agent's --port to the masters; check --advertise-ip and its certificate."
         yield Verdict(PROBLEM, f"the leader cannot call it: {agent.callback_error}", fix)
@@ -183,13 +205,8 @@ def _agent_reachability(agent: Agent) -> Iterator[Verdict]:
 
 
 def _process(probe: Probe, now_s: float) -> Iterator[tuple[str, Verdict]]:
-    if isinstance(probe.expires_s, Unknown):
-        yield "certificate", _skipped(probe.expires_s)
-    elif probe.expires_s is not None:
-        # The metric also covers the authorities above the certificate.
-        chain = _read(probe.metrics, "security_certificate_expiry_seconds")
-        known = [] if isinstance(chain, Unknown) else chain
-        yield "certificate", _expiry(min([probe.expires_s, *known]), now_s)
+    for verdict in certificates.of_daemon(probe, now_s):
+        yield "certificate", verdict
     yield "descriptors", _descriptors(probe.metrics)
 
 
@@ -198,7 +215,7 @@ def _process(probe: Probe, now_s: float) -> Iterator[tuple[str, Verdict]]:
 
 def _clock(own: Offset | Unknown, leader: Offset | Unknown) -> Verdict:
     if isinstance(own, Unknown):
-        return _skipped(own)
+        return skipped(own)
     if isinstance(leader, Unknown):
         return Verdict(SKIPPED, "the leader's clock is unknown")
     ahead_s, error_s = own.seconds - leader.seconds, own.error_s + leader.error_s
@@ -214,14 +231,6 @@ def _clock(own: Offset | Unknown, leader: Offset | Unknown) -> Verdict:
     return Verdict(OK, f"within {math.ceil(most_s)} s of the leader")
 
 
-def _expiry(expires_s: float, now_s: float) -> Verdict:
-    days = (expires_s - now_s) / 86400
-    message = f"expires in {days:.1f} days" if days > 0 else "has expired"
-    if days >= EXPIRY_WARNING_DAYS:
-        return Verdict(OK, message)
-    return Verdict(PROBLEM if days < EXPIRY_PROBLEM_DAYS else WARNING, message, _RENEW)
-
-
 def _version(own: str, leader: str) -> Verdict:
     if not own or not leader:
         return Verdict(SKIPPED, "the leader's version is unknown" if own else "it is unknown")
@@ -232,9 +241,9 @@ def _version(own: str, leader: str) -> Verdict:
 
 
 def _master_policy(metrics: Values, leader: Values) -> Verdict:
-    own, wanted = (_read(each, "security_policy_version") for each in (metrics, leader))
+    own, wanted = (read(each, "security_policy_version") for each in (metrics, leader))
     if isinstance(own, Unknown):
-        return _skipped(own)
+        return skipped(own)
     if isinstance(wanted, Unknown):
         return Verdict(SKIPPED, "the leader's policy version is unknown")
     if own != wanted:
@@ -269,9 +278,9 @@ def _stale_settings(metrics: Values) -> Verdict | None:
 
 def _disk(metrics: Values) -> Verdict:
     names = ("size_bytes", "free_bytes", "inodes", "free_inodes")
-    values = _read(metrics, *(f"work_dir_{name}" for name in names))
+    values = read(metrics, *(f"work_dir_{name}" for name in names))
     if isinstance(values, Unknown):
-        return _skipped(values)
+        return skipped(values)
     size, free, inodes, free_inodes = map(int, values)
     if not size:
         return Verdict(SKIPPED, "the file system reports no size")
@@ -287,9 +296,9 @@ def _disk(metrics: Values) -> Verdict:
 
 
 def _descriptors(metrics: Values) -> Verdict:
-    values = _read(metrics, "open_fds", "max_fds")
+    values = read(metrics, "open_fds", "max_fds")
     if isinstance(values, Unknown):
-        return _skipped(values)
+        return skipped(values)
     used, limit = map(int, values)
     if used > limit * MAX_FD_FRACTION:
         return Verdict(PROBLEM, f"{used} of {limit} are in use", _RAISE_LIMIT)
@@ -303,9 +312,9 @@ def _fd_limit(limit: int) -> Verdict:
 
 
 def _isolation(metrics: Values) -> Verdict:
-    values = _read(metrics, "cgroups_isolation")
+    values = read(metrics, "cgroups_isolation")
     if isinstance(values, Unknown):
-        return _skipped(values)
+        return skipped(values)
     if values[0]:
         return Verdict(OK, "uses the cgroups isolator")
     fix = "Add cgroups to the agent's --isolation."
@@ -326,7 +335,7 @@ def _image_support(host: Host) -> Iterator[Verdict]:
 
 def _controllers(writable: Mapping[str, bool] | Unknown) -> Verdict:
     if isinstance(writable, Unknown):
-        return _skipped(writable)
+        return skipped(writable)
     if missing := [name for name in ("cpu", "memory") if name not in writable]:
         fix = "Mount /sys/fs/cgroup, and enable the controllers on the kernel command line."
         return Verdict(PROBLEM, f"missing controllers: {', '.join(missing)}", fix)
@@ -334,19 +343,6 @@ def _controllers(writable: Mapping[str, bool] | Unknown) -> Verdict:
         fix = "Mount /sys/fs/cgroup read-write, which --isolation cgroups needs."
         return Verdict(PROBLEM, "the cgroup file system is read-only", fix)
     return Verdict(OK, "the cpu and memory controllers are mounted read-write")
-
-
-def _read(metrics: Values, *names: str) -> list[float] | Unknown:
-    if isinstance(metrics, Unknown):
-        return metrics
-    if not all(name in metrics for name in names):
-        return Unknown("it does not report this", "Upgrade it, or wait until it has started.")
-    values = [metrics[name] for name in names]
-    return values if all(map(math.isfinite, values)) else Unknown("it cannot measure this")
-
-
-def _skipped(unknown: Unknown) -> Verdict:
-    return Verdict(SKIPPED, unknown.reason, unknown.fix)
 
 
 def _skip_all(subject: str, reason: str) -> Iterator[Finding]:

@@ -7,13 +7,15 @@ import contextlib
 from collections import Counter
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
 from functools import partial
 from typing import Final, TypeAlias
 
 from mesos_py.base.address import Address, MasterAddress
 from mesos_py.cli.commands.doctor.facts import Agent, Cluster, Master, Probe, Unknown
-from mesos_py.cli.commands.doctor.probe import DENIED, NO_ANSWER, Prober
+from mesos_py.cli.commands.doctor.probe import DENIED, Prober
 from mesos_py.election.parse import SESSION_TIMEOUT_S, parse_where
+from mesos_py.election.zookeeper.members import probe_members
 from mesos_py.election.zookeeper.url import ZooKeeperUrl
 from mesos_py.errors import MesosPyError, Refused
 from mesos_py.operator import OperatorClient
@@ -39,6 +41,12 @@ class Survey:
         self._connect = partial(OperatorClient, timeout_s=timeout_s, identity=identity)
         self._prober = Prober(identity, timeout_s)
 
+    @property
+    def zookeeper_identity(self) -> Identity | None:
+        """The identity that ?identity= names in a ZooKeeper URL, if any."""
+        where = self._where
+        return where.identity if isinstance(where, ZooKeeperUrl) and where.identity_dir else None
+
     def run(self, is_wanted: Callable[[Record], bool]) -> Cluster:
         """Inspect the masters and the wanted agents."""
         found = Cluster()
@@ -51,10 +59,13 @@ class Survey:
             except MesosPyError as error:
                 found.error = error.message
             found.masters = list(pool.map(self._inspect_master, self._list_masters(found)))
+            if leader is not None and not any(each.leading for each in found.masters):
+                found.masters.append(self._inspect_master(leader))
+            found.masters += self._inspect_unlisted(pool, found.masters)
+            if isinstance(self._where, ZooKeeperUrl):
+                found.members = asyncio.run(probe_members(self._where, self._timeout_s))
             if leader is None:
                 return found
-            if not any(each.leading for each in found.masters):
-                found.masters.append(self._inspect_master(leader))
             if any(each.leading and each.probe.metrics is DENIED for each in found.masters):
                 # Agents enforce the same policy, and each would audit a denial.
                 self._prober.may_read_metrics = False
@@ -71,6 +82,19 @@ class Survey:
             found.gaps.append(Unknown("ZooKeeper did not list the masters"))
             return ()
 
+    def _inspect_unlisted(self, pool: ThreadPoolExecutor, listed: Sequence[Master]) -> list[Master]:
+        """Inspect the further masters that the listed ones have seen in the election."""
+        seen = [each for master in listed for each in master.probe.candidates]
+        present = {each.address for each in seen if each.present}
+        unlisted = {each.address for each in seen}.difference(*(each.addresses for each in listed))
+        has_leader = any(each.leading for each in listed)
+        return [
+            replace(each, remembered=each.address not in present)
+            for each in pool.map(self._inspect_master, sorted(unlisted))
+            # A leader of an older release does not report which candidate it is.
+            if not (each.leading and has_leader)
+        ]
+
     def _inspect_master(self, address: Address) -> Master:
         name = f"master {address}"
         try:
@@ -79,11 +103,13 @@ class Survey:
                 state = client.execute(op.Call(type=op.Call.GET_MASTER)).get_master
                 port = _http_port(client, address, state)
         except MesosPyError as error:
-            return Master(name, Probe.missing(NO_ANSWER), error=error.message)
+            return Master(
+                name, self._prober.diagnose(address), error=error.message, address=address
+            )
         probe = Probe.missing(Unknown("this standby's HTTP port is unknown", _USE_ZOOKEEPER))
         if port:
             probe = self._prober.probe("master", Address(address.host, port))
-        return Master(name, probe, version, state.leading)
+        return Master(name, probe, version, state.leading, address=address)
 
     def _inspect_agents(
         self,

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import math
 import time
 from collections.abc import Iterator
@@ -60,7 +61,8 @@ def command(
     """Check the cluster or this host, and say what to fix.
 
     The checks cover reachability in both directions, agent health, clocks, certificates, versions,
-    security policies, cgroups, disk space, descriptor limits and image tools. They change nothing.
+    ZooKeeper, the registry and its backups, security policies, the protection of tenants, cgroups,
+    disk space, descriptor limits and image tools. They change nothing.
 
     Exits with 1 if there is a problem, or else with 5 if a check could not run. Warnings do not
     affect the exit code.
@@ -86,17 +88,25 @@ def _check_cluster(master: str, timeout_s: float, names: set[str] | None) -> Ite
     """Check the masters, and all agents or those that advertise one of `names`."""
     from mesos_py.cli.commands.doctor import checks
     from mesos_py.cli.commands.doctor.cluster import Survey
+    from mesos_py.security.expiry import own_expiry
     from mesos_py.security.identity import Identity
+    from mesos_py.telemetry import logs
 
     def is_wanted(record: Record) -> bool:
         return names is None or bool(names & {record.agent_info.ip, record.agent_info.hostname})
 
+    # Without a handler, Python prints connection warnings, which the `zookeeper` check replaces.
+    for logger in ("kazoo", f"{logs.ROOT}.zookeeper"):
+        logging.getLogger(logger).addHandler(logging.NullHandler())
     try:
         identity = Identity.from_environment()
     except MesosPyError as error:
         yield from checks.unusable_identity(error.message)
         return
-    if (tls := identity.tls()) is not None and math.isfinite(tls.expires_s):
-        yield checks.check_identity(tls.expires_s, time.time())
-    cluster = Survey(master, identity, timeout_s).run(is_wanted)
+    survey = Survey(master, identity, timeout_s)
+    own = {"this identity": identity, "this identity for ZooKeeper": survey.zookeeper_identity}
+    for name, each in own.items():
+        if each is not None and (tls := each.tls()) is not None and math.isfinite(tls.expires_s):
+            yield checks.check_identity(name, *own_expiry(tls), time.time())
+    cluster = survey.run(is_wanted)
     yield from checks.check_cluster(cluster, VERSION, time.time())

@@ -6,6 +6,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple, TypeAlias
 
+from mesos_py.base.address import Address, MasterAddress
+from mesos_py.election.zookeeper.members import Member
 from mesos_py.v1 import operator_pb2 as op
 
 
@@ -28,6 +30,14 @@ class Offset(NamedTuple):
     error_s: float
 
 
+class Candidate(NamedTuple):
+    """A master that is or was in the election. `own` marks the master that reports it."""
+
+    address: MasterAddress
+    present: bool
+    own: bool = False
+
+
 @dataclass(frozen=True)
 class Probe:
     """The answers of a daemon's HTTP port. `expires_s` is None without TLS."""
@@ -37,6 +47,13 @@ class Probe:
     metrics: Values
     # Why the port did not answer, if it was tried.
     error: str = ""
+    # The subject of the CA that expires at `expires_s`, or "" if the daemon's certificate does.
+    authority: str = ""
+    # Whether the handshake failed because the daemon's chain has expired.
+    expired: bool = False
+    # What a master knows of ZooKeeper and the election.
+    members: Sequence[Member] = ()
+    candidates: Sequence[Candidate] = ()
 
     @classmethod
     def missing(cls, why: Unknown, error: str = "") -> Probe:
@@ -52,6 +69,15 @@ class Master:
     version: str = ""
     leading: bool = False
     error: str = ""
+    address: Address | None = None
+    # Whether the master is known only because another one remembers it.
+    remembered: bool = False
+
+    @property
+    def addresses(self) -> set[Address]:
+        """The address that was called, and the one that the master advertises."""
+        called = [] if self.address is None else [self.address]
+        return {*called, *(each.address for each in self.probe.candidates if each.own)}
 
 
 @dataclass(frozen=True)
@@ -73,6 +99,8 @@ class Cluster:
     error: str = ""
     # Parts of the cluster that could not be listed.
     gaps: list[Unknown] = field(default_factory=list)
+    # The ZooKeeper servers as this host sees them, if --master is a ZooKeeper URL.
+    members: Sequence[Member] = ()
 
 
 @dataclass(frozen=True)

@@ -5,29 +5,40 @@ from __future__ import annotations
 import contextlib
 import email.utils
 import http.client
+import socket
 import ssl
 import time
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from typing import Final
 
 from prometheus_client.parser import text_string_to_metric_families
+from prometheus_client.samples import Sample
 
-from mesos_py.base.address import Address
-from mesos_py.cli.commands.doctor.facts import Offset, Probe, Unknown, Values
+from mesos_py.base.address import Address, MasterAddress, parse_address
+from mesos_py.cli.commands.doctor.facts import Candidate, Offset, Probe, Unknown
+from mesos_py.election.zookeeper.members import Member, State
+from mesos_py.errors import InvalidValue
+from mesos_py.security.expiry import Expiry, is_expiry_error, server_expiry
 from mesos_py.security.identity import Identity
 from mesos_py.security.tls import tls_errors
+from mesos_py.security.tls.contexts import new_context
 
 NO_ANSWER: Final = Unknown("it does not answer")
 DENIED: Final = Unknown(
     "this identity may not read metrics", "Use an identity issued with --metrics or --admin."
 )
+_EXPIRED: Final = Unknown("its certificate has expired")
+_LABELLED: Final = ("mesos_py_master_zookeeper_", "mesos_py_master_election_candidate")
 _MAX_BYTES: Final = 64 << 20
-_FAILURES: Final = (OSError, ValueError, http.client.HTTPException)
+_FAILURES: Final = (OSError, ValueError, InvalidValue, http.client.HTTPException)
 
 
 class Prober:
     """An HTTP client that threads can share."""
 
     def __init__(self, identity: Identity, timeout_s: float) -> None:
+        self._tls = identity.tls()
         self._context = identity.ssl_context()
         self._headers = identity.headers()
         self._timeout_s = timeout_s
@@ -38,13 +49,45 @@ class Prober:
         try:
             with contextlib.closing(self._connection(address)) as connection:
                 connection.connect()
-                expires_s = None
-                if isinstance(connection.sock, ssl.SSLSocket):
-                    certificate = connection.sock.getpeercert() or {}
-                    expires_s = ssl.cert_time_to_seconds(str(certificate.get("notAfter")))
-                return Probe(_clock(connection), expires_s, self._metrics(connection, kind))
+                expires_s, authority = None, ""
+                if self._tls is not None and isinstance(connection.sock, ssl.SSLSocket):
+                    expires_s, authority = server_expiry(self._tls, connection.sock)
+                found = Probe(_clock(connection), expires_s, {}, authority=authority)
+                return _with_metrics(found, self._metrics(connection, kind))
         except _FAILURES as error:
+            if is_expiry_error(error):
+                return self._expired(address)
             return Probe.missing(NO_ANSWER, f"HTTP port {address.port}: {_describe(error)}")
+
+    def diagnose(self, address: Address) -> Probe:
+        """Check a failing gRPC port for an expired chain, which grpcio does not always name."""
+        try:
+            if self._context is not None:
+                self._handshake(address, self._context)
+        except _FAILURES as error:
+            if is_expiry_error(error):
+                return self._expired(address)
+        return Probe.missing(NO_ANSWER)
+
+    def _expired(self, address: Address) -> Probe:
+        """Find out whether the daemon's certificate or a CA has expired."""
+        # Only an unverified handshake reveals the chain. It sends no credentials and no request.
+        context = new_context(ssl.PROTOCOL_TLS_CLIENT)
+        context.check_hostname = False
+        context.verify_mode = ssl.CERT_NONE
+        expiry = Expiry(0)
+        with contextlib.suppress(*_FAILURES):
+            if (served := self._handshake(address, context)).expires_s <= time.time():
+                expiry = served
+        return Probe(_EXPIRED, expiry.expires_s, _EXPIRED, authority=expiry.authority, expired=True)
+
+    def _handshake(self, address: Address, context: ssl.SSLContext) -> Expiry:
+        assert self._tls is not None
+        with (
+            socket.create_connection((address.host, address.port), self._timeout_s) as plain,
+            context.wrap_socket(plain, server_hostname=address.host) as connection,
+        ):
+            return server_expiry(self._tls, connection)
 
     def _connection(self, address: Address) -> http.client.HTTPConnection:
         host, port, timeout_s = address.host, address.port, self._timeout_s
@@ -52,7 +95,7 @@ class Prober:
             return http.client.HTTPConnection(host, port, timeout=timeout_s)
         return http.client.HTTPSConnection(host, port, timeout=timeout_s, context=self._context)
 
-    def _metrics(self, connection: http.client.HTTPConnection, kind: str) -> Values:
+    def _metrics(self, connection: http.client.HTTPConnection, kind: str) -> list[Sample] | Unknown:
         if not self.may_read_metrics:
             return DENIED
         prefix = f"mesos_py_{kind}_"
@@ -65,14 +108,45 @@ class Prober:
                     return Unknown(f"/metrics: status {response.status}", "See the daemon's log.")
                 lines = response.read(_MAX_BYTES).decode().split("\n")[:-1]
             # The parser is slow, and most lines describe containers or frameworks.
-            wanted = (line for line in lines if line.startswith(prefix) and "{" not in line)
-            return {
-                sample.name.removeprefix(prefix): sample.value
+            wanted = (
+                line for line in lines if line.startswith(_LABELLED if "{" in line else prefix)
+            )
+            return [
+                sample._replace(name=sample.name.removeprefix(prefix))
                 for family in text_string_to_metric_families("\n".join(wanted))
                 for sample in family.samples
-            }
+            ]
         except _FAILURES as error:
             return Unknown(f"/metrics: {_describe(error)}", "See the daemon's log.")
+
+
+def _with_metrics(probe: Probe, samples: Sequence[Sample] | Unknown) -> Probe:
+    if isinstance(samples, Unknown):
+        return replace(probe, metrics=samples)
+    return replace(
+        probe,
+        metrics={each.name: each.value for each in samples if not each.labels},
+        members=list(_members(samples)),
+        candidates=[_candidate(each) for each in samples if each.name == "election_candidate"],
+    )
+
+
+def _members(samples: Sequence[Sample]) -> Iterator[Member]:
+    expiries = {
+        each.labels["server"]: each.value
+        for each in samples
+        if each.name == "zookeeper_server_certificate_expiry_seconds"
+    }
+    for labels in (each.labels for each in samples if each.name == "zookeeper_server_info"):
+        # A newer master may report a state that this release does not know.
+        state = State.__members__.get(labels["state"].upper(), State.UNKNOWN)
+        yield Member(labels["server"], state, labels["version"], expiries.get(labels["server"]))
+
+
+def _candidate(sample: Sample) -> Candidate:
+    address = MasterAddress(*parse_address(sample.labels["master"], "master"))
+    address.http = Address(address.host, int(sample.labels["http_port"]))
+    return Candidate(address, bool(sample.value), sample.labels["own"] == "true")
 
 
 def _clock(connection: http.client.HTTPConnection) -> Offset | Unknown:

@@ -4,12 +4,30 @@ from dataclasses import replace
 
 import pytest
 
+from mesos_py.base.address import MasterAddress
 from mesos_py.cli.commands.doctor.checks import check_cluster, check_host
-from mesos_py.cli.commands.doctor.facts import Agent, Cluster, Host, Master, Offset, Probe, Unknown
+from mesos_py.cli.commands.doctor.facts import (
+    Agent,
+    Candidate,
+    Cluster,
+    Host,
+    Master,
+    Offset,
+    Probe,
+    Unknown,
+)
 from mesos_py.cli.commands.doctor.findings import exit_code, report
+from mesos_py.election.zookeeper.members import Member, State
 from mesos_py.v1 import operator_pb2 as op
 
 DAY, GB = 86400, 1 << 30
+PROTECTIONS = {
+    "logins_required": "login",
+    "default_deny": "default-deny",
+    "container_pids_limit": "--cgroups-pids-limit",
+    "disk_quota_enforced": "--enforce-container-disk-quota",
+    "default_disk_quota_bytes": "--container-disk-default-quota",
+}
 METRICS = {
     "open_fds": 50,
     "max_fds": 65536,
@@ -19,6 +37,8 @@ METRICS = {
     "work_dir_free_inodes": 10**5,
     "cgroups_isolation": 1,
     "security_policy_version": 3,
+    "default_role_tenants": 1,
+    **dict.fromkeys(PROTECTIONS, 1),
 }
 
 
@@ -51,6 +71,9 @@ def faults(findings):
         (agent(probe(ahead_s=4)), "clock warning"),
         (agent(probe(ahead_s=-3600)), "clock problem"),
         (agent(probe(ahead_s=9, error_s=10)), "clock skipped"),
+        (agent(probe(days=44, certificate_renewal_failing=0)), ""),
+        (agent(probe(days=44, certificate_renewal_failing=1)), "certificate warning"),
+        (agent(replace(probe(), expires_s=None)), "tenants warning"),
         (agent(probe(days=29)), "certificate warning"),
         (agent(probe(days=6)), "certificate problem"),
         (agent(probe(security_certificate_expiry_seconds=DAY)), "certificate problem"),
@@ -77,7 +100,10 @@ def faults(findings):
             agent(state="unreachable", deactivated=True),
             "reachability warning, health skipped, policy skipped",
         ),
-        (agent(replace(probe(), metrics={})), "descriptors skipped, disk skipped, cgroups skipped"),
+        (
+            agent(replace(probe(), metrics={})),
+            "descriptors skipped, disk skipped, cgroups skipped, tenants skipped",
+        ),
     ],
 )
 def test_agent_fault_gives_only_its_own_findings_and_exit_code(given, expected):
@@ -94,6 +120,8 @@ def test_agent_fault_gives_only_its_own_findings_and_exit_code(given, expected):
         ({"probe": probe(ahead_s=60)}, "clock problem"),
         ({"probe": probe(work_dir_free_bytes=0)}, "disk problem"),
         ({"probe": probe(history_write_failures_total=2)}, "disk warning"),
+        ({"probe": probe(days=6)}, "certificate problem"),
+        ({"probe": probe(backup_failing=0, backup_last_success_timestamp_seconds=0)}, ""),
         ({"version": "0.9"}, "version warning"),
         ({"error": "refused"}, "reachability problem"),
         ({"leading": True}, "reachability problem"),
@@ -146,3 +174,107 @@ def test_missing_image_tools_and_overlayfs_are_warnings_that_name_the_package():
     findings = list(check_host(host))
     assert faults(findings) == "images warning, images warning"
     assert "`apt-get install tini`" in findings[-2].fix
+
+
+@pytest.mark.parametrize(("gauge", "text"), PROTECTIONS.items())
+def test_missing_protection_is_named_in_a_warning(gauge, text):
+    findings = judge(agent(probe(**{gauge: 0})))
+    assert (faults(findings), exit_code(findings)) == ("tenants warning", 0)
+    assert text in "".join(report(findings, verbose=False))
+
+
+def test_report_of_500_unprotected_agents_is_as_long_as_that_of_one():
+    bare = agent(replace(probe(**dict.fromkeys(PROTECTIONS, 0)), expires_s=None))
+    one, many = (list(report(judge(*[bare] * count), verbose=False)) for count in (1, 500))
+    assert len(one) == len(many)
+
+
+@pytest.mark.parametrize("state", ["connected", "unreachable"])
+def test_agent_with_an_expired_certificate_is_only_told_to_renew(state):
+    seen = replace(Probe.missing(Unknown("expired")), expires_s=-DAY, expired=True)
+    findings = judge(agent(seen, "handshake failed", state=state))
+    reachability, certificate = (each for each in findings if each.fix)
+    assert reachability.message == "serves an expired certificate"
+    assert (certificate.status, certificate.message) == ("problem", "has expired")
+    assert "security issue" in certificate.fix
+
+
+def test_expiring_authority_is_named_instead_of_the_daemons_certificate():
+    (found,) = (f for f in judge(agent(replace(probe(days=9), authority="CN=issuer"))) if f.fix)
+    assert found.message == "its CA (CN=issuer) expires in 9.0 days"
+    assert "security issue" not in found.fix
+
+
+@pytest.mark.parametrize(
+    ("metrics", "expected"),
+    [
+        ({"registry_suspect": 0, "registry_unused": 0}, ""),
+        ({"registry_suspect": 1}, "registry problem"),
+        ({"registry_unused": 1}, "registry warning"),
+        ({"backup_failing": 1}, "backup problem"),
+        ({"backup_failing": 0}, "backup warning"),
+        ({"backup_failing": 0, "backup_last_success_timestamp_seconds": -DAY}, ""),
+        (
+            {"backup_failing": 0, "backup_last_success_timestamp_seconds": -3 * DAY},
+            "backup warning",
+        ),
+        ({"certificate_renewal_failing": 1}, "certificate warning"),
+        ({"zookeeper_client_certificate_expiry_seconds": DAY}, "certificate problem"),
+        ({"default_role_tenants": 2}, "tenants warning"),
+        ({"logins_required": 0, "default_deny": 0}, "tenants warning, tenants warning"),
+    ],
+)
+def test_leader_gauge_gives_only_its_own_finding(metrics, expected):
+    assert faults(judge(agent(), masters=[replace(LEADER, probe=probe(**metrics))])) == expected
+
+
+FOLLOWER = Member("z1", State.FOLLOWER, "3.9.4", 300 * DAY)
+
+
+def masters_that_see(*views):
+    """Return one master for each view of z1, in an ensemble whose other two servers are healthy."""
+    rest = [replace(FOLLOWER, address=name) for name in ("z2", "z3")]
+    return [
+        Master(f"master m{n}", replace(probe(), members=[view, *rest]), "1.0", leading=n == 1)
+        for n, view in enumerate(views, 1)
+    ]
+
+
+@pytest.mark.parametrize(
+    ("member", "expected"),
+    [
+        (FOLLOWER, ""),
+        (replace(FOLLOWER, version="3.9.3"), "zookeeper warning"),
+        (replace(FOLLOWER, version=""), "zookeeper skipped"),
+        (replace(FOLLOWER, expires_s=20 * DAY), "certificate warning"),
+        (replace(FOLLOWER, state=State.STANDALONE), "zookeeper problem"),
+        (Member("z1", State.UNREACHABLE), "zookeeper problem"),
+        (Member("z1", State.NO_QUORUM), "zookeeper problem"),
+        (Member("z1", State.CLOSED), "zookeeper problem"),
+        (Member("z1", State.TLS_FAILED), "zookeeper problem"),
+        (Member("z1", State.CERTIFICATE_EXPIRED), "zookeeper problem, certificate problem"),
+        (Member("z1"), "zookeeper skipped"),
+    ],
+)
+def test_zookeeper_fault_that_three_masters_see_is_reported_once(member, expected):
+    assert faults(judge(agent(), masters=masters_that_see(*[member] * 3))) == expected
+
+
+def test_zookeeper_fault_that_one_master_sees_names_that_master():
+    masters = masters_that_see(FOLLOWER, Member("z1", State.UNREACHABLE), Member("z1"))
+    (found,) = (each for each in judge(agent(), masters=masters) if each.status != "ok")
+    assert found.message == "does not answer (seen from master m2)"
+
+
+def test_two_masters_beside_three_zookeeper_servers_are_a_warning():
+    assert (
+        faults(judge(agent(), masters=masters_that_see(FOLLOWER, FOLLOWER)))
+        == "reachability warning"
+    )
+
+
+def test_standby_that_answers_but_has_left_the_election_is_a_warning():
+    address = MasterAddress("m2", 5060)
+    leader = replace(LEADER, probe=replace(probe(), candidates=[Candidate(address, present=False)]))
+    standby = Master("master m2", probe(), "1.0", address=address)
+    assert faults(judge(agent(), masters=[leader, standby])) == "reachability warning"

@@ -4,6 +4,7 @@ import asyncio
 import email.utils
 import json
 import socket
+import ssl
 import time
 from types import SimpleNamespace
 
@@ -19,6 +20,7 @@ from mesos_py.cli.commands.doctor.facts import Unknown
 from mesos_py.cli.commands.doctor.host import inspect_host
 from mesos_py.cli.commands.doctor.probe import DENIED, Prober
 from mesos_py.security.identity import Identity
+from tests.kit import pki
 
 
 async def probe(status, page):
@@ -87,3 +89,32 @@ def test_unusable_identity_is_a_problem_that_skips_the_cluster(doctor, tmp_path)
 @pytest.mark.parametrize("args", [("--work-dir", "data"), ("--timeout", "0s"), ("--master", "a:b")])
 def test_invalid_option_is_named_in_the_error(doctor, args):
     assert doctor(*args).exception.message.startswith(args[0])
+
+
+@pytest.mark.parametrize("days", [-1, 5])
+@pytest.mark.parametrize(("first", "authority"), [("daemon", ""), ("issuer", "CN=issuer")])
+async def test_probe_finds_the_first_certificate_to_expire(tmp_path, first, authority, days):
+    lifetimes = {"daemon": 90, "issuer": 90, first: days}
+    root = pki.issue("root", ca=True)
+    issuer = pki.issue("issuer", root, ca=True, days=lifetimes["issuer"])
+    daemon = pki.issue("daemon", issuer, days=lifetimes["daemon"])
+    pki.write_identity(tmp_path, [root], daemon, issuer)
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(tmp_path / "cert.pem", tmp_path / "key.pem")
+    prober = Prober(Identity(ca_file=tmp_path / "ca.pem", token="secret"), 90)
+    requests = []
+
+    async def answer(request):
+        requests.append(request.path)
+        return web.Response()
+
+    server = RawTestServer(answer)
+    await server.start_server(ssl=context)
+    async with server:
+        address = Address(server.host, server.port)
+        found = await asyncio.to_thread(prober.probe, "agent", address)
+        diagnosed = await asyncio.to_thread(prober.diagnose, address)
+    earliest = min(each.certificate.not_valid_after_utc for each in (daemon, issuer))
+    assert (found.expires_s, found.authority) == (earliest.timestamp(), authority)
+    assert found.expired == diagnosed.expired == (days < 0)
+    assert requests == ([] if found.expired else ["/version", "/metrics"])

@@ -1,0 +1,52 @@
+"""Judge the expiry and renewal of certificates. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from mesos_py.cli.commands.doctor.facts import Probe, Unknown
+from mesos_py.cli.commands.doctor.verdicts import OK, PROBLEM, WARNING, Verdict, skipped
+
+# A daemon that renews its own certificate does so with 45 days left.
+EXPIRY_WARNING_DAYS: Final = 30
+EXPIRY_PROBLEM_DAYS: Final = 7
+
+RENEW: Final = "Renew it with `mesos-py security issue`."
+RENEW_ZOOKEEPER: Final = "Renew the certificate or its CA, and restart one server at a time."
+_RENEW_DAEMON: Final = (
+    "Renew it with `mesos-py security issue`. If `mesos-py setup` installed the daemon, see its "
+    "log; after the expiry, run `mesos-py setup` there with a new join token."
+)
+_RENEW_CA: Final = "Renew or replace the CA; see docs/operations/security.md."
+_RENEW_CLIENT: Final = "Renew the certificate or CA in the directory that ?identity= in --zk names."
+
+
+def expiry(expires_s: float, now_s: float, fix: str, authority: str = "") -> Verdict:
+    """Judge a chain. `fix` applies unless the CA `authority` is the first to expire."""
+    days = (expires_s - now_s) / 86400
+    message = f"expires in {days:.1f} days" if days > 0 else "has expired"
+    if authority:
+        message, fix = f"its CA ({authority}) {message}", _RENEW_CA
+    if days >= EXPIRY_WARNING_DAYS:
+        return Verdict(OK, message)
+    return Verdict(PROBLEM if days < EXPIRY_PROBLEM_DAYS else WARNING, message, fix)
+
+
+def of_daemon(probe: Probe, now_s: float) -> Iterator[Verdict]:
+    """Judge the certificates that a master or an agent uses."""
+    metrics = {} if isinstance(probe.metrics, Unknown) else probe.metrics
+    if isinstance(probe.expires_s, Unknown):
+        yield skipped(probe.expires_s)
+    elif probe.expires_s is not None:
+        # The daemon's copy of a CA can expire earlier than this host's.
+        own_s = metrics.get("security_certificate_expiry_seconds", probe.expires_s)
+        authority = "in the daemon's files" if own_s < probe.expires_s else probe.authority
+        yield expiry(min(own_s, probe.expires_s), now_s, _RENEW_DAEMON, authority)
+    if metrics.get("certificate_renewal_failing"):
+        yield Verdict(
+            WARNING, "automatic renewal is failing", "See the daemon's log for the cause."
+        )
+    if (client_s := metrics.get("zookeeper_client_certificate_expiry_seconds")) is not None:
+        verdict = expiry(client_s, now_s, _RENEW_CLIENT)
+        yield verdict._replace(message=f"its identity for ZooKeeper {verdict.message}")

@@ -1,0 +1,33 @@
+"""The result of judging one fact, and helpers that all checks share. No I/O."""
+
+from __future__ import annotations
+
+import math
+from typing import Final, NamedTuple
+
+from mesos_py.cli.commands.doctor.facts import Unknown, Values
+from mesos_py.cli.commands.doctor.findings import Status
+
+OK, SKIPPED, WARNING, PROBLEM = Status.OK, Status.SKIPPED, Status.WARNING, Status.PROBLEM
+HERE: Final = "this host"
+
+
+class Verdict(NamedTuple):
+    status: Status
+    message: str
+    # The report groups results by their fix, so a fix must not name its subject.
+    fix: str = ""
+
+
+def read(metrics: Values, *names: str) -> list[float] | Unknown:
+    """Return the values of all the named metrics, or the reason why one is unknown."""
+    if isinstance(metrics, Unknown):
+        return metrics
+    if not all(name in metrics for name in names):
+        return Unknown("it does not report this", "Upgrade it, or wait until it has started.")
+    values = [metrics[name] for name in names]
+    return values if all(map(math.isfinite, values)) else Unknown("it cannot measure this")
+
+
+def skipped(unknown: Unknown) -> Verdict:
+    return Verdict(SKIPPED, unknown.reason, unknown.fix)
