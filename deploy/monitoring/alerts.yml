@@ -59,8 +59,8 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "Master {{ $labels.instance }} uses ZooKeeper, but also has an unused SQLite registry"
-          description: "Restore that registry into ZooKeeper, or move it away if it is obsolete. See docs/operations/lost-registry.md."
+          summary: "Master {{ $labels.instance }} has left its previous registry unused"
+          description: "--zk was added or removed. The master's log says how to restore or discard the previous registry."
 
       - alert: MesosPyBackupFailing
         expr: mesos_py_master_backup_failing > 0
@@ -76,7 +76,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "No master has backed up the registry for two days"
-          description: "Check the leader's --backup-dir, backup interval and log."
+          description: "Check the leader's --backup-dir, --backup-interval and log."
 
       - alert: MesosPyHistoryFailing
         expr: |
@@ -257,8 +257,8 @@ groups:
 
       - alert: MesosPyCertificateRenewalFailing
         expr: |
-          mesos_py_master_certificate_renewal_failing > 0
-          or mesos_py_agent_certificate_renewal_failing > 0
+          mesos_py_master_security_certificate_renewal_failing > 0
+          or mesos_py_agent_security_certificate_renewal_failing > 0
         for: 30m
         labels: {severity: warning}
         annotations:

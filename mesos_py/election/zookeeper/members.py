@@ -38,7 +38,7 @@ class State(StrEnum):
     OBSERVER = auto()
     STANDALONE = auto()
     NO_QUORUM = auto()
-    # The member accepted the connection and closed it. A TLS port does so without a quorum.
+    # The member accepted the connection and closed it. A TLS port may do so without a quorum.
     CLOSED = auto()
     UNREACHABLE = auto()
     CERTIFICATE_EXPIRED = auto()

@@ -39,6 +39,7 @@ def test_doctor_reports_zookeeper_faults_and_an_absent_standby(tmp_path):
         down = f"{LOOPBACK}:{closed.getsockname()[1]}"
         url = f"zk+tls://user:password@{up},{down}/mesos?identity={client}"
         with SecureCluster(directory, zk=url, zk_session_timeout="30s") as cluster:
+            until(lambda: "elected" in cluster.master.log)
             flags = cluster.master.flags | {"port": "0", "http_port_file": str(directory / "http")}
             cluster.masters.append(second := Daemon("master", "second", directory, flags))
             name = f"master {LOOPBACK}:{second.start().port}"
@@ -55,6 +56,9 @@ def test_doctor_reports_zookeeper_faults_and_an_absent_standby(tmp_path):
                 (f"zookeeper {up}", "warning", "expires in 20.0 days"),
                 (name, "problem", "its identity for ZooKeeper expires in 3.0 days"),
             )
+            # The standby's flags say port 0, so only the election has its HTTP port.
+            listed = f"{cluster.address},{LOOPBACK}:{second.port}"
+            wait_for_report(cluster, listed, (name, "ok", "expires in"))
             second.stop()
             wait_for_report(
                 cluster,

@@ -121,7 +121,7 @@ for daemon in ("master", "agent"):
         ("ClockSkew", "time_seconds", "1+60", "-20+60"),
         ("DaemonRestarting", "start_time_seconds", "0+0x20 1+0", "0+60"),
         ("CertificateExpiring", "security_certificate_expiry_seconds", HALF_LIFE, "90000+0"),
-        ("CertificateRenewalFailing", "certificate_renewal_failing", "1+0x9 0+0", "1+0"),
+        ("CertificateRenewalFailing", "security_certificate_renewal_failing", "1+0x9 0+0", "1+0"),
         ("SecuritySettingsStale", "security_stale_settings", "0+0", "1+0"),
         ("AuditRecordsLost", "security_lost_audit_records_total", "3+0", "0+1"),
     ):

@@ -43,7 +43,7 @@ def of_daemon(probe: Probe, now_s: float) -> Iterator[Verdict]:
         own_s = metrics.get("security_certificate_expiry_seconds", probe.expires_s)
         authority = "in the daemon's files" if own_s < probe.expires_s else probe.authority
         yield expiry(min(own_s, probe.expires_s), now_s, _RENEW_DAEMON, authority)
-    if metrics.get("certificate_renewal_failing"):
+    if metrics.get("security_certificate_renewal_failing"):
         yield Verdict(
             WARNING, "automatic renewal is failing", "See the daemon's log for the cause."
         )

@@ -28,7 +28,10 @@ MAX_PARALLEL: Final = 64
 # The limits of GET_USAGE: its longest timeout, and how many agents the leader calls at once.
 _MAX_CALLBACK_S: Final = 30.0
 _CALLBACK_BATCH: Final = 100
-_USE_ZOOKEEPER: Final = "Pass the ZooKeeper URL to --master."
+_NO_PORT: Final = Unknown(
+    "this standby's HTTP port is unknown",
+    "Use an identity issued with --admin, or pass the ZooKeeper URL to --master.",
+)
 
 
 class Survey:
@@ -61,6 +64,7 @@ class Survey:
             found.masters = list(pool.map(self._inspect_master, self._list_masters(found)))
             if leader is not None and not any(each.leading for each in found.masters):
                 found.masters.append(self._inspect_master(leader))
+            found.masters = [self._find_http_port(each, found.masters) for each in found.masters]
             found.masters += self._inspect_unlisted(pool, found.masters)
             if isinstance(self._where, ZooKeeperUrl):
                 found.members = asyncio.run(probe_members(self._where, self._timeout_s))
@@ -81,6 +85,14 @@ class Survey:
         except (TimeoutError, MesosPyError):
             found.gaps.append(Unknown("ZooKeeper did not list the masters"))
             return ()
+
+    def _find_http_port(self, master: Master, others: Sequence[Master]) -> Master:
+        """Inspect a standby again if only another master can tell its HTTP port."""
+        if master.probe.metrics is _NO_PORT:
+            for candidate in (each for other in others for each in other.probe.candidates):
+                if candidate.address == master.address:
+                    return self._inspect_master(candidate.address)
+        return master
 
     def _inspect_unlisted(self, pool: ThreadPoolExecutor, listed: Sequence[Master]) -> list[Master]:
         """Inspect the further masters that the listed ones have seen in the election."""
@@ -106,7 +118,7 @@ class Survey:
             return Master(
                 name, self._prober.diagnose(address), error=error.message, address=address
             )
-        probe = Probe.missing(Unknown("this standby's HTTP port is unknown", _USE_ZOOKEEPER))
+        probe = Probe.missing(_NO_PORT)
         if port:
             probe = self._prober.probe("master", Address(address.host, port))
         return Master(name, probe, version, state.leading, address=address)

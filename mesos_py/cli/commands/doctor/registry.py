@@ -19,9 +19,8 @@ _SUSPECT: Final = Verdict(
 )
 _UNUSED: Final = Verdict(
     WARNING,
-    "uses ZooKeeper, but its work directory holds an unused SQLite registry",
-    "Restore that registry into ZooKeeper, or move it out of the work directory if it is "
-    "obsolete; see docs/operations/lost-registry.md.",
+    "adding or removing --zk has left its previous registry unused",
+    "The master's log names that registry, and says how to restore or discard it.",
 )
 
 
@@ -40,13 +39,13 @@ def of_master(master: Master, now_s: float) -> Iterator[tuple[str, Verdict]]:
         yield "registry", _UNUSED
     if metrics.get("backup_failing"):
         fix = "Check the space and permissions of --backup-dir. The master's log has the cause."
-        yield "backup", Verdict(PROBLEM, "the last automatic backup failed", fix)
+        yield "backup", Verdict(PROBLEM, "the last automatic backup failed or lacks an upload", fix)
     elif master.leading and "backup_failing" in metrics:
         yield "backup", _backup_age(metrics, now_s)
 
 
 def _backup_age(metrics: Mapping[str, float], now_s: float) -> Verdict:
-    fix = "Check the backup interval and the master's log, or run `mesos-py registry backup`."
+    fix = "Check --backup-interval and the master's log, or run `mesos-py registry backup`."
     written_s = metrics.get("backup_last_success_timestamp_seconds")
     if not written_s:
         return Verdict(WARNING, "has not written a backup yet", fix)
