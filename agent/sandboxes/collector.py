@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import math
 import os
 import stat
 import time
@@ -33,6 +34,8 @@ TOUCH_INTERVAL_S: Final = 5.0
 _CLOCK_SLACK_S: Final = 3600.0
 # Interval between full scans. In between, only newly exited containers are added.
 RESCAN_S: Final = 3600.0
+# Time for NTP to correct the clock after a boot. A date in the future makes every sandbox look old.
+CLOCK_SETTLE_S: Final = 900.0
 _MAX_PROBLEMS_LOGGED: Final = 5
 
 
@@ -117,28 +120,31 @@ class Collector:
 
     async def run(self) -> None:
         """Collect sandboxes periodically until cancelled."""
-        next_s = time.monotonic()
+        started_s = next_s = time.monotonic()
         while True:
             await asyncio.to_thread(self._touch_exited)
             if self.urgent or time.monotonic() >= next_s:
                 try:
-                    await asyncio.to_thread(self.sweep, time.time())
+                    await asyncio.to_thread(self.sweep, time.time(), time.monotonic() - started_s)
                 except Exception as error:
                     # Keep collecting after a failed sweep.
                     log.exception("sandbox garbage collection failed", error=error)
                 next_s = time.monotonic() + self._limits.interval_s
             await asyncio.sleep(min(TOUCH_INTERVAL_S, self._limits.interval_s))
 
-    def sweep(self, now_wall_s: float) -> int:
+    def sweep(self, now_wall_s: float, running_s: float = math.inf) -> int:
         """Remove expired sandboxes and return their count.
 
-        Raises OSError only if the work directory itself is unusable.
+        `running_s` is the time since the agent started. Raises OSError only if the work directory
+        itself is unusable.
         """
         usage = self._usage(self._work_dir)
         oldest_s = now_wall_s - age_limit_s(self._limits, usage)
         if self.urgent:
             # Leave clients a moment to read the last output.
             oldest_s = now_wall_s - min(TOUCH_INTERVAL_S, self._limits.interval_s)
+        elif running_s < min(CLOCK_SETTLE_S, age_limit_s(self._limits, usage)):
+            oldest_s = -math.inf
         with sandbox.open_root(self._work_dir) as root:
             trash = Trash(root, TRASH)
             try:

@@ -17,7 +17,7 @@ from master.history.rows import (
     Stored,
     to_record,
 )
-from master.history.store import KEY, OWN_PERIOD, PERIOD, first_id
+from master.history.store import KEY, OWN_PERIOD, PERIOD, corrects, first_id
 from mesos_py.base.history_file import Db, insert
 from mesos_py.errors import InvalidValue
 from mesos_py.model.history_records import MAX_PAGE
@@ -123,7 +123,8 @@ def usage(
     same = [f"launches.{name} = live.{name}" for name in KEY.split(", ")]
     same.append(f"{PERIOD.format('launches.launched')} = {PERIOD.format('live.launched')}")
     both = f"FROM live CROSS JOIN launches ON {' AND '.join(same)}"
-    exact = f"SELECT live.rowid {both} {_JOIN} WHERE profiles.rank = {FROM_AGENT}"
+    exact = f"""SELECT live.rowid {both} {_JOIN} WHERE profiles.rank = {FROM_AGENT}
+        OR {corrects("profiles", "live")} AND launches.ended < live.ended"""
     db.execute(f"DELETE FROM live WHERE rowid IN ({exact})")
     users = (
         "SELECT name FROM users UNION SELECT user FROM live UNION SELECT framework_user FROM live"

@@ -35,6 +35,7 @@ class Recorder:
         self.catch_up = CatchUp(c, file, limits, fetch, clock)
         self.problem = ""
         self._limits = limits
+        self._pruned_s = clock.now().monotonic_s
         self._encode = rows.Encoder().task
         self._pending: list[rows.Row] = []
         # Whether records were dropped since the last write.
@@ -116,11 +117,13 @@ class Recorder:
 
     def _save(self, db: Db, batch: list[rows.Row], dropped: bool) -> str:
         """Store a batch and return the file's ID. Runs in the writer thread."""
-        file_id, now_s = str(get_meta(db, "file_id")), self.clock.now().wall_s
+        file_id = str(get_meta(db, "file_id"))
+        monotonic_s, now_s = self.clock.now()
         if file_id != self._file_id:
             store.begin_term(db, self.cluster.epoch, now_s, damaged=bool(self._file_id))
         if dropped:
             store.add_outage(db, now_s, active=True)
         store.add(db, batch)
-        store.prune(db, self._limits, now_s)
+        store.prune(db, self._limits, now_s, monotonic_s - self._pruned_s)
+        self._pruned_s = monotonic_s
         return file_id

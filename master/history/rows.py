@@ -23,6 +23,7 @@ TASK: Final = 0
 REJECTED: Final = 1
 EXECUTOR: Final = 2
 # Values of `rank`. Of two records of one launch, the higher rank wins, and then the later one.
+# `store.corrects` describes the one exception.
 ESTIMATED: Final = 0
 FROM_MASTER: Final = 1
 FROM_AGENT: Final = 2

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from operator import itemgetter
 from typing import Final, NamedTuple
 
-from master.history.rows import MAX_TIME_S, Row
+from master.history.rows import ESTIMATED, EXECUTOR, FROM_MASTER, MAX_TIME_S, Row
 from mesos_py.base.history_file import (
     Db,
     Schema,
@@ -21,6 +21,7 @@ from mesos_py.base.history_file import (
     used_bytes,
 )
 from mesos_py.v1 import history_pb2
+from mesos_py.v1 import types_pb2 as pb
 
 FORMAT: Final = 1
 MIN_BYTES: Final = 1 << 20
@@ -66,19 +67,45 @@ SCHEMA: Final = Schema(
 # are close keeps reports from changing when a launch is copied.
 _CLOSE_S: Final = 5
 _CLOSE: Final = f"abs(ended - excluded.ended) < {_CLOSE_S}"
+_PRESUMED_STATES: Final = (
+    pb.TASK_LOST,
+    pb.TASK_GONE,
+    pb.TASK_UNREACHABLE,
+    pb.TASK_GONE_BY_OPERATOR,
+)
+
+
+def corrects(estimate: str, recorded: str) -> str:
+    """Return the SQL condition under which an earlier end in one profile overrides another's.
+
+    A master only learns of a reboot afterwards, so its record includes the outage. The agent's
+    estimate shortens such a record, but never replaces a result that the master has seen.
+    """
+    return f"""{estimate}.rank = {ESTIMATED} AND {recorded}.rank = {FROM_MASTER}
+        AND ({recorded}.kind = {EXECUTOR} OR {recorded}.state IN {_PRESUMED_STATES})"""
+
+
 # OR FAIL spares SQLite a statement journal.
 _UPSERT: Final = f"""
     INSERT OR FAIL INTO launches VALUES {{}} ON CONFLICT ({OWN_PERIOD}, {KEY}) DO UPDATE
     SET profile = excluded.profile, details = excluded.details,
         id = CASE WHEN {_CLOSE} THEN id ELSE excluded.id END,
         ended = CASE WHEN {_CLOSE} THEN ended ELSE excluded.ended END
-    WHERE (SELECT rank FROM profiles WHERE profile = excluded.profile)
-        >= (SELECT rank FROM profiles WHERE profile = launches.profile)"""
+    WHERE (
+        SELECT CASE
+            WHEN {corrects("added", "kept")} THEN excluded.ended < launches.ended
+            WHEN {corrects("kept", "added")} THEN excluded.ended <= launches.ended
+            ELSE added.rank >= kept.rank END
+        FROM profiles AS added, profiles AS kept
+        WHERE added.profile = excluded.profile AND kept.profile = launches.profile
+    )"""
 _KEEP: Final = "DO UPDATE SET last = max(last, excluded.last)"
 _COUNTER_BITS: Final = 20
 _PRUNE_ROWS: Final = 500
 # Bounds the size of a transaction after a limit was lowered.
 _MAX_PRUNE_STEPS: Final = 100
+# How much faster than real time the retention clock catches up with the wall clock.
+_CATCH_UP_RATE: Final = 10
 
 
 class Limits(NamedTuple):
@@ -124,8 +151,27 @@ def add(db: Db, rows: Sequence[Row]) -> None:
             return
 
 
-def prune(db: Db, limits: Limits, now_s: float) -> None:
-    """Delete the oldest launches beyond the limits, and remember up to when."""
+def _retention_time(db: Db, wall_s: float, elapsed_s: float) -> float:
+    """Advance and return the stored clock by which records age.
+
+    It follows the wall clock at a limited rate, so that a wrong date cannot erase the history.
+    """
+    ends = "SELECT ended FROM launches ORDER BY id {} LIMIT 1"
+    if (oldest_s := scalar(db, ends.format("ASC"))) is None:
+        return 0.0
+    stored_s = get_meta(db, "retention_time") or min(wall_s, scalar(db, ends.format("DESC")))
+    # Skipping ahead to the oldest record expires nothing.
+    time_s: float = min(wall_s, max(oldest_s, stored_s + elapsed_s * _CATCH_UP_RATE))
+    set_meta(db, "retention_time", max(stored_s, time_s))
+    return time_s
+
+
+def prune(db: Db, limits: Limits, wall_s: float, elapsed_s: float = 0.0) -> None:
+    """Delete the oldest launches beyond the limits, and remember up to when.
+
+    `elapsed_s` is the monotonic time since the last call that gave it.
+    """
+    now_s = _retention_time(db, wall_s, elapsed_s)
     until_s = 0.0
     for _ in range(_MAX_PRUNE_STEPS):
         is_full = used_bytes(db) > limits.max_bytes

@@ -21,6 +21,7 @@ from typing import Any, Final, NamedTuple, TypeAlias, TypeVar
 
 from google.protobuf.message import DecodeError
 
+from mesos_py.base.network_mounts import network_file_system
 from mesos_py.errors import Unavailable
 from mesos_py.formats import UnsupportedFormat, check_format
 from mesos_py.telemetry import logs
@@ -65,6 +66,7 @@ class HistoryFile:
         self.failures = 0
         self._schema = schema
         self._db: Db | None = None
+        self._is_remote = network_file_system(directory) is not None
         self._inode = 0
         self._corrupt = False
         self._problem = ""
@@ -114,7 +116,7 @@ class HistoryFile:
         return result
 
     def _read(self, query: Callable[[Db], T], cancelled: threading.Event) -> T:
-        uri, writer = f"{self.path.absolute().as_uri()}?mode=ro", self._db
+        uri, writer = self._uri("ro"), self._db
         try:
             with contextlib.closing(sqlite3.connect(uri, uri=True, isolation_level=None)) as db:
                 db.set_progress_handler(cancelled.is_set, _STEPS_PER_CANCEL_CHECK)
@@ -126,6 +128,12 @@ class HistoryFile:
             if _is_corruption(error) and writer is self._db:
                 self._corrupt = True
             raise Unavailable(f"the history cannot be read: {_reason(error)}") from error
+
+    def _uri(self, mode: str) -> str:
+        # Network file systems cannot share the WAL index. The unix-excl VFS keeps it in memory and
+        # locks other processes out. A read-only connection would release that lock.
+        options = "mode=rw&vfs=unix-excl" if self._is_remote else f"mode={mode}"
+        return f"{self.path.absolute().as_uri()}?{options}"
 
     def _connection(self) -> Db:
         if self._corrupt:
@@ -150,7 +158,9 @@ class HistoryFile:
                 Path(f"{self.path}{suffix}").unlink(missing_ok=True)
             self.path.touch(mode=0o600)
         self._inode = self.path.stat().st_ino
-        db = self._db = sqlite3.connect(self.path, isolation_level=None, timeout=1.0)
+        db = self._db = sqlite3.connect(
+            self._uri("rw"), uri=True, isolation_level=None, timeout=1.0
+        )
         is_new = not scalar(db, "SELECT count(*) FROM sqlite_master")
         if not is_new:
             self._check(db)

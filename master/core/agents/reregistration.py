@@ -304,6 +304,7 @@ def _merge_task(
     pauses.on_reported(c, task, item, now)
     if is_terminal(task.state):
         task.released_wall_s = task.released_wall_s or now.wall_s
+        task.ended_wall_s = task.ended_wall_s or _reported_end_s(item)
         return
     task.released_wall_s = None
     if announce or returned:
@@ -322,6 +323,12 @@ def _merge_task(
         master_updates.send(c, framework, status)
     if task.kill_pending:
         kills.send_kill(c, task, task.pending_kill)
+
+
+def _reported_end_s(item: pb.Task) -> float | None:
+    """Return when a reported task ended, which may be long before the registration."""
+    ends = (each.timestamp for each in item.statuses if is_terminal(each.state))
+    return next(ends, None) or None
 
 
 def _drop_undelivered(c: Cluster, framework: Framework, task: Task, now: Now) -> None:

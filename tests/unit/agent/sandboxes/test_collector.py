@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from agent.os_level.tree_removal import Trash
-from agent.sandboxes.collector import Collector, Limits, age_limit_s
+from agent.sandboxes.collector import CLOCK_SETTLE_S, Collector, Limits, age_limit_s
 from agent.sandboxes.removals import Removal, Removals
 from mesos_py.telemetry.metrics import Metrics
 
@@ -263,3 +263,15 @@ def test_sandbox_removal_is_recorded_first_and_the_record_is_dropped_on_failure(
     afterwards = None if fails else removal
     assert world.removals.of_container("old") == afterwards
     assert world.removals.of_executor("F", "E-old") == afterwards
+
+
+@pytest.mark.parametrize(
+    ("running_s", "usage", "urgent", "removed"),
+    [(0, 0.5, False, 0), (CLOCK_SETTLE_S, 0.5, False, 1), (0, 0.95, False, 1), (0, 0.5, True, 1)],
+)
+def test_old_sandbox_stays_until_the_clock_has_settled_unless_space_is_short(
+    world, running_s, usage, urgent, removed
+):
+    world.sandbox("c", 8 * DAY)
+    world.usages, world.collector.urgent = [usage], urgent
+    assert world.collector.sweep(NOW, running_s) == removed

@@ -454,3 +454,77 @@ async def test_caller_without_view_tasks_gets_no_tasks_and_a_note_in_the_usage(l
     leader.world.policy.authorizer = denying(*withdrawn)
     assert await leader.ids() == ([] if withdrawn else ["t"])
     assert ("may view" in str((await leader.usage()).coverage.notes)) == bool(withdrawn)
+
+
+@pytest.mark.parametrize("wrong_hours", [5000, -5000])
+async def test_terms_with_a_wrong_date_neither_erase_the_history_nor_stop_pruning(
+    lead, wrong_hours
+):
+    m = await lead()
+    m.run(m.framework(), "old")
+    for epoch in (2, 3):
+        m = await lead(epoch)
+        m.wait(wrong_hours)
+        m.run(m.framework(), "misdated")
+        m.world.clock.advance(HOUR)
+        assert "old" in await m.ids()
+    m = await lead(4)
+    m.world.clock.advance(900 * HOUR)
+    assert "old" in await m.ids()
+    m.world.clock.advance(100 * HOUR)
+    assert "old" not in await m.ids()
+
+
+async def test_pruning_catches_up_after_a_long_time_without_a_leader(lead):
+    m = await lead()
+    m.run(m.framework(), "old")
+    m = await lead(500)
+    assert await m.ids() == ["old"]
+    m.world.clock.advance(101 * HOUR)
+    assert await m.ids() == []
+
+
+@pytest.mark.parametrize("copied_first", [False, True])
+@pytest.mark.parametrize(
+    ("state", "estimate", "hours"),
+    [(pb.TASK_LOST, 1, 1), (pb.TASK_GONE, 1, 1), (pb.TASK_LOST, 9, 5), (pb.TASK_FINISHED, 1, 5)],
+)
+async def test_estimate_after_a_reboot_only_shortens_a_lost_task(
+    lead, copied_first, state, estimate, hours
+):
+    m = await lead()
+    (framework := m.framework()).start("t")
+    launched_s = m.world.cluster.frameworks[framework.id].tasks["t"].launched_wall_s
+    task = m.agent.task("t", framework, pb.TASK_LOST, user="nobody", launched_time=launched_s)
+    task.ended_time = launched_s + estimate * HOUR
+    m.page = hist.AgentPage(records=[hist.Record(task=task, estimated=True)])
+    m.wait(5)
+    uuid = m.agent.report("t", state, framework)
+    steps = [lambda: framework.acknowledge(m.agent, "t", uuid), m.recorder.catch_up.request_all]
+    for step in reversed(steps) if copied_first else steps:
+        step()
+        assert await m.cpu_hours() == {"nobody": (1, hours if m.queries else 5)}
+    assert m.queries
+
+
+async def test_task_that_ended_before_a_takeover_keeps_its_end_time(lead):
+    m = await lead(2)
+    framework, ended_s = m.framework(), m.world.clock.wall_s - 20
+    task = m.agent.task("t", framework, pb.TASK_FINISHED, status_update_state=pb.TASK_FINISHED)
+    task.statuses.add(state=pb.TASK_FINISHED, timestamp=ended_s)
+    m.agent.register([task])
+    m.finish(framework, "t")
+    [ended] = m.world.cluster.frameworks[framework.id].completed_tasks
+    assert ended.ended_wall_s == ended_s
+
+
+async def test_history_on_a_network_file_system_uses_no_shared_memory_file(
+    lead, monkeypatch, tmp_path
+):
+    m = await lead()
+    m.run(m.framework(), "local")
+    monkeypatch.setattr(history_file, "network_file_system", lambda _: "nfs4")
+    m = await lead(2)
+    m.run(m.framework(), "remote")
+    assert (await m.ids(), await m.cpu_hours()) == (["remote", "local"], {"nobody": (2, 2)})
+    assert not list(tmp_path.glob("*-shm"))

@@ -1,0 +1,36 @@
+"""Recognize directories on network file systems, where SQLite needs care."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+from typing import Final
+
+import psutil
+
+_NETWORK_TYPES: Final = frozenset(
+    {"nfs", "nfs4", "cifs", "smb3", "ceph", "lustre", "gpfs", "beegfs", "afs", "9p"}
+    | {"fuse.glusterfs", "fuse.sshfs", "fuse.ceph-fuse"}
+)
+
+
+def network_file_system(path: Path) -> str | None:
+    """Return the type of the file system that holds `path`, or None if it is local or unknown."""
+    try:
+        # A later mount hides an earlier one at the same place.
+        types = {each.mountpoint: each.fstype for each in psutil.disk_partitions(all=True)}
+    except OSError:
+        return None
+    real = Path(os.path.realpath(path))
+    found = next((types[each] for each in map(str, (real, *real.parents)) if each in types), None)
+    return found if found in _NETWORK_TYPES else None
+
+
+def work_dir_warnings(work_dir: Path | None) -> list[str]:
+    """Describe the risk of a work directory on a network file system."""
+    if work_dir is None or (kind := network_file_system(work_dir)) is None:
+        return []
+    return [
+        f"--work-dir: {work_dir} is on a network file system ({kind}); opening its SQLite files "
+        "from another host can corrupt them, so prefer a local disk"
+    ]
