@@ -16,7 +16,8 @@ from agent.flags import ENV_PREFIX, AgentFlags
 from agent.isolation import names
 from agent.mesos_flags import TABLE
 from agent.security import warnings_of
-from mesos_py.cli.daemon import unattended
+from mesos_py.base.network_mounts import work_dir_warnings
+from mesos_py.cli.daemon import BootCommand, unattended
 from mesos_py.config import flags as config
 from mesos_py.config import mesos_compat
 from mesos_py.resources import agent_flag
@@ -41,7 +42,7 @@ _NEEDS: Final = {
 }
 
 
-@click.command("agent", cls=mesos_compat.MesosCommand, short_help="Run an agent.")
+@click.command("agent", cls=BootCommand, short_help="Run an agent.")
 @config.click_options(AgentFlags, ENV_PREFIX)
 @unattended()
 def command(**options: Any) -> None:
@@ -50,7 +51,7 @@ def command(**options: Any) -> None:
     On SIGTERM, the agent exits and handles tasks according to --tasks-on-exit. SIGINT or SIGUSR1
     kills the tasks first; a second signal skips their grace period.
 
-    Exit codes: 0 clean shutdown; 1 work directory, address or certificate not usable now, or
+    Exit codes: 0 clean shutdown; 1 file, device, address or certificate not usable now, or
     permanently refused by the master; 2 invalid flag or cloned work directory; 70 internal error.
     """
     warnings: list[str] = []
@@ -77,6 +78,8 @@ def review(flags: AgentFlags, warn: config.Warn) -> AgentFlags:
     """
     flags = flags.with_security_defaults(flags.work_dir)
     for warning in warnings_of(flags, flags.ip, switch_user=flags.switch_user):
+        warn(warning)
+    for warning in work_dir_warnings(flags.work_dir):
         warn(warning)
     if flags.switch_user and os.geteuid() == 0 and _is_closed(flags.work_dir):
         warn(f"--work-dir: tasks of other users cannot enter {flags.work_dir}; run chmod o+x on it")

@@ -13,7 +13,8 @@ from master.app import serve
 from master.flags import ENV_PREFIX, MasterFlags
 from master.mesos_flags import TABLE
 from master.security import warnings_of
-from mesos_py.cli.daemon import unattended
+from mesos_py.base.network_mounts import work_dir_warnings
+from mesos_py.cli.daemon import BootCommand, unattended
 from mesos_py.config import flags as config
 from mesos_py.config import mesos_compat
 from mesos_py.election.zookeeper.security import exposure_warnings
@@ -22,7 +23,7 @@ from mesos_py.resources.names import spelling_warnings
 from mesos_py.telemetry import logs
 
 
-@click.command("master", cls=mesos_compat.MesosCommand, short_help="Run a master.")
+@click.command("master", cls=BootCommand, short_help="Run a master.")
 @config.click_options(MasterFlags, ENV_PREFIX)
 @unattended()
 def command(**options: Any) -> None:
@@ -52,6 +53,7 @@ def review(flags: MasterFlags, warn: config.Warn) -> MasterFlags:
         for warning in exposure_warnings(parse_url(flags.zk, "--zk")):
             warn(warning)
     for warning in (
+        *work_dir_warnings(flags.work_dir),
         *warnings_of(flags, flags.ip),
         *spelling_warnings("--min-offer", (n for each in flags.min_offer for n in each.names())),
         *spelling_warnings("--max-offer", flags.max_offer.names()),

@@ -104,7 +104,7 @@ class InvalidResources(InvalidValue):
 
 
 class HostNotReady(InvalidValue):
-    """A setting does not match the host's current addresses or clock, but may do so later."""
+    """A setting does not match the host's files, devices, addresses or clock, but may later."""
 
     code = "host-not-ready"
 

@@ -11,7 +11,7 @@ from agent.core.state.device_pool import MAX_DEVICES, DeviceSettings, Inventory
 from agent.core.state.journal import Kind
 from agent.devices.discovery import Discovery
 from agent.devices.flags import DeviceFlags, parse_kinds
-from mesos_py.errors import InvalidValue
+from mesos_py.errors import HostNotReady, InvalidValue
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import MILLI
 from mesos_py.telemetry import logs
@@ -53,9 +53,9 @@ class DeviceManager:
                 reason = f"needs a CDI kind, or a count such as --resources {name}:2"
                 raise InvalidValue("devices", name, reason)
             if kind and not found:
-                raise InvalidValue("devices", f"{name}={kind}", self._shortage(kind, found))
+                raise HostNotReady("devices", f"{name}={kind}", self._shortage(kind, found))
             if kind and count > found:
-                raise InvalidValue("resources", f"{name}:{count:g}", self._shortage(kind, found))
+                raise HostNotReady("resources", f"{name}:{count:g}", self._shortage(kind, found))
         if "gpus" in plain.scalars and "gpus" not in kinds:
             log.warning(
                 "gpus is declared without --devices, so tasks that ignore MESOS_PY_DEVICES_GPUS "

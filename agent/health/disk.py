@@ -14,7 +14,7 @@ from typing import Final
 
 from agent.health.flags import HealthFlags
 from mesos_py.base.human_units import format_size
-from mesos_py.errors import InvalidValue
+from mesos_py.errors import HostNotReady
 
 # The working directory of checks, under the work directory.
 DIRECTORY: Final = "health"
@@ -104,7 +104,7 @@ def _minimum(name: str, given: int | None, default: int, total: int) -> int:
         return min(default, int(total * _DEFAULT_FRACTION))
     if given * _RECOVERY_FACTOR > total:
         reason = f"is too high for the work directory's file system, which has {total} in total"
-        raise InvalidValue(f"health-min-free-{name}", given, reason)
+        raise HostNotReady(f"health-min-free-{name}", given, reason)
     return given
 
 

@@ -14,7 +14,7 @@ from agent.health.disk import DIRECTORY
 from agent.health.monitor import Check
 from agent.isolation.base import NOTHING, Container, Preparation
 from agent.os_level.spawn import StartRequest
-from mesos_py.errors import InvalidValue, MesosPyError
+from mesos_py.errors import HostNotReady, InvalidValue, MesosPyError
 from mesos_py.resources import Resources
 from mesos_py.v1 import types_pb2 as pb
 
@@ -22,7 +22,8 @@ from mesos_py.v1 import types_pb2 as pb
 def check_script(path: Path) -> None:
     """Raise InvalidValue unless the agent can safely run the script."""
     if not path.is_file() or not os.access(path, os.X_OK):
-        raise InvalidValue("health-script", str(path), "is not an executable file")
+        kind = InvalidValue if path.is_dir() else HostNotReady
+        raise kind("health-script", str(path), "is not an executable file")
     if path.stat().st_mode & stat.S_IWOTH:
         raise InvalidValue("health-script", str(path), "is writable by all users; run chmod o-w")
 

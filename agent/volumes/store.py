@@ -32,7 +32,7 @@ from agent.os_level.sandbox import (
     parent_mode,
 )
 from agent.os_level.tree_removal import Trash, make_removable, mounted_beneath
-from mesos_py.errors import Conflict, InvalidValue, Unavailable
+from mesos_py.errors import Conflict, HostNotReady, InvalidValue, Unavailable
 from mesos_py.telemetry import logs
 
 log = logs.get("agent.volumes")
@@ -419,4 +419,4 @@ def _missing(paths: list[str]) -> InvalidValue:
         f"these directories may have held task data: {shown}; mount or restore them, or create an "
         "empty directory for each to continue without the data"
     )
-    return InvalidValue("volumes", f"{len(paths)} missing", text)
+    return HostNotReady("volumes", f"{len(paths)} missing", text)

@@ -524,17 +524,15 @@ def _parse_value(each: Flag[Any], given: object, source: str) -> Any:
         value = each.kind.read(given)
         if each.check is not None:
             each.check(value)
-    except InvalidValue as error:
-        reason = error.reason
-    except ValueError as error:
-        reason = str(error)
-    else:
-        return value
-    raise InvalidValue(
-        each.name,
-        "***" if each.secret else given,
-        f"{reason} (given by {source}; allowed: {each.kind.allowed})",
-    )
+    except (InvalidValue, ValueError) as error:
+        reason = error.reason if isinstance(error, InvalidValue) else str(error)
+        # Raised here, so that a daemon can see from the context that a file was unreadable.
+        raise InvalidValue(
+            each.name,
+            "***" if each.secret else given,
+            f"{reason} (given by {source}; allowed: {each.kind.allowed})",
+        ) from None
+    return value
 
 
 def _unknown_flag_error(name: str, known: Iterable[str], where: str) -> InvalidValue:

@@ -35,7 +35,7 @@ from agent.core.tasks.nested import NestedSpec
 from agent.isolation.base import Preparation
 from agent.os_level.spawn import StartRequest
 from agent.os_level.users import User
-from mesos_py.errors import InvalidValue
+from mesos_py.errors import HostNotReady, InvalidValue
 from mesos_py.executor.environment import CA_FILE, ENDPOINT
 from mesos_py.model.images import has_image
 from mesos_py.model.stopping import signal_name
@@ -320,5 +320,5 @@ def _identity(user: User) -> oci.Identity:
 def _find(flag: str, program: str, package: str) -> str:
     found = shutil.which(program) or shutil.which(program, path=DEFAULT_PATH)
     if found is None:
-        raise InvalidValue(flag, program, f"is not installed; install the package {package}")
+        raise HostNotReady(flag, program, f"is not installed; install the package {package}")
     return str(Path(found).absolute())

@@ -6,7 +6,7 @@ import ipaddress
 from dataclasses import replace
 
 from mesos_py.election.zookeeper.url import ZooKeeperUrl
-from mesos_py.errors import InvalidValue
+from mesos_py.errors import HostNotReady
 from mesos_py.security.identity import Identity
 
 
@@ -21,7 +21,7 @@ def with_identity(url: ZooKeeperUrl, default: Identity | None = None) -> ZooKeep
         return replace(url, identity=(default or Identity.from_environment()).with_tls())
     identity = Identity.from_directory(url.identity_dir)
     if not identity.uses_tls:
-        raise InvalidValue("identity", url.identity_dir, "contains neither ca.pem nor cert.pem")
+        raise HostNotReady("identity", url.identity_dir, "contains neither ca.pem nor cert.pem")
     return replace(url, identity=identity)
 
 

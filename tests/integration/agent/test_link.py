@@ -292,7 +292,7 @@ def test_agent_exits_with_an_error_when_its_port_is_in_use(tmp_path):
         (["--isolation", "posix,posix"], "twice"),
         (["--ip", "not-an-ip"], "not a valid IP address"),
         (["--port", "x"], "port"),
-        (["--health-script", "/nonesuch"], "is not an executable file"),
+        (["--health-script", "/"], "is not an executable file"),
         (["--network-sample-interval", "1ms"], "network-sample-interval"),
         (["--network-speed", "-1"], "network-speed"),
         (["--network-speed", "nan"], "network-speed"),

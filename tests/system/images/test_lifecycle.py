@@ -137,7 +137,7 @@ def test_starts_queued_when_the_agent_dies_are_returned(tmp_path):
 def test_missing_runtime_stops_the_agent_with_the_package_name(tmp_path):
     with Cluster(tmp_path) as cluster:
         agent = cluster.agent("a", **FLAGS, image_runtime="absent-runc").launch()
-        assert agent.wait() == 2
+        assert agent.wait() == 1
         assert "'absent-runc': is not installed; install the package runc" in agent.tail()
 
 

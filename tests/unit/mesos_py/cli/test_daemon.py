@@ -8,10 +8,17 @@ from unittest.mock import Mock
 
 import pytest
 
+from agent.checkpoint.store import Checkpoint
+from agent.devices.flags import DeviceFlags
+from agent.devices.manager import DeviceManager
+from agent.health.processes import check_script
 from agent.usage.network import check_interface
+from mesos_py.base.atomic_files import DirectoryLock
 from mesos_py.base.exit_codes import Exit, of_error
-from mesos_py.cli.daemon import unattended
+from mesos_py.cli.daemon import files_may_appear, unattended
+from mesos_py.config.textfiles import read_text
 from mesos_py.errors import HostNotReady, InvalidValue, MesosPyError
+from mesos_py.resources import Resources
 from mesos_py.security.authority import Authority
 from mesos_py.security.reloading import Reloadable
 from mesos_py.security.tls import certificates
@@ -46,9 +53,9 @@ def test_blocked_stderr_stops_neither_the_daemon_nor_its_exit(reader_resumes):
         assert process.wait() == 0
 
 
-def caused_by(number):
+def caused_by(number, *path):
     error = InvalidValue("work-dir", "/w", "is unusable")
-    error.__context__ = OSError(number, "")
+    error.__context__ = OSError(number, "", *path)
     return error
 
 
@@ -65,6 +72,41 @@ def test_only_permanent_start_up_errors_exit_with_the_usage_code(make, code):
     with pytest.raises(MesosPyError) as caught, unattended():
         raise make()
     assert of_error(caught.value) == code
+
+
+def check_devices(directory, devices):
+    flags = DeviceFlags(devices=(devices,), cdi_spec_dirs=(str(directory),))
+    DeviceManager(flags, enforced=False).check(Resources.of(cpus=1))
+
+
+@pytest.mark.parametrize(
+    ("make", "code"),
+    [
+        (lambda path: read_text("config", path / "absent"), Exit.NEGATIVE),
+        (lambda path: read_text("config", path), Exit.USAGE),
+        (lambda path: caused_by(errno.EACCES, "key.pem"), Exit.NEGATIVE),
+        (lambda path: caused_by(errno.EACCES), Exit.USAGE),
+        (lambda path: DirectoryLock(path / "dangling"), Exit.NEGATIVE),
+        (lambda path: DirectoryLock(path / "checkpoint.sqlite"), Exit.USAGE),
+        (lambda path: check_script(path / "absent"), Exit.NEGATIVE),
+        (lambda path: check_devices(path, "gpus=nvidia.com/gpu"), Exit.NEGATIVE),
+        (lambda path: check_devices(path, "gpus"), Exit.USAGE),
+        (Checkpoint, Exit.USAGE),
+    ],
+)
+def test_daemon_that_starts_at_boot_is_restarted_for_what_can_still_appear(tmp_path, make, code):
+    (tmp_path / "dangling").symlink_to("unmounted/work")
+    (tmp_path / "checkpoint.sqlite").write_text("not a database")
+    with pytest.raises(MesosPyError) as caught, files_may_appear(), unattended():
+        raise make(tmp_path)
+    assert of_error(caught.value) == code
+
+
+@pytest.mark.parametrize(("kind", "flag"), [("master", "--config="), ("agent", "--master=file://")])
+def test_daemon_with_a_missing_settings_file_exits_with_1(tmp_path, kind, flag):
+    argv = [*MESOS_PY, kind, f"{flag}{tmp_path}/absent", f"--work-dir={tmp_path}/work"]
+    ended = subprocess.run(argv, capture_output=True, text=True, timeout=60)
+    assert (ended.returncode, "No such file" in ended.stderr) == (1, True)
 
 
 def test_certificate_from_the_future_is_loaded_once_it_is_valid(tmp_path):
