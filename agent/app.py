@@ -13,8 +13,8 @@ import grpc.aio
 
 from agent.advertised import Listening, warn_if_unreachable
 from agent.api.metrics import PREFIX
-from agent.checkpoint import cleanup
-from agent.daemon import background, foundation, settings, wiring
+from agent.checkpoint import cleanup, heartbeat
+from agent.daemon import background, foundation, reboots, settings, wiring
 from agent.daemon.registration import Registration
 from agent.daemon.shutdown import Shutdown
 from agent.flags import AgentFlags
@@ -58,6 +58,7 @@ class AgentDaemon:
             base = await foundation.acquire(stack, flags, self._metrics, shutdown)
             if base is None:
                 return
+            machine = heartbeat.this_machine(base.work_dir, advertised_ip)
             hostname, tls = flags.hostname or socket.gethostname(), base.guard.tls
             if tls is not None and tls.choose_host(advertised_ip, hostname) != advertised_ip:
                 advertised_ip = None
@@ -77,6 +78,11 @@ class AgentDaemon:
             shutdown.started = True
             tasks = background.BackgroundTasks(stack, shutdown)
             background.monitor_health(tasks, base, parts, registration)
+            state = parts.core.state
+            reboots.recognize_host(state, base.work_dir, machine)
+            tasks.run(
+                reboots.write_heartbeats(state, base.work_dir, machine, registration.announced)
+            )
             background.connect_to_master(tasks, flags, parts)
             listening = Listening(flags.ip, port, parts.http_port)
             tasks.run(

@@ -179,10 +179,17 @@ class AgentCore:
         recovery.wait_for_executors(self.state, now)
         draining.continue_drain(self.state, now)
 
-    def on_rebooted(self, now: Now) -> None:
-        """Terminate all restored containers, because the host has rebooted."""
-        for container_id, exit in recovery.rebooted(self.state, now):
-            container_events.ended(self.state, container_id, exit, now)
+    def on_rebooted(self, now: Now, heartbeat: Now | None = None) -> None:
+        """Terminate all restored containers, because the host has rebooted.
+
+        `heartbeat` is the last known reading of the previous boot's clocks. The containers end at
+        that time, or without it, `now`.
+        """
+        ended = now if heartbeat is None else recovery.last_alive(self.state, heartbeat)
+        for container_id, exit in recovery.rebooted(
+            self.state, has_heartbeat=heartbeat is not None
+        ):
+            container_events.ended(self.state, container_id, exit, ended)
 
     # ---- The master ---------------------------------------------------------------
 

@@ -33,7 +33,7 @@ from agent.core.state.records import (
 from agent.core.tasks import check_schedule, completion_deadline, pauses, time_limits
 from mesos_py.base.clock import Now
 from mesos_py.base.local_hosts import agent_name
-from mesos_py.errors import InvalidValue, MesosPyError
+from mesos_py.errors import HostNotReady, InvalidValue, MesosPyError
 from mesos_py.model.task_states import is_terminal
 from mesos_py.resources import Resources
 from mesos_py.resources.conversions import with_reserved, with_volumes_as
@@ -157,7 +157,12 @@ def _total(s: AgentState, records: Iterable[Record]) -> Resources:
         return with_reserved(s.total, reserved)
     except MesosPyError as error:
         text = f"{reserved} is reserved here: {error.message}{_FORGET}"
-        raise InvalidValue("resources", str(s.total), text) from None
+        # The CDI files may not list every device yet.
+        short = s.total.plain.shortfalls(reserved.plain)
+        lacks_devices = any(s.settings.devices.kinds.get(name) for name, _, _ in short)
+        raise (HostNotReady if lacks_devices else InvalidValue)(
+            "resources", str(s.total), text
+        ) from None
 
 
 def _generation(records: Iterable[Record]) -> int:
@@ -473,10 +478,21 @@ def _saved(executor: Executor) -> SavedContainer:
     )
 
 
-def rebooted(s: AgentState, now: Now) -> list[tuple[str, Exit]]:
+def last_alive(s: AgentState, heartbeat: Now) -> Now:
+    """Return the time of the heartbeat, or of a later launch or status of a running task."""
+    tasks = [task for executor in s.containers.values() for task in executor.tasks.values()]
+    launches = (each.launched.monotonic_s for each in tasks)
+    monotonic_s = max([heartbeat.monotonic_s, *launches])
+    wall_s = heartbeat.wall_s + (monotonic_s - heartbeat.monotonic_s)
+    # A custom executor chooses its own timestamps, which must not affect other tasks.
+    statuses = (each.status for each in tasks if not each.executor.custom)
+    return Now(monotonic_s, max([wall_s, *(each.timestamp for each in statuses if each)]))
+
+
+def rebooted(s: AgentState, *, has_heartbeat: bool) -> list[tuple[str, Exit]]:
     """Mark all containers as lost in a reboot, and return the exits to process."""
     for executor in s.containers.values():
-        executor.predates_boot = True
+        executor.predates_boot, executor.has_monotonic_end = True, has_heartbeat
         lost = executor.framework.lost_or(pb.TASK_GONE)
         executor.cause = Cause(lost, pb.TaskStatus.REASON_AGENT_RESTARTED, REBOOTED)
     return [(container_id, Exit(None, REBOOTED)) for container_id in s.containers]

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import socket
 from dataclasses import dataclass
 from pathlib import Path
 
 from agent.api.http.waiting import waiting_server
 from agent.api.shell import WRITE_RETRY_S
 from agent.api.v0.metrics import RecoveryStats
-from agent.checkpoint import clones
+from agent.checkpoint import clones, heartbeat
 from agent.checkpoint.store import Checkpoint, DiskFull, boot_id
 from agent.core.agent import AgentCore
 from agent.core.recovery import SavedContainer, agent_record, require_compatible
@@ -19,6 +20,7 @@ from agent.flags import AgentFlags
 from agent.health.monitor import HealthMonitor
 from agent.volumes.store import VolumeStore
 from mesos_py.base.clock import SystemClock
+from mesos_py.errors import HostNotReady, InvalidValue
 from mesos_py.security.guard import Guard
 from mesos_py.telemetry import logs
 from mesos_py.telemetry.metrics import Metrics
@@ -91,9 +93,17 @@ def restore(
     agent_id = restored.info.id.value
     same_boot = restored.boot_id == boot_id()
     saved = core.saved_containers() if same_boot else []
-    require_compatible(restored.info, info, saved, core.state.reserved)
+    try:
+        require_compatible(restored.info, info, saved, core.state.reserved)
+    except InvalidValue as error:
+        if error.field == "hostname" and info.hostname == socket.gethostname():
+            # DHCP or cloud-init may not have named the host yet.
+            raise HostNotReady(error.field, error.value, error.reason) from None
+        raise
     if not same_boot:
-        core.on_rebooted(now)
+        last = heartbeat.read(work_dir)
+        of_that_boot = last is not None and last.machine.boot_id == restored.boot_id
+        core.on_rebooted(now, last.time if last and of_that_boot else None)
     stats.seconds = SystemClock().now().monotonic_s - now.monotonic_s
     log.info("recovered", agent=agent_id, containers=len(saved), rebooted=not same_boot)
     return Recovered(agent_id, saved, stats)

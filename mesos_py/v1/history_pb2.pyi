@@ -39,7 +39,9 @@ class Record(_message.Message):
     executor: _builtins.bool
     """Agents only: the record is of an executor's own resources, and `task_id` is its ID."""
     estimated: _builtins.bool
-    """Agents only: the host rebooted, so `ended_time` is an upper bound."""
+    """Agents only: the host rebooted, so `ended_time` is the agent's last heartbeat or, without
+    one, its restart.
+    """
     @_builtins.property
     def task(self) -> _types_pb2.Task:
         """`user` is always set, and `ended_time` is when the resources were released. `statuses` has

@@ -55,7 +55,7 @@ def executor_record(executor: Executor, agent_id: str, now: Now) -> history_pb2.
 def _record(message: pb.Task, executor: Executor, launched: Now, now: Now) -> history_pb2.Record:
     # The launch time is the master's, so this host's wall clock is the last resort.
     ran_s = now.monotonic_s - launched.monotonic_s
-    if executor.predates_boot:
+    if not executor.has_monotonic_end:
         ran_s = now.wall_s - launched.wall_s
     message.launched_time, message.ended_time = launched.wall_s, launched.wall_s + max(0.0, ran_s)
     return history_pb2.Record(

@@ -274,8 +274,10 @@ class Executor:
     # Custom executors: the launch time and role of the first task, if known.
     launched: Now | None = None
     role: str = ""
-    # Whether the host has rebooted since, which invalidates monotonic times.
+    # Whether the host has rebooted since, which makes the end time an estimate.
     predates_boot: bool = False
+    # Whether its end is known on the monotonic clock of the boot that launched it.
+    has_monotonic_end: bool = True
     # None until the first sample. It is not checkpointed.
     usage: UsageSeries | None = None
     # The names of its devices by resource, and the variables that it got for them.

@@ -2,7 +2,8 @@
 
 An agent's origin identifies its work directory during one boot. The directory is locked, so a
 registration from the same origin is a restart. Any other may be a reboot, a move or a clone, and
-has to wait until the previous holder of the ID is known to be gone.
+has to wait until the previous holder of the ID is known to be gone. An agent that recognizes its
+machine after a reboot does not report that it has `moved`.
 """
 
 from __future__ import annotations
@@ -16,6 +17,8 @@ from mesos_py.errors import AlreadyExists, Unavailable
 from mesos_py.v1 import agent_pb2
 
 MAX_RIVALS: Final = 100
+# With two pings outstanding, the first has gone unanswered for a whole interval.
+_SILENT_PINGS: Final = 2
 
 
 def require_original(c: Cluster, call: agent_pb2.Call.Register) -> None:
@@ -28,7 +31,9 @@ def require_original(c: Cluster, call: agent_pb2.Call.Register) -> None:
     if agent is not None:
         if agent.origin == call.origin or agent.unreachable is not None:
             return
-        if agent.link is not None:
+        # A host that reboots with a new address cannot reset its old connection.
+        is_stale = not call.moved and agent.pings_unanswered >= _SILENT_PINGS
+        if agent.link is not None and not is_stale:
             raise _challenge(c, agent, agent.link, call.instance)
     # Two running hosts cannot share an address.
     if call.moved and not (info.ip and info.ip == known.info.ip):

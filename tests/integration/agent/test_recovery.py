@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from agent.checkpoint import store
+from agent.checkpoint import heartbeat, store
 from agent.core.state.journal import Change, Kind
 from mesos_py.builders.tasks import health_command
 from mesos_py.v1 import agent_pb2
@@ -227,6 +227,27 @@ async def test_tasks_are_reported_lost_after_a_host_reboot(master, host):
     lost = await master.status("t", pb.TASK_LOST)
     assert lost.reason == pb.TaskStatus.REASON_AGENT_RESTARTED
     assert master.registrations[-1].agent_info.id.value == "A1"
+
+
+@pytest.mark.parametrize("is_clone", [False, pytest.param(True, marks=pytest.mark.extended)])
+async def test_agent_reports_a_move_after_a_reboot_only_on_another_machine(master, host, is_clone):
+    await host.start()
+    master.run(command("t", "sleep 600"))
+    await master.status("t", pb.TASK_RUNNING)
+    await eventually(lambda: heartbeat.read(host.work_dir))
+    await host.kill()
+    boot_id = store.boot_id()[::-1]
+    with contextlib.closing(store.Checkpoint(host.work_dir)) as checkpoint:
+        [own] = [each for each in checkpoint.read() if each.kind is Kind.AGENT]
+        other = own.data.replace(store.boot_id().encode(), boot_id.encode())
+        checkpoint.write([Change(own.kind, own.key, other)])
+    machine, time = heartbeat.read(host.work_dir)
+    machine = machine._replace(boot_id=boot_id, hardware="", ip="" if is_clone else machine.ip)
+    time = time._replace(monotonic_s=time.monotonic_s + 1000, wall_s=time.wall_s + 1000)
+    heartbeat.write(host.work_dir, heartbeat.Heartbeat(machine, time))
+    await host.start()
+    assert (await master.status("t", pb.TASK_LOST)).timestamp == time.wall_s
+    assert master.registrations[-1].moved == is_clone
 
 
 async def test_agent_restart_with_too_few_resources_is_refused_and_tasks_survive(master, host):

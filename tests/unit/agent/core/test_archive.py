@@ -1,5 +1,8 @@
 """The records that the agent core adds to its history."""
 
+import pytest
+
+from mesos_py.base.clock import Now
 from mesos_py.resources import Resources
 from mesos_py.v1.agent_pb2 import Event
 from tests.kit.agent.core import AgentWorld, command, executor_info, for_executor
@@ -39,3 +42,13 @@ def test_end_time_after_a_reboot_is_an_estimate_from_the_wall_clock():
     assert [(each.estimated, each.task.ended_time) for each in records] == [
         (True, world.clock.wall_s)
     ]
+
+
+@pytest.mark.parametrize(("age_s", "ran_s"), [(2, 3), (60, 0)])
+def test_task_ends_at_the_last_heartbeat_before_a_reboot_but_not_before_its_launch(age_s, ran_s):
+    world, records = launch_and_restart(command("t"))
+    monotonic_s, wall_s = world.clock.now()
+    world.core.on_rebooted(Now(7, wall_s + 86400), Now(monotonic_s - age_s, wall_s - age_s))
+    [record] = records
+    assert (record.estimated, record.task.ended_time) == (True, 1000 + ran_s)
+    assert record.task.statuses[-1].timestamp == wall_s - 5 + ran_s

@@ -18,12 +18,13 @@ def original():
     return agent
 
 
-def claim(original, *, ip="127.0.0.2", origin="there"):
+def claim(original, *, ip="127.0.0.2", origin="there", same_machine=False):
     """Register another process with the same ID, and return "registered", "wait" or "clone"."""
     other = copy.copy(original)
     other.info = copy.deepcopy(original.info)
     other.info.ip = ip
-    events = other.register(origin=origin, moved=origin != "here", instance="second")
+    moved = origin != "here" and not same_machine
+    events = other.register(origin=origin, moved=moved, instance="second")
     other.world.stored()
     event = (events or other.take())[0]
     if event.type == Event.REGISTERED:
@@ -74,3 +75,19 @@ def test_original_registers_with_a_new_leader_that_the_clone_reached_first(origi
     original.world = original.world.successor()
     assert claim(original) == "wait"
     assert original.register(origin="here")[0].type == Event.REGISTERED
+
+
+@pytest.mark.parametrize("failover", [False, True])
+@pytest.mark.parametrize("ip", ["127.0.0.2", ""])
+def test_rebooted_machine_registers_at_once_with_any_address(original, failover, ip):
+    original.disconnect()
+    if failover:
+        original.world = original.world.successor()
+    assert claim(original, ip=ip, same_machine=True) == "registered"
+
+
+def test_only_the_same_machine_replaces_a_connection_that_has_missed_a_ping(original):
+    assert claim(original, same_machine=True) == "wait"
+    original.world.core.cluster.agents[original.id].pings_unanswered = 2
+    assert claim(original) == "wait"
+    assert claim(original, same_machine=True) == "registered"
