@@ -11,7 +11,7 @@ from typing import Any, Final, Self
 from mesos_py.config import flags as config
 from mesos_py.config.flags import flag
 from mesos_py.config.types import config_path, json_or_path
-from mesos_py.errors import InvalidValue
+from mesos_py.errors import HostNotReady
 from mesos_py.security.identity import CA_FILE, CERT_FILE, KEY_FILE
 
 GROUP: Final = "Security"
@@ -131,7 +131,7 @@ class SecurityFlags:
         if directory is None:
             return self
         if not directory.is_dir():
-            raise InvalidValue("security-dir", str(directory), "is not a readable directory")
+            raise HostNotReady("security-dir", str(directory), "is not a readable directory")
         policy = directory / POLICY_DIR
         defaults: dict[str, Any] = {
             "tls_ca_file": directory / CA_FILE,

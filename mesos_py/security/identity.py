@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from mesos_py.config import textfiles
-from mesos_py.errors import InvalidValue
+from mesos_py.errors import HostNotReady, InvalidValue
 from mesos_py.security.authenticator import basic_header
 from mesos_py.security.defaults import IDENTITY_VARIABLE, Defaults
 from mesos_py.security.reloading import Reloadable
@@ -198,7 +198,7 @@ def _files_in(directory: Path) -> dict[str, Path]:
         ) from None
     known = (CA_FILE, CERT_FILE, KEY_FILE, TOKEN_FILE, CREDENTIAL_FILE)
     if names.isdisjoint(known):
-        raise InvalidValue("identity", str(directory), f"contains none of {', '.join(known)}")
+        raise HostNotReady("identity", str(directory), f"contains none of {', '.join(known)}")
     return {name: directory.expanduser() / name for name in known if name in names}
 
 

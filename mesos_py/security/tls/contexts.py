@@ -153,7 +153,9 @@ class Tls:
                 raise InvalidValue(CERT_FIELD, str(files.cert), weakness) from None
             mismatch = "MISMATCH" in str(error) or "NO_CERTIFICATE_ASSIGNED" in str(error)
             reason = f"does not match {files.cert}" if mismatch else "is not a PEM private key"
-            raise InvalidValue(KEY_FIELD, str(files.key), reason) from None
+            raise (HostNotReady if mismatch else InvalidValue)(
+                KEY_FIELD, str(files.key), reason
+            ) from None
         return context
 
     def _reject_encrypted_key(self) -> NoReturn:

@@ -6,7 +6,7 @@ import ipaddress
 import ssl
 from typing import TYPE_CHECKING
 
-from mesos_py.errors import InvalidValue
+from mesos_py.errors import HostNotReady, InvalidValue
 from mesos_py.security.flags import DaemonSecurityFlags, SecurityFlags
 from mesos_py.security.identity import Identity
 from mesos_py.security.reloading import Reloadable, is_world_readable
@@ -64,7 +64,7 @@ class ServerTls:
         key = self._files.key
         tls = Tls(self._files)
         if key is not None and is_world_readable(key):
-            raise InvalidValue(KEY_FIELD, str(key), "is readable by all users; run chmod o-r on it")
+            raise HostNotReady(KEY_FIELD, str(key), "is readable by all users; run chmod o-r on it")
         if self._serves_grpc:
             self_check.check_grpc_key(tls)
         if tls.chain:
@@ -127,4 +127,4 @@ class ServerTls:
             f"advertises {' and '.join(candidates)}; "
             "set --hostname or issue the certificate for that host"
         )
-        raise InvalidValue(CERT_FIELD, str(self._files.cert), reason)
+        raise HostNotReady(CERT_FIELD, str(self._files.cert), reason)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import http.client
 import socket
 import ssl
@@ -17,7 +18,8 @@ import psutil
 from mesos_py.cli.commands.setup.daemon import HTTP_PORT, ISSUER_FILE, Daemon, listen_ip, new_key
 from mesos_py.cli.commands.setup.host import Host, pass_host
 from mesos_py.cli.commands.setup.options import daemon_options, read_token, refuse_with_undo
-from mesos_py.cli.commands.setup.zookeeper import ZooKeeper, client_url, is_listening, is_serving
+from mesos_py.cli.commands.setup.zookeeper import ZooKeeper, client_url, probe
+from mesos_py.election.zookeeper.members import State
 from mesos_py.errors import Conflict, InvalidValue, Refused
 from mesos_py.security.directory.configs import is_loopback
 from mesos_py.security.identity import CA_FILE, CERT_FILE, KEY_FILE, Identity
@@ -170,17 +172,18 @@ def _verify(master: Daemon, zookeeper: ZooKeeper, token: JoinToken, wait_s: floa
     context, name = Identity(ca_file=master.directory / CA_FILE).ssl_context(), token.master
     master.wait_until(lambda: _redirect_status(name, context), "answer over TLS", wait_s)
     if token.zookeeper_ca:
-        zookeeper.wait_until(lambda: is_listening(name), "open its port", wait_s)
-        absent = [each for each in token.master_ids if not is_listening(each)]
+        servers = functools.partial(probe, token, master.directory / "zookeeper")
+        down = (State.UNREACHABLE, State.TLS_FAILED)
+        zookeeper.wait_until(lambda: servers()[name].state not in down, "open its port", wait_s)
+        absent = [other for other, server in servers().items() if server.state in down]
         if 2 * len(absent) > len(token.master_ids):
             click.echo(
                 f"The master {name} is running, and waits for a majority of the masters. Set up "
                 f"{' and '.join(absent)}, or if they run, open their ports 2281, 2888 and 3888."
             )
             return
-        identity = Identity.from_directory(master.directory / "zookeeper")
         goal = "join its ensemble over ports 2888 and 3888"
-        zookeeper.wait_until(lambda: is_serving(name, identity), goal, wait_s)
+        zookeeper.wait_until(lambda: servers()[name].serves, goal, wait_s)
     master.wait_until(lambda: _redirect_status(name, context) == 307, "find a leader", wait_s)
     click.echo(f"The master {name} is running, and the cluster has a leader.")
 

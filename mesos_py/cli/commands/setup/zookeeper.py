@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import contextlib
+import asyncio
 import os
 import re
 import shutil
-import socket
 from pathlib import Path
 from typing import Final
 
@@ -15,11 +14,12 @@ import click
 from mesos_py.base.address import Address
 from mesos_py.cli.commands.setup.host import Host
 from mesos_py.cli.commands.setup.service import MARK, Service, shipped, unit_path
+from mesos_py.election.zookeeper import members
+from mesos_py.election.zookeeper.url import parse_url
 from mesos_py.errors import InvalidValue
-from mesos_py.security.identity import CA_FILE, Identity
+from mesos_py.security.identity import CA_FILE
 from mesos_py.security.joining.token import JoinToken
 
-MIN_SAFE_VERSION: Final = (3, 9, 4)
 CLIENT_PORT: Final = 2281
 _TIMEOUT_S: Final = 3.0
 _JAR: Final = re.compile(r"zookeeper-(\d+)\.(\d+)\.(\d+)\.jar")
@@ -31,26 +31,11 @@ def client_url(token: JoinToken, identity: Path) -> str:
     return f"zk+tls://masters:{token.zookeeper_password}@{servers}/mesos?identity={identity}"
 
 
-def is_listening(name: str) -> bool:
-    """Return whether a server accepts connections, which it also does without a quorum."""
-    with contextlib.suppress(OSError), socket.create_connection((name, CLIENT_PORT), _TIMEOUT_S):
-        return True
-    return False
-
-
-def is_serving(name: str, identity: Identity) -> bool:
-    """Return whether a server is part of a quorum."""
-    context = identity.ssl_context()
-    assert context is not None
-    with (
-        contextlib.suppress(OSError),
-        socket.create_connection((name, CLIENT_PORT), _TIMEOUT_S) as plain,
-        context.wrap_socket(plain, server_hostname=name) as connection,
-        connection.makefile("rb") as answer,
-    ):
-        connection.sendall(b"srvr")
-        return b"Mode: " in answer.read(4096)
-    return False
+def probe(token: JoinToken, identity: Path) -> dict[str, members.Member]:
+    """Return the state of each master's ZooKeeper server, by host."""
+    url = parse_url(client_url(token, identity), "--zk")
+    found = asyncio.run(members.probe_members(url, _TIMEOUT_S))
+    return {address.host: member for address, member in zip(url.hosts, found, strict=True)}
 
 
 class ZooKeeper(Service):
@@ -104,8 +89,8 @@ class ZooKeeper(Service):
                 "apache-zookeeper-VERSION-bin.tar.gz, not the source release, into a new directory"
             )
             raise InvalidValue("--zookeeper", str(home), reason)
-        if tuple(map(int, jars[0].groups())) < MIN_SAFE_VERSION:
-            version, safe = ".".join(jars[0].groups()), ".".join(map(str, MIN_SAFE_VERSION))
+        if tuple(map(int, jars[0].groups())) < members.MIN_SAFE_VERSION:
+            version, safe = ".".join(jars[0].groups()), members.MIN_SAFE_VERSION_TEXT
             reason = f"is version {version}, which can lose committed writes; use {safe} or newer"
             raise InvalidValue("--zookeeper", str(home), reason)
         self.host.require_public("--zookeeper", home / "lib" / jars[0].string)
