@@ -22,6 +22,15 @@ POLL_S: Final = 1.0
 _RETRY_S: Final = 5.0
 
 
+def is_rolled_back(stored: Revision, cached: Revision) -> bool:
+    """Return whether ZooKeeper was restored to before `cached`, whose revocations must stay.
+
+    A lower version alone does not tell, because versions start again in a rebuilt cluster.
+    """
+    is_earlier = stored.applied.nanoseconds <= cached.applied.nanoseconds
+    return stored.version < cached.version and is_earlier
+
+
 async def follow(
     zk: ZooKeeperUrl, timeout_s: float, keeper: PolicyKeeper, leadership: Leadership
 ) -> None:
@@ -38,7 +47,8 @@ async def follow(
                 log.warning("cannot read the security policy", error=error)
                 await asyncio.sleep(_RETRY_S)
                 continue
-            if revision.version and leadership.term is None:
+            is_current = revision.version and not is_rolled_back(revision, keeper.revision)
+            if is_current and leadership.term is None:
                 keeper.install(revision)
     finally:
         await storage.close()

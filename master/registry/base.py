@@ -22,6 +22,11 @@ MAX_RECORD_BYTES: Final = 16 * 1024 * 1024
 MAX_KEY_BYTES: Final = 4096
 # Epochs are 64-bit integers on the wire and on disk.
 MAX_EPOCH: Final = 2**62
+# The record that commits a restore; see restoring.py. While it exists, the registry has at least
+# RESTORING_FORMAT, so that a release that would not finish the restore refuses the registry.
+# Deleting the record sets the format to that of the restored records.
+RESTORING: Final = "restoring"
+RESTORING_FORMAT: Final = 6
 
 
 @dataclass(frozen=True, slots=True)

@@ -25,6 +25,8 @@ class SessionTree:
         self._session: Session | None = None
         self._changed = asyncio.Event()
         self._closed = False
+        self._expiry: asyncio.TimerHandle | None = None
+        self._expired = False
 
     async def make(self, path: str) -> None:
         await (await self._connected()).make_path(path)
@@ -47,15 +49,31 @@ class SessionTree:
         if session is not None:
             await session.close()
 
+    def _link_changed(self) -> None:
+        session = self._session
+        if session is not None and session.link is Link.SUSPENDED:
+            # A restored or wiped server drops clients that have seen a newer zxid, and never
+            # reports their session as expired. Only a new client can connect.
+            loop = asyncio.get_running_loop()
+            self._expiry = self._expiry or loop.call_later(session.timeout_s, self._expire)
+        elif self._expiry is not None:
+            self._expiry.cancel()
+            self._expiry, self._expired = None, False
+        self._changed.set()
+
+    def _expire(self) -> None:
+        self._expired = True
+        self._changed.set()
+
     async def _connected(self) -> Session:
         """Wait for a connected session. Raises the session's error if it ends first."""
         if self._closed:
             raise InternalError("the registry was closed")
         session = self._session
-        if session is None or isinstance(session.over, SessionLost):
-            old = session
+        if session is None or self._expired or isinstance(session.over, SessionLost):
+            old, self._expired = session, False
             session = self._session = Session(
-                self._url, self._timeout_s, self._changed.set, private=True
+                self._url, self._timeout_s, self._link_changed, private=True
             )
             session.open()
             if old is not None:
@@ -63,6 +81,8 @@ class SessionTree:
         while session.link is not Link.CONNECTED:
             if session.over is not None:
                 raise session.over
+            if self._expired:
+                raise SessionLost("disconnected for longer than the session timeout")
             self._changed.clear()
             await self._changed.wait()
         if self._unchecked_root is not None:

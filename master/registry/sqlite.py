@@ -16,7 +16,17 @@ from pathlib import Path
 from typing import Final
 
 from master.core.state.registry import format_for
-from master.registry.base import Claimed, Operation, Storage, check, coalesce, next_epoch
+from master.registry import wal
+from master.registry.base import (
+    RESTORING,
+    RESTORING_FORMAT,
+    Claimed,
+    Operation,
+    Storage,
+    check,
+    coalesce,
+    next_epoch,
+)
 from mesos_py.base.full_disk import is_disk_full
 from mesos_py.errors import InternalError, InvalidValue, Superseded, Unavailable, shown
 from mesos_py.telemetry import logs
@@ -78,6 +88,24 @@ class SqliteStorage(Storage):
         self._thread.shutdown()
 
 
+def peek_all(work_dir: Path) -> Claimed:
+    """Read a registry without changing it, even while a master uses it. Raises InvalidValue."""
+    path = work_dir / NAME
+    try:
+        # `immutable` makes SQLite ignore the WAL.
+        uri = f"{path.absolute().as_uri()}?mode=ro&immutable={int(wal.is_foreign(path))}"
+        with contextlib.closing(sqlite3.connect(uri, uri=True, timeout=_BUSY_TIMEOUT_S)) as db:
+            db.execute("BEGIN")
+            reader = _Reader(path, db)
+            return reader.contents() if reader.has_tables() else Claimed(0, {})
+    except (sqlite3.Error, OSError) as error:
+        raise _invalid(path, f"cannot be read: {error}") from None
+
+
+def _invalid(path: Path, reason: str) -> InvalidValue:
+    return InvalidValue("registry", str(path), reason)
+
+
 def _make_private(path: Path) -> None:
     """Restrict the files to their owner. They hold secrets, and a restore may have widened them."""
     for file in (path, Path(f"{path}-wal")):
@@ -88,40 +116,79 @@ def _make_private(path: Path) -> None:
                 log.warning("other users can access the registry", path=str(file), error=error)
 
 
+class _Reader:
+    """The validating reads of one connection. They raise InvalidValue or sqlite3.Error."""
+
+    def __init__(self, path: Path, db: sqlite3.Connection) -> None:
+        self._path = path
+        self._db = db
+
+    def has_tables(self) -> bool:
+        """Check the file's kind and format, and return False if it is new."""
+        (application,) = self._db.execute("PRAGMA application_id").fetchone()
+        (version,) = self._db.execute("PRAGMA user_version").fetchone()
+        (tables,) = self._db.execute("SELECT count(*) FROM sqlite_master").fetchone()
+        if tables and application != _APPLICATION_ID:
+            raise _invalid(self._path, "is not a master registry")
+        if version > FORMAT:
+            reason = f"has format {version}, and this version supports up to {FORMAT}"
+            raise _invalid(self._path, reason)
+        return bool(tables)
+
+    def epoch(self) -> int:
+        row = self._db.execute("SELECT epoch FROM head").fetchone()
+        if row is None or not isinstance(row[0], int):
+            raise _invalid(self._path, f"is damaged: it has no epoch; {_RECOVERY_HINT}")
+        return row[0]
+
+    def contents(self) -> Claimed:
+        found = Claimed(self.epoch(), {})
+        for key, crc, data in self._db.execute("SELECT key, crc, data FROM records"):
+            if not isinstance(data, bytes) or zlib.crc32(data) != crc:
+                raise _invalid(self._path, f"is damaged at record {shown(key)}; {_RECOVERY_HINT}")
+            found.records[key] = data
+        return found
+
+
 class _File:
     """The blocking implementation of SqliteStorage. Use from a single thread."""
 
     def __init__(self, path: Path) -> None:
         self.path = path
+        self._wal = wal.path_of(path)
         self._epoch = 0
         try:
             path.touch(mode=0o600)
             _make_private(path)
+            wal.set_aside_if_foreign(path)
             self._db = sqlite3.connect(path, isolation_level=None, timeout=_BUSY_TIMEOUT_S)
         except (sqlite3.Error, OSError) as error:
             self._require_space(error)
-            raise self._invalid(f"cannot be opened: {error}") from None
+            raise _invalid(self.path, f"cannot be opened: {error}") from None
+        self._reader = _Reader(path, self._db)
         try:
             self._open()
-            self._read()
+            self._reader.contents()
         except sqlite3.Error as error:
             self._db.close()
             self._require_space(error)
-            raise self._invalid(f"cannot be used: {error}; {_RECOVERY_HINT}") from None
+            raise _invalid(self.path, f"cannot be used: {error}; {_RECOVERY_HINT}") from None
         except InvalidValue:
             self._db.close()
             raise
 
     def _open(self) -> None:
         db = self._db
-        (application,) = db.execute("PRAGMA application_id").fetchone()
-        (version,) = db.execute("PRAGMA user_version").fetchone()
-        (tables,) = db.execute("SELECT count(*) FROM sqlite_master").fetchone()
-        if tables and application != _APPLICATION_ID:
-            raise self._invalid("is not a master registry")
-        if version > FORMAT:
-            raise self._invalid(f"has format {version}, and this version supports up to {FORMAT}")
-        db.execute("PRAGMA journal_mode = WAL")
+        if kind := wal.network_file_system(self.path):
+            # Hosts cannot share the WAL index. In this mode, SQLite keeps it in private memory.
+            db.execute("PRAGMA locking_mode = EXCLUSIVE")
+            log.warning(
+                "the registry is on a network file system, whose locks must work across hosts",
+                path=str(self.path),
+                type=kind,
+            )
+        tables = self._reader.has_tables()
+        wal.enable(db)
         db.execute("PRAGMA synchronous = FULL")
         if not tables:
             with self._transaction():
@@ -131,22 +198,26 @@ class _File:
                 db.execute("PRAGMA user_version = 1")
         (found,) = db.execute("PRAGMA integrity_check(1)").fetchone()
         if found != "ok":
-            raise self._invalid(f"is damaged: {found}; {_RECOVERY_HINT}")
+            raise _invalid(self.path, f"is damaged: {found}; {_RECOVERY_HINT}")
 
     # --- Calls -----------------------------------------------------------------------------------
 
     def claim(self, at_least: int) -> Claimed:
+        with self._translate_errors():
+            # Twice, so that the WAL fits no copy of the file that was made before this term.
+            wal.restart(self._db)
+            wal.restart(self._db)
         with self._translate_errors(), self._transaction():
-            epoch = next_epoch(self._stored_epoch(), at_least)
+            epoch = next_epoch(self._reader.epoch(), at_least)
             self._db.execute("UPDATE head SET epoch = ?", (epoch,))
-            records = self._read()
+            records = self._reader.contents().records
         self._epoch = epoch
         return Claimed(epoch, records)
 
     def write(self, operations: Sequence[Operation]) -> None:
         with self._translate_errors(), self._fenced():
             changes = coalesce(operations)
-            needed = format_for(changes)
+            needed = max(format_for(changes), RESTORING_FORMAT if RESTORING in changes else 1)
             if needed > 1 and needed > self._db.execute("PRAGMA user_version").fetchone()[0]:
                 self._db.execute(f"PRAGMA user_version = {needed}")
             for key, value in changes.items():
@@ -154,6 +225,10 @@ class _File:
                     self._db.execute(_REMOVE, (key,))
                 else:
                     self._db.execute(_PUT, (key, zlib.crc32(value), value))
+            if changes.get(RESTORING, b"") is None:
+                needed = format_for(key for (key,) in self._db.execute("SELECT key FROM records"))
+                self._db.execute(f"PRAGMA user_version = {needed}")
+        self._restart_wal_if_due()
 
     def raise_epoch(self, at_least: int) -> int:
         with self._translate_errors(), self._fenced():
@@ -167,20 +242,13 @@ class _File:
 
     # --- Helpers ---------------------------------------------------------------------------------
 
-    def _stored_epoch(self) -> int:
-        row = self._db.execute("SELECT epoch FROM head").fetchone()
-        if row is None or not isinstance(row[0], int):
-            raise self._invalid(f"is damaged: it has no epoch; {_RECOVERY_HINT}")
-        return row[0]
-
-    def _read(self) -> dict[str, bytes]:
-        self._stored_epoch()
-        records: dict[str, bytes] = {}
-        for key, crc, data in self._db.execute("SELECT key, crc, data FROM records"):
-            if not isinstance(data, bytes) or zlib.crc32(data) != crc:
-                raise self._invalid(f"is damaged at record {shown(key)}; {_RECOVERY_HINT}")
-            records[key] = data
-        return records
+    def _restart_wal_if_due(self) -> None:
+        try:
+            if self._wal.stat().st_size > wal.MAX_BYTES:
+                wal.restart(self._db)
+        except (sqlite3.Error, OSError) as error:
+            # The write is durable in the WAL, and the next one tries again.
+            log.warning("cannot checkpoint the registry", path=str(self.path), error=error)
 
     @contextlib.contextmanager
     def _transaction(self) -> Iterator[None]:
@@ -201,7 +269,7 @@ class _File:
         if not self._epoch:
             raise InternalError("the registry was not claimed")
         with self._transaction():
-            stored = self._stored_epoch()
+            stored = self._reader.epoch()
             if stored != self._epoch:
                 raise Superseded(self._epoch, stored)
             yield
@@ -218,6 +286,3 @@ class _File:
     def _require_space(self, error: Exception) -> None:
         if self.path.parent.is_dir() and is_disk_full(error, self.path.parent):
             raise Unavailable(f"registry {self.path}: the disk is full") from error
-
-    def _invalid(self, reason: str) -> InvalidValue:
-        return InvalidValue("registry", str(self.path), reason)

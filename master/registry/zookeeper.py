@@ -26,7 +26,15 @@ from google.protobuf.message import DecodeError
 
 from master.core.state.registry import JOBS, SECURITY_POLICY, format_for
 from master.registry import buckets
-from master.registry.base import Claimed, Operation, Storage, check, next_epoch
+from master.registry.base import (
+    RESTORING,
+    RESTORING_FORMAT,
+    Claimed,
+    Operation,
+    Storage,
+    check,
+    next_epoch,
+)
 from master.registry.buckets import Buckets, Plan
 from master.registry.session_tree import SessionTree
 from master.registry.tree import Tree
@@ -41,6 +49,7 @@ from mesos_py.errors import (
     Superseded,
     Unavailable,
 )
+from mesos_py.formats import UnsupportedFormat
 from mesos_py.telemetry import logs
 from mesos_py.v1.registry_pb2 import Head
 
@@ -52,6 +61,7 @@ FORMAT: Final = 6
 SUFFIX: Final = "-registry"
 _CLAIM_BYTES: Final = 16
 _READS_PER_BATCH: Final = 200
+_PEEK_ATTEMPTS: Final = 10
 _FIRST_RETRY_S: Final = 0.05
 _MAX_RETRY_S: Final = 1.0
 
@@ -81,6 +91,8 @@ class ZooKeeperStorage(Storage):
         self._buckets = Buckets()
         # For `peek`: the head at the last call, and the bucket that held the key.
         self._peeked: tuple[Head | None, str] = (None, "")
+        # The token of the last successful claim.
+        self.own_claim = b""
 
     async def claim(self, at_least: int = 0) -> Claimed:
         self._head = None
@@ -94,31 +106,39 @@ class ZooKeeperStorage(Storage):
             raise self._removed_error() from None
         if now.claim != head.claim:
             raise Superseded(head.epoch, now.epoch)
+        self._buckets = await self._decode(head, nodes)
+        self._head, self._version, self.own_claim = head, version, head.claim
+        return Claimed(head.epoch, self._buckets.records())
+
+    async def _decode(self, head: Head, nodes: Sequence[tuple[str, bytes]]) -> Buckets:
         if len(nodes) != head.buckets:
             text = f"is damaged: expected {head.buckets} nodes, found {len(nodes)}"
             raise self._invalid(text, self._records_path)
         try:
             # Decompressing megabytes would block the event loop.
-            self._buckets = await asyncio.to_thread(buckets.decode, nodes)
+            return await asyncio.to_thread(buckets.decode, nodes)
         except InvalidValue as error:
             raise self._invalid(error.reason, f"{self._records_path}/{error.value}") from None
-        self._head, self._version = head, version
-        return Claimed(head.epoch, self._buckets.records())
 
     async def write(self, operations: Sequence[Operation]) -> None:
-        self._require_head()
+        stored_format = self._require_head().format
         check(operations)
         keys = {key for each in operations for key in each}
-        needed = format_for(keys)
+        needed = max(format_for(keys), stored_format)
         has_policy = SECURITY_POLICY in self._buckets or SECURITY_POLICY in keys
         done = 0
         while done < len(operations):
             # Commit even an empty plan, to confirm that this master still leads.
             count, plan = await asyncio.to_thread(self._buckets.next_plan, operations[done:])
+            for each in operations[done : done + count]:
+                if each.get(RESTORING, b"") is None:
+                    needed = format_for([*self._buckets.records(), *keys])
+                elif RESTORING in each:
+                    needed = max(needed, RESTORING_FORMAT)
             await self._commit(
                 self._steps(plan),
                 buckets=self._buckets.after(plan),
-                min_format=needed,
+                new_format=needed,
                 has_policy=has_policy,
             )
             self._buckets.adopt(plan)
@@ -169,7 +189,33 @@ class ZooKeeperStorage(Storage):
             return None
         return await asyncio.to_thread(buckets.keys_under, nodes, prefix)
 
+    async def peek_claim(self) -> bytes | None:
+        """Return the token of the last claim, or None without a registry. Raises MesosPyError."""
+        with suppress(NotFound):
+            async with self._with_timeout():
+                return (await self._read_head())[0].claim
+        return None
+
+    async def peek_all(self) -> Claimed:
+        """Read everything without claiming the registry. A missing registry has epoch 0.
+
+        Raises InvalidValue like `claim`, or Unavailable, also if a leader keeps writing.
+        """
+        for _ in range(_PEEK_ATTEMPTS):
+            try:
+                async with self._with_timeout():
+                    before, _version = await self._read_head()
+                nodes = await self._read_all()
+                async with self._with_timeout():
+                    after, _version = await self._read_head()
+            except NotFound:
+                return Claimed(0, {})
+            if before == after:
+                return Claimed(after.epoch, (await self._decode(after, nodes)).records())
+        raise Unavailable(f"registry {self._path}: a leader keeps changing it", path=self._path)
+
     async def close(self) -> None:
+        self._buckets = Buckets()
         await self._tree.close()
 
     def _require_head(self) -> Head:
@@ -237,7 +283,7 @@ class ZooKeeperStorage(Storage):
             raise self._invalid("is damaged: it has no format")
         if head.format > FORMAT:
             text = f"has format {head.format}, and this version supports up to {FORMAT}"
-            raise InvalidValue("registry", self._head_path, text)
+            raise UnsupportedFormat("registry", self._head_path, text)
         return head, version
 
     # --- Transactions ----------------------------------------------------------------------------
@@ -248,7 +294,7 @@ class ZooKeeperStorage(Storage):
         *,
         epoch: int | None = None,
         buckets: int | None = None,
-        min_format: int = 1,
+        new_format: int | None = None,
         has_policy: bool | None = None,
     ) -> None:
         """Atomically apply the steps and advance the head, retrying until the timeout."""
@@ -256,9 +302,9 @@ class ZooKeeperStorage(Storage):
         head = Head()
         head.CopyFrom(before)
         head.transaction += 1
-        head.format = max(min_format, before.format)
-        if has_policy is not None and head.format >= format_for([JOBS]):
-            head.lacks_policy = not has_policy
+        head.format = new_format or before.format
+        if has_policy is not None:
+            head.lacks_policy = not has_policy and head.format >= format_for([JOBS])
         head.epoch = before.epoch if epoch is None else epoch
         head.buckets = before.buckets if buckets is None else buckets
         put = Put(self._head_path, head.SerializeToString(), self._version)

@@ -1,0 +1,128 @@
+"""Replace all records of a registry atomically, although ZooKeeper limits a transaction to 1 MB.
+
+The snapshot is first staged in the records `restoring/N`. The record `restoring` then commits the
+restore. Whoever claims the registry next finishes a committed restore, or discards an uncommitted
+one, before using any record.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+import uuid
+from collections.abc import Mapping, Sequence
+from typing import Final
+
+from master.core.state.registry import RESTORATION, SECURITY_POLICY
+from master.registry.base import RESTORING, Claimed, Operation, Storage
+from master.registry.restored_policy import policy_after_restore
+from master.registry.snapshot import Snapshot
+from mesos_py.errors import Conflict
+from mesos_py.telemetry import logs
+from mesos_py.v1.registry_pb2 import Restoration
+
+log = logs.get("master.registry")
+
+_PART: Final = f"{RESTORING}/"
+_PART_BYTES: Final = 256 * 1024
+
+
+def with_restoration(snapshot: Snapshot, backup_time_ns: int, *, resume_runs: bool) -> Snapshot:
+    """Add the record that tells the next leader about the restore."""
+    record = Restoration(id=str(uuid.uuid4()), resume_runs=resume_runs)
+    record.backup_time.nanoseconds = backup_time_ns
+    record.restore_time.nanoseconds = time.time_ns()
+    return Snapshot(snapshot.epoch, {**snapshot.records, RESTORATION: record.SerializeToString()})
+
+
+def is_newer(current: Snapshot, backup: Snapshot) -> bool:
+    """Return whether `current` continues the registry of which `backup` was taken."""
+    same_cluster = bool(backup.cluster_id) and current.cluster_id == backup.cluster_id
+    return same_cluster and current.epoch >= backup.epoch
+
+
+def require_replaceable(current: Snapshot, backup: Snapshot, *, suspect: bool = False) -> None:
+    """Raise Conflict if replacing `current` by `backup` needs --force."""
+    if data := current.user_data():
+        problem = f"holds {data}"
+    elif is_newer(current, backup) and not suspect:
+        problem = "is newer than the backup"
+    else:
+        return
+    raise Conflict(f"the registry {problem}; back it up, and pass --force to replace it")
+
+
+def staging(packed: bytes) -> list[Operation]:
+    """Return the operations that stage a packed snapshot. The last one commits the restore."""
+    starts = range(0, len(packed), _PART_BYTES)
+    parts = [{f"{_PART}{start:012}": packed[start : start + _PART_BYTES]} for start in starts]
+    return [*parts, {RESTORING: b""}]
+
+
+def settled(stored: Snapshot) -> Snapshot:
+    """Return what a registry holds once any restore in it is finished or discarded."""
+    if RESTORING not in stored.records:
+        return Snapshot(stored.epoch, _without_staging(stored.records))
+    packed = b"".join(stored.records[_PART + name] for name in sorted(stored.names(_PART)))
+    backup = Snapshot.unpack(packed, "the unfinished restore")
+    records = _without_staging(backup.records)
+    policies = (each.get(SECURITY_POLICY, b"") for each in (stored.records, records))
+    if policy := policy_after_restore(*policies):
+        records[SECURITY_POLICY] = policy
+    return Snapshot(max(stored.epoch, backup.epoch + 1), records)
+
+
+def _without_staging(records: Mapping[str, bytes]) -> dict[str, bytes]:
+    return {key: value for key, value in records.items() if not key.startswith(RESTORING)}
+
+
+class SettledStorage(Storage):
+    """A backend whose `claim` never returns a half-restored registry."""
+
+    def __init__(self, backend: Storage) -> None:
+        self._backend = backend
+
+    async def claim(self, at_least: int = 0) -> Claimed:
+        claimed = await self._backend.claim(at_least)
+        epoch, old = claimed.epoch, claimed.records
+        # Sorting puts the commit record first, so that it never outlives one of its parts.
+        staged = sorted(key for key in old if key.startswith(RESTORING))
+        if not staged:
+            return claimed
+        goal = await asyncio.to_thread(settled, Snapshot(epoch, old))
+        if goal.epoch > epoch:
+            epoch = await self.raise_epoch(goal.epoch - 1)
+        new = goal.records
+        keys = sorted({*old, *new}.difference(staged))
+        await self.write([{key: new.get(key)} for key in keys if new.get(key) != old.get(key)])
+        await self.write([{key: None} for key in staged])
+        if RESTORING in old:
+            log.info("registry restored", records=len(new), jobs=goal.jobs)
+        else:
+            log.warning("discarded an interrupted restore; the registry is unchanged")
+        return Claimed(epoch, dict(new))
+
+    async def write(self, operations: Sequence[Operation]) -> None:
+        await self._backend.write(operations)
+
+    async def raise_epoch(self, at_least: int) -> int:
+        return await self._backend.raise_epoch(at_least)
+
+    async def close(self) -> None:
+        await self._backend.close()
+
+
+async def restore(backend: Storage, backup: Snapshot, *, force: bool) -> Snapshot:
+    """Claim a registry and replace it by the result of `with_restoration`. Idempotent.
+
+    Returns the new contents. Raises Conflict like `require_replaceable`, or the backend's errors.
+    """
+    storage = SettledStorage(backend)
+    claimed = await storage.claim()
+    before = Snapshot(claimed.epoch - 1, claimed.records)
+    if before.restoration_id != backup.restoration_id:
+        if not force:
+            require_replaceable(before, backup)
+        await storage.write(staging(await asyncio.to_thread(backup.pack)))
+        claimed = await storage.claim()
+    return Snapshot(claimed.epoch, claimed.records)

@@ -1,0 +1,98 @@
+"""The contents of a whole registry, independent of its backend. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from typing import Final
+
+import zstandard
+from google.protobuf.message import DecodeError
+
+from master.core.state import registry as keys
+from master.registry.base import MAX_EPOCH, check
+from master.registry.sqlite import FORMAT
+from mesos_py.errors import InvalidValue
+from mesos_py.formats import check_format
+from mesos_py.v1 import backup_pb2, registry_pb2
+
+# `jobs/job/ID`, with the job's parts below it.
+JOB: Final = "jobs/job/"
+# `jobs/upload/SHA256/USER`
+UPLOAD: Final = "jobs/upload/"
+_SETTINGS: Final = {
+    "role policies": (keys.ROLE, keys.WEIGHT),
+    "a resource plan": (keys.PLAN,),
+    "advance reservations": (keys.CALENDAR,),
+    "a maintenance schedule": (keys.MAINTENANCE,),
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Snapshot:
+    """The epoch and the records of a registry at one moment."""
+
+    epoch: int
+    records: Mapping[str, bytes]
+
+    @classmethod
+    def unpack(cls, data: bytes, source: str) -> Snapshot:
+        """Decode the result of `pack`. Raises InvalidValue naming `source`, or TooLarge."""
+        try:
+            message = backup_pb2.Snapshot.FromString(zstandard.decompress(data))
+        except (zstandard.ZstdError, DecodeError) as error:
+            raise InvalidValue("backup", source, f"is damaged: {error}") from None
+        check_format(f"the registry in {source}", message.format, FORMAT)
+        if message.epoch >= MAX_EPOCH // 2:
+            raise InvalidValue("backup", source, f"is damaged: its epoch is {message.epoch}")
+        records = {each.key: each.value for each in message.records}
+        # A record that cannot be stored would stop every master that tried to finish the restore.
+        check([records])
+        for key, value in records.items():
+            if len(value) > keys.MAX_RECORD_BYTES:
+                raise keys.too_large(key, len(value), keys.MAX_RECORD_BYTES)
+        return cls(message.epoch, records)
+
+    def pack(self) -> bytes:
+        """Encode and compress the snapshot."""
+        message = backup_pb2.Snapshot(format=keys.format_for(self.records), epoch=self.epoch)
+        for key, value in sorted(self.records.items()):
+            message.records.add(key=key, value=value)
+        return zstandard.ZstdCompressor(write_checksum=True).compress(message.SerializeToString())
+
+    @property
+    def cluster_id(self) -> str:
+        return registry_pb2.Cluster.FromString(self.records.get(keys.CLUSTER, b"")).id
+
+    @property
+    def restoration_id(self) -> str:
+        return registry_pb2.Restoration.FromString(self.records.get(keys.RESTORATION, b"")).id
+
+    @property
+    def jobs(self) -> int:
+        return sum("/" not in name for name in self.names(JOB))
+
+    def names(self, prefix: str) -> set[str]:
+        """Return the rest of each key that starts with `prefix`."""
+        return {key.removeprefix(prefix) for key in self.records if key.startswith(prefix)}
+
+    def user_data(self) -> str:
+        """Describe what users have stored, or return "" if a new master could have written it all.
+
+        A new master records agents, owners and its cached security policy by itself.
+        """
+        found = [f"{jobs} job{'s' * (jobs > 1)}"] if (jobs := self.jobs) else []
+        for name, prefixes in _SETTINGS.items():
+            if any(value and key.startswith(prefixes) for key, value in self.records.items()):
+                found.append(name)
+        values = (self.records[keys.AGENT + name] for name in self.names(keys.AGENT))
+        agents = map(registry_pb2.Agent.FromString, values)
+        if any(each.deactivated or each.HasField("gone_time") for each in agents):
+            found.append("deactivated or gone agents")
+        return ", ".join(found)
+
+
+def uploads_of(record_keys: Iterable[str]) -> list[tuple[str, str]]:
+    """Return the user and digest of each upload that these records refer to."""
+    names = (key.removeprefix(UPLOAD) for key in record_keys if key.startswith(UPLOAD))
+    return sorted((user, digest) for digest, _, user in (name.partition("/") for name in names))

@@ -1,0 +1,89 @@
+"""Tie SQLite's write-ahead log (WAL) to the database file that it continues.
+
+SQLite replays any WAL that it finds, even over a file that an operator has copied back from a
+backup. The first transaction of each WAL therefore replaces a random stamp in the database, and
+records the previous stamp beside it. A database file with neither stamp does not belong to the WAL.
+
+The stamps are searched in the raw files, because opening the database would replay the WAL. Older
+releases ignore the table, and their unstamped WALs are trusted.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import sqlite3
+from pathlib import Path
+from typing import Final
+
+import psutil
+
+from mesos_py.telemetry import logs
+
+log = logs.get("master.registry")
+
+# About the size at which SQLite would checkpoint by itself.
+MAX_BYTES: Final = 4 * 1024 * 1024
+_STAMPS: Final = re.compile(rb"wal-stamps:([0-9a-f]{32}):([0-9a-f]{32})")
+# The WAL header, a frame header and one page.
+_FIRST_FRAME_BYTES: Final = 32 + 24 + 4096
+_NETWORK_TYPES: Final = frozenset(
+    {"nfs", "nfs4", "cifs", "smb3", "ceph", "lustre", "gpfs", "beegfs", "fuse.glusterfs"}
+)
+
+
+def path_of(database: Path) -> Path:
+    return Path(f"{database.resolve()}-wal")
+
+
+def is_foreign(database: Path) -> bool:
+    """Return whether the WAL was written for another database file. Raises OSError."""
+    try:
+        with path_of(database).open("rb") as file:
+            stamps = _STAMPS.search(file.read(_FIRST_FRAME_BYTES))
+    except FileNotFoundError:
+        return False
+    if stamps is None:
+        return False
+    content = database.read_bytes()
+    return not any(stamp in content for stamp in stamps.groups())
+
+
+def set_aside_if_foreign(database: Path) -> None:
+    """Rename a foreign WAL. Call before opening the database. Raises OSError."""
+    if is_foreign(database):
+        moved = path_of(database).replace(f"{path_of(database)}.foreign")
+        log.warning(
+            "the registry file was replaced; ignoring the old file's WAL", moved_to=str(moved)
+        )
+
+
+def enable(db: sqlite3.Connection) -> None:
+    """Use a WAL that only `restart` checkpoints, and that exceeds MAX_BYTES only when it is due."""
+    db.execute("PRAGMA journal_mode = WAL")
+    db.execute("PRAGMA wal_autocheckpoint = 0")
+    db.execute(f"PRAGMA journal_size_limit = {MAX_BYTES}")
+
+
+def restart(db: sqlite3.Connection) -> None:
+    """Checkpoint the WAL and stamp the next, unless a reader is active. Raises sqlite3.Error."""
+    db.execute("CREATE TABLE IF NOT EXISTS wal_stamps (one INTEGER PRIMARY KEY, stamps TEXT)")
+    (timeout_ms,) = db.execute("PRAGMA busy_timeout").fetchone()
+    db.execute("PRAGMA busy_timeout = 0")
+    try:
+        busy, _, _ = db.execute("PRAGMA wal_checkpoint(RESTART)").fetchone()
+    finally:
+        db.execute(f"PRAGMA busy_timeout = {timeout_ms}")
+    if not busy:
+        row = db.execute("SELECT stamps FROM wal_stamps").fetchone()
+        # `_STAMPS` does not match a file's first pair, which could not be verified.
+        previous = row[0].rpartition(":")[2] if row else "none"
+        stamps = f"wal-stamps:{previous}:{os.urandom(16).hex()}"
+        db.execute("INSERT OR REPLACE INTO wal_stamps VALUES (1, ?)", (stamps,))
+
+
+def network_file_system(path: Path) -> str | None:
+    """Return the type of the file system that holds `path`, if other hosts can mount it."""
+    mounts = {Path(each.mountpoint): each.fstype for each in psutil.disk_partitions(all=True)}
+    kind = next((mounts[each] for each in path.resolve().parents if each in mounts), None)
+    return kind if kind in _NETWORK_TYPES else None
