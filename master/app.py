@@ -8,7 +8,10 @@ import ipaddress
 import os
 import signal
 import socket
+from collections.abc import Coroutine
+from functools import partial
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from master.api.http.metrics import http_families
 from master.api.http.server import MasterHttpServer
@@ -19,17 +22,25 @@ from master.api.operator.agent_client import AgentChannels
 from master.api.runtime import memory
 from master.api.runtime.fair_queue import FairQueue
 from master.api.server import GrpcServer, LeaderState, OperatorRouter
+from master.backup.flags import check_backup_flags
+from master.backup.leader import LeaderBackups
+from master.backup.metrics import backup_families
+from master.backup.rotation import Rotation
+from master.backup.service import RegistryService
 from master.flags import MasterFlags, parse_weights
 from master.history import store as history_store
 from master.history.service import TaskHistory
 from master.leadership import Leadership
 from master.rate_limits import RateLimits, parse_rate_limits
 from master.registry.base import Storage
+from master.registry.location import Location
 from master.registry.memory import MemoryStorage
+from master.registry.restoring import SettledStorage
 from master.registry.sqlite import SqliteStorage
 from master.security import make_guard
 from master.term import ALLOCATORS, Term, TermContext, make_allocator
 from master.uploads import pins
+from master.uploads.copying import Copier
 from master.uploads.service import UploadService
 from master.uploads.store import UploadStore
 from mesos_py.base import gc_tuning
@@ -52,7 +63,11 @@ from mesos_py.telemetry import logs
 from mesos_py.telemetry.metrics import rendered
 from mesos_py.transport import rpc
 from mesos_py.v1 import types_pb2 as pb
+from mesos_py.v1.backup_pb2_grpc import add_RegistryServiceServicer_to_server
 from mesos_py.version import MESOS_VERSION, VERSION
+
+if TYPE_CHECKING:
+    from master.registry.zookeeper import ZooKeeperStorage
 
 log = logs.get("master")
 
@@ -72,6 +87,16 @@ def master_info(master_id: str, hostname: str, ip: str, port: int, grpc_port: in
         capabilities=[pb.MasterInfo.Capability(type=each) for each in CAPABILITIES],
         grpc_port=grpc_port,
     )
+
+
+def _run_in_background(
+    stack: contextlib.AsyncExitStack, work: Coroutine[None, None, None]
+) -> asyncio.Task[None]:
+    """Start a task that `stack` cancels and waits for."""
+    task = asyncio.create_task(work)
+    stack.push_async_callback(asyncio.wait, [task])
+    stack.callback(task.cancel)
+    return task
 
 
 class MasterDaemon:
@@ -96,6 +121,11 @@ class MasterDaemon:
         self._leader_state = LeaderState()
         self._fair_queue: FairQueue | None = None
         self._leadership: Leadership | None = None
+        self._leader_changed = asyncio.Event()
+        self._rotation: Rotation | None = None
+        # Ends only with a fatal error.
+        self._registry_watch: asyncio.Task[None] | None = None
+        self._zk_storage: ZooKeeperStorage | None = None
         self._clean_up = contextlib.AsyncExitStack()
 
     async def start(self) -> None:
@@ -134,6 +164,7 @@ class MasterDaemon:
                 self._leader_state,
                 OperatorRouter(self._leader_state, advertised, stats.local, uploads, self._guard),
             )
+            self._start_backups(stack, server, leadership, uploads)
             http.add_operator_routes(advertised, lambda caller: self._render_metrics(stats, caller))
             await self._serve_metrics(stack, stats)
             stack.push_async_callback(server.server.stop, rpc.LINK_TIMEOUTS.grace_s)
@@ -144,9 +175,7 @@ class MasterDaemon:
             await self._begin(stack, leadership, uploads)
             assert http.starting is not None
             http.starting.set_result(None)
-            sampling = asyncio.create_task(http.console.run())
-            stack.push_async_callback(asyncio.wait, [sampling])
-            stack.callback(sampling.cancel)
+            _run_in_background(stack, http.console.run())
             self._clean_up = stack.pop_all()
         log.info(
             "master ready", ip=flags.ip, port=self.port, http_port=self.http_port, version=VERSION
@@ -176,6 +205,7 @@ class MasterDaemon:
                 reason = "cannot be advertised to peers; set --advertise-ip"
                 raise InvalidValue("--ip", flags.ip, reason)
         parse_networks(flags.v0_callback_networks)
+        check_backup_flags(flags)
         make_allocator(flags, parse_weights(flags.weights))
         if flags.usage_half_life_s and flags.allocator not in ALLOCATORS:
             log.warning(
@@ -224,6 +254,39 @@ class MasterDaemon:
         elif age_s != defaults.history_max_age_s:
             raise InvalidValue("--history-max-age", age_s, "requires --work-dir")
 
+    def _start_backups(
+        self,
+        stack: contextlib.AsyncExitStack,
+        server: GrpcServer,
+        leadership: Leadership,
+        uploads: UploadService,
+    ) -> None:
+        """Serve backups and restores, write rotating backups and keep the jobs' uploads."""
+        flags, copier = self.flags, Copier(uploads, self._guard)
+        stack.push_async_callback(copier.close)
+        follow = partial(pins.follow, copier=copier, leader_changed=self._leader_changed)
+        _run_in_background(stack, follow(uploads, leadership, self._zk, flags.zk_session_timeout_s))
+        backups = LeaderBackups(leadership, uploads, copier)
+        service = RegistryService(self._leader_state, backups, uploads, self._guard)
+        add_RegistryServiceServicer_to_server(service, server.server)
+        if flags.backup_dir is not None:
+            self._rotation = Rotation(flags.backup_dir, flags, backups)
+            _run_in_background(stack, self._rotation.run())
+
+    async def _locate_registry(self) -> None:
+        """Handle a --zk that was added or removed since the last start."""
+        if self.flags.work_dir is None:
+            return
+        location = Location(self.flags.work_dir)
+        self._leader_state.unused_registry = location.unused
+        if self._zk is None:
+            location.use_sqlite()
+        else:
+            from master.registry.zookeeper import open_storage
+
+            opener = partial(open_storage, self._zk, self.flags.zk_session_timeout_s)
+            await location.use_zookeeper(self._zk, opener)
+
     def _acls_changed(self) -> None:
         if self._leadership is not None and self._leadership.term is not None:
             self._leadership.term.acls_changed()
@@ -233,11 +296,10 @@ class MasterDaemon:
     ) -> None:
         """Join the election. A standalone master also waits until it leads."""
         timeout_s = self.flags.zk_session_timeout_s
-        pinning = asyncio.create_task(pins.follow(uploads, leadership, self._zk, timeout_s))
-        stack.push_async_callback(asyncio.wait, [pinning])
-        stack.callback(pinning.cancel)
         detector: Detector | None = None
         if self._zk is not None:
+            from master.registry.watch import watch
+            from master.registry.zookeeper import open_storage
             from mesos_py.election.zookeeper.detector import ZooKeeperDetector
 
             detector = election = ZooKeeperDetector(self._zk, timeout_s)
@@ -256,15 +318,26 @@ class MasterDaemon:
             if self._policy.enabled:
                 from master.standby_policy import follow
 
-                reading = asyncio.create_task(follow(self._zk, timeout_s, self._policy, leadership))
-                stack.push_async_callback(asyncio.wait, [reading])
-                stack.callback(reading.cancel)
-        running = self._running = asyncio.create_task(leadership.run())
+                _run_in_background(stack, follow(self._zk, timeout_s, self._policy, leadership))
+            storage = open_storage(self._zk, timeout_s)
+            watching = watch(storage, leadership, self._current_claim)
+            self._registry_watch = asyncio.create_task(watching)
+        locating = asyncio.create_task(self._locate_registry())
+
+        async def run() -> None:
+            await locating
+            await leadership.run()
+
+        running = self._running = asyncio.create_task(run())
 
         async def stop() -> None:
+            locating.cancel()
             await leadership.stop()
             # Close concurrently: if ZooKeeper is down, each one runs into its timeout.
             closing = [running] if detector is None else [running, detector.close()]
+            if self._registry_watch is not None:
+                self._registry_watch.cancel()
+                closing.append(self._registry_watch)
             await asyncio.gather(*closing, return_exceptions=True)
 
         stack.push_async_callback(stop)
@@ -281,6 +354,8 @@ class MasterDaemon:
         """Track the current leader so that clients can be redirected."""
         async for leader in detector.watch():
             self._leader_state.detected = leader
+            if leader is not None:
+                self._leader_changed.set()
             log.info("leader detected", leader=str(leader) if leader is not None else "none")
 
     # --- Factories for a leader term -------------------------------------------------------------
@@ -308,10 +383,14 @@ class MasterDaemon:
         if self._zk is not None:
             from master.registry.zookeeper import open_storage
 
-            return open_storage(self._zk, self.flags.zk_session_timeout_s)
+            self._zk_storage = open_storage(self._zk, self.flags.zk_session_timeout_s)
+            return SettledStorage(self._zk_storage)
         if self.flags.work_dir is not None:
-            return SqliteStorage(self.flags.work_dir)
+            return SettledStorage(SqliteStorage(self.flags.work_dir))
         return MemoryStorage()
+
+    def _current_claim(self) -> bytes:
+        return b"" if self._zk_storage is None else self._zk_storage.own_claim
 
     def _make_term(self, context: TermContext) -> Term:
         durable = self._zk is not None or self.flags.work_dir is not None
@@ -380,16 +459,21 @@ class MasterDaemon:
         """Render all metrics in the Prometheus text format."""
         await stats.jobs.refresh(self._leader_state.jobs)
         http = http_families(self.http.server) if self.http is not None else []
-        return rendered([*stats.families(caller), *http, *security_families(PREFIX, self._guard)])
+        unused = bool(self._leader_state.unused_registry())
+        backups = backup_families(PREFIX, self._rotation, unused=unused)
+        security = security_families(PREFIX, self._guard)
+        return rendered([*stats.families(caller), *http, *security, *backups])
 
     async def run_until(self, ended: asyncio.Event) -> None:
         """Run until `ended` is set, propagating any fatal error."""
         assert self._running is not None, "start() was not awaited"
         stop_requested = asyncio.create_task(ended.wait())
-        await asyncio.wait({stop_requested, self._running}, return_when=asyncio.FIRST_COMPLETED)
+        vital = [each for each in (self._running, self._registry_watch) if each is not None]
+        await asyncio.wait({stop_requested, *vital}, return_when=asyncio.FIRST_COMPLETED)
         stop_requested.cancel()
-        if self._running.done():
-            self._running.result()
+        for error in [each.exception() for each in vital if each.done()]:
+            if error is not None:
+                raise error
 
     async def stop(self) -> None:
         """Shut down the servers. Peers see their streams close and try to reconnect."""

@@ -128,6 +128,13 @@ class OperatorClient:
         """Return the master's version information."""
         return self.execute(pb.Call(type=pb.Call.GET_VERSION)).get_version.version_info
 
+    def leader(self) -> Address:
+        """Return the gRPC address of the leading master."""
+        # Standbys redirect this call, and it needs no permission.
+        self.execute(pb.Call(type=pb.Call.GET_WEIGHTS))
+        assert self._leader is not None
+        return self._leader
+
     def agents(self) -> list[pb.Response.GetAgents.Agent]:
         """Return the registered agents and their resources."""
         return list(self.execute(pb.Call(type=pb.Call.GET_AGENTS)).get_agents.agents)

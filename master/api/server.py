@@ -50,6 +50,8 @@ class LeaderState:
         self.own_http: Address | None = None
         # Why this master's last attempt to lead failed, until it or another master leads.
         self.registry_error = ""
+        # Describes a registry that adding or removing --zk has left unused, or returns "".
+        self.unused_registry: Callable[[], str] = lambda: ""
         self._detected: Address | None = None
         self._changed = asyncio.Event()
 
@@ -119,6 +121,18 @@ class LeaderState:
         self._changed = asyncio.Event()
 
 
+@contextlib.asynccontextmanager
+async def serving(guard: Guard, context: Context, realm: Realm) -> AsyncIterator[Caller]:
+    """Serve a call that needs a login if `realm` or the operator API does."""
+    protected = realm if realm in guard.realms else Realm.OPERATOR
+    caller = await require_caller(guard, protected, context)
+    try:
+        with interrupted_if_revoked(guard, caller):
+            yield caller
+    except MesosPyError as error:
+        await rpc.abort(context, error)
+
+
 class OperatorRouter(operator_pb2_grpc.OperatorServiceServicer):
     """A servicer that forwards to the current term, or answers local calls on a standby."""
 
@@ -172,8 +186,8 @@ class OperatorRouter(operator_pb2_grpc.OperatorServiceServicer):
     async def PutUpload(
         self, request: transfer_pb2.PutUploadRequest, context: Context
     ) -> transfer_pb2.PutUploadResponse:
-        async with self._serving(context, Realm.FRAMEWORKS) as caller:
-            # Masters have no login at each other, so clients send standbys their copies.
+        async with serving(self._guard, context, Realm.FRAMEWORKS) as caller:
+            # Clients send standbys their copies, so that a job is safe from its submission on.
             if self._leader_state.operator is None and not request.durable:
                 raise self._leader_state.not_leader()
             return await self._uploads.put(request, caller)
@@ -198,21 +212,10 @@ class OperatorRouter(operator_pb2_grpc.OperatorServiceServicer):
         self, context: Context, realm: Realm = Realm.OPERATOR
     ) -> AsyncIterator[tuple[OperatorService, Caller]]:
         """Serve a call that needs the leader."""
-        async with self._serving(context, realm) as caller:
+        async with serving(self._guard, context, realm) as caller:
             if (operator := self._leader_state.operator) is None:
                 raise self._leader_state.not_leader()
             yield operator, caller
-
-    @contextlib.asynccontextmanager
-    async def _serving(self, context: Context, realm: Realm) -> AsyncIterator[Caller]:
-        """Serve a call that needs a login if `realm` or the operator API does."""
-        protected = realm if realm in self._guard.realms else Realm.OPERATOR
-        caller = await require_caller(self._guard, protected, context)
-        try:
-            with interrupted_if_revoked(self._guard, caller):
-                yield caller
-        except MesosPyError as error:
-            await rpc.abort(context, error)
 
     # --- Calls that a standby answers ------------------------------------------------------------
 

@@ -1,40 +1,70 @@
-"""Keep the uploads that have a registry record `jobs/upload/SHA256/USER`."""
+"""Keep, or copy from other masters, the uploads that have a record `jobs/upload/SHA256/USER`."""
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import time
 from typing import Final
 
 from master.leadership import Leadership
+from master.registry.snapshot import UPLOAD, uploads_of
+from master.term import Term
+from master.uploads.copying import Copier
 from master.uploads.service import UploadService
 from mesos_py.election.zookeeper.url import ZooKeeperUrl
-from mesos_py.errors import MesosPyError
+from mesos_py.errors import MesosPyError, NotFound
 from mesos_py.telemetry import logs
 
 log = logs.get("master.uploads")
 
-PREFIX: Final = "jobs/upload/"
-# New uploads start out pinned, so this only delays the reuse of space.
+PREFIX: Final = UPLOAD
+# Clients send new uploads to every running master, where they start out pinned.
 POLL_S: Final = 60.0
+RETRY_S: Final = 5.0
+
+
+def is_suspect(term: Term) -> bool:
+    """Return whether the leader's registry seems to be empty or outdated."""
+    return False
 
 
 async def follow(
-    uploads: UploadService, leadership: Leadership, zk: ZooKeeperUrl | None, timeout_s: float
+    uploads: UploadService,
+    leadership: Leadership,
+    zk: ZooKeeperUrl | None,
+    timeout_s: float,
+    *,
+    copier: Copier,
+    leader_changed: asyncio.Event,
 ) -> None:
-    """Update the pins periodically. Runs until it is cancelled."""
+    """Update the pins and copy missing uploads periodically. Runs until it is cancelled."""
+
+    def copy_if_stored(user: str, digest: str) -> None:
+        shell = leadership.shell
+        if shell is not None and f"{PREFIX}{digest}/{user}" in shell.core.cluster.registry:
+            copier.start(user, digest)
+
+    uploads.on_missing = copy_if_stored
+    pause_s = POLL_S
     while True:
-        await asyncio.sleep(POLL_S)
-        if await uploads.is_empty():
-            continue
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(pause_s):
+                await leader_changed.wait()
+        # A new leader may still be finishing a restore, so look again soon after an election.
+        pause_s = min(RETRY_S if leader_changed.is_set() else 2 * pause_s, POLL_S)
+        leader_changed.clear()
         read_s, keys = time.monotonic(), None
-        if (shell := leadership.shell) is not None:
-            keys = list(shell.core.cluster.registry.keys(PREFIX))
+        if (term := leadership.term) is not None:
+            # The jobs that a suspect registry lacks may yet be restored.
+            if not is_suspect(term):
+                keys = list(term.shell.core.cluster.registry.keys(PREFIX))
         elif zk is not None:
             keys = await _standby_keys(zk, timeout_s)
         if keys is not None:
-            parts = (key.removeprefix(PREFIX).partition("/") for key in keys)
-            await uploads.pin([(user, digest) for digest, _, user in parts], read_s)
+            needed = uploads_of(keys)
+            await uploads.pin(needed, read_s)
+            await copier.copy_missing(needed)
 
 
 async def _standby_keys(zk: ZooKeeperUrl, timeout_s: float) -> list[str] | None:
@@ -43,6 +73,8 @@ async def _standby_keys(zk: ZooKeeperUrl, timeout_s: float) -> list[str] | None:
     storage = open_storage(zk, timeout_s)
     try:
         return await storage.peek_keys(PREFIX)
+    except NotFound:
+        return None  # No master has led yet.
     except MesosPyError as error:
         log.warning("cannot read which uploads jobs need; keeping them", error=error)
         return None

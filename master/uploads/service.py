@@ -3,18 +3,19 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import time
 from collections.abc import AsyncGenerator, Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
-from typing import Final, TypeVar
+from typing import IO, Final, TypeVar
 
 from master.uploads.store import LEASE_S, UploadStore
 from mesos_py.base.address import Address
 from mesos_py.errors import InvalidValue, Refused
 from mesos_py.model.task_output import reuse_response_buffers
 from mesos_py.security.authorization.actions import Action
-from mesos_py.security.caller import Caller
+from mesos_py.security.caller import UNRESTRICTED, Caller
 from mesos_py.security.defaults import check_user
 from mesos_py.v1 import transfer_pb2 as pb
 
@@ -37,6 +38,8 @@ class UploadService:
         self._readers = 0
         # Set with ZooKeeper. Returns the other masters, or raises Unavailable.
         self.find_peers: Callable[[], Awaitable[list[Address]]] | None = None
+        # Called with the user and digest when an agent asks for an upload that is not complete.
+        self.on_missing: Callable[[str, str], None] = lambda user, digest: None
         if not store.is_empty():
             self._expire()
 
@@ -46,6 +49,26 @@ class UploadService:
     async def pin(self, needed: list[tuple[str, str]], read_s: float) -> None:
         """Call `UploadStore.pin`."""
         await self._in_thread(partial(self._store.pin, needed, read_s))
+
+    async def has(self, user: str, digest: str) -> bool:
+        return await self._in_thread(partial(self._store.has, user, digest))
+
+    async def received(self, user: str, digest: str) -> int:
+        return await self._in_thread(partial(self._store.received, user, digest))
+
+    async def open(self, wanted: list[tuple[str, str]]) -> dict[tuple[str, str], IO[bytes]]:
+        """Call `UploadStore.open`."""
+        return await self._in_thread(partial(self._store.open, wanted))
+
+    async def store(self, request: pb.PutUploadRequest, caller: Caller = UNRESTRICTED) -> int:
+        """Store a part that is already authorized, and return the bytes received so far."""
+        if self._expiry is None:
+            self._expire()
+        put = partial(self._store.put, request, time.monotonic())
+        received, completed = await self._in_thread(put)
+        if completed:
+            caller.record("upload", user=request.user, digest=request.digest, size=request.size)
+        return received
 
     async def put(self, request: pb.PutUploadRequest, caller: Caller) -> pb.PutUploadResponse:
         """Store part of an upload. Raises MesosPyError."""
@@ -57,12 +80,7 @@ class UploadService:
             raise Refused("uploads are disabled on this master (--upload-max-size 0)")
         response.durable = request.durable and self._store.is_durable
         if request.digest or request.data:
-            if self._expiry is None:
-                self._expire()
-            put = partial(self._store.put, request, time.monotonic())
-            response.received, completed = await self._in_thread(put)
-            if completed:
-                caller.record("upload", user=request.user, digest=request.digest, size=request.size)
+            response.received = await self.store(request, caller)
         elif request.durable and self.find_peers is not None:
             response.elected = True
             response.peers.extend(map(str, await self.find_peers()))
@@ -74,6 +92,14 @@ class UploadService:
         """Stream an upload to an agent. Raises MesosPyError."""
         caller.require(Action.REGISTER_AGENTS)
         caller.hold(Action.REGISTER_AGENTS)
+        if not await self.has(request.user, request.digest):
+            self.on_missing(request.user, request.digest)
+        async with contextlib.aclosing(self.read(request)) as chunks:
+            async for chunk in chunks:
+                yield chunk
+
+    async def read(self, request: pb.GetUploadRequest) -> AsyncGenerator[pb.UploadChunk, None]:
+        """Stream an upload to a caller that is already authorized. Raises MesosPyError."""
         offset = request.offset
         self._readers += 1
         try:

@@ -14,7 +14,7 @@ import shutil
 import tempfile
 from collections.abc import Callable, Iterable
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import IO, Final, TypeAlias
 
 from master.uploads.files import PARTIAL, UploadFile
 from master.uploads.flags import UploadFlags
@@ -44,6 +44,11 @@ _Key: TypeAlias = tuple[str, str]
 
 def _key(user: str, digest: str) -> _Key:
     return hashlib.sha256(user.encode()).hexdigest(), digest
+
+
+def path_of(work_dir: Path, user: str, digest: str) -> Path:
+    """Return the file of a durable upload."""
+    return work_dir / DIRECTORY / "-".join(_key(user, digest))
 
 
 class UploadStore:
@@ -98,7 +103,7 @@ class UploadStore:
             if request.durable:
                 upload.pinned_until_s = now_s + PIN_S
                 if upload.path is None and self._directory is not None:
-                    upload.move_to(self._directory / DIRECTORY / "-".join(key))
+                    upload.move_to(path_of(self._directory, request.user, request.digest))
             completed = self._receive(key, request)
         except OSError as error:
             self._remove(key)
@@ -136,6 +141,23 @@ class UploadStore:
         if offset < upload.size == upload.received:
             chunk.data = os.pread(upload.file.fileno(), length, offset)
         return chunk
+
+    def received(self, user: str, digest: str) -> int:
+        upload = self._uploads.get(_key(user, digest))
+        return 0 if upload is None else upload.received
+
+    def has(self, user: str, digest: str) -> bool:
+        """Return whether an upload is complete."""
+        upload = self._uploads.get(_key(user, digest))
+        return upload is not None and upload.received == upload.size
+
+    def open(self, wanted: Iterable[tuple[str, str]]) -> dict[tuple[str, str], IO[bytes]]:
+        """Open the complete uploads among the (user, digest) pairs. The files survive eviction."""
+        return {
+            each: os.fdopen(os.dup(self._uploads[_key(*each)].file.fileno()), "rb", buffering=0)
+            for each in wanted
+            if self.has(*each)
+        }
 
     def expire(self, now_s: float) -> None:
         """Delete the unpinned uploads whose lease ended KEEP_S ago."""

@@ -37,6 +37,7 @@ SECTIONS: Final[dict[str, dict[str, str]]] = {
         "reactivate": "Resume offers for a deactivated or drained agent.",
         "gone": "Mark an agent as permanently gone.",
         "maintenance": "Schedule, start and stop machine maintenance.",
+        "registry": "Back up and restore jobs, secrets and policies.",
         "calendar": "Book hosts or resources for a role in advance.",
     },
     "Reservations and volumes": {

@@ -157,7 +157,7 @@ class Upload:
         if not leader.durable:
             self._warn(f"{risk} after a restart of the master, which has no --work-dir")
         if leader.elected and not leader.peers:
-            self._warn(f"{risk} after a failover, because no standby master is running")
+            self._warn(f"{risk} if this master is lost, because no standby master is running")
         durable = dict.fromkeys(leader.peers, False)
         # The second pass renews the copies, because the first may have outlasted their leases.
         for progress in (report, _ignore):

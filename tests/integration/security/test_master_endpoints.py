@@ -22,7 +22,7 @@ from mesos_py.http.jsonpb import from_object
 from mesos_py.model.job_requests import make_request
 from mesos_py.security.authorization.actions import Action
 from mesos_py.transport import rpc
-from mesos_py.v1 import agent_pb2, transfer_pb2
+from mesos_py.v1 import agent_pb2, backup_pb2, transfer_pb2
 from mesos_py.v1 import operator_pb2 as op
 from mesos_py.v1 import scheduler_pb2 as sched
 from tests.kit.framework import Framework
@@ -417,6 +417,10 @@ def test_every_master_rpc_enforces_its_access_rule(scene, running):
         "OperatorService/WriteInput": (UNKNOWN, stdin),
         "OperatorService/PutUpload": (DENIED, transfer_pb2.PutUploadRequest(size=1, **upload)),
         "OperatorService/GetUpload": (DENIED, transfer_pb2.GetUploadRequest(**upload)),
+        "RegistryService/Backup": (DENIED, backup_pb2.BackupRequest()),
+        "RegistryService/Restore": (DENIED, backup_pb2.RestoreRequest(check_only=True)),
+        "RegistryService/RestoreUpload": (DENIED, transfer_pb2.PutUploadRequest(size=1, **upload)),
+        "RegistryService/CopyUpload": (DENIED, transfer_pb2.GetUploadRequest(**upload)),
         "OperatorService/CallJobs": (OPEN, make_request("GET", "/jobs")),
         "OperatorService/Execute": (OPEN, op.Call(type=op.Call.GET_HEALTH)),
         "OperatorService/ReadLog": (UNKNOWN, from_object(agent_pb2.ReadLogRequest, log)),

@@ -94,6 +94,13 @@ async def test_only_a_registry_without_its_record_unpins_an_upload(start, monkey
     monkeypatch.setattr(pins, "_standby_keys", mock.AsyncMock(side_effect=[keys, EOFError]))
     with contextlib.closing(UploadService(store)) as service:
         with pytest.raises(EOFError):
-            await pins.follow(service, mock.Mock(shell=None), "zk", 1)
+            await pins.follow(
+                service,
+                mock.Mock(term=None),
+                "zk",
+                1,
+                copier=mock.AsyncMock(),
+                leader_changed=asyncio.Event(),
+            )
         store.expire(asyncio.get_running_loop().time() + LATER_S)
         assert store.is_empty() != kept
