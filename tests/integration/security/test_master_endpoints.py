@@ -16,6 +16,8 @@ import grpc
 import pytest
 
 import mesos_py.v1
+from master.registry.restoring import with_restoration
+from master.registry.snapshot import Snapshot
 from mesos_py import TASK_RUNNING
 from mesos_py.errors import Forbidden
 from mesos_py.http.jsonpb import from_object
@@ -413,12 +415,14 @@ def test_every_master_rpc_enforces_its_access_rule(scene, running):
     cursors = [{"task_id": running["task_id"]["task_id"]["value"], "path": "stdout"}]
     stdin = transfer_pb2.InputRequest(task_id="ended", **{k: v["value"] for k, v in ids.items()})
     upload = {"user": "nobody", "digest": hashlib.sha256(b"x").hexdigest()}
+    snapshot = with_restoration(Snapshot(1, {}), 0, resume_runs=False).pack()
+    restore = backup_pb2.RestoreRequest(snapshot=snapshot, force=True, check_only=True)
     table = {
         "OperatorService/WriteInput": (UNKNOWN, stdin),
         "OperatorService/PutUpload": (DENIED, transfer_pb2.PutUploadRequest(size=1, **upload)),
         "OperatorService/GetUpload": (DENIED, transfer_pb2.GetUploadRequest(**upload)),
         "RegistryService/Backup": (DENIED, backup_pb2.BackupRequest()),
-        "RegistryService/Restore": (DENIED, backup_pb2.RestoreRequest(check_only=True)),
+        "RegistryService/Restore": (DENIED, restore),
         "RegistryService/RestoreUpload": (DENIED, transfer_pb2.PutUploadRequest(size=1, **upload)),
         "RegistryService/CopyUpload": (DENIED, transfer_pb2.GetUploadRequest(**upload)),
         "OperatorService/CallJobs": (OPEN, make_request("GET", "/jobs")),
