@@ -80,8 +80,11 @@ class Location:
             local = restoring.settled(Snapshot(stored.epoch, stored.records))
         except (InvalidValue, OSError) as error:
             return f"it cannot be read ({error})"
-        if not local.user_data() and not local.names(AGENT):
-            return ""
+        reason = await self._move(local, open_storage) if local.records else ""
+        # A cluster's identity alone is worth carrying over, but not worth an alert.
+        return reason if local.user_data() or local.names(AGENT) else ""
+
+    async def _move(self, local: Snapshot, open_storage: Callable[[], ZooKeeperStorage]) -> str:
         if self._marker.exists():
             return "this master has used ZooKeeper before"
         # The file is the cluster's latest state, so continuing its runs repeats no work.
@@ -113,6 +116,8 @@ class Location:
                 return f"the registry in ZooKeeper holds {data}"
             if remote.restoration_id or restoring.is_newer(remote, local):
                 return "the registry in ZooKeeper is newer"
+            if remote.names(AGENT) and not (local.user_data() or local.names(AGENT)):
+                return "only the registry in ZooKeeper has agents"
             if remote.names(AGENT) and time.time() - self._file.stat().st_mtime > ABANDONED_S:
                 return "it is over a week old and the registry in ZooKeeper has agents"
             self._claimed = True

@@ -52,6 +52,7 @@ def test_every_flipped_byte_and_truncation_is_detected(tmp_path):
     good, path = FORMAT_1.read_bytes(), tmp_path / "b"
     for at in range(len(good)):
         for bad in (good[:at], good[:at] + bytes([good[at] ^ 0x80]) + good[at + 1 :]):
+            path.unlink(missing_ok=True)  # ext4 flushes a file that is truncated and rewritten.
             path.write_bytes(bad)
             with path.open("rb") as opened, pytest.raises(InvalidValue):
                 file.read(opened, "b")

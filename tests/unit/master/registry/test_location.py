@@ -64,6 +64,14 @@ async def test_registry_in_use_is_untouched_and_the_file_is_reported(tmp_path, r
     assert not found.unused()
 
 
+@pytest.mark.parametrize("has_agents", [False, True])
+async def test_bare_identity_is_carried_over_unless_zookeeper_has_agents(tmp_path, has_agents):
+    await fill(SqliteStorage(tmp_path), {"cluster": RECORDS["cluster"]})
+    await fill(OnFake(world := World()), {"agent/1": b""} if has_agents else {})
+    assert not (await start_with_zk(tmp_path, world)).unused()
+    assert ("cluster" in (await OnFake(world).peek_all()).records) != has_agents
+
+
 async def test_damaged_file_does_not_stop_a_master_with_zk(tmp_path):
     (tmp_path / NAME).write_text("rubbish" * 100)
     assert "cannot be read" in (await start_with_zk(tmp_path, World())).unused()
