@@ -18,6 +18,8 @@ from tests.kit.zookeeper import NEEDS, Ensemble
 
 GUIDE = (Path(__file__).parents[3] / "docs/operations/backup.md").read_text()
 BACK_UP, RESTORE, OFFLINE, OFFLINE_ZK = re.findall(r"^```sh\n(.*?)^```$", GUIDE, re.M | re.S)
+# After a restore, jobs wait for a part of this time, in case more agents report their tasks.
+REREGISTER = "10s"
 JOB = """name = "payroll"
 type = "batch"
 command = "echo $PASSWORD"
@@ -52,7 +54,7 @@ def has_upload(master):
 @pytest.mark.parametrize("front", ["lean", pytest.param("grpc", marks=pytest.mark.extended)])
 def test_automatic_backup_rebuilds_a_master_that_lost_its_disk(tmp_path, front):
     flags = {"backup_dir": str(tmp_path / "backups"), "backup_interval": "1s", "backup_keep": "999"}
-    with Cluster(tmp_path, front=front, **flags) as cluster:
+    with Cluster(tmp_path, front=front, agent_reregister_timeout=REREGISTER, **flags) as cluster:
         name = submit(cluster)
         until(lambda: re.search("backup written.*jobs=2", cluster.master.log), LIMIT_S)
         cluster.master.kill()
@@ -85,6 +87,7 @@ class Elected(SecureCluster):
         flags = {
             "zk": self.address,
             "zk_session_timeout": SESSION,
+            "agent_reregister_timeout": REREGISTER,
             "security_dir": str(identity),
             "http_port_file": str(self.directory / f"{name}.http"),
             "audit_log": str(self.directory / "master.audit"),
