@@ -16,13 +16,15 @@ import grpc
 import pytest
 
 import mesos_py.v1
+from master.registry.restoring import with_restoration
+from master.registry.snapshot import Snapshot
 from mesos_py import TASK_RUNNING
 from mesos_py.errors import Forbidden
 from mesos_py.http.jsonpb import from_object
 from mesos_py.model.job_requests import make_request
 from mesos_py.security.authorization.actions import Action
 from mesos_py.transport import rpc
-from mesos_py.v1 import agent_pb2, transfer_pb2
+from mesos_py.v1 import agent_pb2, backup_pb2, transfer_pb2
 from mesos_py.v1 import operator_pb2 as op
 from mesos_py.v1 import scheduler_pb2 as sched
 from tests.kit.framework import Framework
@@ -413,10 +415,16 @@ def test_every_master_rpc_enforces_its_access_rule(scene, running):
     cursors = [{"task_id": running["task_id"]["task_id"]["value"], "path": "stdout"}]
     stdin = transfer_pb2.InputRequest(task_id="ended", **{k: v["value"] for k, v in ids.items()})
     upload = {"user": "nobody", "digest": hashlib.sha256(b"x").hexdigest()}
+    snapshot = with_restoration(Snapshot(1, {}), 0, resume_runs=False).pack()
+    restore = backup_pb2.RestoreRequest(snapshot=snapshot, force=True, check_only=True)
     table = {
         "OperatorService/WriteInput": (UNKNOWN, stdin),
         "OperatorService/PutUpload": (DENIED, transfer_pb2.PutUploadRequest(size=1, **upload)),
         "OperatorService/GetUpload": (DENIED, transfer_pb2.GetUploadRequest(**upload)),
+        "RegistryService/Backup": (DENIED, backup_pb2.BackupRequest()),
+        "RegistryService/Restore": (DENIED, restore),
+        "RegistryService/RestoreUpload": (DENIED, transfer_pb2.PutUploadRequest(size=1, **upload)),
+        "RegistryService/CopyUpload": (DENIED, transfer_pb2.GetUploadRequest(**upload)),
         "OperatorService/CallJobs": (OPEN, make_request("GET", "/jobs")),
         "OperatorService/Execute": (OPEN, op.Call(type=op.Call.GET_HEALTH)),
         "OperatorService/ReadLog": (UNKNOWN, from_object(agent_pb2.ReadLogRequest, log)),
