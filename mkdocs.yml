@@ -95,6 +95,7 @@ nav:
       - operations/reservations.md
       - operations/upgrade.md
       - operations/backup.md
+      - operations/lost-registry.md
       - operations/simulator.md
   - Migration:
       - operations/migrating-from-mesos.md

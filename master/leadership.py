@@ -174,6 +174,7 @@ class Leadership:
             self.term = self.registrar = None
             await registrar.stop()
             await term.jobs.wait_ended()
+            await term.position_file.flush()
             log.info("not leading any more", **who, monotonic_s=time.monotonic())
 
 

@@ -24,6 +24,7 @@ from master.api.runtime.links import Links
 from master.api.runtime.shell import Shell
 from master.api.runtime.throttle import Throttle
 from master.api.stream_handler import Streams
+from master.core.agents import identity
 from master.core.master import Master
 from master.core.roles import plans
 from master.flags import MasterFlags, options_of, parse_weights
@@ -31,6 +32,7 @@ from master.history.reader import HistoryReader
 from master.history.service import TaskHistory
 from master.jobs.host import JobHost
 from master.plans import parser
+from master.position_file import PositionFile
 from master.rate_limits import RateLimits
 from master.registry.base import Claimed
 from mesos_py.allocation import Allocator
@@ -42,7 +44,10 @@ from mesos_py.errors import MesosPyError
 from mesos_py.policy import RolePolicy
 from mesos_py.security.guard import Guard
 from mesos_py.security.reloading import Reloadable
+from mesos_py.telemetry import logs
 from mesos_py.v1 import types_pb2 as pb
+
+log = logs.get("master.identity")
 
 ALLOCATORS: Final = {
     "drf": "master.allocator.drf:DrfAllocator",
@@ -125,7 +130,29 @@ class Term:
             TermInfo(started_wall_s, now.wall_s, self.epoch),
             HistoryReader(self._recorder),
         )
+        self.position_file = PositionFile(flags.work_dir)
+        self._logged_warning = ""
+        if durable:
+            core.cluster.identity.on_change = self._on_identity_change
+            identity.start(core.cluster, self.position_file.read(), now)
         self.shell.rearm()
+
+    @property
+    def registry_suspect(self) -> bool:
+        """Whether the registry is empty, outdated or foreign, and not yet restored or accepted."""
+        return self.shell.core.cluster.identity.is_suspect
+
+    def _on_identity_change(self) -> None:
+        state = self.shell.core.cluster.identity
+        if state.position is not None:
+            self.position_file.save(state.position)
+        if state.warning != self._logged_warning:
+            self._logged_warning = state.warning
+            if state.is_suspect:
+                log.error("suspect registry", why=state.warning)
+            else:
+                log.warning("the registry was accepted", cluster=state.record.id)
+        self.jobs.identity_changed()
 
     def stored(self, number: int) -> None:
         """Notify the core that registry writes up to `number` are durable."""

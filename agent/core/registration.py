@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 import math
 from typing import Final
 
@@ -42,6 +43,7 @@ def register_call(s: AgentState, version: str, protocol_version: int) -> agent_p
         version=version,
         protocol_version=protocol_version,
         epoch=s.epoch,
+        position=s.position,
         origin=s.settings.origin,
         moved=s.moved,
         capabilities=[pb.AgentInfo.Capability(type=each) for each in CAPABILITIES],
@@ -78,7 +80,7 @@ def _other_owners(s: AgentState) -> list[agent_pb2.Call.Owner]:
 
 
 def on_event(s: AgentState, event: agent_pb2.Event, now: Now) -> bool:
-    """Handle REGISTERED, RECONCILE or REPEAT_UPDATES. Return False for any other event."""
+    """Handle an event about the registration. Return False for any other event."""
     if event.type == agent_pb2.Event.REGISTERED:
         registered(s, event.registered, now)
     elif event.type == agent_pb2.Event.RECONCILE:
@@ -86,6 +88,9 @@ def on_event(s: AgentState, event: agent_pb2.Event, now: Now) -> bool:
     elif event.type == agent_pb2.Event.REPEAT_UPDATES:
         s.updates.resend_framework(event.repeat_updates.framework_id.value, now)
         s.operations.resend_framework(event.repeat_updates.framework_id.value, now)
+    elif event.type == agent_pb2.Event.REGISTRY_POSITION:
+        s.position = copy.deepcopy(event.position)
+        s.checkpoint_agent()
     else:
         return False
     return True
@@ -99,6 +104,8 @@ def registered(s: AgentState, event: agent_pb2.Event.Registered, now: Now) -> No
         s.effects.append(Stop(text, requested=False))
         return
     s.info.id.value = agent_id
+    if event.HasField("position"):
+        s.position = copy.deepcopy(event.position)
     s.checkpoint_agent()
     s.registered, s.moved = True, False
     # The master now has the agent's actual resources.

@@ -238,6 +238,8 @@ def role_findings(c: Cluster, role: str, now: Now, caller: Caller = UNRESTRICTED
     ]
     if allocator is not None:
         found[:0] = allocator.report(c.ledger, now.monotonic_s).of_role(role)
+    if c.identity.is_suspect:
+        found.insert(0, c.identity.warning)
     found += _policy_findings(c, role)
     disclosure = Disclosure(c, caller)
     if below := list(filter(disclosure.role, below)):

@@ -25,6 +25,7 @@ from master.core.agents import (
     decommission,
     devices,
     health,
+    identity,
     liveness,
     network_usage,
     recovery,
@@ -302,11 +303,8 @@ class Master:
         for kind, name in c.timers.due(now.monotonic_s):
             if strained and kind == "offer" and offer_lifecycle.postpone(c, name, now):
                 continue
-            if kind in LIVENESS_TIMERS and recovery.extend_timeout(
-                c, kind, name, self._peer_timeout_s(kind, name) or 0.0, now
-            ):
-                continue
-            _TIMERS[kind](c, name, now)
+            if not self._extend_timer(kind, name, now):
+                _TIMERS[kind](c, name, now)
         self._request_if_woken(now)
         due = self._allocation_due_s()
         if due is not None and due <= now.monotonic_s:
@@ -321,6 +319,16 @@ class Master:
                 self._request_if_woken(now)
         if c.transactions.watchers:
             watch.send_updates(c, now)
+
+    def _extend_timer(self, kind: str, name: str, now: Now) -> bool:
+        """Set an expired timer again if it is too early to act. Return whether it was set."""
+        c = self.cluster
+        if kind in identity.DESTRUCTIVE_TIMERS and c.identity.is_suspect:
+            c.timers.set((kind, name), now.monotonic_s + c.options.agent_timeout_s)
+            return True
+        return kind in LIVENESS_TIMERS and recovery.extend_timeout(
+            c, kind, name, self._peer_timeout_s(kind, name) or 0.0, now
+        )
 
     def _request_if_woken(self, now: Now) -> None:
         wake = self.cluster.allocator.next_wake_s()
@@ -444,5 +452,7 @@ _TIMERS: Final[dict[str, Callable[[Cluster, str, Now], object]]] = {
     "removal": lambda c, _, now: liveness.process_removals(c, now),
     "holdoff": lambda c, _, now: recovery.resume_offers(c, now),
     "security-policy": security_policy.send_queued,
+    "mark": identity.advance,
+    "reports": identity.review_reports,
     "pulse": lambda c, _, now: c.renew_pulse(now),
 }

@@ -17,6 +17,7 @@ from master.api.stream_handler import StreamHandler
 from master.core.state.registry import JOBS
 from master.core.tasks.kills import grace_limits
 from master.flags import MasterFlags
+from master.jobs import rewind
 from master.jobs.child import Child
 from master.jobs.requests import Requests
 from master.jobs.streams import OwnerStreams
@@ -37,9 +38,11 @@ _MAX_RESTART_S: Final = 10.0
 # A child that ran for this long resets the backoff.
 _STABLE_S: Final = 60.0
 _ENDED: Final = "the leadership has ended; the outcome is unknown"
+_LIST_JOBS: Final = make_request("GET", "/jobs")
+_NO_JOBS: Final[dict[str, object]] = {"jobs": [], "orphans": []}
 # Dashboards and scrapers poll these, which must not start a process on a cluster without jobs.
 _EMPTY_LISTINGS: Final[tuple[tuple[Request, object], ...]] = (
-    (make_request("GET", "/jobs"), {"jobs": [], "orphans": []}),
+    (_LIST_JOBS, _NO_JOBS),
     (make_request("GET", "/endpoints", {"format": "prometheus"}), []),
 )
 # The same for the Marathon API, by path.
@@ -82,7 +85,9 @@ class JobHost:
         self._guard = guard
         self._spawn = spawn
         self._shell = handler.shell
-        self._registry = handler.shell.core.cluster.registry
+        self._cluster = handler.shell.core.cluster
+        self._registry = self._cluster.registry
+        self._sent_hold = ""
         self._wake = asyncio.Event()
         self._requests = Requests(self._wake.set)
         self._streams = OwnerStreams(handler, guard.policy, self._wake.set)
@@ -128,19 +133,37 @@ class JobHost:
             await self._confirm_lease()
         if self._ended:
             raise Unavailable(_ENDED)
+        rewind.check_request(self._cluster, request)
         if not self.is_started:
-            for listing, content in _EMPTY_LISTINGS:
-                if request == listing:
-                    return json_response(content)
-            is_json_read = request.method == "GET" and "text/plain" not in request.accept
-            if request.path in _EMPTY_MARATHON_LISTINGS and is_json_read:
-                return json_response(_EMPTY_MARATHON_LISTINGS[request.path])
+            if (content := self._empty_listing(request)) is not None:
+                return json_response(content)
             self._start()
         return await self._requests.submit(caller, request)
+
+    def _empty_listing(self, request: Request) -> object:
+        """Return the reply of a cluster without jobs, or None if that takes the scheduler."""
+        if request == _LIST_JOBS and (reason := rewind.hold_reason(self._cluster)):
+            return {**_NO_JOBS, "warning": reason}
+        for listing, content in _EMPTY_LISTINGS:
+            if request == listing:
+                return content
+        is_json_read = request.method == "GET" and "text/plain" not in request.accept
+        return _EMPTY_MARATHON_LISTINGS.get(request.path) if is_json_read else None
 
     def acls_changed(self) -> None:
         """Send the new ACLs to the scheduler."""
         self._wake.set()
+
+    def identity_changed(self) -> None:
+        """Pass on a change of the hold. Start the scheduler if agents report tasks of lost jobs."""
+        c = self._cluster
+        if self.is_started:
+            if c.identity.reported or rewind.hold_reason(c) != self._sent_hold:
+                self._wake.set()
+        elif self.enabled and not self._ended and any(rewind.reported_tasks(c)):
+            self._start()
+        else:
+            c.identity.reported.clear()
 
     def end(self) -> None:
         """Fail the open requests and stop the scheduler. Idempotent."""
@@ -223,6 +246,8 @@ class JobHost:
             start.log_level, start.log_format = self._flags.log_level, self._flags.log_format
         if (acls := self._guard.policy.authorizer) is not self._sent_acls:
             self._sent_acls, message.acls = acls, dump_acls(acls)
+        rewind.fill(self._cluster, message)
+        self._sent_hold = message.hold
         self._streams.fill(message)
         self._requests.fill(message)
         return message

@@ -10,6 +10,7 @@ from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
+from mesos_py.v1 import registry_pb2 as _registry_pb2
 from mesos_py.v1 import security_pb2 as _security_pb2
 from mesos_py.v1 import types_pb2 as _types_pb2
 import builtins as _builtins
@@ -139,6 +140,7 @@ class Call(_message.Message):
         EXECUTOR_LAUNCHES_FIELD_NUMBER: _builtins.int
         CAN_PAUSE_FIELD_NUMBER: _builtins.int
         CAN_SIGNAL_FIELD_NUMBER: _builtins.int
+        POSITION_FIELD_NUMBER: _builtins.int
         version: _builtins.str
         protocol_version: _builtins.int
         instance: _builtins.str
@@ -205,6 +207,12 @@ class Call(_message.Message):
         def devices(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.AgentDevice]: ...
         @_builtins.property
         def executor_launches(self) -> _containers.RepeatedCompositeFieldContainer[Global___Call.ExecutorLaunch]: ...
+        @_builtins.property
+        def position(self) -> _registry_pb2.Position:
+            """The last position that the agent was told, or an empty message. Unset if the agent does not
+            handle REGISTRY_POSITION.
+            """
+
         def __init__(
             self,
             *,
@@ -233,10 +241,11 @@ class Call(_message.Message):
             executor_launches: _abc.Iterable[Global___Call.ExecutorLaunch] | None = ...,
             can_pause: _builtins.bool = ...,
             can_signal: _builtins.bool = ...,
+            position: _registry_pb2.Position | None = ...,
         ) -> None: ...
-        _HasFieldArgType: _TypeAlias = _typing.Literal["_has_history", b"_has_history", "agent_info", b"agent_info", "has_history", b"has_history", "security_policy", b"security_policy"]  # noqa: Y015
+        _HasFieldArgType: _TypeAlias = _typing.Literal["_has_history", b"_has_history", "agent_info", b"agent_info", "has_history", b"has_history", "position", b"position", "security_policy", b"security_policy"]  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["_has_history", b"_has_history", "access_token", b"access_token", "agent_info", b"agent_info", "attempt", b"attempt", "can_pause", b"can_pause", "can_signal", b"can_signal", "capabilities", b"capabilities", "devices", b"devices", "draining", b"draining", "epoch", b"epoch", "executor_launches", b"executor_launches", "executors", b"executors", "frameworks", b"frameworks", "has_history", b"has_history", "instance", b"instance", "moved", b"moved", "not_done", b"not_done", "operations", b"operations", "origin", b"origin", "owners", b"owners", "problems", b"problems", "protocol_version", b"protocol_version", "reserved", b"reserved", "security_policy", b"security_policy", "tasks", b"tasks", "version", b"version"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["_has_history", b"_has_history", "access_token", b"access_token", "agent_info", b"agent_info", "attempt", b"attempt", "can_pause", b"can_pause", "can_signal", b"can_signal", "capabilities", b"capabilities", "devices", b"devices", "draining", b"draining", "epoch", b"epoch", "executor_launches", b"executor_launches", "executors", b"executors", "frameworks", b"frameworks", "has_history", b"has_history", "instance", b"instance", "moved", b"moved", "not_done", b"not_done", "operations", b"operations", "origin", b"origin", "owners", b"owners", "position", b"position", "problems", b"problems", "protocol_version", b"protocol_version", "reserved", b"reserved", "security_policy", b"security_policy", "tasks", b"tasks", "version", b"version"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         _WhichOneofReturnType__has_history: _TypeAlias = _typing.Literal["has_history"]  # noqa: Y015
         _WhichOneofArgType__has_history: _TypeAlias = _typing.Literal["_has_history", b"_has_history"]  # noqa: Y015
@@ -660,6 +669,7 @@ class Event(_message.Message):
         SECURITY_POLICY: Event._Type.ValueType  # 17
         PAUSE_TASK: Event._Type.ValueType  # 18
         SIGNAL_TASK: Event._Type.ValueType  # 19
+        REGISTRY_POSITION: Event._Type.ValueType  # 20
 
     class Type(_Type, metaclass=_TypeEnumTypeWrapper): ...
     UNKNOWN: Event.Type.ValueType  # 0
@@ -682,6 +692,7 @@ class Event(_message.Message):
     SECURITY_POLICY: Event.Type.ValueType  # 17
     PAUSE_TASK: Event.Type.ValueType  # 18
     SIGNAL_TASK: Event.Type.ValueType  # 19
+    REGISTRY_POSITION: Event.Type.ValueType  # 20
 
     @_typing.final
     class Registered(_message.Message):
@@ -697,6 +708,7 @@ class Event(_message.Message):
         ACCEPTS_DEVICES_FIELD_NUMBER: _builtins.int
         ACCEPTS_PAUSES_FIELD_NUMBER: _builtins.int
         MAX_KILL_GRACE_SECONDS_FIELD_NUMBER: _builtins.int
+        POSITION_FIELD_NUMBER: _builtins.int
         ping_timeout_seconds: _builtins.float
         """The agent reconnects if it receives no ping within this time."""
         protocol_version: _builtins.int
@@ -716,6 +728,10 @@ class Event(_message.Message):
         def agent_id(self) -> _types_pb2.AgentID: ...
         @_builtins.property
         def master_info(self) -> _types_pb2.MasterInfo: ...
+        @_builtins.property
+        def position(self) -> _registry_pb2.Position:
+            """If unset, the agent keeps the position that it has."""
+
         def __init__(
             self,
             *,
@@ -729,10 +745,11 @@ class Event(_message.Message):
             accepts_devices: _builtins.bool = ...,
             accepts_pauses: _builtins.bool = ...,
             max_kill_grace_seconds: _builtins.float | None = ...,
+            position: _registry_pb2.Position | None = ...,
         ) -> None: ...
-        _HasFieldArgType: _TypeAlias = _typing.Literal["_max_kill_grace_seconds", b"_max_kill_grace_seconds", "agent_id", b"agent_id", "master_info", b"master_info", "max_kill_grace_seconds", b"max_kill_grace_seconds"]  # noqa: Y015
+        _HasFieldArgType: _TypeAlias = _typing.Literal["_max_kill_grace_seconds", b"_max_kill_grace_seconds", "agent_id", b"agent_id", "master_info", b"master_info", "max_kill_grace_seconds", b"max_kill_grace_seconds", "position", b"position"]  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["_max_kill_grace_seconds", b"_max_kill_grace_seconds", "accepts_devices", b"accepts_devices", "accepts_health", b"accepts_health", "accepts_network_usage", b"accepts_network_usage", "accepts_pauses", b"accepts_pauses", "accepts_security_status", b"accepts_security_status", "agent_id", b"agent_id", "master_info", b"master_info", "max_kill_grace_seconds", b"max_kill_grace_seconds", "ping_timeout_seconds", b"ping_timeout_seconds", "protocol_version", b"protocol_version"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["_max_kill_grace_seconds", b"_max_kill_grace_seconds", "accepts_devices", b"accepts_devices", "accepts_health", b"accepts_health", "accepts_network_usage", b"accepts_network_usage", "accepts_pauses", b"accepts_pauses", "accepts_security_status", b"accepts_security_status", "agent_id", b"agent_id", "master_info", b"master_info", "max_kill_grace_seconds", b"max_kill_grace_seconds", "ping_timeout_seconds", b"ping_timeout_seconds", "position", b"position", "protocol_version", b"protocol_version"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         _WhichOneofReturnType__max_kill_grace_seconds: _TypeAlias = _typing.Literal["max_kill_grace_seconds"]  # noqa: Y015
         _WhichOneofArgType__max_kill_grace_seconds: _TypeAlias = _typing.Literal["_max_kill_grace_seconds", b"_max_kill_grace_seconds"]  # noqa: Y015
@@ -1219,6 +1236,7 @@ class Event(_message.Message):
     SECURITY_POLICY_FIELD_NUMBER: _builtins.int
     PAUSE_TASK_FIELD_NUMBER: _builtins.int
     SIGNAL_TASK_FIELD_NUMBER: _builtins.int
+    POSITION_FIELD_NUMBER: _builtins.int
     type: Global___Event.Type.ValueType
     @_builtins.property
     def registered(self) -> Global___Event.Registered: ...
@@ -1260,6 +1278,10 @@ class Event(_message.Message):
     def pause_task(self) -> Global___Event.PauseTask: ...
     @_builtins.property
     def signal_task(self) -> Global___Event.SignalTask: ...
+    @_builtins.property
+    def position(self) -> _registry_pb2.Position:
+        """For REGISTRY_POSITION: the position to remember from now on."""
+
     def __init__(
         self,
         *,
@@ -1283,10 +1305,11 @@ class Event(_message.Message):
         security_policy: _security_pb2.Revision | None = ...,
         pause_task: Global___Event.PauseTask | None = ...,
         signal_task: Global___Event.SignalTask | None = ...,
+        position: _registry_pb2.Position | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["acknowledge", b"acknowledge", "acknowledge_operation", b"acknowledge_operation", "apply_operation", b"apply_operation", "drain", b"drain", "executor_message", b"executor_message", "kill_task", b"kill_task", "pause_task", b"pause_task", "ping", b"ping", "reconcile", b"reconcile", "refused", b"refused", "registered", b"registered", "repeat_updates", b"repeat_updates", "run_tasks", b"run_tasks", "security_policy", b"security_policy", "shutdown", b"shutdown", "shutdown_executor", b"shutdown_executor", "shutdown_framework", b"shutdown_framework", "signal_task", b"signal_task", "update_framework", b"update_framework"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["acknowledge", b"acknowledge", "acknowledge_operation", b"acknowledge_operation", "apply_operation", b"apply_operation", "drain", b"drain", "executor_message", b"executor_message", "kill_task", b"kill_task", "pause_task", b"pause_task", "ping", b"ping", "position", b"position", "reconcile", b"reconcile", "refused", b"refused", "registered", b"registered", "repeat_updates", b"repeat_updates", "run_tasks", b"run_tasks", "security_policy", b"security_policy", "shutdown", b"shutdown", "shutdown_executor", b"shutdown_executor", "shutdown_framework", b"shutdown_framework", "signal_task", b"signal_task", "update_framework", b"update_framework"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["acknowledge", b"acknowledge", "acknowledge_operation", b"acknowledge_operation", "apply_operation", b"apply_operation", "drain", b"drain", "executor_message", b"executor_message", "kill_task", b"kill_task", "pause_task", b"pause_task", "ping", b"ping", "reconcile", b"reconcile", "refused", b"refused", "registered", b"registered", "repeat_updates", b"repeat_updates", "run_tasks", b"run_tasks", "security_policy", b"security_policy", "shutdown", b"shutdown", "shutdown_executor", b"shutdown_executor", "shutdown_framework", b"shutdown_framework", "signal_task", b"signal_task", "type", b"type", "update_framework", b"update_framework"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["acknowledge", b"acknowledge", "acknowledge_operation", b"acknowledge_operation", "apply_operation", b"apply_operation", "drain", b"drain", "executor_message", b"executor_message", "kill_task", b"kill_task", "pause_task", b"pause_task", "ping", b"ping", "position", b"position", "reconcile", b"reconcile", "refused", b"refused", "registered", b"registered", "repeat_updates", b"repeat_updates", "run_tasks", b"run_tasks", "security_policy", b"security_policy", "shutdown", b"shutdown", "shutdown_executor", b"shutdown_executor", "shutdown_framework", b"shutdown_framework", "signal_task", b"signal_task", "type", b"type", "update_framework", b"update_framework"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -22,10 +22,11 @@ _runtime_version.ValidateProtobufRuntimeVersion(
 _sym_db = _symbol_database.Default()
 
 
+from mesos_py.v1 import registry_pb2 as mesos__py_dot_v1_dot_registry__pb2
 from mesos_py.v1 import types_pb2 as mesos__py_dot_v1_dot_types__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1cmesos_py/v1/checkpoint.proto\x12\x16mesos_py.v1.checkpoint\x1a\x17mesos_py/v1/types.proto\"\x98\x01\n\x05\x41gent\x12$\n\x04info\x18\x01 \x01(\x0b\x32\x16.mesos_py.v1.AgentInfo\x12\x0f\n\x07\x62oot_id\x18\x02 \x01(\t\x12\'\n\x05\x64rain\x18\x03 \x01(\x0b\x32\x18.mesos_py.v1.DrainConfig\x12\r\n\x05\x65poch\x18\x04 \x01(\x04\x12\x10\n\x08work_dir\x18\x05 \x01(\t\x12\x0e\n\x06origin\x18\x06 \x01(\t\"(\n\x05Owner\x12\x0c\n\x04user\x18\x01 \x01(\t\x12\x11\n\tprincipal\x18\x02 \x01(\t\"\xa4\x07\n\tContainer\x12\x14\n\x0c\x63ontainer_id\x18\x01 \x01(\t\x12.\n\x0c\x66ramework_id\x18\x02 \x01(\x0b\x32\x18.mesos_py.v1.FrameworkID\x12,\n\x0b\x65xecutor_id\x18\x03 \x01(\x0b\x32\x17.mesos_py.v1.ExecutorID\x12+\n\x08\x65xecutor\x18\x04 \x01(\x0b\x32\x19.mesos_py.v1.ExecutorInfo\x12\x0f\n\x07sandbox\x18\x05 \x03(\t\x12\x10\n\x03pid\x18\x06 \x01(\x05H\x00\x88\x01\x01\x12\x18\n\x0bstart_ticks\x18\x07 \x01(\x04H\x01\x88\x01\x01\x12\x12\n\nsubscribed\x18\x08 \x01(\x08\x12\x0e\n\x06\x65nding\x18\t \x01(\x08\x12\x0e\n\x06\x66orced\x18\n \x01(\x08\x12\x0e\n\x06killed\x18\x0b \x01(\x08\x12,\n\x05\x63\x61use\x18\x0c \x01(\x0b\x32\x1d.mesos_py.v1.checkpoint.Cause\x12\x1f\n\x12\x64\x65\x61\x64line_monotonic\x18\x10 \x01(\x01H\x02\x88\x01\x01\x12\x10\n\x08\x64\x65\x61\x64line\x18\x0f \x01(\x01\x12\x11\n\tabandoned\x18\r \x01(\x08\x12\x11\n\tunhealthy\x18\x0e \x01(\t\x12\x15\n\rknows_volumes\x18\x11 \x01(\x08\x12,\n\x05owner\x18\x12 \x01(\x0b\x32\x1d.mesos_py.v1.checkpoint.Owner\x12\x15\n\x08launched\x18\x13 \x01(\x01H\x03\x88\x01\x01\x12\x1a\n\x12launched_monotonic\x18\x14 \x01(\x01\x12\x0c\n\x04role\x18\x15 \x01(\t\x12?\n\x07\x64\x65vices\x18\x1e \x03(\x0b\x32..mesos_py.v1.checkpoint.Container.DevicesEntry\x12\x44\n\ndevice_env\x18\x1f \x03(\x0b\x32\x30.mesos_py.v1.checkpoint.Container.DeviceEnvEntry\x1a\x18\n\x07\x44\x65vices\x12\r\n\x05names\x18\x01 \x03(\t\x1aY\n\x0c\x44\x65vicesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\x38\n\x05value\x18\x02 \x01(\x0b\x32).mesos_py.v1.checkpoint.Container.Devices:\x02\x38\x01\x1a\x30\n\x0e\x44\x65viceEnvEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x42\x06\n\x04_pidB\x0e\n\x0c_start_ticksB\x15\n\x13_deadline_monotonicB\x0b\n\t_launched\"\xd8\x01\n\x05\x43\x61use\x12%\n\x05state\x18\x01 \x01(\x0e\x32\x16.mesos_py.v1.TaskState\x12.\n\x06reason\x18\x02 \x01(\x0e\x32\x1e.mesos_py.v1.TaskStatus.Reason\x12\x0f\n\x07message\x18\x03 \x01(\t\x12.\n\x06source\x18\x04 \x01(\x0e\x32\x1e.mesos_py.v1.TaskStatus.Source\x12\x37\n\nlimitation\x18\x05 \x01(\x0b\x32#.mesos_py.v1.TaskResourceLimitation\"\xe0\x04\n\x04Task\x12.\n\x0c\x66ramework_id\x18\x01 \x01(\x0b\x32\x18.mesos_py.v1.FrameworkID\x12\x14\n\x0c\x63ontainer_id\x18\x02 \x01(\t\x12#\n\x04info\x18\x03 \x01(\x0b\x32\x15.mesos_py.v1.TaskInfo\x12\x10\n\x08launched\x18\x04 \x01(\x01\x12\x1f\n\x12launched_monotonic\x18\t \x01(\x01H\x00\x88\x01\x01\x12%\n\x05state\x18\x05 \x01(\x0e\x32\x16.mesos_py.v1.TaskState\x12\'\n\x06status\x18\x06 \x01(\x0b\x32\x17.mesos_py.v1.TaskStatus\x12\x11\n\tdelivered\x18\x07 \x01(\x08\x12%\n\x04kill\x18\x08 \x01(\x0b\x32\x17.mesos_py.v1.KillPolicy\x12\x38\n\x0bkill_reason\x18\n \x01(\x0e\x32\x1e.mesos_py.v1.TaskStatus.ReasonH\x01\x88\x01\x01\x12\x14\n\x0ckill_message\x18\x0b \x01(\t\x12\r\n\x05group\x18\x0c \x01(\t\x12\x11\n\tunhealthy\x18\r \x01(\t\x12\x17\n\x0f\x65nds_with_group\x18\x0e \x01(\x08\x12,\n\x05owner\x18\x0f \x01(\x0b\x32\x1d.mesos_py.v1.checkpoint.Owner\x12\x0c\n\x04role\x18\x10 \x01(\t\x12,\n\x05pause\x18\x11 \x01(\x0b\x32\x1d.mesos_py.v1.checkpoint.Pause\x12\x14\n\x0cwas_notified\x18\x12 \x01(\x08\x42\x15\n\x13_launched_monotonicB\x0e\n\x0c_kill_reason\"z\n\x05Pause\x12\x15\n\rended_seconds\x18\x01 \x01(\x01\x12\x1c\n\x0fsince_monotonic\x18\x02 \x01(\x01H\x00\x88\x01\x01\x12\x17\n\x0funtil_monotonic\x18\x03 \x01(\x01\x12\x0f\n\x07message\x18\x04 \x01(\tB\x12\n\x10_since_monotonic\"\x9f\x01\n\x06Update\x12.\n\x0c\x66ramework_id\x18\x01 \x01(\x0b\x32\x18.mesos_py.v1.FrameworkID\x12\'\n\x06status\x18\x02 \x01(\x0b\x32\x17.mesos_py.v1.TaskStatus\x12&\n\x06latest\x18\x03 \x01(\x0e\x32\x16.mesos_py.v1.TaskState\x12\x14\n\x0c\x61\x63knowledged\x18\x04 \x01(\x08\"4\n\x08Reserved\x12(\n\tresources\x18\x01 \x03(\x0b\x32\x15.mesos_py.v1.Resource\"\x1d\n\x07Volumes\x12\x12\n\ngeneration\x18\x01 \x01(\x04\"6\n\tOperation\x12)\n\toperation\x18\x01 \x01(\x0b\x32\x16.mesos_py.v1.Operationb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1cmesos_py/v1/checkpoint.proto\x12\x16mesos_py.v1.checkpoint\x1a\x1amesos_py/v1/registry.proto\x1a\x17mesos_py/v1/types.proto\"\xca\x01\n\x05\x41gent\x12$\n\x04info\x18\x01 \x01(\x0b\x32\x16.mesos_py.v1.AgentInfo\x12\x0f\n\x07\x62oot_id\x18\x02 \x01(\t\x12\'\n\x05\x64rain\x18\x03 \x01(\x0b\x32\x18.mesos_py.v1.DrainConfig\x12\r\n\x05\x65poch\x18\x04 \x01(\x04\x12\x10\n\x08work_dir\x18\x05 \x01(\t\x12\x0e\n\x06origin\x18\x06 \x01(\t\x12\x30\n\x08position\x18\n \x01(\x0b\x32\x1e.mesos_py.v1.registry.Position\"(\n\x05Owner\x12\x0c\n\x04user\x18\x01 \x01(\t\x12\x11\n\tprincipal\x18\x02 \x01(\t\"\xa4\x07\n\tContainer\x12\x14\n\x0c\x63ontainer_id\x18\x01 \x01(\t\x12.\n\x0c\x66ramework_id\x18\x02 \x01(\x0b\x32\x18.mesos_py.v1.FrameworkID\x12,\n\x0b\x65xecutor_id\x18\x03 \x01(\x0b\x32\x17.mesos_py.v1.ExecutorID\x12+\n\x08\x65xecutor\x18\x04 \x01(\x0b\x32\x19.mesos_py.v1.ExecutorInfo\x12\x0f\n\x07sandbox\x18\x05 \x03(\t\x12\x10\n\x03pid\x18\x06 \x01(\x05H\x00\x88\x01\x01\x12\x18\n\x0bstart_ticks\x18\x07 \x01(\x04H\x01\x88\x01\x01\x12\x12\n\nsubscribed\x18\x08 \x01(\x08\x12\x0e\n\x06\x65nding\x18\t \x01(\x08\x12\x0e\n\x06\x66orced\x18\n \x01(\x08\x12\x0e\n\x06killed\x18\x0b \x01(\x08\x12,\n\x05\x63\x61use\x18\x0c \x01(\x0b\x32\x1d.mesos_py.v1.checkpoint.Cause\x12\x1f\n\x12\x64\x65\x61\x64line_monotonic\x18\x10 \x01(\x01H\x02\x88\x01\x01\x12\x10\n\x08\x64\x65\x61\x64line\x18\x0f \x01(\x01\x12\x11\n\tabandoned\x18\r \x01(\x08\x12\x11\n\tunhealthy\x18\x0e \x01(\t\x12\x15\n\rknows_volumes\x18\x11 \x01(\x08\x12,\n\x05owner\x18\x12 \x01(\x0b\x32\x1d.mesos_py.v1.checkpoint.Owner\x12\x15\n\x08launched\x18\x13 \x01(\x01H\x03\x88\x01\x01\x12\x1a\n\x12launched_monotonic\x18\x14 \x01(\x01\x12\x0c\n\x04role\x18\x15 \x01(\t\x12?\n\x07\x64\x65vices\x18\x1e \x03(\x0b\x32..mesos_py.v1.checkpoint.Container.DevicesEntry\x12\x44\n\ndevice_env\x18\x1f \x03(\x0b\x32\x30.mesos_py.v1.checkpoint.Container.DeviceEnvEntry\x1a\x18\n\x07\x44\x65vices\x12\r\n\x05names\x18\x01 \x03(\t\x1aY\n\x0c\x44\x65vicesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\x38\n\x05value\x18\x02 \x01(\x0b\x32).mesos_py.v1.checkpoint.Container.Devices:\x02\x38\x01\x1a\x30\n\x0e\x44\x65viceEnvEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x42\x06\n\x04_pidB\x0e\n\x0c_start_ticksB\x15\n\x13_deadline_monotonicB\x0b\n\t_launched\"\xd8\x01\n\x05\x43\x61use\x12%\n\x05state\x18\x01 \x01(\x0e\x32\x16.mesos_py.v1.TaskState\x12.\n\x06reason\x18\x02 \x01(\x0e\x32\x1e.mesos_py.v1.TaskStatus.Reason\x12\x0f\n\x07message\x18\x03 \x01(\t\x12.\n\x06source\x18\x04 \x01(\x0e\x32\x1e.mesos_py.v1.TaskStatus.Source\x12\x37\n\nlimitation\x18\x05 \x01(\x0b\x32#.mesos_py.v1.TaskResourceLimitation\"\xe0\x04\n\x04Task\x12.\n\x0c\x66ramework_id\x18\x01 \x01(\x0b\x32\x18.mesos_py.v1.FrameworkID\x12\x14\n\x0c\x63ontainer_id\x18\x02 \x01(\t\x12#\n\x04info\x18\x03 \x01(\x0b\x32\x15.mesos_py.v1.TaskInfo\x12\x10\n\x08launched\x18\x04 \x01(\x01\x12\x1f\n\x12launched_monotonic\x18\t \x01(\x01H\x00\x88\x01\x01\x12%\n\x05state\x18\x05 \x01(\x0e\x32\x16.mesos_py.v1.TaskState\x12\'\n\x06status\x18\x06 \x01(\x0b\x32\x17.mesos_py.v1.TaskStatus\x12\x11\n\tdelivered\x18\x07 \x01(\x08\x12%\n\x04kill\x18\x08 \x01(\x0b\x32\x17.mesos_py.v1.KillPolicy\x12\x38\n\x0bkill_reason\x18\n \x01(\x0e\x32\x1e.mesos_py.v1.TaskStatus.ReasonH\x01\x88\x01\x01\x12\x14\n\x0ckill_message\x18\x0b \x01(\t\x12\r\n\x05group\x18\x0c \x01(\t\x12\x11\n\tunhealthy\x18\r \x01(\t\x12\x17\n\x0f\x65nds_with_group\x18\x0e \x01(\x08\x12,\n\x05owner\x18\x0f \x01(\x0b\x32\x1d.mesos_py.v1.checkpoint.Owner\x12\x0c\n\x04role\x18\x10 \x01(\t\x12,\n\x05pause\x18\x11 \x01(\x0b\x32\x1d.mesos_py.v1.checkpoint.Pause\x12\x14\n\x0cwas_notified\x18\x12 \x01(\x08\x42\x15\n\x13_launched_monotonicB\x0e\n\x0c_kill_reason\"z\n\x05Pause\x12\x15\n\rended_seconds\x18\x01 \x01(\x01\x12\x1c\n\x0fsince_monotonic\x18\x02 \x01(\x01H\x00\x88\x01\x01\x12\x17\n\x0funtil_monotonic\x18\x03 \x01(\x01\x12\x0f\n\x07message\x18\x04 \x01(\tB\x12\n\x10_since_monotonic\"\x9f\x01\n\x06Update\x12.\n\x0c\x66ramework_id\x18\x01 \x01(\x0b\x32\x18.mesos_py.v1.FrameworkID\x12\'\n\x06status\x18\x02 \x01(\x0b\x32\x17.mesos_py.v1.TaskStatus\x12&\n\x06latest\x18\x03 \x01(\x0e\x32\x16.mesos_py.v1.TaskState\x12\x14\n\x0c\x61\x63knowledged\x18\x04 \x01(\x08\"4\n\x08Reserved\x12(\n\tresources\x18\x01 \x03(\x0b\x32\x15.mesos_py.v1.Resource\"\x1d\n\x07Volumes\x12\x12\n\ngeneration\x18\x01 \x01(\x04\"6\n\tOperation\x12)\n\toperation\x18\x01 \x01(\x0b\x32\x16.mesos_py.v1.Operationb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -36,30 +37,30 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_CONTAINER_DEVICESENTRY']._serialized_options = b'8\001'
   _globals['_CONTAINER_DEVICEENVENTRY']._loaded_options = None
   _globals['_CONTAINER_DEVICEENVENTRY']._serialized_options = b'8\001'
-  _globals['_AGENT']._serialized_start=82
-  _globals['_AGENT']._serialized_end=234
-  _globals['_OWNER']._serialized_start=236
-  _globals['_OWNER']._serialized_end=276
-  _globals['_CONTAINER']._serialized_start=279
-  _globals['_CONTAINER']._serialized_end=1211
-  _globals['_CONTAINER_DEVICES']._serialized_start=986
-  _globals['_CONTAINER_DEVICES']._serialized_end=1010
-  _globals['_CONTAINER_DEVICESENTRY']._serialized_start=1012
-  _globals['_CONTAINER_DEVICESENTRY']._serialized_end=1101
-  _globals['_CONTAINER_DEVICEENVENTRY']._serialized_start=1103
-  _globals['_CONTAINER_DEVICEENVENTRY']._serialized_end=1151
-  _globals['_CAUSE']._serialized_start=1214
-  _globals['_CAUSE']._serialized_end=1430
-  _globals['_TASK']._serialized_start=1433
-  _globals['_TASK']._serialized_end=2041
-  _globals['_PAUSE']._serialized_start=2043
-  _globals['_PAUSE']._serialized_end=2165
-  _globals['_UPDATE']._serialized_start=2168
-  _globals['_UPDATE']._serialized_end=2327
-  _globals['_RESERVED']._serialized_start=2329
-  _globals['_RESERVED']._serialized_end=2381
-  _globals['_VOLUMES']._serialized_start=2383
-  _globals['_VOLUMES']._serialized_end=2412
-  _globals['_OPERATION']._serialized_start=2414
-  _globals['_OPERATION']._serialized_end=2468
+  _globals['_AGENT']._serialized_start=110
+  _globals['_AGENT']._serialized_end=312
+  _globals['_OWNER']._serialized_start=314
+  _globals['_OWNER']._serialized_end=354
+  _globals['_CONTAINER']._serialized_start=357
+  _globals['_CONTAINER']._serialized_end=1289
+  _globals['_CONTAINER_DEVICES']._serialized_start=1064
+  _globals['_CONTAINER_DEVICES']._serialized_end=1088
+  _globals['_CONTAINER_DEVICESENTRY']._serialized_start=1090
+  _globals['_CONTAINER_DEVICESENTRY']._serialized_end=1179
+  _globals['_CONTAINER_DEVICEENVENTRY']._serialized_start=1181
+  _globals['_CONTAINER_DEVICEENVENTRY']._serialized_end=1229
+  _globals['_CAUSE']._serialized_start=1292
+  _globals['_CAUSE']._serialized_end=1508
+  _globals['_TASK']._serialized_start=1511
+  _globals['_TASK']._serialized_end=2119
+  _globals['_PAUSE']._serialized_start=2121
+  _globals['_PAUSE']._serialized_end=2243
+  _globals['_UPDATE']._serialized_start=2246
+  _globals['_UPDATE']._serialized_end=2405
+  _globals['_RESERVED']._serialized_start=2407
+  _globals['_RESERVED']._serialized_end=2459
+  _globals['_VOLUMES']._serialized_start=2461
+  _globals['_VOLUMES']._serialized_end=2490
+  _globals['_OPERATION']._serialized_start=2492
+  _globals['_OPERATION']._serialized_end=2546
 # @@protoc_insertion_point(module_scope)

@@ -10,6 +10,7 @@ from collections import abc as _abc
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
+from mesos_py.v1 import registry_pb2 as _registry_pb2
 from mesos_py.v1 import types_pb2 as _types_pb2
 import builtins as _builtins
 import sys
@@ -34,6 +35,7 @@ class Agent(_message.Message):
     EPOCH_FIELD_NUMBER: _builtins.int
     WORK_DIR_FIELD_NUMBER: _builtins.int
     ORIGIN_FIELD_NUMBER: _builtins.int
+    POSITION_FIELD_NUMBER: _builtins.int
     boot_id: _builtins.str
     """Kernel boot ID. If it has changed, no recorded process is still running."""
     epoch: _builtins.int
@@ -47,6 +49,10 @@ class Agent(_message.Message):
     def drain(self) -> _types_pb2.DrainConfig:
         """Set while the agent is draining."""
 
+    @_builtins.property
+    def position(self) -> _registry_pb2.Position:
+        """The agent's cluster, and how far its registry had got. Unset in records of 0.3.0 and earlier."""
+
     def __init__(
         self,
         *,
@@ -56,10 +62,11 @@ class Agent(_message.Message):
         epoch: _builtins.int = ...,
         work_dir: _builtins.str = ...,
         origin: _builtins.str = ...,
+        position: _registry_pb2.Position | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["drain", b"drain", "info", b"info"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["drain", b"drain", "info", b"info", "position", b"position"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["boot_id", b"boot_id", "drain", b"drain", "epoch", b"epoch", "info", b"info", "origin", b"origin", "work_dir", b"work_dir"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["boot_id", b"boot_id", "drain", b"drain", "epoch", b"epoch", "info", b"info", "origin", b"origin", "position", b"position", "work_dir", b"work_dir"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

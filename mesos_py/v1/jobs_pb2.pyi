@@ -7,6 +7,8 @@ from collections import abc as _abc
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
+from mesos_py.v1 import registry_pb2 as _registry_pb2
+from mesos_py.v1 import types_pb2 as _types_pb2
 import builtins as _builtins
 import sys
 import typing as _typing
@@ -249,16 +251,46 @@ class Input(_message.Message):
         _WhichOneofArgType__principal: _TypeAlias = _typing.Literal["_principal", b"_principal"]  # noqa: Y015
         def WhichOneof(self, oneof_group: _WhichOneofArgType__principal) -> _WhichOneofReturnType__principal | None: ...
 
+    @_typing.final
+    class Reported(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        TASK_FIELD_NUMBER: _builtins.int
+        FRAMEWORK_FIELD_NUMBER: _builtins.int
+        HOST_FIELD_NUMBER: _builtins.int
+        host: _builtins.str
+        @_builtins.property
+        def task(self) -> _types_pb2.Task: ...
+        @_builtins.property
+        def framework(self) -> _types_pb2.FrameworkInfo: ...
+        def __init__(
+            self,
+            *,
+            task: _types_pb2.Task | None = ...,
+            framework: _types_pb2.FrameworkInfo | None = ...,
+            host: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _typing.Literal["framework", b"framework", "task", b"task"]  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["framework", b"framework", "host", b"host", "task", b"task"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     ROUND_FIELD_NUMBER: _builtins.int
     START_FIELD_NUMBER: _builtins.int
     ACLS_FIELD_NUMBER: _builtins.int
     STREAMS_FIELD_NUMBER: _builtins.int
     REQUESTS_FIELD_NUMBER: _builtins.int
     CANCELLED_FIELD_NUMBER: _builtins.int
+    HOLD_FIELD_NUMBER: _builtins.int
+    REWIND_FIELD_NUMBER: _builtins.int
+    REPORTED_FIELD_NUMBER: _builtins.int
     round: _builtins.int
     """Counts from 1."""
     acls: _builtins.str
     """The ACL document, in the first round and after each change."""
+    hold: _builtins.str
+    """Why no job may launch or kill a task in this round. Usually empty."""
     @_builtins.property
     def start(self) -> Global___Input.Start:
         """Only in the first round."""
@@ -271,6 +303,14 @@ class Input(_message.Message):
     def cancelled(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
         """Requests whose clients have gone."""
 
+    @_builtins.property
+    def rewind(self) -> _registry_pb2.Restoration:
+        """The latest restore or `registry accept`, if there was one."""
+
+    @_builtins.property
+    def reported(self) -> _containers.RepeatedCompositeFieldContainer[Global___Input.Reported]:
+        """Tasks from before that rewind, which agents have reported since the last round."""
+
     def __init__(
         self,
         *,
@@ -280,10 +320,13 @@ class Input(_message.Message):
         streams: _abc.Iterable[Global___Input.Stream] | None = ...,
         requests: _abc.Iterable[Global___Input.Forwarded] | None = ...,
         cancelled: _abc.Iterable[_builtins.int] | None = ...,
+        hold: _builtins.str = ...,
+        rewind: _registry_pb2.Restoration | None = ...,
+        reported: _abc.Iterable[Global___Input.Reported] | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["start", b"start"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["rewind", b"rewind", "start", b"start"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["acls", b"acls", "cancelled", b"cancelled", "requests", b"requests", "round", b"round", "start", b"start", "streams", b"streams"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["acls", b"acls", "cancelled", b"cancelled", "hold", b"hold", "reported", b"reported", "requests", b"requests", "rewind", b"rewind", "round", b"round", "start", b"start", "streams", b"streams"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -97,6 +97,7 @@ class Call(_message.Message):
         CREATE_ADVANCE_RESERVATION: Call._Type.ValueType  # 1013
         DELETE_ADVANCE_RESERVATION: Call._Type.ValueType  # 1014
         SIGNAL_TASK: Call._Type.ValueType  # 1015
+        ACCEPT_REGISTRY: Call._Type.ValueType  # 1016
 
     class Type(_Type, metaclass=_TypeEnumTypeWrapper): ...
     UNKNOWN: Call.Type.ValueType  # 0
@@ -155,6 +156,7 @@ class Call(_message.Message):
     CREATE_ADVANCE_RESERVATION: Call.Type.ValueType  # 1013
     DELETE_ADVANCE_RESERVATION: Call.Type.ValueType  # 1014
     SIGNAL_TASK: Call.Type.ValueType  # 1015
+    ACCEPT_REGISTRY: Call.Type.ValueType  # 1016
 
     @_typing.final
     class UpdateRoles(_message.Message):
@@ -954,6 +956,7 @@ class Response(_message.Message):
         GET_USAGE_REPORT: Response._Type.ValueType  # 1011
         GET_ADVANCE_RESERVATIONS: Response._Type.ValueType  # 1012
         CREATE_ADVANCE_RESERVATION: Response._Type.ValueType  # 1013
+        ACCEPT_REGISTRY: Response._Type.ValueType  # 1016
 
     class Type(_Type, metaclass=_TypeEnumTypeWrapper): ...
     UNKNOWN: Response.Type.ValueType  # 0
@@ -987,6 +990,7 @@ class Response(_message.Message):
     GET_USAGE_REPORT: Response.Type.ValueType  # 1011
     GET_ADVANCE_RESERVATIONS: Response.Type.ValueType  # 1012
     CREATE_ADVANCE_RESERVATION: Response.Type.ValueType  # 1013
+    ACCEPT_REGISTRY: Response.Type.ValueType  # 1016
 
     @_typing.final
     class GetHealth(_message.Message):
@@ -1495,6 +1499,7 @@ class Response(_message.Message):
         ELECTED_TIME_FIELD_NUMBER: _builtins.int
         EPOCH_FIELD_NUMBER: _builtins.int
         LEADING_FIELD_NUMBER: _builtins.int
+        REGISTRY_WARNING_FIELD_NUMBER: _builtins.int
         start_time: _builtins.float
         elected_time: _builtins.float
         epoch: _builtins.int
@@ -1503,6 +1508,8 @@ class Response(_message.Message):
         """Whether the responding master is the leader. `master_info` describes the leader, if
         known.
         """
+        registry_warning: _builtins.str
+        """Why the leader's registry is suspect, and what to do. Unset if it is not suspect."""
         @_builtins.property
         def master_info(self) -> _types_pb2.MasterInfo: ...
         def __init__(
@@ -1513,19 +1520,42 @@ class Response(_message.Message):
             elected_time: _builtins.float | None = ...,
             epoch: _builtins.int = ...,
             leading: _builtins.bool = ...,
+            registry_warning: _builtins.str | None = ...,
         ) -> None: ...
-        _HasFieldArgType: _TypeAlias = _typing.Literal["_elected_time", b"_elected_time", "_start_time", b"_start_time", "elected_time", b"elected_time", "master_info", b"master_info", "start_time", b"start_time"]  # noqa: Y015
+        _HasFieldArgType: _TypeAlias = _typing.Literal["_elected_time", b"_elected_time", "_registry_warning", b"_registry_warning", "_start_time", b"_start_time", "elected_time", b"elected_time", "master_info", b"master_info", "registry_warning", b"registry_warning", "start_time", b"start_time"]  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["_elected_time", b"_elected_time", "_start_time", b"_start_time", "elected_time", b"elected_time", "epoch", b"epoch", "leading", b"leading", "master_info", b"master_info", "start_time", b"start_time"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["_elected_time", b"_elected_time", "_registry_warning", b"_registry_warning", "_start_time", b"_start_time", "elected_time", b"elected_time", "epoch", b"epoch", "leading", b"leading", "master_info", b"master_info", "registry_warning", b"registry_warning", "start_time", b"start_time"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         _WhichOneofReturnType__elected_time: _TypeAlias = _typing.Literal["elected_time"]  # noqa: Y015
         _WhichOneofArgType__elected_time: _TypeAlias = _typing.Literal["_elected_time", b"_elected_time"]  # noqa: Y015
+        _WhichOneofReturnType__registry_warning: _TypeAlias = _typing.Literal["registry_warning"]  # noqa: Y015
+        _WhichOneofArgType__registry_warning: _TypeAlias = _typing.Literal["_registry_warning", b"_registry_warning"]  # noqa: Y015
         _WhichOneofReturnType__start_time: _TypeAlias = _typing.Literal["start_time"]  # noqa: Y015
         _WhichOneofArgType__start_time: _TypeAlias = _typing.Literal["_start_time", b"_start_time"]  # noqa: Y015
         @_typing.overload
         def WhichOneof(self, oneof_group: _WhichOneofArgType__elected_time) -> _WhichOneofReturnType__elected_time | None: ...
         @_typing.overload
+        def WhichOneof(self, oneof_group: _WhichOneofArgType__registry_warning) -> _WhichOneofReturnType__registry_warning | None: ...
+        @_typing.overload
         def WhichOneof(self, oneof_group: _WhichOneofArgType__start_time) -> _WhichOneofReturnType__start_time | None: ...
+
+    @_typing.final
+    class AcceptRegistry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        SUSPICION_FIELD_NUMBER: _builtins.int
+        suspicion: _builtins.str
+        """Why the registry was suspect. Empty if it was not, in which case nothing has changed."""
+        def __init__(
+            self,
+            *,
+            suspicion: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["suspicion", b"suspicion"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
 
     @_typing.final
     class GetMaintenanceStatus(_message.Message):
@@ -1881,6 +1911,7 @@ class Response(_message.Message):
     GET_USAGE_REPORT_FIELD_NUMBER: _builtins.int
     GET_ADVANCE_RESERVATIONS_FIELD_NUMBER: _builtins.int
     CREATE_ADVANCE_RESERVATION_FIELD_NUMBER: _builtins.int
+    ACCEPT_REGISTRY_FIELD_NUMBER: _builtins.int
     type: Global___Response.Type.ValueType
     @_builtins.property
     def get_health(self) -> Global___Response.GetHealth: ...
@@ -1940,6 +1971,8 @@ class Response(_message.Message):
     def get_advance_reservations(self) -> _calendar_pb2.Statuses: ...
     @_builtins.property
     def create_advance_reservation(self) -> _calendar_pb2.Status: ...
+    @_builtins.property
+    def accept_registry(self) -> Global___Response.AcceptRegistry: ...
     def __init__(
         self,
         *,
@@ -1973,10 +2006,11 @@ class Response(_message.Message):
         get_usage_report: _history_pb2.Usage | None = ...,
         get_advance_reservations: _calendar_pb2.Statuses | None = ...,
         create_advance_reservation: _calendar_pb2.Status | None = ...,
+        accept_registry: Global___Response.AcceptRegistry | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["apply_plan", b"apply_plan", "apply_security_policy", b"apply_security_policy", "check_plan", b"check_plan", "create_advance_reservation", b"create_advance_reservation", "explain", b"explain", "get_advance_reservations", b"get_advance_reservations", "get_agents", b"get_agents", "get_executors", b"get_executors", "get_flags", b"get_flags", "get_frameworks", b"get_frameworks", "get_health", b"get_health", "get_logging_level", b"get_logging_level", "get_maintenance_schedule", b"get_maintenance_schedule", "get_maintenance_status", b"get_maintenance_status", "get_master", b"get_master", "get_metrics", b"get_metrics", "get_operations", b"get_operations", "get_plan", b"get_plan", "get_plan_status", b"get_plan_status", "get_quota", b"get_quota", "get_roles", b"get_roles", "get_security_policy", b"get_security_policy", "get_state", b"get_state", "get_task_history", b"get_task_history", "get_tasks", b"get_tasks", "get_usage", b"get_usage", "get_usage_report", b"get_usage_report", "get_version", b"get_version", "get_weights", b"get_weights"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["accept_registry", b"accept_registry", "apply_plan", b"apply_plan", "apply_security_policy", b"apply_security_policy", "check_plan", b"check_plan", "create_advance_reservation", b"create_advance_reservation", "explain", b"explain", "get_advance_reservations", b"get_advance_reservations", "get_agents", b"get_agents", "get_executors", b"get_executors", "get_flags", b"get_flags", "get_frameworks", b"get_frameworks", "get_health", b"get_health", "get_logging_level", b"get_logging_level", "get_maintenance_schedule", b"get_maintenance_schedule", "get_maintenance_status", b"get_maintenance_status", "get_master", b"get_master", "get_metrics", b"get_metrics", "get_operations", b"get_operations", "get_plan", b"get_plan", "get_plan_status", b"get_plan_status", "get_quota", b"get_quota", "get_roles", b"get_roles", "get_security_policy", b"get_security_policy", "get_state", b"get_state", "get_task_history", b"get_task_history", "get_tasks", b"get_tasks", "get_usage", b"get_usage", "get_usage_report", b"get_usage_report", "get_version", b"get_version", "get_weights", b"get_weights"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["apply_plan", b"apply_plan", "apply_security_policy", b"apply_security_policy", "check_plan", b"check_plan", "create_advance_reservation", b"create_advance_reservation", "explain", b"explain", "get_advance_reservations", b"get_advance_reservations", "get_agents", b"get_agents", "get_executors", b"get_executors", "get_flags", b"get_flags", "get_frameworks", b"get_frameworks", "get_health", b"get_health", "get_logging_level", b"get_logging_level", "get_maintenance_schedule", b"get_maintenance_schedule", "get_maintenance_status", b"get_maintenance_status", "get_master", b"get_master", "get_metrics", b"get_metrics", "get_operations", b"get_operations", "get_plan", b"get_plan", "get_plan_status", b"get_plan_status", "get_quota", b"get_quota", "get_roles", b"get_roles", "get_security_policy", b"get_security_policy", "get_state", b"get_state", "get_task_history", b"get_task_history", "get_tasks", b"get_tasks", "get_usage", b"get_usage", "get_usage_report", b"get_usage_report", "get_version", b"get_version", "get_weights", b"get_weights", "type", b"type"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accept_registry", b"accept_registry", "apply_plan", b"apply_plan", "apply_security_policy", b"apply_security_policy", "check_plan", b"check_plan", "create_advance_reservation", b"create_advance_reservation", "explain", b"explain", "get_advance_reservations", b"get_advance_reservations", "get_agents", b"get_agents", "get_executors", b"get_executors", "get_flags", b"get_flags", "get_frameworks", b"get_frameworks", "get_health", b"get_health", "get_logging_level", b"get_logging_level", "get_maintenance_schedule", b"get_maintenance_schedule", "get_maintenance_status", b"get_maintenance_status", "get_master", b"get_master", "get_metrics", b"get_metrics", "get_operations", b"get_operations", "get_plan", b"get_plan", "get_plan_status", b"get_plan_status", "get_quota", b"get_quota", "get_roles", b"get_roles", "get_security_policy", b"get_security_policy", "get_state", b"get_state", "get_task_history", b"get_task_history", "get_tasks", b"get_tasks", "get_usage", b"get_usage", "get_usage_report", b"get_usage_report", "get_version", b"get_version", "get_weights", b"get_weights", "type", b"type"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -191,28 +191,109 @@ Global___PastUsage: _TypeAlias = PastUsage  # noqa: Y015
 
 @_typing.final
 class Cluster(_message.Message):
-    """Record `cluster`: the identity of the cluster, which a backup and a restore preserve."""
+    """Record `cluster`: the identity of the cluster, which a backup and a restore preserve. Older
+    masters ignore it, so it does not raise the format. See master/core/agents/identity.py.
+    """
 
     DESCRIPTOR: _descriptor.Descriptor
 
+    @_typing.final
+    class Term(_message.Message):
+        """The marks that one leader term has used, inclusive."""
+
+        DESCRIPTOR: _descriptor.Descriptor
+
+        FIRST_FIELD_NUMBER: _builtins.int
+        LAST_FIELD_NUMBER: _builtins.int
+        first: _builtins.int
+        last: _builtins.int
+        def __init__(
+            self,
+            *,
+            first: _builtins.int = ...,
+            last: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["first", b"first", "last", b"last"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     ID_FIELD_NUMBER: _builtins.int
     CREATED_FIELD_NUMBER: _builtins.int
+    TERMS_FIELD_NUMBER: _builtins.int
+    SUSPICION_FIELD_NUMBER: _builtins.int
+    FORMER_IDS_FIELD_NUMBER: _builtins.int
+    RESTORATION_ID_FIELD_NUMBER: _builtins.int
+    REWIND_FIELD_NUMBER: _builtins.int
+    REWIND_MARK_FIELD_NUMBER: _builtins.int
+    AWAITS_AGENTS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
+    suspicion: _builtins.str
+    """Why the registry is suspect. Empty if it is not."""
+    restoration_id: _builtins.str
+    """The ID of the last `restoration` record that a leader has acted on."""
+    rewind_mark: _builtins.int
+    awaits_agents: _builtins.bool
+    """Whether jobs still wait for the agents to report their tasks after that rewind."""
     @_builtins.property
     def created(self) -> _types_pb2.TimeInfo: ...
+    @_builtins.property
+    def terms(self) -> _containers.RepeatedCompositeFieldContainer[Global___Cluster.Term]:
+        """The most recent terms, oldest first."""
+
+    @_builtins.property
+    def former_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Other IDs that agents of this cluster may remember, because a registry was replaced."""
+
+    @_builtins.property
+    def rewind(self) -> Global___Restoration:
+        """The latest restore or `registry accept`, and the first mark after it."""
+
     def __init__(
         self,
         *,
         id: _builtins.str = ...,
         created: _types_pb2.TimeInfo | None = ...,
+        terms: _abc.Iterable[Global___Cluster.Term] | None = ...,
+        suspicion: _builtins.str = ...,
+        former_ids: _abc.Iterable[_builtins.str] | None = ...,
+        restoration_id: _builtins.str = ...,
+        rewind: Global___Restoration | None = ...,
+        rewind_mark: _builtins.int = ...,
+        awaits_agents: _builtins.bool = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["created", b"created"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["created", b"created", "rewind", b"rewind"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["created", b"created", "id", b"id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["awaits_agents", b"awaits_agents", "created", b"created", "former_ids", b"former_ids", "id", b"id", "restoration_id", b"restoration_id", "rewind", b"rewind", "rewind_mark", b"rewind_mark", "suspicion", b"suspicion", "terms", b"terms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___Cluster: _TypeAlias = Cluster  # noqa: Y015
+
+@_typing.final
+class Position(_message.Message):
+    """How far a cluster's registry had got. Agents and masters keep this outside the registry."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    CLUSTER_ID_FIELD_NUMBER: _builtins.int
+    MARK_FIELD_NUMBER: _builtins.int
+    cluster_id: _builtins.str
+    mark: _builtins.int
+    def __init__(
+        self,
+        *,
+        cluster_id: _builtins.str = ...,
+        mark: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_id", b"cluster_id", "mark", b"mark"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Position: _TypeAlias = Position  # noqa: Y015
 
 @_typing.final
 class Restoration(_message.Message):

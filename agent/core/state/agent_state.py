@@ -48,6 +48,7 @@ from mesos_py.resources import Resources
 from mesos_py.resources.conversions import reserved_part
 from mesos_py.v1 import agent_pb2, checkpoint_pb2
 from mesos_py.v1 import types_pb2 as pb
+from mesos_py.v1.registry_pb2 import Position
 
 
 @dataclass(frozen=True)
@@ -106,6 +107,8 @@ class AgentState:
         self.registered = False
         # Highest leader epoch seen. Events from lower epochs are rejected.
         self.epoch = 0
+        # The agent's cluster, and how far its registry had got.
+        self.position = Position()
         # During shutdown, the effect to emit after the last exit, and whether it was emitted.
         self.stop: Stop | MasterShutdown | None = None
         self.stopped = False
@@ -166,13 +169,14 @@ class AgentState:
         return reserved_part(self.total)
 
     def checkpoint_agent(self) -> None:
-        """Queue a checkpoint of the agent's info, origin, epoch and drain state."""
+        """Queue a checkpoint of the agent's info, origin, epoch, position and drain state."""
         record = checkpoint_pb2.Agent(
             info=self.info,
             boot_id=self.settings.boot_id,
             work_dir=self.settings.work_dir,
             origin=self.settings.origin,
             epoch=self.epoch,
+            position=self.position if self.position.cluster_id else None,
             drain=self.drain,
         )
         self.journal.put(Kind.AGENT, AGENT_KEY, record.SerializeToString)

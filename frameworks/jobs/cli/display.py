@@ -202,6 +202,11 @@ def show_jobs(reply: Json) -> None:
         _table(reply["jobs"], (_JOBS[0], _column("owner"), *_JOBS[1:]) if shared else _JOBS)
     else:
         click.echo("no jobs", err=True)
+    if "warning" in reply:
+        say(f"warning: {reply['warning']}")
+    for job in reply["jobs"]:
+        if "warning" in job:
+            say(f"warning: {job['name']}: {job['warning']}")
     if orphans := reply["orphans"]:
         say(f"warning: no job owns {counted(len(orphans), 'task')}; use `mesos-py kill TASK`")
         for each in orphans[:_MAX_ORPHANS]:
@@ -232,6 +237,7 @@ def show_job(job: Json) -> None:
         ("Next run", _moment(job["next_run_time"])),
         ("Succeeded", _moment(job["last_success_time"])),
         *(("Waiting", wait_reason(each)) for each in job["waits"]),
+        ("Warning", job.get("warning")),
         ("Repeat", _repeat_hint(job)),
     ]
     for title, text in facts:

@@ -15,7 +15,7 @@ from typing import Final
 from frameworks.jobs.core import events
 from frameworks.jobs.core.control import attempts, jobs
 from frameworks.jobs.core.control import clock as wall_clock
-from frameworks.jobs.core.placement import claims, demand
+from frameworks.jobs.core.placement import adoption, claims, demand, repeats
 from frameworks.jobs.core.placement.placer import find_blocker, has_room
 from frameworks.jobs.core.spec.job import BATCH
 from frameworks.jobs.core.state.framework import Framework, Link
@@ -29,6 +29,7 @@ from mesos_py.base.clock import Clock
 from mesos_py.scheduler.outcomes import is_framework_removed
 from mesos_py.security.caller import Policy
 from mesos_py.v1.cell_pb2 import Watch
+from mesos_py.v1.jobs_pb2 import Input
 from mesos_py.v1.scheduler_pb2 import Call, Calls, Event
 from mesos_py.v1.types_pb2 import GraceLimits
 
@@ -118,7 +119,21 @@ class JobScheduler:
     def next_s(self) -> float | None:
         """Return the monotonic time at which `step` has work to do."""
         s = self.state
+        if s.rewind.hold:
+            return s.now_s if s.journal or self._received else None
         return s.now_s if s.dirty or s.journal or self._received else s.timers.next_s()
+
+    def follow_registry(self, message: Input) -> None:
+        """Apply what a round's input says about the registry, before its events and requests."""
+        s = self.state
+        self.read_clock()
+        if s.rewind.hold and not message.hold:
+            # The waits that follow a restart begin only now.
+            s.started_s = s.now_s
+        s.rewind.hold = message.hold
+        repeats.on_rewind(s, message.rewind)
+        for each in message.reported:
+            adoption.on_reported(s, each)
 
     def receive(self, stream: int, batch: Iterable[Event]) -> None:
         """Apply events from the master."""
@@ -161,12 +176,8 @@ class JobScheduler:
         s = self.state
         self.read_clock()
         self._received = False
-        self._run_timers(skip="declare")
-        for job in sorted(itertools.islice(s.dirty, JOBS_PER_ROUND), key=demand.precedence):
-            # An earlier job may have taken the room for which this one was woken.
-            if (waker := s.dirty.pop(job)) is None or _may_fit(job, waker.room):
-                self._run_job(job)
-        self._run_timers()
+        if not s.rewind.hold:
+            self._run_jobs()
         for framework, link in self._streams.values():
             self._flush(link)
             if link.session.reconciling:
@@ -177,6 +188,15 @@ class JobScheduler:
         effects, self._effects = self._effects, Effects()
         effects.writes = s.journal.take()
         return effects
+
+    def _run_jobs(self) -> None:
+        s = self.state
+        self._run_timers(skip="declare")
+        for job in sorted(itertools.islice(s.dirty, JOBS_PER_ROUND), key=demand.precedence):
+            # An earlier job may have taken the room for which this one was woken.
+            if (waker := s.dirty.pop(job)) is None or _may_fit(job, waker.room):
+                self._run_job(job)
+        self._run_timers()
 
     def _run_timers(self, skip: str = "") -> None:
         s = self.state
@@ -201,7 +221,9 @@ class JobScheduler:
                 if job.wants:
                     s.demand_changed(framework)
         try:
+            adoption.adopt(s, job)
             jobs.reconcile(s, job, has_room, find_blocker)
+            repeats.withhold(s, job)
             claims.place(s, job)
         except Exception as error:
             self.on_error(job.name, error)
@@ -364,6 +386,7 @@ class JobScheduler:
             attempts.record_end(s, job, job.attempts[task_id], "killed", None)
             attempts.remove(s, job, job.attempts[task_id])
             s.journal.seal()
+        framework.orphans.clear()
         s.dirty.update(dict.fromkeys(framework.watchers))
         s.retire_framework(framework)
         s.timers.cancel(("connect", framework.id))

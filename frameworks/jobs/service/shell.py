@@ -58,6 +58,7 @@ class Shell:
         if message.acls:
             self._policy.authorizer = parse_acls(message.acls, "the master")
             self._acl_changes += 1
+        self._core.follow_registry(message)
         for stream in message.streams:
             if events := stream.events:
                 self._core.receive(stream.id, scheduler_pb2.Events.FromString(events).events)

@@ -32,6 +32,7 @@ LEADER: Final = {
     "allocation_seconds": "Time spent in all allocation cycles",
     "allocation_longest_seconds": "Duration of the longest allocation cycle",
     "plan_switches_total": "Interval switches of the resource plan",
+    "registry_suspect": "1 while the registry is empty, outdated or foreign, and not accepted",
     "registry_waiting": "Queued registry writes",
     "registry_writes_total": "Batches written to the registry",
     "registry_operations_total": "Operations written to the registry",

@@ -48,6 +48,7 @@ def gauges(c: Cluster, step_failures: int, now: Now) -> dict[str, float]:
         "machines_down": sum(each.mode == MODE.DOWN for each in c.machines),
         "inverse_offers_outstanding": len(c.inverse.offers),
         "offers_held_back": c.recovery.held,
+        "registry_suspect": c.identity.is_suspect,
         "frameworks": len(c.frameworks),
         "frameworks_connected": sum(f.connected for f in c.frameworks.values()),
         "standbys": len(c.standby_of_link),

@@ -9,6 +9,7 @@ from typing import Any, Final, Protocol, TypeAlias
 from master.api.operator import permissions
 from master.api.operator.calendar import CalendarCalls
 from master.api.operator.changes import Changes
+from master.api.operator.identity import IdentityCalls, require_administrator
 from master.api.operator.maintenance import MaintenanceCalls
 from master.api.operator.master_info import (
     MasterCalls,
@@ -33,6 +34,7 @@ class Handlers(Protocol):
 
     calendar: CalendarCalls
     changes: Changes
+    identity: IdentityCalls
     maintenance: MaintenanceCalls
     master: MasterCalls
     plans: PlanCalls
@@ -63,6 +65,7 @@ class CallSpec:
         asynchronous: Whether agents apply it later, so that HTTP answers 202.
         errors_as_400: Whether HTTP reports NotFound and Conflict as 400, as Mesos does.
         in_console: Whether the web console may make it.
+        while_suspect: Whether it may change the cluster although the registry is suspect.
     """
 
     handler: Handler | None
@@ -77,6 +80,7 @@ class CallSpec:
     asynchronous: bool = False
     errors_as_400: bool = False
     in_console: bool = False
+    while_suspect: bool = False
 
 
 CALLS: Final[Mapping[int, CallSpec]] = {
@@ -243,6 +247,13 @@ CALLS: Final[Mapping[int, CallSpec]] = {
         requires=permissions.checked_by_handler,
         mutates=True,
         audit_as=permissions.policy_digest,
+        while_suspect=True,
+    ),
+    op.Call.ACCEPT_REGISTRY: CallSpec(
+        lambda service, *_: service.identity.accept(),
+        requires=require_administrator,
+        mutates=True,
+        while_suspect=True,
     ),
     op.Call.GET_MASTER: CallSpec(
         lambda service, *_: service.master.get_master(), requires=permissions.anyone, mutates=False

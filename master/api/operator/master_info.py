@@ -47,6 +47,7 @@ class MasterCalls:
             elected_time=self.term_info.elected_wall_s,
             epoch=self.term_info.epoch,
             leading=True,
+            registry_warning=self._shell.core.cluster.identity.warning or None,
         )
         return op.Response(type=op.Response.GET_MASTER, get_master=response)
 

@@ -15,6 +15,7 @@ from master.api.operator.call_table import spec_of, unsupported
 from master.api.operator.changes import Changes
 from master.api.operator.durable_changes import DurableChanges
 from master.api.operator.events import EventPublisher
+from master.api.operator.identity import IdentityCalls
 from master.api.operator.log_proxy import LogRelay
 from master.api.operator.maintenance import MaintenanceCalls
 from master.api.operator.master_info import MasterCalls, TermInfo
@@ -28,7 +29,7 @@ from master.api.runtime.shell import Shell
 from master.core.state.cluster import Cluster
 from master.history.reader import HistoryReader
 from mesos_py.base.clock import Now
-from mesos_py.errors import MesosPyError
+from mesos_py.errors import Conflict, MesosPyError
 from mesos_py.security.caller import UNRESTRICTED, Caller
 from mesos_py.telemetry import logs
 from mesos_py.transport import rpc
@@ -65,6 +66,7 @@ class OperatorService:
         self._durable = DurableChanges(shell)
         self.maintenance = MaintenanceCalls(shell, self._durable)
         self.calendar = CalendarCalls(shell, self._durable)
+        self.identity = IdentityCalls(shell, self._durable)
         self.roles = RoleCalls(shell, self._durable)
         self.plans = PlanCalls(shell, self._durable)
         self.security_policy = SecurityPolicyCalls(shell, self._durable)
@@ -102,6 +104,8 @@ class OperatorService:
             spec.requires(caller, call)
             if spec.mutates:
                 await self._durable.confirm_lease()
+                if self.cluster.identity.is_suspect and not spec.while_suspect:
+                    raise Conflict(self.cluster.identity.warning)
                 if precondition is not None:
                     precondition()
             response = spec.handler(self, call, caller)

@@ -24,11 +24,13 @@ from master.core.state.records import ExpectedAgent, Recovery
 from master.core.state.registry import (
     AGENT,
     CALENDAR,
+    CLUSTER,
     FRAMEWORK_OWNER,
     MAINTENANCE,
     PAST_USAGE,
     PLAN,
     PLAN_CLOCK,
+    RESTORATION,
     ROLE,
     SECURITY_POLICY,
     WEIGHT,
@@ -49,10 +51,12 @@ from mesos_py.v1.plan_pb2 import Revision
 _QUIET_S: Final = 1.0
 # The share of its timeout that a peer still has after the last arrival. The default of 30 s covers
 # two connection attempts with their backoff.
-_GRACE_SHARE: Final = 0.4
+GRACE_SHARE: Final = 0.4
 # Key -> a function that decodes the record, and raises if it is damaged.
 _SINGLE_RECORDS: Final[dict[str, Callable[[bytes], object]]] = {
     SECURITY_POLICY: security_pb2.Revision.FromString,
+    CLUSTER: reg.Cluster.FromString,
+    RESTORATION: reg.Restoration.FromString,
     PLAN_CLOCK: pb.TimeInfo.FromString,
     MAINTENANCE: lambda value: Machines(reg.Maintenance.FromString(value)),
     PAST_USAGE: lambda value: past_usage.read(reg.PastUsage.FromString(value)),
@@ -198,7 +202,7 @@ def on_timeout(c: Cluster, agent_id: str, now: Now) -> None:
 
 def extend_timeout(c: Cluster, kind: str, name: str, timeout_s: float, now: Now) -> bool:
     """Set an expired liveness timer again if peers are still arriving. Return whether it did."""
-    until_s = c.recovery.arrival_s + _GRACE_SHARE * timeout_s
+    until_s = c.recovery.arrival_s + GRACE_SHARE * timeout_s
     if until_s <= now.monotonic_s:
         return False
     c.counters["timeouts_extended"] += 1
@@ -243,8 +247,8 @@ def _enough_registered(c: Cluster) -> bool:
 
 
 def resume_offers(c: Cluster, now: Now) -> None:
-    """End the allocation pause that follows a failover."""
-    c.recovery.held = False
+    """End the allocation pause that follows a failover, unless the registry is suspect."""
+    c.recovery.held = c.identity.is_suspect
     c.timers.cancel(("holdoff", ""))
     c.request_allocation(now)
 
@@ -254,7 +258,9 @@ def findings(c: Cluster) -> list[str]:
     recovery = c.recovery
     found: list[str] = []
     back = recovery.total - len(recovery.missing)
-    if recovery.held:
+    if c.identity.is_suspect:
+        found.append(c.identity.warning)
+    elif recovery.held:
         found.append(f"offers are paused until agents re-register: {back} of {recovery.total}")
     elif recovery.missing and not recovery.postponed:
         found.append(f"only {back} of {recovery.total} agents have re-registered with this leader")

@@ -20,6 +20,7 @@ from master.core.agents import (
     devices,
     draining,
     health,
+    identity,
     liveness,
     recovery,
     registry_record,
@@ -85,6 +86,7 @@ def register(c: Cluster, link: int, call: agent_pb2.Call.Register, now: Now) -> 
         reason = f"is too far ahead of this master's epoch {c.epoch}"
         _refuse(c, link, call, InvalidValue("epoch", call.epoch, reason))
         return
+    identity.observe(c, call, now)
     if call.epoch > c.epoch:
         c.drop("agent-knows-newer-epoch", agent=call.agent_info.id.value, epoch=call.epoch)
         text = f"the agent has seen epoch {call.epoch}, and this master's is {c.epoch}"
@@ -99,6 +101,7 @@ def register(c: Cluster, link: int, call: agent_pb2.Call.Register, now: Now) -> 
     info = pb.AgentInfo()
     info.CopyFrom(call.agent_info)
     try:
+        identity.require_member(c, call)
         checked = _validate(c, info, call)
         clones.require_original(c, call)
     except MesosPyError as error:
@@ -170,6 +173,9 @@ def _refuse(c: Cluster, link: int, call: agent_pb2.Call.Register, error: MesosPy
     runs = bool(call.executors) or any(not is_terminal(each.state) for each in call.tasks)
     refused.shut_down = isinstance(error, AgentGone) or (down and runs)
     refused.final = refused.shut_down or not isinstance(error, (Unavailable, Forbidden))
+    if c.identity.is_suspect or (down and identity.may_be_outdated(c, call)):
+        # The tasks of an agent that exits would end after --recovery-timeout.
+        refused.shut_down = refused.final = False
     c.outbox.to_agent(link, agent_pb2.Event(type=agent_pb2.Event.REFUSED, refused=refused))
     c.outbox.close(link, message)
 
@@ -371,6 +377,7 @@ def _complete(c: Cluster, admission: Admission, checked: _Validated, now: Now) -
     liveness.schedule_ping(c, agent_id, now)
     first = known is None and expected is None
     c.counters["agents_registered" if first else "agents_reregistered"] += 1
+    identity.drop_outdated_drain(c, agent_id, call, now)
     draining.restore(c, agent)
     c.publish_agent(agent, now, attributes_changed=changed)
     _send_registered(c, agent)
@@ -378,6 +385,7 @@ def _complete(c: Cluster, admission: Admission, checked: _Validated, now: Now) -
     draining.on_registered(c, agent, call.draining, now)
     reregistration.merge_report(c, agent, checked.report, was_unreachable or first, now)
     recovery.on_registered(c, agent_id, now)
+    identity.on_registered(c, agent_id, call, now)
 
 
 def _hosts_differ(old: pb.AgentInfo, new: pb.AgentInfo) -> bool:
@@ -395,6 +403,8 @@ def _send_registered(c: Cluster, agent: Agent) -> None:
     registered.accepts_network_usage = registered.accepts_security_status = True
     registered.accepts_health = registered.accepts_devices = registered.accepts_pauses = True
     registered.max_kill_grace_seconds = c.options.max_kill_grace_s
+    if c.identity.position is not None and not c.identity.is_suspect:
+        registered.position.CopyFrom(c.identity.position)
     c.to_agent(agent, event)
 
 

@@ -10,6 +10,7 @@ from master.core.state.address_index import AddressIndex
 from master.core.state.archive import Archive
 from master.core.state.calendar import Calendar
 from master.core.state.cluster_view import TenantLedger
+from master.core.state.identity import DESTRUCTIVE_EVENTS, Identity
 from master.core.state.ledger import Holder
 from master.core.state.machines import Machines
 from master.core.state.observer import Observer
@@ -158,7 +159,7 @@ class Cluster:
         # Increases with every leader term.
         self.epoch = epoch
         self.registry = Registry(outbox, durable=options.durable)
-        self.owners = Owners(self.registry)
+        self.owners, self.identity = Owners(self.registry), Identity()
         self.timers: Timers[tuple[str, str]] = Timers()
         # Connected agent -> time of its next ping, earliest first. One timer serves them all.
         self.pings: OrderedDict[str, float] = OrderedDict()
@@ -277,6 +278,10 @@ class Cluster:
 
     def to_agent(self, agent: Agent, event: agent_pb2.Event) -> bool:
         if agent.link is None:
+            return False
+        if self.identity.is_suspect and event.type in DESTRUCTIVE_EVENTS:
+            self.identity.withheld.add(agent.agent_id)
+            self.drop("withheld-while-registry-suspect", agent=agent.agent_id)
             return False
         self.outbox.to_agent(agent.link, event)
         return True

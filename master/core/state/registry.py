@@ -8,7 +8,7 @@ callback. A record maps a key to a serialized `registry.proto` message.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Final, TypeVar
 
@@ -85,6 +85,8 @@ class Registry:
         # Key -> number of its latest write that is not durable yet.
         self._pending_keys: dict[str, int] = {}
         self._number = 0
+        # Receives the keys that each write to a durable registry changes.
+        self.on_write: Callable[[Collection[str], Now], None] = lambda keys, now: None
 
     def load(self, records: Mapping[str, bytes]) -> None:
         """Initialize the records from storage at the start of a term."""
@@ -152,6 +154,7 @@ class Registry:
         self._waiting.append(_PendingWrite(self._number, tuple(different), on_durable))
         self._pending_keys.update(dict.fromkeys(different, self._number))
         self._outbox.store(self._number, different)
+        self.on_write(different, now)
 
     def stored(self, number: int, now: Now) -> None:
         """Mark writes up to `number` as durable and run their callbacks.

@@ -72,7 +72,7 @@ def may_reregister(c: Cluster, framework: Framework, agent_id: str, now: Now) ->
     if agent_id in c.expected or agent_id in c.admissions or (not agent_id and c.expected):
         return True
     if c.options.durable:
-        return False
+        return c.identity.may_lack_agents
     # Without a registry, the previous leader's agents are unknown. Allow them the agent timeout if
     # the framework predates this term.
     since_s = now.monotonic_s - max(framework.registered.monotonic_s, c.recovery.arrival_s)

@@ -87,7 +87,8 @@ def _check_epoch(c: Cluster, call: Commit) -> Why | None:
         return Why(Rejection.STALE_EPOCH, text)
     if c.recovery.held:
         # Quota cannot be enforced until the agents have reported their tasks.
-        return Why(Rejection.RECOVERING, "the master is waiting for agents to re-register")
+        text = c.identity.warning or "the master is waiting for agents to re-register"
+        return Why(Rejection.RECOVERING, text)
     return None
 
 

@@ -18,7 +18,7 @@ from mesos_py.v1 import types_pb2 as pb
 
 Operation = pb.Offer.Operation
 
-_JOB_FRAMEWORK: Final = re.compile(r"jobs-[0-9a-f]{16}")
+JOB_FRAMEWORK: Final = re.compile(r"jobs-[0-9a-f]{16}")
 
 
 def set_principal(field: str, info: pb.FrameworkInfo, caller: Caller) -> None:
@@ -45,7 +45,7 @@ def authorize_takeover(c: Cluster, caller: Caller, info: pb.FrameworkInfo) -> bo
     on or off.
     """
     framework_id = info.id.value
-    if not caller.is_job and _JOB_FRAMEWORK.fullmatch(framework_id) and any(c.registry.keys(JOBS)):
+    if not caller.is_job and JOB_FRAMEWORK.fullmatch(framework_id) and any(c.registry.keys(JOBS)):
         # A takeover would leave tasks that `job stop` cannot reach.
         raise caller.denied(
             Action.REGISTER_FRAMEWORKS, framework_id, "this ID is reserved for the job scheduler"

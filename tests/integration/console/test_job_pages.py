@@ -9,6 +9,7 @@ from playwright.sync_api import expect
 
 from frameworks.jobs.client import JobClient
 from mesos_py.security.identity import Identity
+from mesos_py.v1.operator_pb2 import Call
 from tests.kit.cluster import Cluster
 from tests.kit.security import SecureCluster, request
 from tests.kit.waiting import until
@@ -253,7 +254,7 @@ def test_job_pages_name_the_flag_that_turned_jobs_off(connect, tmp_path):
 
 @pytest.mark.extended
 def test_orphan_of_a_restored_registry_is_listed_and_can_be_killed(connect, violations, tmp_path):
-    with new_cluster(tmp_path) as cluster:
+    with new_cluster(tmp_path, agent_reregister_timeout="5s") as cluster:
         cluster.start_agent("north")
         with JobClient(cluster.address) as client:
             apply(client, "other")
@@ -268,6 +269,8 @@ def test_orphan_of_a_restored_registry_is_listed_and_can_be_killed(connect, viol
         backup.rename(cluster.master.work_dir)
         cluster.master.start()
         tab = connect(port_of(cluster)).open("jobs")
+        tab.shows("the registry is suspect")
+        cluster.operator.execute(Call(type=Call.ACCEPT_REGISTRY))
         tab.shows("No stored job accounts for 1 task")
         assert violations(tab) == []
         tab.main.get_by_role("region", name="Orphaned tasks").get_by_role("link").first.click()

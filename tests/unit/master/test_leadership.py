@@ -201,7 +201,8 @@ async def test_stored_state_is_recovered_in_the_next_leader_term(scene):
     core.update_roles(weight_changes({"web": 3.0}), scene.terms[0].shell.now(), done.set)
     async with asyncio.timeout(5):
         await done.wait()
-    assert scene.shelf.records == {"weight/web": reg.Weight(weight=3.0).SerializeToString()}
+    assert scene.shelf.records.keys() == {"cluster", "weight/web"}
+    assert scene.shelf.records["weight/web"] == reg.Weight(weight=3.0).SerializeToString()
     election.say(Standing.LOST)
     await scene.lead(1)
     assert scene.terms[1].shell.core.cluster.weights == {"web": 3.0}

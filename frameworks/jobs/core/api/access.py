@@ -36,6 +36,8 @@ def find(s: State, caller: Caller, name: str) -> Job:
     """Return a job. One that the caller may not see does not exist."""
     job = s.jobs.get(name)
     if job is None or not may_view(caller, job.current.user):
+        if s.rewind.hold:
+            raise NotFound("job", name, f"not found; {s.rewind.hold}")
         raise NotFound("job", name)
     return job
 

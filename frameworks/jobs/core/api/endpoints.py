@@ -61,6 +61,8 @@ def _endpoints(job: Job) -> tuple[bytes, list[dict[str, Any]]]:
             for port, number in zip(
                 job.version_of(attempt).spec.task.ports, attempt.ports, strict=True
             )
+            # An adopted instance of another version may lack a port.
+            if number
         ]
         job.endpoints = hashlib.blake2b(encode(found), digest_size=16).digest(), found
     return job.endpoints

@@ -8,6 +8,7 @@ from typing import Any, Final, NamedTuple
 
 from frameworks.jobs.core.api import access, changes, definitions
 from frameworks.jobs.core.control import rights, service_ports
+from frameworks.jobs.core.placement import adoption
 from frameworks.jobs.core.scheduler import JobScheduler
 from frameworks.jobs.core.spec import JobSpec
 from frameworks.jobs.core.state.records import Job, Version
@@ -32,8 +33,9 @@ class Proposal(NamedTuple):
 def job_for(s: State, caller: Caller, spec: JobSpec) -> Job:
     """Return the job of that name if the caller may edit it, or a new one that is not added yet."""
     if (job := s.jobs.get(spec.name)) is None:
-        while (job_id := s.new_id()) in s.journal.job_bytes:
-            pass
+        job_id = adoption.former_id(s, spec.name, caller.principal)
+        while not job_id or job_id in s.journal.job_bytes:
+            job_id = s.new_id()
         return Job(job_id, spec.name, spec.type)
     require_editor(caller, job)
     if spec.type != job.type:

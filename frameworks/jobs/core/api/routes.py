@@ -108,6 +108,7 @@ def _list(s: State, caller: Caller) -> Json:
             for task_id, agent_id in framework.orphans.items()
         ],
         "storage": {"bytes": s.journal.total_bytes, "limit": store.MAX_BYTES},
+        **({"warning": s.rewind.hold} if s.rewind.hold else {}),
     }
 
 

@@ -10,6 +10,7 @@ from frameworks.jobs.core.api import access, changes
 from frameworks.jobs.core.api.changes import Outcome
 from frameworks.jobs.core.control import dependents, nights, parents, runs
 from frameworks.jobs.core.control.nights import time_text
+from frameworks.jobs.core.placement import repeats
 from frameworks.jobs.core.spec.job import BATCH
 from frameworks.jobs.core.spec.schedule import Cron
 from frameworks.jobs.core.spec.task import parse_variables
@@ -39,6 +40,8 @@ def start(s: State, caller: Caller, job: Job, body: Mapping[str, Any]) -> Outcom
             raise InvalidValue("env", min(env), "applies only to a batch job")
         fields.refuse(body, (_FIELD, "repeat"), "applies only to a batch job")
         return changes.install(s, caller, job, job.current, "apply", resume=True)
+    if (held := repeats.held_runs(s, job)) and not (env or body.keys() & {_FIELD, "repeat"}):
+        return _continue(s, job, held)
     time_s, warnings = None, []
     if "repeat" in body:
         fields.refuse(body, (_FIELD,), "cannot be combined with repeat")
@@ -58,6 +61,15 @@ def start(s: State, caller: Caller, job: Job, body: Mapping[str, Any]) -> Outcom
     run = _add_run(s, job, time_s, warnings)
     run.env, run.backfill = env, is_backfill
     return Outcome(run=run.number, warnings=warnings, details={_FIELD: run.scheduled_s})
+
+
+def _continue(s: State, job: Job, held: list[Run]) -> Outcome:
+    """Continue the runs that a restore has held, instead of adding a run."""
+    repeats.release(s, job)
+    s.wake(job)
+    warnings = [f"run {run.number} continues from its restored state" for run in held]
+    s.log(job, "; ".join(warnings))
+    return Outcome(run=held[-1].number, warnings=warnings, details={_FIELD: held[-1].scheduled_s})
 
 
 def _check_run(s: State, job: Job, env: dict[str, str]) -> None:

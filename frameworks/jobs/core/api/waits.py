@@ -45,7 +45,14 @@ def describe(s: State, job: Job) -> list[dict[str, Any]]:
     """Group the waiting instances by reason."""
     unplaced = (wait for want in job.wants for wait in _unplaced(s, job, want))
     groups: dict[tuple[int, str], list[tuple[int, int]]] = {}
-    for run, indices, reason in (*unplaced, *job.waits, *_others(s, job), *stuck.advice(job)):
+    held = [Wait(0, [], s.rewind.hold)] if s.rewind.hold else []
+    for run, indices, reason in (
+        *held,
+        *unplaced,
+        *job.waits,
+        *_others(s, job),
+        *stuck.advice(job),
+    ):
         fits = len(groups) < MAX_WAITS or (run, reason) in groups
         groups.setdefault((run, reason if fits else _OTHER), []).extend(indices)
     merged = {key: ranges.normalised(pairs) for key, pairs in groups.items()}

@@ -9,6 +9,7 @@ from frameworks.jobs.core.control import compat_env
 from frameworks.jobs.core.spec.job import BATCH
 from frameworks.jobs.core.spec.task import TaskSpec
 from frameworks.jobs.core.state.records import Attempt, Job, Run, Version, Want
+from frameworks.jobs.core.state.rewind import PORTS_LABEL, REVISION_LABEL
 from mesos_py.builders.tasks import command_task
 from mesos_py.model.job_requests import JOB_LABEL
 from mesos_py.model.stopping import ordered_stop
@@ -78,6 +79,11 @@ def fill_in(
         if name not in version.secret_env:
             info.command.environment.variables.add(name=name, value=value)
     _add_ports(info, version.spec.task, attempt.ports)
+    if run is None:
+        info.labels.labels.add(key=REVISION_LABEL, value=str(version.revision))
+    if len(ports := version.spec.task.ports) > 1:
+        pairs = (f"{port.name}={n}" for port, n in zip(ports, attempt.ports, strict=True))
+        info.labels.labels.add(key=PORTS_LABEL, value=",".join(pairs))
 
 
 def _variables(version: Version, run: Run | None, attempt: Attempt) -> dict[str, str]:

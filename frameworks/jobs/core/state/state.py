@@ -10,6 +10,7 @@ from typing import Final
 from frameworks.jobs.core.state import store
 from frameworks.jobs.core.state.framework import Framework
 from frameworks.jobs.core.state.records import Account, Job, Version
+from frameworks.jobs.core.state.rewind import Rewind
 from frameworks.jobs.core.state.room import Room
 from mesos_py.base.clock import Now
 from mesos_py.base.timers import Timers
@@ -44,6 +45,7 @@ class State:
         self.policy, self.new_id, self.now = policy, new_id, now
         self.jobs = {job.name: job for job in store.load_jobs(records)}
         self.journal = store.Journal(records)
+        self.rewind = Rewind(records)
         self.frameworks: dict[str, Framework] = {}
         self.timers: Timers[tuple[str, str]] = Timers()
         self.dirty: dict[Job, Framework | None] = dict.fromkeys(self.jobs.values())
@@ -138,6 +140,14 @@ class State:
             found = Framework(f"jobs-{self.new_id()}{self.new_id()}", version.account)
             self._add_framework(found)
             self.journal.put(store.FRAMEWORK + found.id, version.account._asdict())
+        return found
+
+    def adopt_framework(self, framework_id: str, account: Account) -> Framework:
+        """Add a framework whose record was lost. It takes no jobs if the account has another."""
+        found = Framework(framework_id, account, retired=account in self._of_account)
+        self._add_framework(found)
+        self.journal.put(store.FRAMEWORK + found.id, account._asdict() | {"retired": found.retired})
+        self.journal.seal()
         return found
 
     def _add_framework(self, framework: Framework) -> None:

@@ -171,6 +171,9 @@ function App() {
             {reason} {session && "The data below may be out of date. "}Retrying…
           </Notice>
         )}
+        {session?.registry_warning && (
+          <Notice tone="bad">Warning: {session.registry_warning}.</Notice>
+        )}
         {session && <Content key={key} session={session} />}
       </main>
       {help && <Help onClose={() => setHelp(false)} />}

@@ -28,6 +28,8 @@ export interface Session {
   masters: string[];
   /** False with `--jobs off`. */
   jobs: boolean;
+  /** Empty unless the registry is suspect. */
+  registry_warning: string;
   follows_plans: boolean;
   plan: {
     name: string;

@@ -49,6 +49,8 @@ def command(
         _print_role(rows.explain_role_row(client.explain_role(role)), as_json)
         return
     listed = [rows.explain_row(each) for each in _fetch_explanations(client, subject)]
+    if not listed:
+        _warn_of_suspect_registry(client)
     if as_json:
         output.show_json(listed)
     elif not listed:
@@ -57,6 +59,13 @@ def command(
         now = time.time()
         for row in listed:
             _print_framework(row, now)
+
+
+def _warn_of_suspect_registry(client: OperatorClient) -> None:
+    from mesos_py.v1.operator_pb2 import Call
+
+    if warning := client.execute(Call(type=Call.GET_MASTER)).get_master.registry_warning:
+        click.echo(output.printable(warning), err=True)
 
 
 def _fetch_explanations(

@@ -1,0 +1,247 @@
+"""Fill a job's indices with running tasks that a restored registry does not know.
+
+Suppose that a backup lists task A as instance 0, and that task B has replaced A since. After the
+restore, the master reports B as an orphan. The job adopts B and forgets A, so it launches nothing.
+
+An orphan that the job would have to stop, such as an index beyond its count, stays an orphan.
+"""
+
+from __future__ import annotations
+
+import itertools
+import re
+from collections import defaultdict
+from typing import Final
+
+from frameworks.jobs.core.control import attempts, runs, scaling, updates
+from frameworks.jobs.core.spec.job import BATCH, SYSTEM
+from frameworks.jobs.core.state.records import Account, Attempt, Job, Retry, Version
+from frameworks.jobs.core.state.rewind import PORTS_LABEL, REVISION_LABEL, UNKNOWN_VERSION, Orphan
+from frameworks.jobs.core.state.state import State
+from mesos_py.model.job_requests import JOB_LABEL
+from mesos_py.model.task_states import TASK_RUNNING, is_terminal
+from mesos_py.v1.jobs_pb2 import Input
+from mesos_py.v1.types_pb2 import FrameworkInfo
+
+# As `State.new_task_id` builds it: the job's name and ID, the run, the index and a nonce.
+_TASK_ID: Final = re.compile(r".+\.([0-9a-f]{8})\.([0-9]{1,12})\.([0-9]{1,12})\.[0-9a-f]+")
+_NAMED_PORT: Final = re.compile(r"([^,=]+)=([0-9]{1,5})")
+_MAX_PORTS: Final = 1000
+
+
+def on_reported(s: State, reported: Input.Reported) -> None:
+    """Note a task that an agent has reported, and take over its framework if that is unknown."""
+    info, task, task_id = reported.framework, reported.task, reported.task.task_id.value
+    labels = {each.key: each.value for each in task.labels.labels}
+    if not ((parts := _TASK_ID.fullmatch(task_id)) and JOB_LABEL in labels and info.roles):
+        return
+    if (framework := s.frameworks.get(info.id.value)) is None:
+        gpus = any(c.type == FrameworkInfo.Capability.GPU_RESOURCES for c in info.capabilities)
+        account = Account(info.principal or None, info.roles[0], info.user, gpus)
+        framework = s.adopt_framework(info.id.value, account)
+    if is_terminal(task.state) or task_id in framework.stale:
+        return
+    if task_id in framework.tasks:
+        s.rewind.alive.add(task_id)
+        return
+    framework.orphans[task_id] = task.agent_id.value
+    s.rewind.orphans.setdefault(labels[JOB_LABEL], {})[task_id] = _parse(reported, parts, labels)
+    if (job := s.jobs.get(labels[JOB_LABEL])) is not None:
+        s.wake(job)
+
+
+def _parse(reported: Input.Reported, parts: re.Match[str], labels: dict[str, str]) -> Orphan:
+    task, revision = reported.task, labels.get(REVISION_LABEL, "")[:12]
+    spans = (span for each in task.resources if each.name == "ports" for span in each.ranges.range)
+    ports = (port for span in spans for port in range(span.begin, span.end + 1))
+    healthy = next((each.healthy for each in task.statuses if each.HasField("healthy")), None)
+    return Orphan(
+        task_id=task.task_id.value,
+        framework_id=reported.framework.id.value,
+        agent_id=task.agent_id.value,
+        host=reported.host,
+        job_id=parts[1],
+        run=int(parts[2]),
+        instance=int(parts[3]),
+        revision=int(revision) if revision.isdecimal() else 0,
+        start_s=task.launched_time,
+        ports=sorted(itertools.islice(ports, _MAX_PORTS)),
+        named_ports={k: int(v) for k, v in _NAMED_PORT.findall(labels.get(PORTS_LABEL, ""))},
+        ran=task.state == TASK_RUNNING,
+        healthy=healthy if task.HasField("health_check") else True,
+    )
+
+
+def _named(s: State, name: str) -> list[Orphan]:
+    return [
+        each
+        for each in s.rewind.orphans.get(name, {}).values()
+        if (framework := s.frameworks.get(each.framework_id)) and each.task_id in framework.orphans
+    ]
+
+
+def _owner(s: State, orphan: Orphan) -> str | None:
+    return s.frameworks[orphan.framework_id].account.owner
+
+
+def orphans_of(s: State, job: Job) -> list[Orphan]:
+    """Return the job's running orphans. Taking a job's name gives no claim to another's tasks."""
+    if job.name not in s.rewind.orphans:
+        return []
+    owners = {each.owner for each in job.versions.values()}
+    return [each for each in _named(s, job.name) if _owner(s, each) in owners]
+
+
+def former_id(s: State, name: str, owner: str | None) -> str:
+    """Return the ID that a lost service had, by which `job logs` finds its tasks, or ""."""
+    own = (each for each in _named(s, name) if not each.run and _owner(s, each) == owner)
+    return next((each.job_id for each in own), "")
+
+
+def adopt(s: State, job: Job) -> None:
+    """Turn the orphans that fit the job into attempts."""
+    if job.stopped or not (orphans := orphans_of(s, job)):
+        return
+    stored: dict[tuple[int, int], list[Attempt]] = defaultdict(list)
+    for each in job.attempts.values():
+        stored[each.run, each.index].append(each)
+    count = 0
+    for orphan in sorted(orphans, key=lambda each: (each.instance, each.start_s)):
+        attempt = (_as_batch_task if job.type == BATCH else _as_instance)(s, job, orphan)
+        if attempt is not None:
+            _add(s, job, attempt, stored.pop((attempt.run, attempt.index), []))
+            count += 1
+    if count:
+        s.log(job, f"adopted running tasks that the registry did not know: {count}")
+        _follow_promotion(s, job)
+
+
+def _is_alive(s: State, attempt: Attempt) -> bool:
+    return not attempt.lost_s if attempt.confirmed else attempt.task_id in s.rewind.alive
+
+
+def _add(s: State, job: Job, attempt: Attempt, predecessors: list[Attempt]) -> None:
+    """Store an attempt in place of its dead predecessors, whose ends must not count as failures."""
+    for each in predecessors:
+        if each.start_s < attempt.start_s and not _is_alive(s, each):
+            s.set_stale(s.frameworks[each.framework_id], each.task_id, each.agent_id)
+            attempts.remove(s, job, each)
+    if retry := job.retries.pop((attempt.run, attempt.revision, attempt.index), None):
+        s.erase(job, retry)
+    framework, task_id = s.frameworks[attempt.framework_id], attempt.task_id
+    del framework.orphans[task_id], s.rewind.orphans[job.name][task_id]
+    job.attempts[task_id], framework.tasks[task_id] = attempt, job
+    s.rewind.alive.add(task_id)
+    s.save(job, attempt)
+    s.journal.seal()
+    if framework.link is not None and framework.link.session.subscribed:
+        framework.link.session.reconcile_until_answered([(task_id, attempt.agent_id)])
+
+
+def _attempt(orphan: Orphan, version: Version, index: int) -> Attempt:
+    wanted = version.spec.task.ports
+    known = [
+        orphan.named_ports.get(each.name) or (each.host if each.host in orphan.ports else 0)
+        for each in wanted
+    ]
+    others = (each for each in orphan.ports if each not in known)
+    return Attempt(
+        task_id=orphan.task_id,
+        framework_id=orphan.framework_id,
+        agent_id=orphan.agent_id,
+        host=orphan.host,
+        version=version.number,
+        revision=version.revision,
+        start_s=orphan.start_s,
+        run=orphan.run,
+        index=index,
+        # Port 0 stands for a port that the task's own definition does not have.
+        ports=[each or next(others, 0) for each in known],
+        ran=orphan.ran,
+        healthy=orphan.healthy,
+        was_ready=orphan.ran and bool(orphan.healthy),
+    )
+
+
+# --- Services ------------------------------------------------------------------------------------
+
+
+def _as_instance(s: State, job: Job, orphan: Orphan) -> Attempt | None:
+    if orphan.run or (index := _index_for(s, job, orphan)) is None:
+        return None
+    if (version := _version_of(job, orphan)) is not None:
+        return _attempt(orphan, version, index)
+    # The instance counts as up to date, because a rollout would undo the lost update.
+    attempt = _attempt(orphan, job.current, index)
+    attempt.version = UNKNOWN_VERSION
+    return attempt
+
+
+def _version_of(job: Job, orphan: Orphan) -> Version | None:
+    """Return the stored version that an orphan runs, unless the job has left that version."""
+    is_settled = job.update is None or job.update.state in ("complete", "rolled_back")
+    if orphan.job_id != job.id or (is_settled and orphan.revision != job.current.revision):
+        return None
+    # A version from after the rewind can repeat the number of a lost one.
+    same = (each for each in reversed(job.versions.values()) if each.revision == orphan.revision)
+    return next((each for each in same if each.time_s <= orphan.start_s), None)
+
+
+def _index_for(s: State, job: Job, orphan: Orphan) -> int | None:
+    if job.type == SYSTEM:
+        known = {each.agent_id: each.index for each in job.retries.values()}
+        known |= {each.agent_id: each.index for each in job.attempts.values()}
+        taken = set(known.values())
+        unused = (index for index in itertools.count(orphan.instance) if index not in taken)
+        return known.get(orphan.agent_id, next(unused))
+    if orphan.instance < job.spec.instances:
+        return orphan.instance
+    if scaling.has_fixed_indices(job.spec):
+        return None
+    taken = {each.index for each in job.attempts.values() if _is_alive(s, each)}
+    return next((index for index in range(job.spec.instances) if index not in taken), None)
+
+
+def _follow_promotion(s: State, job: Job) -> None:
+    """Promote an update that has replaced the stable instances since the backup."""
+    if job.update is None or job.update.promoted or job.update.fresh:
+        return
+    alive = [each for each in job.attempts.values() if _is_alive(s, each)]
+    updated = sum(each.revision == job.current.revision for each in alive)
+    if updated > job.spec.update.canary or updated == len(alive) >= job.instances:
+        updates.enter(s, job, "rolling", "its instances were already running")
+
+
+def describe(job: Job) -> str:
+    """Return a warning if adopted instances may run another definition, or an empty string."""
+    if not (count := sum(each.version == UNKNOWN_VERSION for each in job.attempts.values())):
+        return ""
+    return (
+        f"{count} adopted instance{'s' * (count > 1)} may run a newer version than the registry "
+        "has; apply the current job file, or replace the instances with `mesos-py job restart`"
+    )
+
+
+# --- Batch jobs ----------------------------------------------------------------------------------
+
+
+def _as_batch_task(s: State, job: Job, orphan: Orphan) -> Attempt | None:
+    run, index = job.runs.get(orphan.run), orphan.instance
+    if orphan.job_id != job.id or run is None or run.end_s or orphan.start_s < run.start_s:
+        return None
+    version = job.versions[run.version]
+    if version.spec.task.gang or index >= min(run.instances, run.next_index + runs.MAX_RETRYING):
+        return None
+    if index < run.next_index and (run.number, version.revision, index) not in job.retries:
+        same = [a for a in job.attempts.values() if (a.run, a.index) == (run.number, index)]
+        if not same or any(_is_alive(s, a) or a.start_s >= orphan.start_s for a in same):
+            return None
+    while run.next_index <= index:
+        # The results of the indices in between are lost, so they must not count as finished.
+        retry = Retry(run.number, version.revision, run.next_index)
+        job.retries[retry.slot] = retry
+        run.next_index += 1
+        s.save(job, retry)
+        s.save(job, run)
+        s.journal.seal()
+    return _attempt(orphan, version, index)

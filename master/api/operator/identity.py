@@ -1,0 +1,33 @@
+"""The operator call that accepts a suspect registry."""
+
+from __future__ import annotations
+
+from master.api.operator.durable_changes import DurableChanges
+from master.api.runtime.shell import Shell
+from master.core.agents import identity
+from mesos_py.security.authorization.actions import ADMINISTRATIVE
+from mesos_py.security.caller import Caller
+from mesos_py.v1 import operator_pb2 as op
+
+
+def require_administrator(caller: Caller, _: op.Call) -> None:
+    """Raise Forbidden unless the caller is an administrator, as everyone is without ACLs."""
+    principal = caller.principal
+    is_named = principal is not None and caller.policy.authorizer.is_administrator(principal)
+    if not (is_named or all(map(caller.may_all, ADMINISTRATIVE))):
+        raise caller.denied("accept_registry", None, "administrators only")
+
+
+class IdentityCalls:
+    """The calls about the cluster's identity."""
+
+    def __init__(self, shell: Shell, changes: DurableChanges) -> None:
+        self._shell = shell
+        self._changes = changes
+
+    async def accept(self) -> op.Response:
+        """Handle ACCEPT_REGISTRY, responding once the decision is durable."""
+        c = self._shell.core.cluster
+        accepted = op.Response.AcceptRegistry(suspicion=c.identity.record.suspicion)
+        await self._changes.done(lambda done: identity.accept(c, done, self._shell.now()))
+        return op.Response(type=op.Response.ACCEPT_REGISTRY, accept_registry=accepted)

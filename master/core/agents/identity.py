@@ -1,0 +1,268 @@
+"""Detect a registry that is empty, outdated or another cluster's.
+
+The registry counts its changes with *marks*, and agents and masters remember the latest mark that
+they saw. Suppose that a snapshot is taken at mark 105, and that the cluster continues to 120. A
+leader that starts from the snapshot does not continue with 106, because each term starts at the
+current time, say 900. An agent then reports 120, which lies in none of the registry's terms. The
+loss thus stays visible however many changes and failovers follow.
+
+Such a leader is *suspect* until the operator restores a backup or accepts the registry. Both are
+a *rewind*, which excuses all earlier marks.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection
+from functools import partial
+from itertools import islice
+from typing import Final
+
+from master.core.agents import liveness, recovery, registry_record
+from master.core.offers import offer_lifecycle
+from master.core.state.cluster import Cluster
+from master.core.state.registry import AGENT, CLUSTER, PAST_USAGE, RESTORATION
+from mesos_py.base.clock import Now
+from mesos_py.errors import Unavailable, shortened
+from mesos_py.v1 import agent_pb2
+from mesos_py.v1 import registry_pb2 as reg
+
+# The changes within this time share one mark.
+MARK_S: Final = 1.0
+MAX_TERMS: Final = 100
+# Each agent syncs its checkpoint for a new mark, and one witness is enough to prove a loss.
+WITNESSES_PER_MARK: Final = 32
+_MAX_FORMER_IDS: Final = 16
+_MAX_ID_LENGTH: Final = 64
+_MAX_STRAYS: Final = 1000
+_REVIEW_S: Final = 1.0
+# Timers that end tasks. They wait while the leader is suspect.
+DESTRUCTIVE_TIMERS: Final = frozenset({"failover", "drained", "revoke"})
+
+
+def start(c: Cluster, remembered: reg.Position | None, now: Now) -> None:
+    """Check a durable registry against this master's memory. Call once, after `recover`."""
+    state = c.identity
+    record = state.record = c.registry.read(CLUSTER, reg.Cluster()) or reg.Cluster()
+    if not record.id:
+        # The ID of a term is random.
+        state.is_new, record.id = True, c.info.id
+        record.created.nanoseconds = int(now.wall_s * 1e9)
+    restoration = c.registry.read(RESTORATION, reg.Restoration())
+    if restoration is not None and restoration.id != record.restoration_id:
+        record.restoration_id = restoration.id
+        _rewind(c, restoration, now)
+    else:
+        if remembered is not None and not (state.is_suspect or continues(record, remembered)):
+            _suspect(c, f"master {c.info.hostname}", remembered)
+        _add_term(record, now)
+    if state.is_suspect:
+        _hold_offers(c, now)
+    _await_agents(c, now)
+    c.registry.on_write = partial(_on_write, c)
+    _store(c, now)
+
+
+def continues(record: reg.Cluster, seen: reg.Position) -> bool:
+    """Return whether the registry has all that a master has seen, or was rewound since."""
+    # The ID may differ, because the master may have led on the registry that a restore replaced.
+    is_excused = seen.mark < record.rewind_mark
+    return is_excused or (seen.cluster_id == record.id and _contains(record, seen.mark))
+
+
+def _contains(record: reg.Cluster, mark: int) -> bool:
+    """Return whether a mark is in the registry's past, or too old to tell."""
+    terms = record.terms
+    return not terms or mark < terms[0].first or any(t.first <= mark <= t.last for t in terms)
+
+
+def _add_term(record: reg.Cluster, now: Now) -> None:
+    first = max(int(now.wall_s * 1e6), record.terms[-1].last + 1 if record.terms else 1)
+    record.terms.add(first=first, last=first)
+    del record.terms[:-MAX_TERMS]
+
+
+# --- Marks ---------------------------------------------------------------------------------------
+
+
+def _on_write(c: Cluster, keys: Collection[str], now: Now) -> None:
+    if ("mark", "") not in c.timers and any(key not in (CLUSTER, PAST_USAGE) for key in keys):
+        c.timers.set(("mark", ""), now.monotonic_s + MARK_S)
+
+
+def advance(c: Cluster, _: str, now: Now) -> None:
+    """Store a new mark for the recent changes."""
+    c.identity.record.terms[-1].last += 1
+    _store(c, now, WITNESSES_PER_MARK)
+
+
+def _store(c: Cluster, now: Now, witnesses: int | None = None) -> None:
+    """Write the record, and then tell its position to that many agents, or to all."""
+    state = c.identity
+    position = reg.Position(cluster_id=state.record.id, mark=state.record.terms[-1].last)
+    was_suspect = state.is_suspect
+
+    def on_durable(_: Now) -> None:
+        # A suspect leader must not overwrite the evidence.
+        if not (was_suspect or state.is_suspect):
+            state.position = position
+            event = agent_pb2.Event(type=agent_pb2.Event.REGISTRY_POSITION, position=position)
+            # The queue of pings rotates, so the agents take turns.
+            for agent_id in islice(filter(state.witnesses.__contains__, c.pings), witnesses):
+                c.to_agent(c.agents[agent_id], event)
+        state.on_change()
+
+    c.registry.write({CLUSTER: state.record}, on_durable, now)
+
+
+# --- Agents --------------------------------------------------------------------------------------
+
+
+def observe(c: Cluster, call: agent_pb2.Call.Register, now: Now) -> None:
+    """Compare the registry with what a registering agent remembers."""
+    state, record, seen = c.identity, c.identity.record, call.position
+    if not (record.id and seen.cluster_id) or seen.cluster_id in record.former_ids:
+        return
+    if seen.cluster_id == record.id:
+        if state.is_suspect or state.is_chosen or _contains(record, seen.mark):
+            return
+    elif state.may_lack_agents:
+        _add_former_id(record, seen.cluster_id)
+        _store(c, now, witnesses=0)
+        return
+    elif not _proves_foreign_registry(c, call.agent_info.id.value, now):
+        return
+    _suspect(c, f"agent {shortened(call.agent_info.hostname)}", seen)
+    _hold_offers(c, now)
+    _store(c, now)
+
+
+def _proves_foreign_registry(c: Cluster, agent_id: str, now: Now) -> bool:
+    """Count an agent of another cluster, and return whether the registry is the one astray."""
+    state = c.identity
+    if AGENT + agent_id in c.registry:
+        # A registry that has the agent but had no identity is from before the upgrade.
+        return state.is_new and not state.is_chosen
+    since_s = now.monotonic_s - c.options.agent_timeout_s
+    state.strays = {key: at_s for key, at_s in state.strays.items() if at_s > since_s}
+    if len(state.strays) < _MAX_STRAYS:
+        state.strays[shortened(agent_id)] = now.monotonic_s
+    known = len(c.agents) + len(c.expected) + len(c.admissions)
+    return not known or len(state.strays) > max(1, known - len(c.unreachable))
+
+
+def require_member(c: Cluster, call: agent_pb2.Call.Register) -> None:
+    """Raise Unavailable for an agent of another cluster, which keeps its tasks and retries."""
+    record, theirs = c.identity.record, call.position.cluster_id
+    if not record.id or theirs in ("", record.id, *record.former_ids):
+        return
+    if AGENT + call.agent_info.id.value not in c.registry:
+        raise Unavailable(
+            f"the agent belongs to cluster {shortened(theirs)}, and this is cluster {record.id}; "
+            "correct its --master, or run it once with --recover cleanup, which ends its tasks"
+        )
+
+
+def may_be_outdated(c: Cluster, call: agent_pb2.Call.Register) -> bool:
+    """Return whether the agent may have had newer orders than those in the registry."""
+    return c.identity.is_suspect or 0 < call.position.mark < c.identity.record.rewind_mark
+
+
+def drop_outdated_drain(c: Cluster, agent_id: str, call: agent_pb2.Call.Register, now: Now) -> None:
+    """Cancel a restored drain that the agent no longer has. The agent stays deactivated."""
+    if call.draining or not may_be_outdated(c, call):
+        return
+    record = registry_record.record_of(c, agent_id)
+    if record is not None and record.HasField("drain_info"):
+        c.drop("restored-drain-cancelled", agent=agent_id)
+        record.ClearField("drain_info")
+        c.registry.write({AGENT + agent_id: record}, registry_record.noop, now)
+
+
+def on_registered(c: Cluster, agent_id: str, call: agent_pb2.Call.Register, now: Now) -> None:
+    """Note an agent whose tasks are now known."""
+    state = c.identity
+    (state.witnesses.add if call.HasField("position") else state.witnesses.discard)(agent_id)
+    if state.first_report_s is None:
+        state.first_report_s = now.monotonic_s
+    if state.record.rewind.id:
+        state.reported.add(agent_id)
+        state.on_change()
+
+
+# --- Suspicion -----------------------------------------------------------------------------------
+
+
+def _suspect(c: Cluster, witness: str, seen: reg.Position) -> None:
+    state, record = c.identity, c.identity.record
+    theirs = seen.cluster_id[:_MAX_ID_LENGTH]
+    if theirs == record.id:
+        record.suspicion = f"it is older than the registry that {witness} has seen"
+    else:
+        own = "it was empty" if state.is_new else f"it belongs to cluster {record.id}"
+        record.suspicion = f"{own}, but {witness} belongs to cluster {theirs}"
+        _add_former_id(record, theirs)
+    # If the right registry comes back, this master must not take that one for the wrong one.
+    state.position = reg.Position(cluster_id=theirs, mark=seen.mark)
+
+
+def _add_former_id(record: reg.Cluster, cluster_id: str) -> None:
+    record.former_ids.append(cluster_id[:_MAX_ID_LENGTH])
+    del record.former_ids[:-_MAX_FORMER_IDS]
+
+
+def _hold_offers(c: Cluster, now: Now) -> None:
+    c.recovery.held = True
+    offer_lifecycle.drop_all(c, list(c.offers), "the registry is suspect", now, notify=True)
+
+
+def accept(c: Cluster, done: Callable[[], None], now: Now) -> None:
+    """End the suspicion, if there is one, and call `done` once that is durable."""
+    state = c.identity
+    if state.is_suspect:
+        choice = reg.Restoration(id=f"{c.info.id}-{state.record.terms[-1].last}")
+        choice.restore_time.nanoseconds = int(now.wall_s * 1e9)
+        _rewind(c, choice, now)
+        state.position = None
+        state.reported.update(c.agents)
+        # A registration repeats the withheld orders that still apply.
+        for agent_id in sorted(state.withheld & c.agents.keys()):
+            liveness.force_reregistration(c, c.agents[agent_id], "the registry was accepted", now)
+        state.withheld.clear()
+        _await_agents(c, now)
+        _store(c, now)
+        recovery.resume_offers(c, now)
+    c.registry.write({}, lambda _: done(), now)
+
+
+def _rewind(c: Cluster, choice: reg.Restoration, now: Now) -> None:
+    record = c.identity.record
+    _add_term(record, now)
+    del record.terms[:-1]
+    record.rewind.CopyFrom(choice)
+    record.rewind_mark, record.suspicion = record.terms[0].first, ""
+    record.awaits_agents = c.identity.is_chosen = True
+
+
+def _await_agents(c: Cluster, now: Now) -> None:
+    if c.identity.record.awaits_agents:
+        if not (c.agents or c.expected):
+            c.identity.first_report_s = now.monotonic_s
+        c.timers.set(("reports", ""), now.monotonic_s)
+
+
+def review_reports(c: Cluster, _: str, now: Now) -> None:
+    """Stop waiting for agents after a rewind, once they have all had time to report.
+
+    The registry cannot say when the last agent is back, because more may have joined since.
+    """
+    first_s, timeout_s = c.identity.first_report_s, c.options.agent_timeout_s
+    if (
+        first_s is None
+        or c.admissions
+        or now.monotonic_s < max(first_s, c.recovery.arrival_s) + recovery.GRACE_SHARE * timeout_s
+        or (c.recovery.missing and now.monotonic_s < first_s + timeout_s)
+    ):
+        c.timers.set(("reports", ""), now.monotonic_s + _REVIEW_S)
+    else:
+        c.identity.record.awaits_agents = False
+        _store(c, now, witnesses=0)

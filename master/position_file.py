@@ -1,0 +1,63 @@
+"""The file in which a master remembers its cluster, and how far the registry had got."""
+
+from __future__ import annotations
+
+import asyncio
+from pathlib import Path
+from typing import Final
+
+from google.protobuf import json_format
+
+from mesos_py.base.atomic_files import write_durably
+from mesos_py.telemetry import logs
+from mesos_py.v1.registry_pb2 import Position
+
+log = logs.get("master.identity")
+
+NAME: Final = "cluster.json"
+
+
+class PositionFile:
+    """The position in a work directory. Errors are only logged, because agents remember it too."""
+
+    def __init__(self, work_dir: Path | None) -> None:
+        self._path = None if work_dir is None else work_dir / NAME
+        self._latest = Position()
+        self._writing: asyncio.Task[None] | None = None
+
+    def read(self) -> Position | None:
+        """Return the remembered position, if there is one."""
+        if self._path is None:
+            return None
+        try:
+            found = json_format.Parse(
+                self._path.read_text(), Position(), ignore_unknown_fields=True
+            )
+        except FileNotFoundError:
+            return None
+        except (OSError, ValueError, json_format.ParseError) as error:
+            log.warning("cannot read the cluster's identity", file=str(self._path), error=error)
+            return None
+        return found if found.cluster_id else None
+
+    def save(self, position: Position) -> None:
+        """Write a position in the background."""
+        if self._path is not None and position != self._latest:
+            self._latest = position
+            if self._writing is None or self._writing.done():
+                self._writing = asyncio.create_task(self._write(self._path))
+
+    async def flush(self) -> None:
+        """Wait until the latest position is written."""
+        if self._writing is not None:
+            await self._writing
+
+    async def _write(self, path: Path) -> None:
+        written = None
+        while written is not self._latest:
+            written = self._latest
+            text = json_format.MessageToJson(written, preserving_proto_field_name=True)
+            try:
+                await asyncio.to_thread(write_durably, path, f"{text}\n".encode(), private=True)
+            except OSError as error:
+                log.warning("cannot save the cluster's identity", file=str(path), error=error)
