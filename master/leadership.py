@@ -162,6 +162,7 @@ class Leadership:
         registrar.start()
         self.registrar = registrar
         who = {"id": context.info.id, "epoch": term.epoch}
+        term.check_registry()
         term.jobs.resume()
         self._leader_state.begin(term.streams, term.operator, term.jobs)
         self.has_led.set()

@@ -132,10 +132,15 @@ class Term:
         )
         self.position_file = PositionFile(flags.work_dir)
         self._logged_warning = ""
-        if durable:
-            core.cluster.identity.on_change = self._on_identity_change
-            identity.start(core.cluster, self.position_file.read(), now)
         self.shell.rearm()
+
+    def check_registry(self) -> None:
+        """Compare a durable registry with this master's memory. Call once, before serving."""
+        c = self.shell.core.cluster
+        if c.options.durable:
+            c.identity.on_change = self._on_identity_change
+            identity.start(c, self.position_file.read(), self.shell.now())
+            self.shell.rearm()
 
     @property
     def registry_suspect(self) -> bool:

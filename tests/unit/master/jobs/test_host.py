@@ -102,6 +102,13 @@ async def test_stored_jobs_start_the_scheduler_with_only_its_own_records():
         assert dict((await scene.round()).start.records) == {"jobs/a": b"1"}
 
 
+async def test_suspect_registry_does_not_answer_discovery_with_an_empty_list():
+    async with Scene() as scene:
+        scene.cluster.identity.record.suspicion = "it was empty"
+        with pytest.raises(Unavailable, match="it was empty"):
+            await scene.ask("ann", "GET", "/endpoints", {"format": "prometheus"})
+
+
 async def test_jobs_off_refuses_requests_and_ignores_stored_jobs():
     async with Scene({"jobs/a": b"1"}, jobs="off") as scene:
         with pytest.raises(Conflict, match="--jobs off"):
