@@ -1,0 +1,1 @@
+"""Subcommands of `mesos-py registry` that need only the operator API."""
