@@ -253,6 +253,7 @@ CALLS: Final[Mapping[int, CallSpec]] = {
         lambda service, *_: service.identity.accept(),
         requires=require_administrator,
         mutates=True,
+        audit_as=lambda _: {},
         while_suspect=True,
     ),
     op.Call.GET_MASTER: CallSpec(

@@ -165,6 +165,9 @@ class FakeMaster(OperatorServiceServicer):
                 self.roles.append(role)
         return pb.Response(type=pb.Response.DONE)
 
+    def _get_master(self, _):
+        return pb.Response(type=pb.Response.GET_MASTER, get_master={"leading": True})
+
     def _explain(self, call):
         if call.explain.role:
             named = [each for each in self.explained_roles if each.name == call.explain.role]
