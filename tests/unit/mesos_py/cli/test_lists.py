@@ -393,4 +393,4 @@ def test_invalid_timeout_is_rejected(cli, text):
 
 def test_explain_without_frameworks_prints_a_notice(master, cli):
     assert cli("explain").err == "no framework is connected\n"
-    assert master.calls[-1].type == pb.Call.EXPLAIN
+    assert [each.type for each in master.calls[-2:]] == [pb.Call.EXPLAIN, pb.Call.GET_MASTER]
