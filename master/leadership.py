@@ -162,6 +162,7 @@ class Leadership:
         registrar.start()
         self.registrar = registrar
         who = {"id": context.info.id, "epoch": term.epoch}
+        term.check_registry()
         term.jobs.resume()
         self._leader_state.begin(term.streams, term.operator, term.jobs)
         self.has_led.set()
@@ -174,6 +175,7 @@ class Leadership:
             self.term = self.registrar = None
             await registrar.stop()
             await term.jobs.wait_ended()
+            await term.position_file.flush()
             log.info("not leading any more", **who, monotonic_s=time.monotonic())
 
 
