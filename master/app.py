@@ -17,21 +17,24 @@ from master.api.http.metrics import http_families
 from master.api.http.server import MasterHttpServer
 from master.api.libprocess import service as v0
 from master.api.libprocess.callbacks import parse_networks
+from master.api.metrics.ensemble import EnsembleMonitor
 from master.api.metrics.exporter import PREFIX, MasterMetrics
+from master.api.metrics.protections import protection_families
 from master.api.operator.agent_client import AgentChannels
 from master.api.runtime import memory
 from master.api.runtime.fair_queue import FairQueue
 from master.api.server import GrpcServer, LeaderState, OperatorRouter
-from master.core.state.cluster import Cluster
 from master.backup.flags import check_backup_flags
 from master.backup.leader import LeaderBackups
 from master.backup.metrics import backup_families
 from master.backup.rotation import Rotation
 from master.backup.service import RegistryService
+from master.core.state.cluster import Cluster
 from master.flags import MasterFlags, parse_weights
 from master.history import store as history_store
 from master.history.service import TaskHistory
 from master.leadership import Leadership
+from master.position_file import PositionFile
 from master.rate_limits import RateLimits, parse_rate_limits
 from master.registry.base import Storage
 from master.registry.location import Location
@@ -112,6 +115,7 @@ class MasterDaemon:
         self._hostname = flags.hostname or socket.gethostname()
         self.http: MasterHttpServer | None = None
         self._zk: ZooKeeperUrl | None = None
+        self._ensemble = EnsembleMonitor()
         self._guard = Guard()
         self._policy = PolicyKeeper(self._guard)
         self._issuing: Issuing | None = None
@@ -307,6 +311,7 @@ class MasterDaemon:
         timeout_s = self.flags.zk_session_timeout_s
         detector: Detector | None = None
         if self._zk is not None:
+            from master import standby_position
             from master.registry.watch import watch
             from master.registry.zookeeper import open_storage
             from mesos_py.election.zookeeper.detector import ZooKeeperDetector
@@ -324,10 +329,14 @@ class MasterDaemon:
             self.http.console.find_masters = find_masters
             following = asyncio.create_task(self._track_leader(detector))
             stack.callback(following.cancel)
+            self._ensemble.start(stack, self._zk, election.candidates, self._leader_state.own)
             if self._policy.enabled:
                 from master.standby_policy import follow
 
                 _run_in_background(stack, follow(self._zk, timeout_s, self._policy, leadership))
+            if self.flags.work_dir is not None:
+                reader, file = open_storage(self._zk, timeout_s), PositionFile(self.flags.work_dir)
+                _run_in_background(stack, standby_position.follow(reader, file, leadership))
             storage = open_storage(self._zk, timeout_s)
             watching = watch(storage, leadership, self._current_claim)
             self._registry_watch = asyncio.create_task(watching)
@@ -465,7 +474,7 @@ class MasterDaemon:
 
         issuing.guard = self._guard
         CertificatesApi(http.server, self._policy, issuing.issuer, led_cluster).add_to(http.routes)
-        stack.callback(asyncio.create_task(issuing.renewal.run(self._guard)).cancel)
+        _run_in_background(stack, issuing.renewal.run(self._guard))
 
     async def _serve_metrics(self, stack: contextlib.AsyncExitStack, stats: MasterMetrics) -> None:
         """Start the dedicated Prometheus server if a port is set. Raises PortInUse."""
@@ -485,8 +494,9 @@ class MasterDaemon:
         http = http_families(self.http.server) if self.http is not None else []
         unused = bool(self._leader_state.unused_registry())
         backups = backup_families(PREFIX, self._rotation, unused=unused)
-        security = security_families(PREFIX, self._guard)
-        return rendered([*stats.families(caller), *http, *security, *backups])
+        security = [*security_families(PREFIX, self._guard), *protection_families(self._guard)]
+        ensemble = self._ensemble.families()
+        return rendered([*stats.families(caller), *http, *security, *backups, *ensemble])
 
     async def run_until(self, ended: asyncio.Event) -> None:
         """Run until `ended` is set, propagating any fatal error."""

@@ -15,6 +15,7 @@ from agent.usage.statistics import STATISTICS, Kind
 from master.api.metrics import catalog, ensemble, protections
 from master.api.metrics.agents import MAX_SERIES
 from master.api.metrics.role_metrics import MAX_FRAMEWORKS
+from master.backup.metrics import backup_families
 from mesos_py.security.metrics import security_families
 from mesos_py.telemetry import host
 from mesos_py.telemetry.metrics import build_info
@@ -51,6 +52,10 @@ def _host_metrics() -> dict[str, str]:
 
 def _security_metrics() -> dict[str, str]:
     return {each.samples[0].name: each.documentation for each in security_families("", Mock())}
+
+
+def _backup_metrics() -> dict[str, str]:
+    return {each.name: each.documentation for each in backup_families("", Mock(), unused=False)}
 
 
 def _container_metrics() -> dict[str, str]:
@@ -109,6 +114,10 @@ Every master with `--zk` exports its own view. `own` is `true` for the exporting
 [Monitoring](../operations/monitoring.md#zookeeper) lists the values of `state`.
 
 {_table(ensemble.HELP)}
+
+### Backups
+
+{_table(_backup_metrics())}
 
 ### Leader
 

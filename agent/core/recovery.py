@@ -120,7 +120,7 @@ def restore(s: AgentState, records: list[Record], now: Now) -> Restored:
     if own is not None:
         restored.info, restored.boot_id = own.info, own.boot_id
         s.info.id.CopyFrom(own.info.id)
-        s.epoch = own.epoch
+        s.epoch, s.position = own.epoch, own.position
         s.moved = own.boot_id != s.settings.boot_id or own.origin not in ("", s.settings.origin)
         s.drain = own.drain if own.HasField("drain") else None
     # Only these records survive a full shutdown.

@@ -16,6 +16,7 @@ from master.core.state import registry as keys
 from master.registry.restoring import with_restoration
 from mesos_py.base.human_units import format_size
 from mesos_py.cli import options
+from mesos_py.cli.commands.registry.accept import accept
 from mesos_py.cli.output import printable
 from mesos_py.cli.summaries import SUMMARIES
 from mesos_py.election.zookeeper.url import parse_url
@@ -54,6 +55,9 @@ def _offline_place(work_dir: Path | None, zk: str | None, timeout_s: float) -> o
 @click.group("registry", short_help=SUMMARIES["registry"])
 def command() -> None:
     """Back up and restore the registry, which holds the cluster's jobs, secrets and policies."""
+
+
+command.add_command(accept)
 
 
 @command.command("backup", short_help="Save the registry and the jobs' uploads in a file.")

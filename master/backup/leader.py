@@ -15,7 +15,6 @@ from master.registry.restored_policy import policy_after_restore
 from master.registry.snapshot import Snapshot, uploads_of
 from master.term import Term
 from master.uploads.copying import Copier
-from master.uploads.pins import is_suspect
 from master.uploads.service import UploadService
 from mesos_py.errors import Conflict, InvalidValue, Unavailable
 from mesos_py.security.caller import Caller
@@ -41,7 +40,7 @@ class LeaderBackups:
     async def encoder(self, term: Term, *, force: bool) -> AsyncIterator[Encoder]:
         """Provide a backup of the current records. Raises MesosPyError or OSError."""
         snapshot = await _snapshot(term)
-        if is_suspect(term) and not force:
+        if term.registry_suspect and not force:
             raise Conflict(
                 "the registry seems to be empty or outdated, so its backup could replace a good "
                 "one; restore or accept the registry, or use `mesos-py registry backup --force`"
@@ -69,7 +68,7 @@ async def restore(term: Term, request: RestoreRequest, caller: Caller) -> Restor
     if current.restoration_id == backup.restoration_id:
         return RestoreResponse(done=True, policy_differs=policies[0] != policies[1])
     if not request.force:
-        restoring.require_replaceable(current, backup, suspect=is_suspect(term))
+        restoring.require_replaceable(current, backup, suspect=term.registry_suspect)
     # After the commit, an error in this step would stop every new leader.
     policy_after_restore(*policies)
     if not request.check_only:

@@ -241,7 +241,9 @@ class Console:
             "elected": query.operator.master.term_info.elected_wall_s,
             "masters": self._masters,
             "jobs": query.jobs is not None and query.jobs.enabled,
-            "registry_warning": c.identity.warning,
+            "registry_warning": "; also, ".join(
+                filter(None, (c.identity.warning, self._leader_state.unused_registry()))
+            ),
             "follows_plans": plans.follows_plans(c),
             "plan": plan,
             "time": query.operator.now().wall_s,

@@ -87,6 +87,8 @@ class Location:
     async def _move(self, local: Snapshot, open_storage: Callable[[], ZooKeeperStorage]) -> str:
         if self._marker.exists():
             return "this master has used ZooKeeper before"
+        if local.is_suspect:
+            return "it is suspect, and carrying it over would accept it"
         # The file is the cluster's latest state, so continuing its runs repeats no work.
         local = restoring.with_restoration(local, time.time_ns(), resume_runs=True)
         while True:

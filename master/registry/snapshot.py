@@ -65,6 +65,10 @@ class Snapshot:
         return registry_pb2.Cluster.FromString(self.records.get(keys.CLUSTER, b"")).id
 
     @property
+    def is_suspect(self) -> bool:
+        return bool(registry_pb2.Cluster.FromString(self.records.get(keys.CLUSTER, b"")).suspicion)
+
+    @property
     def restoration_id(self) -> str:
         return registry_pb2.Restoration.FromString(self.records.get(keys.RESTORATION, b"")).id
 

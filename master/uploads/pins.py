@@ -9,7 +9,6 @@ from typing import Final
 
 from master.leadership import Leadership
 from master.registry.snapshot import UPLOAD, uploads_of
-from master.term import Term
 from master.uploads.copying import Copier
 from master.uploads.service import UploadService
 from mesos_py.election.zookeeper.url import ZooKeeperUrl
@@ -22,11 +21,6 @@ PREFIX: Final = UPLOAD
 # Clients send new uploads to every running master, where they start out pinned.
 POLL_S: Final = 60.0
 RETRY_S: Final = 5.0
-
-
-def is_suspect(term: Term) -> bool:
-    """Return whether the leader's registry seems to be empty or outdated."""
-    return False
 
 
 async def follow(
@@ -57,7 +51,7 @@ async def follow(
         read_s, keys = time.monotonic(), None
         if (term := leadership.term) is not None:
             # The jobs that a suspect registry lacks may yet be restored.
-            if not is_suspect(term):
+            if not term.registry_suspect:
                 keys = list(term.shell.core.cluster.registry.keys(PREFIX))
         elif zk is not None:
             keys = await _standby_keys(zk, timeout_s)

@@ -164,3 +164,40 @@ def test_offline_commands_move_a_registry_to_zookeeper(tmp_path):
         run(cluster, f"mesos-py registry backup --zk file://{tmp_path}/zk --work-dir master again")
     summary = json.loads(run(cluster, "mesos-py registry inspect --json again"))
     assert (summary["jobs"], summary["uploads"], summary["role_policies"]) == (2, 1, 1)
+
+
+@pytest.mark.extended
+@pytest.mark.needs(*NEEDS)
+def test_restore_after_the_loss_of_zookeeper_adopts_newer_instances(tmp_path):
+    def deploy(seconds):
+        text = f'name = "web"\ntype = "service"\ncommand = "exec sleep {seconds}"\n'
+        (tmp_path / "web.toml").write_text(f'{text}instances = 2\ncpus = 0.1\nuser = "nobody"\n')
+        cluster.eventually("mesos-py job apply --wait web.toml")
+
+    def instances():
+        tasks = json.loads(run(cluster, "mesos-py job status --json web"))["tasks"]
+        return {each["task_id"]: each["state"] for each in tasks}
+
+    with Ensemble(tmp_path / "zookeeper", 1) as zookeeper, Elected(tmp_path) as cluster:
+        cluster.master.stop()
+        cluster.zookeeper = zookeeper
+        agent = cluster.agent("a", no_switch_user=ON, zk_session_timeout=SESSION)
+        masters = [cluster.add_master(f"m{number}") for number in range(3)]
+        agent.start()
+        deploy(1000)
+        run(cluster, BACK_UP)
+        deploy(2000)
+        before = instances()
+        until(lambda: all((each.work_dir / "cluster.json").exists() for each in masters), LIMIT_S)
+
+        zookeeper.kill()
+        shutil.rmtree(zookeeper.servers[0].directory / "data" / "version-2")
+        zookeeper.start()
+        cluster.eventually("mesos-py explain", "it was empty, but master")
+        assert "administrators only" in cluster.cli("registry", "accept", principal="bob").err
+        run(cluster, RESTORE.splitlines()[0])
+
+        cluster.eventually("mesos-py job status web", "2 adopted instances may run a newer version")
+        assert instances() == before
+        assert "nothing changed" in run(cluster, "mesos-py registry accept")
+        assert cluster.audit(action="accept_registry", principal="admin")

@@ -139,6 +139,7 @@ def operator_calls(agent, spare, framework, task):
         "TEARDOWN": (UNKNOWN, framework),
         "GET_TASK_HISTORY": (FILTERED, None),
         "GET_USAGE_REPORT": (OPEN, None),
+        "ACCEPT_REGISTRY": (DENIED, None),
     }
 
 

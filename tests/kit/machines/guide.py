@@ -125,4 +125,5 @@ class Guide:
         self.admin("mesos-py --identity prod/alice job scale web 4 --wait")
         until(lambda: len(self.instances()) == 4, LIMIT_S)
         assert running < self.instances()
-        self.admin("mesos-py doctor")
+        # The masters probe ZooKeeper periodically, so their reports can lag.
+        self.admin("for _ in $(seq 12); do mesos-py doctor && exit; sleep 5; done; false")

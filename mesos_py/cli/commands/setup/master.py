@@ -110,7 +110,7 @@ def _choose_token(master: Daemon, given: JoinToken | None) -> JoinToken:
 
 
 def _configure(master: Daemon, token: JoinToken, assignments: Sequence[str]) -> None:
-    defaults = {"ip": listen_ip(token.master)}  # TMP
+    defaults = {"ip": listen_ip(token.master), "backup-dir": str(master.work_dir / "backups")}
     master.configure(defaults, assignments, _MANAGED)
     master.settings |= {
         "hostname": token.master,
@@ -150,7 +150,7 @@ def _own_ip(name: str) -> str:
 
 def _install(master: Daemon, token: JoinToken) -> None:
     host, directory = master.host, master.directory
-    backups = master.work_dir / master.settings.get("backup-dir", "")
+    backups = master.work_dir / master.settings["backup-dir"]
     master.install(writable=None if backups.is_relative_to(master.work_dir) else backups)
     host.write(directory / _TOKEN_FILE, f"{token.encode()}\n".encode(), "root")
     master.write(directory / CA_FILE, token.ca.encode())

@@ -240,6 +240,15 @@ def test_leader_epoch_survives_a_restart():
     assert register(world).epoch == 5
 
 
+def test_registry_position_survives_a_restart_and_a_master_that_sends_none():
+    world = AgentWorld()
+    event = agent_pb2.Event(type="REGISTRY_POSITION", position={"cluster_id": "c", "mark": 7})
+    world.core.on_master_event(event, world.clock.now())
+    world.register("A1")
+    world.restart()
+    assert register(world).position == event.position
+
+
 def test_first_leader_epoch_is_checkpointed_with_the_agent_id():
     world = AgentWorld(registered=False)
     world.core.on_epoch(5)

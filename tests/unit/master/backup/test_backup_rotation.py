@@ -74,8 +74,8 @@ async def test_backups_of_an_empty_or_new_registry_leave_the_good_ones(master, r
     assert await master.after(HOUR_S, HOUR_S, HOUR_S) == [1, 2, 4, 5]
 
 
-async def test_suspect_registry_is_not_backed_up(master, monkeypatch):
-    monkeypatch.setattr(leader, "is_suspect", lambda _: True)
+async def test_suspect_registry_is_not_backed_up(master):
+    master.term.registry_suspect = True
     assert (await master.after(HOUR_S), master.rotation.failing) == ([1, 2], True)
 
 
