@@ -4,9 +4,8 @@ import sys
 import time
 
 from tests.kit import vm
-from tests.kit.machines.guide import AGENTS, MASTERS, Guide
-from tests.kit.machines.systemd import LIMIT_S, Machines, unpack_zookeeper
-from tests.kit.waiting import until
+from tests.kit.machines.guide import AGENTS, MASTERS, Guide, until
+from tests.kit.machines.systemd import Machines, unpack_zookeeper
 from tests.vm.run import PYTEST, say, verdict
 
 
@@ -24,7 +23,7 @@ def test_cluster_survives_expiry_a_long_power_cut_and_the_loss_of_zookeepers_dat
         for _ in range(2):
             old = guide.certificates()
             skip_days(50)
-            until(lambda old=old: old.isdisjoint(guide.certificates()), LIMIT_S)
+            until(lambda old=old: old.isdisjoint(guide.certificates()))
         guide.wait_until_serving(4)
         assert guide.instances() == running
         say("cutting the power for 100 days")

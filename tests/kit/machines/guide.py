@@ -4,14 +4,16 @@ import json
 import os
 import re
 import shutil
+import time
 from pathlib import Path
 
+from tests.kit import waiting
 from tests.kit.machines.systemd import LIMIT_S, ROOT, unpack_zookeeper
-from tests.kit.waiting import until
 
 MASTERS, AGENTS = ("m1", "m2", "m3"), ("a1", "a2", "a3")
 SERVICE = """
 name = "web"
+type = "service"
 instances = 3
 cpus = 0.1
 mem = 64
@@ -20,6 +22,11 @@ secret_env = ["PASSWORD"]
 """
 # The machines have no SSH server, so this `scp` only reports what to copy.
 _SCP = 'scp() { echo "scp $2 $3"; }; '
+
+
+def until(done):
+    """Poll slowly, because each poll starts a command, which takes long in an emulated machine."""
+    waiting.until(lambda: done() or time.sleep(10), LIMIT_S)
 
 
 class Guide:
@@ -77,10 +84,10 @@ class Guide:
         def connected():
             return sum(each["state"] == "connected" for each in self.query("agents"))
 
-        until(lambda: connected() == agents, LIMIT_S)
-        until(lambda: len(self.instances()) == 3, LIMIT_S)
+        until(lambda: connected() == agents)
+        until(lambda: len(self.instances()) == 3)
         status = "mesos-py --identity prod/alice job status web"
-        until(lambda: "3/3" in self.own.attempt(status).stdout, LIMIT_S)
+        until(lambda: "3/3" in self.own.attempt(status).stdout)
 
     def certificates(self):
         """Return the contents of the daemons' certificates."""
@@ -116,14 +123,14 @@ class Guide:
         ):
             for name in MASTERS:
                 self.machines[name].sh(step)
-        until(lambda: "registry restore" in str(self.query("doctor")), LIMIT_S)
+        until(lambda: "registry restore" in str(self.query("doctor")))
         self.admin("mesos-py registry restore saved.backup")
         self.wait_until_serving(4)
         assert self.admin("mesos-py job export web") == definition
         assert [each["weight"] for each in self.query("roles") if each["name"] == "alice"] == [3]
         # A new instance shows that the secret is back, and that the scheduler has resumed its work.
         self.admin("mesos-py --identity prod/alice job scale web 4 --wait")
-        until(lambda: len(self.instances()) == 4, LIMIT_S)
+        until(lambda: len(self.instances()) == 4)
         assert running < self.instances()
         # The masters probe ZooKeeper periodically, so their reports can lag.
         self.admin("for _ in $(seq 12); do mesos-py doctor && exit; sleep 5; done; false")

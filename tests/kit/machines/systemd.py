@@ -166,6 +166,7 @@ class Machine:
 
     def sh(self, script, **options):
         """Run a shell script that must succeed, and return its output."""
+        print(f"{self.name}$ {script}", flush=True)  # noqa: T201
         return self.attempt(script, check=True, **options).stdout.strip()
 
 
