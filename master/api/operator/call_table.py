@@ -9,7 +9,7 @@ from typing import Any, Final, Protocol, TypeAlias
 from master.api.operator import permissions
 from master.api.operator.calendar import CalendarCalls
 from master.api.operator.changes import Changes
-from master.api.operator.identity import IdentityCalls, require_administrator
+from master.api.operator.identity import IdentityCalls
 from master.api.operator.maintenance import MaintenanceCalls
 from master.api.operator.master_info import (
     MasterCalls,
@@ -250,8 +250,8 @@ CALLS: Final[Mapping[int, CallSpec]] = {
         while_suspect=True,
     ),
     op.Call.ACCEPT_REGISTRY: CallSpec(
-        lambda service, *_: service.identity.accept(),
-        requires=require_administrator,
+        lambda service, _, caller: service.identity.accept(caller),
+        requires=permissions.checked_by_handler,
         mutates=True,
         audit_as=lambda _: {},
         while_suspect=True,

@@ -10,7 +10,7 @@ from mesos_py.security.caller import Caller
 from mesos_py.v1 import operator_pb2 as op
 
 
-def require_administrator(caller: Caller, _: op.Call) -> None:
+def _require_administrator(caller: Caller) -> None:
     """Raise Forbidden unless the caller is an administrator, as everyone is without ACLs."""
     principal = caller.principal
     is_named = principal is not None and caller.policy.authorizer.is_administrator(principal)
@@ -25,8 +25,9 @@ class IdentityCalls:
         self._shell = shell
         self._changes = changes
 
-    async def accept(self) -> op.Response:
+    async def accept(self, caller: Caller) -> op.Response:
         """Handle ACCEPT_REGISTRY, responding once the decision is durable."""
+        _require_administrator(caller)
         c = self._shell.core.cluster
         accepted = op.Response.AcceptRegistry(suspicion=c.identity.record.suspicion)
         await self._changes.done(lambda done: identity.accept(c, done, self._shell.now()))
