@@ -17,7 +17,7 @@ pytestmark = pytest.mark.long
 
 ROOT = Path(__file__).parents[2]
 NAMES = ("install", "upgrade", "backup", "maintenance", "reservations", "troubleshooting")
-NAMES += ("manual-install", "certificates")
+NAMES += ("manual-install", "certificates", "lost-registry")
 PAGE = "".join((ROOT / f"docs/operations/{name}.md").read_text() for name in NAMES)
 SPANS = re.findall(r"`([^`\n]+)`", PAGE)
 BLOCKS = re.findall(r"^```sh\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL)

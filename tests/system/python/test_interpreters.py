@@ -2,6 +2,7 @@
 
 import subprocess
 import sys
+import zipfile
 from pathlib import Path
 
 import pytest
@@ -35,6 +36,15 @@ def run(*argv, cwd=None):
 @pytest.fixture(scope="module")
 def wheel(tmp_path_factory):
     return build_wheel(tmp_path_factory.mktemp("wheel"))
+
+
+def test_wheel_has_the_units_and_other_files_that_setup_installs(wheel):
+    files = {
+        str(each.relative_to(ROOT)) for each in ROOT.glob("mesos_py/cli/commands/setup/files/*")
+    }
+    assert sum(name.endswith(".service") for name in files) == 3
+    with zipfile.ZipFile(wheel) as archive:
+        assert files <= set(archive.namelist())
 
 
 @pytest.fixture
