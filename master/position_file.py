@@ -3,18 +3,23 @@
 from __future__ import annotations
 
 import asyncio
+import json
 from pathlib import Path
 from typing import Final
 
 from google.protobuf import json_format
 
 from mesos_py.base.atomic_files import write_durably
+from mesos_py.config import fields
+from mesos_py.errors import InvalidValue
+from mesos_py.formats import FORMAT_KEY, pop_format
 from mesos_py.telemetry import logs
 from mesos_py.v1.registry_pb2 import Position
 
 log = logs.get("master.identity")
 
 NAME: Final = "cluster.json"
+FORMAT: Final = 1
 
 
 class PositionFile:
@@ -30,12 +35,12 @@ class PositionFile:
         if self._path is None:
             return None
         try:
-            found = json_format.Parse(
-                self._path.read_text(), Position(), ignore_unknown_fields=True
-            )
+            content = fields.json_object(NAME, json.loads(self._path.read_bytes()))
+            pop_format(self._path, content, FORMAT)
+            found = json_format.ParseDict(content, Position(), ignore_unknown_fields=True)
         except FileNotFoundError:
             return None
-        except (OSError, ValueError, json_format.ParseError) as error:
+        except (OSError, ValueError, InvalidValue, json_format.ParseError) as error:
             log.warning("cannot read the cluster's identity", file=str(self._path), error=error)
             return None
         return found if found.cluster_id else None
@@ -56,7 +61,8 @@ class PositionFile:
         written = None
         while written is not self._latest:
             written = self._latest
-            text = json_format.MessageToJson(written, preserving_proto_field_name=True)
+            content = json_format.MessageToDict(written, preserving_proto_field_name=True)
+            text = json.dumps({FORMAT_KEY: FORMAT, **content})
             try:
                 await asyncio.to_thread(write_durably, path, f"{text}\n".encode(), private=True)
             except OSError as error:

@@ -12,11 +12,11 @@ import click
 from click.core import ParameterSource
 
 from master.backup import client, file, offline
+from master.backup.accept import accept
 from master.core.state import registry as keys
 from master.registry.restoring import with_restoration
 from mesos_py.base.human_units import format_size
 from mesos_py.cli import options
-from mesos_py.cli.commands.registry.accept import accept
 from mesos_py.cli.output import printable
 from mesos_py.cli.summaries import SUMMARIES
 from mesos_py.election.zookeeper.url import parse_url

@@ -1,7 +1,7 @@
 """Replace all records of a registry atomically, although ZooKeeper limits a transaction to 1 MB.
 
 The snapshot is first staged in the records `restoring/N`. The record `restoring` then commits the
-restore. Whoever claims the registry next finishes a committed restore, or discards an uncommitted
+restore. The next claim of the registry finishes a committed restore, or discards an uncommitted
 one, before using any record.
 """
 

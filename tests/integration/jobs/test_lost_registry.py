@@ -3,7 +3,7 @@
 import pytest
 from click.testing import CliRunner
 
-from mesos_py.cli.commands.registry.accept import accept
+from master.backup.accept import accept
 from mesos_py.errors import Conflict
 from mesos_py.model.job_requests import content_of, make_request
 from mesos_py.v1.types_pb2 import TASK_RUNNING

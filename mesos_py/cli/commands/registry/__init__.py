@@ -1,1 +1,0 @@
-"""Subcommands of `mesos-py registry` that need only the operator API."""
