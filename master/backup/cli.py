@@ -20,7 +20,7 @@ from mesos_py.cli import options
 from mesos_py.cli.output import printable
 from mesos_py.cli.summaries import SUMMARIES
 from mesos_py.election.zookeeper.url import parse_url
-from mesos_py.errors import MesosPyError, shortened
+from mesos_py.errors import InvalidValue, MesosPyError, shortened
 from mesos_py.v1.security_pb2 import Revision
 
 _file_argument: Final = click.argument(
@@ -69,6 +69,8 @@ def backup(path: Path, force: bool, master: str | None, **where: Any) -> None:
 
     FILE holds secrets and gets mode 0600. Only a verified backup replaces an existing FILE.
     """
+    if str(path) == "-":
+        raise InvalidValue("FILE", "-", "a backup is verified on disk, so it cannot be streamed")
     if (place := _offline_place(**where)) is not None:
         written = offline.backup(place, path)
     else:

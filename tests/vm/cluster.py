@@ -1,7 +1,9 @@
 """The life of a cluster from `setup`. It sets the clock, so `make test-vm-cluster` boots a VM."""
 
+import subprocess
 import sys
 import time
+from pathlib import Path
 
 from tests.kit import vm
 from tests.kit.machines.guide import AGENTS, MASTERS, Guide, until
@@ -14,6 +16,9 @@ def skip_days(days):
 
 
 def test_cluster_survives_expiry_a_long_power_cut_and_the_loss_of_zookeepers_data(tmp_path):
+    # systemd enables the cpu controller, which the machines need, only if a unit uses it.
+    subprocess.run(["systemctl", "set-property", "system.slice", "CPUWeight=100"], check=True)
+    until(lambda: "cpu" in Path("/sys/fs/cgroup/cgroup.subtree_control").read_text().split())
     with Machines(tmp_path, "op", *MASTERS, *AGENTS, "a4") as machines:
         say("installing")
         guide = Guide(machines)

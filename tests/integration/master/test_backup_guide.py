@@ -156,12 +156,16 @@ def test_offline_commands_move_a_registry_to_zookeeper(tmp_path):
     with Cluster(tmp_path) as cluster:
         submit(cluster)
         cluster.master.kill()
+    assert "cannot be streamed" in cluster.cli("registry", "backup", "-").err
     run(cluster, OFFLINE)
     shutil.rmtree(cluster.master.work_dir)
     with Ensemble(tmp_path / "zookeeper", 1) as zookeeper:
-        (tmp_path / "zk").write_text(zookeeper.url("/mesos", "mesos:secret"))
+        cluster.master.work_dir.mkdir()
+        (url := cluster.master.work_dir / "zk-url").write_text(
+            zookeeper.url("/mesos", "mesos:secret")
+        )
         run(cluster, OFFLINE_ZK)
-        run(cluster, f"mesos-py registry backup --zk file://{tmp_path}/zk --work-dir master again")
+        run(cluster, f"mesos-py registry backup --zk file://{url} --work-dir master again")
     summary = json.loads(run(cluster, "mesos-py registry inspect --json again"))
     assert (summary["jobs"], summary["uploads"], summary["role_policies"]) == (2, 1, 1)
 

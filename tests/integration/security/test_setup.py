@@ -82,9 +82,13 @@ def test_setup_can_be_repeated_changed_and_undone(world):
     for content in (*before[0].values(), *before[1].values(), logs):
         assert root_key not in content
         assert token.strip() not in content
-    with pytest.raises(Unavailable, match="exited before it could register"):
+    with pytest.raises(
+        Unavailable, match="exited before it could register.*previous containerizers"
+    ):
         agent.setup("agent", "--set=containerizers=nonsense", WAIT)
-    agent.setup("agent", "--set=containerizers=", "--set=attributes=rack:a", WAIT)
+    assert agent.files() == before[1]
+    until((agent.runtime / "agent.port").exists, LIMIT_S)
+    agent.setup("agent", "--set=attributes=rack:a", WAIT)
     assert b"rack" in world.admin("agents", "--json")
     agent.setup("agent", "--undo", "--force")
     until(lambda: world.connected() == [], LIMIT_S)

@@ -123,7 +123,8 @@ def _install(agent: Daemon, token: JoinToken | None, wait_s: float) -> None:
     if agent.will_start:
         port_file.unlink(missing_ok=True)
     agent.start()
-    agent.wait_until(port_file.exists, "register with a master", wait_s)
+    with agent.verifying():
+        agent.wait_until(port_file.exists, "register with a master", wait_s)
     click.echo(f"The agent {name} is running and has registered.")
     with contextlib.suppress(OSError):
         if not configs.is_loopback(name) and configs.is_loopback(ip := socket.gethostbyname(name)):
@@ -151,7 +152,7 @@ def _obtain(agent: Daemon, token: JoinToken | None, wait_s: float) -> tuple[byte
             hint = "To join again, pass --join with a token from `mesos-py setup token --replace`"
             raise Refused(f"{error.message}. {hint}") from None
     name, pem = agent.settings["hostname"], token.credential.encode()
-    if name in token.master_ids:
+    if name in token.master_ids and time.time() < token.expires_s:
         pem = read(agent.host.etc / "master" / ISSUER_FILE) or pem
     signer, key = certificates.parse_pair("the token", pem, pem), new_key()
     public_key = certificates.parse_key(KEY_FILE, key).public_key()

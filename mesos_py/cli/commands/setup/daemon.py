@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import json
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
@@ -16,7 +16,7 @@ from mesos_py.cli.commands.setup.service import MARK, Service, require_ours, shi
 from mesos_py.config import flags as config
 from mesos_py.config import textfiles
 from mesos_py.config.mesos_compat import MesosCommand
-from mesos_py.errors import Conflict, InvalidValue
+from mesos_py.errors import Conflict, InvalidValue, Unavailable
 from mesos_py.security.flags import POLICY_DIR
 from mesos_py.security.identity import CA_FILE, KEY_FILE
 from mesos_py.security.policy.directory import POLICY_FILES
@@ -52,6 +52,8 @@ class Daemon(Service):
             text = textfiles.read_text("config", source)
             self._stored = textfiles.parse_toml("config", text, source=source).get(kind, {})
         self.settings = dict(self._stored)
+        self._assigned: list[str] = []
+        self._stored_unit = host.read(self.unit_file)
 
     @property
     def work_dir(self) -> Path:
@@ -73,6 +75,7 @@ class Daemon(Service):
                 raise InvalidValue("--set", assignment, "must be FLAG=VALUE")
             if name in (*managed, "security-dir", "hostname"):
                 raise InvalidValue("--set", name, "is managed by `mesos-py setup`")
+            self._assigned.append(name)
             if value or (name not in known and name not in self.settings):
                 self.settings[name] = value
             else:
@@ -147,8 +150,7 @@ class Daemon(Service):
         }
         if writable is not None:
             # The dash lets the daemon start while the directory's file system is away.
-            path = unit_path("--set", writable)
-            replacements["[Service]"] = f"[Service]\nReadWritePaths=-{path}"
+            replacements["[Service]"] = f"[Service]\nReadWritePaths=-{writable}"
         self.write_unit(replacements)
         if writable is not None and not writable.exists():
             self.host.run("install", "-d", "-m", "700", "-o", self.account, str(writable))
@@ -160,6 +162,24 @@ class Daemon(Service):
         audit_log = json.dumps(str(self.work_dir / self.settings["audit-log"]))
         rules = shipped("logrotate").partition("{")[2]
         self.host.write(self._logrotate_file, f"{MARK}\n{audit_log} {{{rules}".encode())
+
+    @contextlib.contextmanager
+    def verifying(self) -> Iterator[None]:
+        """Take back --set if the daemon does not come up, so that a typo cannot leave it down."""
+        try:
+            yield
+        except Unavailable as error:
+            changed = [n for n in self._assigned if self.settings.get(n) != self._stored.get(n)]
+            if not (changed and self._stored and self._stored_unit):
+                hint = "Fix the cause and repeat the command. `--set FLAG=` resets a stored flag"
+                raise Unavailable(f"{error.message}. {hint}") from None
+            self.settings = {n: value for n, value in self.settings.items() if n not in changed}
+            self.settings |= {name: self._stored[name] for name in changed if name in self._stored}
+            self.write(self.config_file, self._config_text().encode())
+            self.write(self.unit_file, self._stored_unit, private=False)
+            self.start()
+            outcome = f"The {self.kind} was restarted with its previous {', '.join(changed)}"
+            raise Unavailable(f"{error.message}. {outcome}") from None
 
     def uninstall(self) -> None:
         """Remove the files of a stopped daemon. Its account and data stay."""

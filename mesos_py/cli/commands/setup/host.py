@@ -21,8 +21,16 @@ import click
 from mesos_py.base.atomic_files import DirectoryLock, write_atomically
 from mesos_py.errors import InvalidValue, Refused, Unavailable
 
-# ProtectHome and PrivateTmp hide these directories from the unprivileged services.
+# The effect of ProtectHome and PrivateTmp in the units.
 _HIDDEN: Final = ("/home", "/root", "/run/user", "/tmp", "/var/tmp")
+
+
+def require_visible(field: str, path: Path) -> None:
+    """Raise InvalidValue for a path that systemd hides from the unprivileged services."""
+    for hidden in _HIDDEN:
+        if path.is_relative_to(hidden) or path.resolve().is_relative_to(hidden):
+            reason = f"is under {hidden}, which services cannot see; put it under /opt or /srv"
+            raise InvalidValue(field, str(path.resolve()), reason)
 
 
 class Host:
@@ -115,10 +123,7 @@ class Host:
     def require_public(self, field: str, path: Path) -> None:
         """Raise InvalidValue unless an unprivileged service can read the file."""
         real = path.resolve()
-        for hidden in _HIDDEN:
-            if real.is_relative_to(hidden) or path.is_relative_to(hidden):
-                reason = f"is under {hidden}, which services cannot read; install it under /opt"
-                raise InvalidValue(field, str(real), reason)
+        require_visible(field, path)
         for each in (real, *real.parents):
             if not each.stat().st_mode & (stat.S_IXOTH if each.is_dir() else stat.S_IROTH):
                 reason = "is closed to other users; run chmod -R o+rX on the installation"

@@ -16,8 +16,9 @@ import click
 import psutil
 
 from mesos_py.cli.commands.setup.daemon import HTTP_PORT, ISSUER_FILE, Daemon, listen_ip, new_key
-from mesos_py.cli.commands.setup.host import Host, pass_host
+from mesos_py.cli.commands.setup.host import Host, pass_host, require_visible
 from mesos_py.cli.commands.setup.options import daemon_options, read_token, refuse_with_undo
+from mesos_py.cli.commands.setup.service import unit_path
 from mesos_py.cli.commands.setup.zookeeper import ZooKeeper, client_url, probe
 from mesos_py.election.zookeeper.members import State
 from mesos_py.errors import Conflict, InvalidValue, Refused
@@ -84,7 +85,8 @@ def command(
             zookeeper.start()
         master.start()
         if not dry_run:
-            _verify(master, zookeeper, token, wait_s)
+            with master.verifying():
+                _verify(master, zookeeper, token, wait_s)
 
 
 def _choose_token(master: Daemon, given: JoinToken | None) -> JoinToken:
@@ -124,6 +126,14 @@ def _configure(master: Daemon, token: JoinToken, assignments: Sequence[str]) -> 
     if token.zookeeper_ca:
         master.settings["zk"] = f"file://{master.directory / 'zk-url'}"
     master.check()
+    if (backups := _outside_backups(master)) is not None:
+        require_visible("backup-dir", Path(unit_path("backup-dir", backups)))
+
+
+def _outside_backups(master: Daemon) -> Path | None:
+    """Return the directory of the backups, unless it is inside the work directory."""
+    backups = Path(master.work_dir, master.settings["backup-dir"]).resolve()
+    return None if backups.is_relative_to(master.work_dir.resolve()) else backups
 
 
 def _own_ip(name: str) -> str:
@@ -150,8 +160,7 @@ def _own_ip(name: str) -> str:
 
 def _install(master: Daemon, token: JoinToken) -> None:
     host, directory = master.host, master.directory
-    backups = master.work_dir / master.settings["backup-dir"]
-    master.install(writable=None if backups.is_relative_to(master.work_dir) else backups)
+    master.install(writable=_outside_backups(master))
     host.write(directory / _TOKEN_FILE, f"{token.encode()}\n".encode(), "root")
     master.write(directory / CA_FILE, token.ca.encode())
     has_same_issuer = host.read(directory / ISSUER_FILE) == token.credential.encode()

@@ -18,6 +18,8 @@ from mesos_py.errors import Conflict, InvalidValue, Unavailable
 MARK: Final = "# Written by `mesos-py setup`."
 _POLL_S: Final = 0.5
 _MAX_RESTARTS: Final = 3
+# systemd logs these lines for each task that outlives the agent.
+_TASK_NOTICE: Final = re.compile("remains running|left-over process|indicates unclean termination")
 
 
 def shipped(name: str) -> str:
@@ -117,12 +119,10 @@ class Service:
             else:
                 time.sleep(_POLL_S)
                 continue
-            log = self.host.execute("journalctl", "--unit", self.name, "-n", "15", "-o", "cat")
-            click.echo(log.stdout, err=True)
-            raise Unavailable(
-                f"{self.name} {problem}; its log is above. Fix the cause and repeat the command, "
-                "or remove the service with --undo"
-            )
+            log = self.host.execute("journalctl", "--unit", self.name, "-n", "1000", "-o", "cat")
+            lines = [each for each in log.stdout.splitlines() if not _TASK_NOTICE.search(each)]
+            click.echo("\n".join(lines[-15:]), err=True)
+            raise Unavailable(f"{self.name} {problem}; its log is above")
 
     def stop(self) -> None:
         """Stop and disable the service, if it is installed."""

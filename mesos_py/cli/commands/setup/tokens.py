@@ -58,9 +58,8 @@ def cluster(directory: Path, masters: tuple[str, ...], validity_s: float, dry_ru
         _write(directory, host, created.master_token(host, lifetime))
     _write(directory, _AGENTS, created.agent_token(lifetime))
     if exists and before != master_ids:
-        click.echo(
-            "\nThe masters changed. When they run, run `mesos-py setup agent` on each agent."
-        )
+        click.echo("\nGive each new master the same --set options that the others have.")
+        click.echo("When the masters run, run `mesos-py setup agent` on each agent.")
     click.echo(f"\nAct as admin: export MESOS_PY_IDENTITY={quoted(directory.absolute() / ADMIN)}")
 
 

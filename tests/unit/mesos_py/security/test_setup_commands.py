@@ -79,6 +79,7 @@ def test_repeated_setup_repairs_files_and_keeps_the_operators_flags(host):
         ((*JOIN, "--set=offer-timeout=soon"), "offer-timeout: 'soon'"),
         ((*JOIN, "--set=zk=zk://x/y"), "is managed by"),
         ((*JOIN, "--set=port"), "must be FLAG=VALUE"),
+        ((*JOIN, "--set=backup-dir=/var/tmp/b"), "services cannot see"),
         ((*JOIN, "--undo"), "cannot be combined with --join"),
         (("master",), "--join.*is required"),
         (("master", "--join=prod/agents.token"), "is the token of agents"),
@@ -141,7 +142,7 @@ def test_masters_keep_their_server_ids_when_one_is_replaced():
 
 
 def test_installation_in_a_home_directory_is_refused():
-    with pytest.raises(InvalidValue, match="install it under /opt"):
+    with pytest.raises(InvalidValue, match="put it under /opt"):
         Host().require_public("installation", Host().root / "home/ann/venv/bin/mesos-py")
 
 
