@@ -41,6 +41,7 @@ def test_doctor_reports_zookeeper_faults_and_an_absent_standby(tmp_path):
         with SecureCluster(directory, zk=url, zk_session_timeout="30s") as cluster:
             until(lambda: "elected" in cluster.master.log)
             flags = cluster.master.flags | {"port": "0", "http_port_file": str(directory / "http")}
+            flags["allocator"] = "lottery"
             cluster.masters.append(second := Daemon("master", "second", directory, flags))
             name = f"master {LOOPBACK}:{second.start().port}"
 
@@ -54,6 +55,7 @@ def test_doctor_reports_zookeeper_faults_and_an_absent_standby(tmp_path):
                 cluster.address,
                 (f"zookeeper {down}", "problem", "does not answer"),
                 (f"zookeeper {up}", "warning", "expires in 20.0 days"),
+                (name, "warning", "--allocator is 'lottery'"),
                 (name, "problem", "its identity for ZooKeeper expires in 3.0 days"),
             )
             # The standby's flags say port 0, so only the election has its HTTP port.

@@ -54,6 +54,7 @@ _HEALTH_FIXES: Final = {
     "launches": "Find the cause of the failed launches in the agent's log.",
     "script": "Correct what the agent's --health-script reports.",
 }
+_SHARING_FLAGS: Final = ("allocator", "revocation", "weights", "usage_half_life")
 _WITHOUT_HEALTH: Final = frozenset({"0.1.0", "0.2.0"})
 _CLUSTER_CHECKS: Final = (
     *("reachability", "health", "clock", "certificate", "version"),
@@ -132,6 +133,12 @@ def _master(master: Master, leader: Master, now_s: float) -> Iterator[tuple[str,
     if master is not leader:
         yield "clock", _clock(probe.clock, leader.probe.clock)
         yield "version", _version(master.version, leader.version)
+        for name in _SHARING_FLAGS:
+            own, wanted = master.flags.get(name), leader.flags.get(name)
+            if None not in (own, wanted) and own != wanted:
+                text = f"--{name.replace('_', '-')} is {own!r}, but {wanted!r} on the leader"
+                fix = "Give all masters the same value, or a failover changes the shares."
+                yield "settings", Verdict(WARNING, text, fix)
     yield "policy", _master_policy(metrics, leader.probe.metrics)
     yield from _process(probe, now_s)
     yield from registry.of_master(master, now_s)

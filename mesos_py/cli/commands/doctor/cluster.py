@@ -113,7 +113,8 @@ class Survey:
             with self._connect(str(address)) as client:
                 version = client.version().version
                 state = client.execute(op.Call(type=op.Call.GET_MASTER)).get_master
-                port = _http_port(client, address, state)
+                flags = _flags(client)
+                port = _http_port(flags, address, state)
         except MesosPyError as error:
             return Master(
                 name, self._prober.diagnose(address), error=error.message, address=address
@@ -121,7 +122,7 @@ class Survey:
         probe = Probe.missing(_NO_PORT)
         if port:
             probe = self._prober.probe("master", Address(address.host, port))
-        return Master(name, probe, version, state.leading, address=address)
+        return Master(name, probe, version, state.leading, address=address, flags=flags)
 
     def _inspect_agents(
         self,
@@ -164,18 +165,22 @@ class Survey:
         }
 
 
-def _http_port(client: OperatorClient, address: Address, state: op.Response.GetMaster) -> int:
+def _flags(client: OperatorClient) -> dict[str, str]:
+    with contextlib.suppress(Refused):
+        listed = client.execute(op.Call(type=op.Call.GET_FLAGS)).get_flags.flags
+        return {each.name: each.value for each in listed}
+    return {}
+
+
+def _http_port(flags: dict[str, str], address: Address, state: op.Response.GetMaster) -> int:
     """Return a master's HTTP port, or 0 if it is unknown."""
     if state.leading:
         return state.master_info.address.port
     if isinstance(address, MasterAddress) and address.http is not None:
         return address.http.port
-    with contextlib.suppress(Refused):
-        listed = client.execute(op.Call(type=op.Call.GET_FLAGS)).get_flags.flags
-        flags = {each.name: each.value for each in listed}
-        for name in ("advertise_http_port", "http_port"):
-            if flags.get(name, "").isdecimal():
-                return int(flags[name])
+    for name in ("advertise_http_port", "http_port"):
+        if flags.get(name, "").isdecimal():
+            return int(flags[name])
     return 0
 
 

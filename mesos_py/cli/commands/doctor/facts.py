@@ -72,6 +72,8 @@ class Master:
     address: Address | None = None
     # Whether the master is known only because another one remembers it.
     remembered: bool = False
+    # Empty unless the caller may view the flags.
+    flags: Mapping[str, str] = field(default_factory=dict)
 
     @property
     def addresses(self) -> set[Address]:
