@@ -25,6 +25,8 @@ def accept(client: OperatorClient) -> None:
 
     if suspicion := client.execute(Call(type=Call.ACCEPT_REGISTRY)).accept_registry.suspicion:
         click.echo(f"accepted the registry, which was suspect: {printable(suspicion)}")
-        click.echo("apply the current job files; `mesos-py job status` lists tasks without a job")
+        click.echo("apply the current job files of services, schedules and pipelines")
+        click.echo("applying a one-off batch job that the registry lost runs it again from index 0")
+        click.echo("`mesos-py job status` lists held runs and tasks without a job")
     else:
         click.echo("the registry is not suspect; nothing changed")

@@ -195,6 +195,15 @@ _ENDPOINTS: Final = (
 )
 
 
+def _orphan_remedy(orphans: Sequence[Row]) -> str:
+    remedies = []
+    if names := ", ".join(sorted({each["service"] for each in orphans if "service" in each})):
+        remedies.append(f"apply the job file of {shortened(names, 200)} to adopt the instances")
+    if any("batch_job" in each for each in orphans):
+        remedies.append("let batch tasks finish")
+    return ", or ".join([*remedies, "use `mesos-py kill TASK`"])
+
+
 def show_jobs(reply: Json) -> None:
     """Print the list of jobs, and warn of orphans."""
     if reply["jobs"]:
@@ -208,7 +217,7 @@ def show_jobs(reply: Json) -> None:
         if "warning" in job:
             say(f"warning: {job['name']}: {job['warning']}")
     if orphans := reply["orphans"]:
-        say(f"warning: no job owns {counted(len(orphans), 'task')}; use `mesos-py kill TASK`")
+        say(f"warning: no job owns {counted(len(orphans), 'task')}; {_orphan_remedy(orphans)}")
         for each in orphans[:_MAX_ORPHANS]:
             say(f"orphan: {each['task_id']} on agent {each['agent_id']}")
         if len(orphans) > _MAX_ORPHANS:

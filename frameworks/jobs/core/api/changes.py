@@ -68,7 +68,7 @@ def install(
     old = job.current if job.versions else None
     resumes = job.stopped and resume
     runs_now = cause == "apply" and starts_run(job, version)
-    warnings = consequences(job, version, may_run=cause == "apply")
+    warnings = consequences(s, job, version, may_run=cause == "apply")
     if is_new := not is_current(job, version):
         count = len(job.versions)
         versions.add(s, job, version, cause, caller.principal)
@@ -143,7 +143,7 @@ def starts_run(job: Job, new: Version) -> bool:
     )
 
 
-def consequences(job: Job, new: Version, *, may_run: bool = True) -> list[str]:
+def consequences(s: State, job: Job, new: Version, *, may_run: bool = True) -> list[str]:
     """Return warnings about what installing a version costs, and about what it does not reach.
 
     Only with `may_run` does the version start or stop runs.
@@ -166,7 +166,7 @@ def consequences(job: Job, new: Version, *, may_run: bool = True) -> list[str]:
     is_idle = job.type == BATCH and not (job.active_runs or new.spec.schedule or new.spec.after)
     if is_idle and not (new.spec.paused or (may_run and starts_run(job, new))):
         warnings.append("this version starts no run; `job start` starts one")
-    return warnings + effects.delays(job, new, ending)
+    return warnings + effects.delays(s, job, new, ending)
 
 
 def _install_batch(

@@ -8,6 +8,7 @@ from typing import Final
 from frameworks.jobs.core.control import stuck
 from frameworks.jobs.core.spec.job import BATCH
 from frameworks.jobs.core.state.records import Job, Run, Version
+from frameworks.jobs.core.state.state import State
 
 # The fields that a task keeps from its launch, and their attributes in `JobSpec`.
 _FIXED_AT_LAUNCH: Final = {
@@ -30,20 +31,20 @@ def continues_with(job: Job, run: Run, new: Version) -> bool:
     )
 
 
-def _fate(job: Job, run: Run, new: Version) -> str:
-    if stuck.is_renewed_by(job, run, new):
+def _fate(s: State, job: Job, run: Run, new: Version) -> str:
+    if stuck.is_renewed_by(s, job, run, new):
         return f"run {run.number} has no task, so it starts again with this version"
     return f"run {run.number} continues with version {run.version}; the next run uses this version"
 
 
-def delays(job: Job, new: Version, ending: Collection[Run]) -> list[str]:
+def delays(s: State, job: Job, new: Version, ending: Collection[Run]) -> list[str]:
     """Return warnings about the work that a new version leaves as it is.
 
     `ending` holds the runs that the version stops.
     """
     runs = [run for run in job.active_runs if run not in ending]
     behind = [run for run in runs if not continues_with(job, run, new)]
-    warnings = [_fate(job, run, new) for run in behind]
+    warnings = [_fate(s, job, run, new) for run in behind]
     if any(job.has_tasks(run) for run in runs):
         warnings += [each.reason for each in stuck.advice(job)]
     if runs and new.spec.paused and not job.spec.paused:

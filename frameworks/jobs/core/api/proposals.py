@@ -8,7 +8,7 @@ from typing import Any, Final, NamedTuple
 
 from frameworks.jobs.core.api import access, changes, definitions
 from frameworks.jobs.core.control import rights, service_ports
-from frameworks.jobs.core.placement import adoption
+from frameworks.jobs.core.placement import adoption, repeats
 from frameworks.jobs.core.scheduler import JobScheduler
 from frameworks.jobs.core.spec import JobSpec
 from frameworks.jobs.core.state.records import Job, Version
@@ -95,6 +95,9 @@ def install(
     """Make a checked version the current one."""
     job, version, warnings, _ = proposal
     s.jobs[job.name] = job
+    last_run = job.last_run
     outcome = changes.install(s, caller, job, version, cause, resume=resume)
     outcome.warnings += warnings
+    if job.last_run is not last_run:
+        outcome.warnings += repeats.hold_applied(s, job)
     return outcome

@@ -17,6 +17,7 @@ from frameworks.jobs.core.api import (
 )
 from frameworks.jobs.core.api.changes import Outcome
 from frameworks.jobs.core.api.views import Json
+from frameworks.jobs.core.placement import adoption
 from frameworks.jobs.core.scheduler import JobScheduler
 from frameworks.jobs.core.spec import submissions
 from frameworks.jobs.core.state import store
@@ -99,10 +100,16 @@ def _number(text: str) -> object:
 
 
 def _list(s: State, caller: Caller) -> Json:
+    hints = {
+        task_id: {"batch_job" if orphan.run else "service": name}
+        for name, orphans in s.rewind.orphans.items()
+        for task_id, orphan in orphans.items()
+    }
     return {
         "jobs": [views.summary(s, job) for job in access.visible_jobs(s, caller)],
         "orphans": [
             {"task_id": task_id, "framework_id": framework.id, "agent_id": agent_id}
+            | hints.get(task_id, {})
             for framework in s.frameworks.values()
             if access.may_view(caller, framework.account.user)
             for task_id, agent_id in framework.orphans.items()
@@ -158,12 +165,15 @@ def _apply(scheduler: JobScheduler, caller: Caller, body: Json) -> Json:
     }
     if is_dry:
         count, reason = dry_run.unplaced(s, job, version)
-        warnings += changes.consequences(job, version) + dry_run.unknown_attributes(s, version)
+        warnings += changes.consequences(s, job, version) + dry_run.unknown_attributes(s, version)
         run = max(job.runs, default=0) + 1 if changes.starts_run(job, version) else None
         outcome = Outcome(is_new or job.stopped or run is not None, run, warnings)
         reply = _reply(job, max(job.versions, default=0) + is_new, outcome)
         return reply | details | {"unplaced": count, "unplaced_reason": reason}
-    return _finish(s, caller, job, "apply", body, proposals.install(s, caller, proposal)) | details
+    reply = _finish(s, caller, job, "apply", body, proposals.install(s, caller, proposal))
+    # This takes a write per instance, so it follows the atomic write of the apply.
+    reply["warnings"] += adoption.confirm(s, job)
+    return reply | details
 
 
 def _check_state(job: Job, body: Json, *, allow_deleting: bool = False) -> None:

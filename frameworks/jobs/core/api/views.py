@@ -8,7 +8,7 @@ from typing import Any, TypeAlias
 
 from frameworks.jobs.core.api import definitions, waits
 from frameworks.jobs.core.control import attempts, triggers
-from frameworks.jobs.core.placement import adoption
+from frameworks.jobs.core.placement import adoption, repeats
 from frameworks.jobs.core.spec.job import BATCH
 from frameworks.jobs.core.state.records import Attempt, Job, Run, Update, Version
 from frameworks.jobs.core.state.state import State
@@ -49,8 +49,12 @@ def summary(s: State, job: Job) -> Json:
         "last_success_time": job.last_success_s,
         "failures": job.totals.get("failures", 0),
         **{f"{each}_runs": job.totals.get(each, 0) for each in ("failed", "missed", "skipped")},
-        **({"warning": text} if s.rewind.id and (text := adoption.describe(job)) else {}),
+        **({"warning": text} if s.rewind.id and (text := _warning(s, job)) else {}),
     }
+
+
+def _warning(s: State, job: Job) -> str:
+    return repeats.describe(s, job) if job.type == BATCH else adoption.describe(job)
 
 
 def status(s: State, job: Job, limit: int) -> Json:

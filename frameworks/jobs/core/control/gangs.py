@@ -14,9 +14,10 @@ from typing import Final
 
 from frameworks.jobs.core.control import attempts
 from frameworks.jobs.core.state.records import Attempt, Job, Run, Slot, Wait, Want
+from frameworks.jobs.core.state.rewind import UNKNOWN_RESULT
 from frameworks.jobs.core.state.state import State
 from mesos_py.base.local_hosts import agent_name
-from mesos_py.model.task_states import TASK_FINISHED, TASK_UNREACHABLE
+from mesos_py.model.task_states import TASK_FINISHED, TASK_GONE, TASK_UNREACHABLE
 from mesos_py.scheduler.gang_verdict import Verdict, new_verdict
 from mesos_py.scheduler.outcomes import is_fault
 from mesos_py.v1.types_pb2 import TaskStatus
@@ -55,6 +56,8 @@ def on_end(s: State, job: Job, run: Run, attempt: Attempt, status: TaskStatus) -
         run.succeeded, run.message = run.instances, ""
     else:
         run.culprit, run.message = attempt.index, f"index {attempt.index}: {attempt.message}"
+        if status.state == TASK_GONE and s.rewind.holds(job.id, run.number):
+            run.message = UNKNOWN_RESULT
         run.not_before_s = s.now.wall_s + retry.delay_s if retry and retry.delay_s else 0.0
         if is_fault(status):
             job.suspects[attempt.agent_id] = s.now_s

@@ -8,8 +8,9 @@ from typing import Final
 from frameworks.jobs.core.control import attempts, dependents, gangs, parents
 from frameworks.jobs.core.state.pace import MAX_CLAIMS
 from frameworks.jobs.core.state.records import Attempt, Job, Run, Slot, Wait, Want
+from frameworks.jobs.core.state.rewind import UNKNOWN_RESULT
 from frameworks.jobs.core.state.state import State
-from mesos_py.model.task_states import TASK_FINISHED
+from mesos_py.model.task_states import TASK_FINISHED, TASK_GONE
 from mesos_py.resources import ranges
 from mesos_py.scheduler.outcomes import is_maintenance
 from mesos_py.v1.types_pb2 import TaskStatus
@@ -204,6 +205,8 @@ def on_end(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> None:
         attempts.retry(s, job, attempt, again.failures, again.delay_s)
         return
     else:
+        if status.state == TASK_GONE and s.rewind.holds(job.id, run.number):
+            run.message = run.message or UNKNOWN_RESULT
         _fail_index(run, attempt)
         s.count(job, "failures", not is_maintenance(status))
     run.progress_s = s.now_s

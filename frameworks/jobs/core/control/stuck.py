@@ -10,6 +10,7 @@ from typing import Final
 
 from frameworks.jobs.core.control import runs
 from frameworks.jobs.core.state.records import Job, Run, Version, Wait
+from frameworks.jobs.core.state.rewind import UNKNOWN_RESULT
 from frameworks.jobs.core.state.state import State
 
 # How long finished indices are worth waiting for on a busy cluster, however short the period is.
@@ -21,19 +22,21 @@ def _is_outdated(job: Job, run: Run, version: Version) -> bool:
     return (own.revision, run.instances) != (version.revision, version.spec.instances)
 
 
-def is_renewed_by(job: Job, run: Run, version: Version) -> bool:
+def is_renewed_by(s: State, job: Job, run: Run, version: Version) -> bool:
     """Return whether a run of an older version starts again with this one, which loses no work."""
     # Applying a job without a trigger replaces its runs at once, and a paused job starts none.
     spec = version.spec
     if spec.paused or not (spec.schedule or spec.after):
         return False
+    if s.rewind.holds(job.id, run.number):
+        return False  # The run may have finished since the registry was saved.
     return _is_outdated(job, run, version) and not (run.succeeded or job.has_tasks(run))
 
 
 def renew_outdated(s: State, job: Job) -> None:
     """Start the runs of older versions again with the current one, unless that loses work."""
     for run in job.active_runs:
-        if is_renewed_by(job, run, job.current):
+        if is_renewed_by(s, job, run, job.current):
             runs.end(s, job, run, "stopped", f"replaced by version {job.current.number}")
             new = runs.start(s, job, "apply", run.scheduled_s)
             new.env, new.queued_s = run.env, run.queued_s or run.start_s
@@ -56,7 +59,10 @@ def is_stuck(s: State, job: Job, run: Run, period_s: float) -> bool:
 
 
 def give_way(s: State, job: Job, run: Run) -> float:
-    """Fail a run in favour of the next one, and return its place in the owner's queue."""
+    """End a run in favour of the next one, and return its place in the owner's queue."""
+    if s.rewind.holds(job.id, run.number):
+        runs.end(s, job, run, "stopped", UNKNOWN_RESULT)
+        return run.queued_s or run.start_s
     failures = (each.message for each in job.retries.values() if each.run == run.number)
     cause = run.message or next(filter(None, failures), "")
     message = "had no running task when the next run was due"

@@ -15,11 +15,12 @@ from typing import Final
 
 from frameworks.jobs.core.control import attempts, runs, scaling, updates
 from frameworks.jobs.core.spec.job import BATCH, SYSTEM
-from frameworks.jobs.core.state.records import Account, Attempt, Job, Retry, Version
+from frameworks.jobs.core.state.records import Account, Attempt, Job, Retry, Run, Version
 from frameworks.jobs.core.state.rewind import PORTS_LABEL, REVISION_LABEL, UNKNOWN_VERSION, Orphan
 from frameworks.jobs.core.state.state import State
 from mesos_py.model.job_requests import JOB_LABEL
 from mesos_py.model.task_states import TASK_RUNNING, is_terminal
+from mesos_py.model.task_units import GANG_LABEL
 from mesos_py.v1.jobs_pb2 import Input
 from mesos_py.v1.types_pb2 import FrameworkInfo
 
@@ -52,6 +53,7 @@ def on_reported(s: State, reported: Input.Reported) -> None:
 
 def _parse(reported: Input.Reported, parts: re.Match[str], labels: dict[str, str]) -> Orphan:
     task, revision = reported.task, labels.get(REVISION_LABEL, "")[:12]
+    restarts = labels.get(GANG_LABEL, "").rpartition(".")[2][:12]
     spans = (span for each in task.resources if each.name == "ports" for span in each.ranges.range)
     ports = (port for span in spans for port in range(span.begin, span.end + 1))
     healthy = next((each.healthy for each in task.statuses if each.HasField("healthy")), None)
@@ -64,6 +66,7 @@ def _parse(reported: Input.Reported, parts: re.Match[str], labels: dict[str, str
         run=int(parts[2]),
         instance=int(parts[3]),
         revision=int(revision) if revision.isdecimal() else 0,
+        gang_restarts=int(restarts) if restarts.isdecimal() else 0,
         start_s=task.launched_time,
         ports=sorted(itertools.islice(ports, _MAX_PORTS)),
         named_ports={k: int(v) for k, v in _NAMED_PORT.findall(labels.get(PORTS_LABEL, ""))},
@@ -105,9 +108,12 @@ def adopt(s: State, job: Job) -> None:
     stored: dict[tuple[int, int], list[Attempt]] = defaultdict(list)
     for each in job.attempts.values():
         stored[each.run, each.index].append(each)
-    count = 0
+    members = {
+        each.task_id: each for run in job.active_runs for each in _revive_gang(s, job, run, orphans)
+    }
+    convert, count = _as_batch_task if job.type == BATCH else _as_instance, 0
     for orphan in sorted(orphans, key=lambda each: (each.instance, each.start_s)):
-        attempt = (_as_batch_task if job.type == BATCH else _as_instance)(s, job, orphan)
+        attempt = members.get(orphan.task_id) or convert(s, job, orphan)
         if attempt is not None:
             _add(s, job, attempt, stored.pop((attempt.run, attempt.index), []))
             count += 1
@@ -212,6 +218,26 @@ def _follow_promotion(s: State, job: Job) -> None:
         updates.enter(s, job, "rolling", "its instances were already running")
 
 
+def confirm(s: State, job: Job) -> list[str]:
+    """Take an applied job file as the definition of the adopted instances, and return warnings."""
+    if job.type == BATCH or not s.rewind.id or s.rewind.hold:
+        return []
+    adopt(s, job)
+    count = 0
+    for each in job.attempts.values():
+        if each.version == UNKNOWN_VERSION and each.revision == job.current.revision:
+            each.version, count = job.current.number, count + 1
+            s.save(job, each)
+            s.journal.seal()
+    if not count:
+        return []
+    s.wake(job)
+    return [
+        f"the adopted instances now count as version {job.current.number}; if they were started "
+        f"from another job file, replace them with `mesos-py job restart {job.name}`"
+    ]
+
+
 def describe(job: Job) -> str:
     """Return a warning if adopted instances may run another definition, or an empty string."""
     if not (count := sum(each.version == UNKNOWN_VERSION for each in job.attempts.values())):
@@ -223,6 +249,26 @@ def describe(job: Job) -> str:
 
 
 # --- Batch jobs ----------------------------------------------------------------------------------
+
+
+def _revive_gang(s: State, job: Job, run: Run, orphans: list[Orphan]) -> list[Attempt]:
+    """Mark a gang as intact if all members of one launch are running, and return the new ones."""
+    version = job.versions[run.version]
+    if not version.spec.task.gang:
+        return []
+    own = (each for each in orphans if (each.job_id, each.run) == (job.id, run.number))
+    new = [each for each in own if each.start_s >= run.start_s]
+    # A crash of the scheduler can interrupt an adoption, so some members may be stored already.
+    known = [a for a in job.attempts.values() if a.run == run.number and _is_alive(s, a)]
+    launches = {each.gang_restarts for each in new} | {run.restarts for _ in known}
+    indices = sorted([each.instance for each in new] + [each.index for each in known])
+    is_whole = len(launches) == 1 and indices == list(range(run.instances))
+    if not (new and is_whole) or any(each.stopping for each in known):
+        return []
+    run.next_index, run.restarts = run.instances, launches.pop()
+    run.succeeded, run.verdict, run.message = 0, "", ""
+    s.save(job, run)
+    return [_attempt(each, version, each.instance) for each in new]
 
 
 def _as_batch_task(s: State, job: Job, orphan: Orphan) -> Attempt | None:

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import Final
 
-from frameworks.jobs.core.control import schedules
+from frameworks.jobs.core.control import nights, runs, schedules
+from frameworks.jobs.core.control.dependencies import find_parent
 from frameworks.jobs.core.placement import adoption
 from frameworks.jobs.core.spec.job import BATCH
 from frameworks.jobs.core.state.records import Job, Run, Wait
-from frameworks.jobs.core.state.rewind import HELD, REWIND_KEY
+from frameworks.jobs.core.state.rewind import HELD, REWIND_KEY, UNKNOWN_RESULT
 from frameworks.jobs.core.state.state import State
 from mesos_py.v1.registry_pb2 import Restoration
 
@@ -27,19 +29,41 @@ def on_rewind(s: State, rewind: Restoration) -> None:
     time_s = rewind.restore_time.nanoseconds / 1e9
     for job in s.jobs.values():
         if (next_s := schedules.next_time_s(job)) is not None and next_s <= time_s:
-            job.scheduled_until_s = time_s
-            s.log(job, "the registry was restored or accepted; earlier scheduled times do not run")
+            _pass_over_times(s, job, time_s)
         if rewind.resume_runs:
             release(s, job)
         elif active := job.active_runs:
-            s.rewind.held_runs[job.id] = active[-1].number
-            s.journal.put(HELD + job.id, active[-1].number)
+            _hold(s, job, active[-1])
         s.journal.seal()
         s.wake(job)
     # Written last, so that a restart repeats an incomplete pass.
     s.rewind.id = rewind.id
     s.journal.put(REWIND_KEY, rewind.id)
     s.journal.seal()
+
+
+def _pass_over_times(s: State, job: Job, until_s: float) -> None:
+    """Record the scheduled times that may have run since the registry was saved."""
+    assert job.spec.schedule is not None
+    count, last_s = job.spec.schedule.times.due(job.scheduled_until_s, until_s, job.schedule_set_s)
+    # `due` stops counting early in a long gap.
+    last_s = nights.last_time_s(job, until_s) or last_s
+    runs.pass_over(s, job, "missed", last_s, UNKNOWN_RESULT, count)
+    job.scheduled_until_s = until_s
+    s.log(job, "the registry was restored or accepted; earlier scheduled times do not run")
+
+
+def _hold(s: State, job: Job, last: Run) -> None:
+    s.rewind.held_runs[job.id] = last.number
+    s.journal.put(HELD + job.id, last.number)
+
+
+def hold_applied(s: State, job: Job) -> list[str]:
+    """Hold the run that an apply has started if orphans show an earlier run. Return warnings."""
+    if not adoption.orphans_of(s, job):
+        return []
+    _hold(s, job, run := job.active_runs[-1])
+    return [f"run {run.number} is held, because its work {_HELD}"]
 
 
 def held_runs(s: State, job: Job) -> list[Run]:
@@ -54,13 +78,20 @@ def release(s: State, job: Job) -> None:
         s.journal.put(HELD + job.id, None)
 
 
+def _is_accounted_for(job: Job, run: Run) -> bool:
+    """Return whether every index without a result is running, so that no result was lost."""
+    own = (each for each in job.attempts.values() if each.run == run.number and each.confirmed)
+    running = {each.index for each in own if not (each.lost_s or each.stopping or each.dying)}
+    return run.succeeded + run.failed + len(running) == run.instances
+
+
 def withhold(s: State, job: Job) -> None:
     """Turn the wants that could repeat work into waits."""
     if job.type != BATCH or not s.rewind.id:
         return
-    if not (held := held_runs(s, job)):
+    if all(_is_accounted_for(job, run) for run in held_runs(s, job)):
         release(s, job)
-    orphans = adoption.orphans_of(s, job)
+    held, orphans = held_runs(s, job), adoption.orphans_of(s, job)
     for want in [each for each in job.wants if orphans or each.run in held]:
         assert want.run is not None
         reason = _HELD
@@ -72,4 +103,48 @@ def withhold(s: State, job: Job) -> None:
         job.wants.remove(want)
         indices = [(slot.instance, slot.instance) for slot in want.slots]
         more = [(want.more[0], want.more[-1])] if want.more else []
-        job.waits.append(Wait(want.run.number, indices + more, reason))
+        # The run's other indices wait for the same reason, and not for `parallel`.
+        number = want.run.number
+        job.waits = [w._replace(reason=reason) if w.run == number else w for w in job.waits]
+        job.waits.append(Wait(number, indices + more, reason))
+
+
+def describe(s: State, job: Job) -> str:
+    """Return a warning about the results that a batch job has lost, or an empty string."""
+    # Until the agents have reported, a held run may still turn out to need no `job start`.
+    return "" if s.rewind.hold else "; ".join(_warnings(s, job))
+
+
+def _warnings(s: State, job: Job) -> Iterator[str]:
+    start = f"mesos-py job start {job.name}"
+    if held := held_runs(s, job):
+        yield (
+            f"no task starts in run {', '.join(str(run.number) for run in held)}, because work may "
+            f"have run since the registry was saved; `{start}` continues and may repeat that work, "
+            f"and `mesos-py job stop {job.name}` stops the job"
+        )
+    if orphans := adoption.orphans_of(s, job):
+        yield (
+            f"task {orphans[0].task_id} is newer than the registry, so its result will not be "
+            "recorded; check its output, and then start any dependent jobs with `job start`"
+        )
+    if job.stopped:
+        return
+    if lost := _lost_result(job):
+        remedy = f"if its work was not done, use `{start} --repeat {lost.number}`"
+        yield f"run {lost.number}: {UNKNOWN_RESULT}; {remedy}"
+    started_s = job.last_run.start_s if job.last_run else 0.0
+    for name in job.spec.after:
+        parent = find_parent(s, job.current, name)
+        if parent and (lost := _lost_result(parent)) and started_s < (lost.end_s or 0.0):
+            time = nights.time_text(lost.scheduled_s or lost.start_s)
+            yield (
+                f"after: job {name!r}, run {lost.number}: {UNKNOWN_RESULT}; if that run succeeded "
+                f"and this job has not followed, use `{start} --scheduled-time {time}`"
+            )
+
+
+def _lost_result(job: Job) -> Run | None:
+    """Return the job's latest run if it has ended with an unknown result."""
+    run = next(reversed(job.runs.values()), None)
+    return run if run and run.end_s and run.message == UNKNOWN_RESULT else None

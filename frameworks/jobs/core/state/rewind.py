@@ -15,6 +15,8 @@ REVISION_LABEL: Final = "mesos_py.job_revision"
 PORTS_LABEL: Final = "mesos_py.job_ports"
 # The `Attempt.version` of an adopted instance that may run another definition than its job has.
 UNKNOWN_VERSION: Final = 0
+# The `Run.message` of a run or a scheduled time whose result the rewind has lost.
+UNKNOWN_RESULT: Final = "the result is unknown, because the registry was restored or accepted"
 
 
 class Orphan(NamedTuple):
@@ -28,6 +30,7 @@ class Orphan(NamedTuple):
     run: int
     instance: int
     revision: int
+    gang_restarts: int
     start_s: float
     ports: list[int]
     named_ports: dict[str, int]
@@ -56,3 +59,7 @@ class Rewind:
         }
         self.orphans: dict[str, dict[str, Orphan]] = {}
         self.alive: set[str] = set()
+
+    def holds(self, job_id: str, run: int) -> bool:
+        """Return whether an active run waits for `job start`."""
+        return run <= self.held_runs.get(job_id, 0)

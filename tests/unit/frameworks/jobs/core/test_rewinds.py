@@ -4,6 +4,8 @@ from contextlib import contextmanager
 
 import pytest
 
+from frameworks.jobs.cli import display
+from frameworks.jobs.core.state.rewind import UNKNOWN_RESULT
 from tests.kit.job_world.rewinds import RewindWorld
 from tests.kit.job_world.world import HTTP, batch, service, system
 
@@ -240,3 +242,157 @@ def test_new_run_waits_for_a_task_that_is_newer_than_the_backup(world):
     assert "newer than the registry" in world.wait_reason("work")
     world.alive()[0].exit(0)
     world.until(world.alive)
+
+
+def listed_warnings(world, capsys):
+    """Return the warnings that `job status` prints below the list of jobs."""
+    display.show_jobs(world.request("GET", "/jobs"))
+    return capsys.readouterr().err
+
+
+def test_pipeline_reports_a_night_that_began_after_the_backup(world, capsys):
+    world.apply(batch("a", "run_s=300", schedule={"every": "20m"}))
+    world.apply(batch("b", after=["a"]))
+    backup = world.snapshot()
+    world.run_for(1210)
+
+    world.restore(backup)
+    assert "let batch tasks finish" in listed_warnings(world, capsys)
+    assert "its result will not be recorded" in world.status("a")["warning"]
+    world.fail_over()
+    world.run_for(300)
+
+    (lost,) = world.runs("a")
+    assert (lost["state"], lost["message"]) == ("missed", UNKNOWN_RESULT)
+    assert "job start a --repeat 1" in listed_warnings(world, capsys)
+    time = world.status("b")["warning"].split("job start b --scheduled-time ")[1].rstrip("`")
+    world.post("b", "start", scheduled_time=time)
+    assert world.finish_run("b")["scheduled_time"] == int(lost["scheduled_time"])
+    assert "warning" not in world.status("b")
+    assert [each.job for each in world.launches()] == ["a", "b"]
+
+
+@pytest.mark.parametrize("fields", [{}, {"instances": 2, "gang": True}])
+def test_run_whose_indices_are_all_running_keeps_its_retries(world, fields):
+    world.apply(batch(command="run_s=400", retries=5, **fields))
+    world.restore(world.snapshot())
+    assert "warning" not in world.status("work")
+
+    world.fail_over()
+    world.reboot_all()
+
+    assert world.finish_run()["state"] == "succeeded"
+
+
+def test_held_array_is_announced_and_does_not_blame_parallel(world, capsys):
+    world.apply(batch(command="run_s=200", instances=6, parallel=2))
+    world.restore(world.snapshot())
+
+    assert len(world.alive()) == 2
+    assert "`mesos-py job start work` continues" in listed_warnings(world, capsys)
+    world.run_for(120)
+    (wait,) = world.status("work")["waits"]
+    assert wait["indices"] == "2-5"
+    assert "may have run" in wait["reason"]
+    world.post("work", "start")
+    assert "warning" not in world.status("work")
+
+
+@pytest.mark.parametrize("command", ["run_s=60", "run_s=61"], ids=["same file", "changed file"])
+def test_held_run_ends_with_an_unknown_result_when_the_next_run_is_due(world, command):
+    job = batch(command="run_s=60", schedule={"every": "20m"})
+    world.apply(job)
+    world.run_for(1210)
+    backup = world.snapshot()
+    world.finish_run()
+
+    with undisturbed(world):
+        world.restore(backup)
+        world.apply(job | {"command": command})
+    world.run_for(1200)
+
+    results = [(run["state"], run["message"]) for run in world.runs()]
+    assert results == [("stopped", UNKNOWN_RESULT), ("succeeded", "")]
+    assert world.status("work")["failed_runs"] == 0
+
+
+@pytest.mark.parametrize("fields", [{}, {"instances": 2, "gang": True}])
+def test_lost_result_of_an_index_that_is_never_replaced_is_reported(world, fields):
+    world.apply(batch(command="run_s=60", replace_after="never", **fields))
+    backup = world.snapshot()
+    world.finish_run()
+
+    with undisturbed(world):
+        world.restore(backup)
+
+    assert UNKNOWN_RESULT in world.status("work")["warning"]
+
+
+@pytest.mark.parametrize("effects", [None, *range(4)])
+def test_gang_that_restarted_after_the_backup_is_adopted_and_succeeds(world, effects):
+    world.apply(batch(command="run_s=500", instances=24, cpus=0.1, retries=2, gang=True))
+    backup = world.snapshot()
+    world.reboot_all()
+    count = len(world.launches())
+
+    with undisturbed(world):
+        if effects is not None:
+            world.shell.crash_at = world.shell.effects + effects
+        world.restore(backup)
+
+    assert world.finish_run()["state"] == "succeeded"
+    assert len(world.launches()) == count
+
+
+def test_restarted_gang_with_a_finished_member_stays_held(world):
+    world.apply(batch(command="forever", instances=2, retries=2, gang=True))
+    backup = world.snapshot()
+    world.reboot_all()
+    world.alive()[1].exit(0)
+
+    with undisturbed(world):
+        world.restore(backup)
+
+    assert "no task starts in run 1" in world.status("work")["warning"]
+
+
+def test_applying_the_file_of_an_orphaned_service_leaves_no_warning(world, capsys):
+    backup = world.snapshot()
+    world.deploy(service(instances=2))
+
+    with undisturbed(world):
+        world.restore(backup)
+        assert "apply the job file of web to adopt" in listed_warnings(world, capsys)
+        assert "now count as version 1" in world.apply(service(instances=2))["warnings"][-1]
+
+    assert listed_warnings(world, capsys) == ""
+
+
+def test_unchanged_job_file_clears_the_adoption_warning(world):
+    world.deploy(service())
+    backup = world.snapshot()
+    world.post("web", "restart")
+    world.finish_update()
+
+    with undisturbed(world):
+        world.restore(backup)
+        assert "warning" in world.status()
+        world.apply(service())
+
+    assert "warning" not in world.status()
+
+
+def test_applying_a_lost_array_with_running_tasks_holds_the_new_run(world):
+    job = batch(command="run_s=300", instances=4, parallel=2)
+    world.apply(job)
+    world.run_for(310)
+    world.replace_registry()
+    world.accept()
+
+    assert "run 1 is held" in world.apply(job)["warnings"][-1]
+    world.fail_over()
+    world.run_for(400)
+
+    assert len(world.launches()) == 4
+    assert world.post("work", "start")["run"] == 1
+    assert world.finish_run()["state"] == "succeeded"
