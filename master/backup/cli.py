@@ -126,6 +126,8 @@ def restore(path: Path, force: bool, resume_runs: bool, master: str | None, **wh
             with leader, options.naming_the_default(master):
                 policy_differs = client.restore(leader, source, snapshot, force=force)
     click.echo(f"restored the backup of {_time(source)}: {_contents(source)}")
+    if source.snapshot.jobs:
+        click.echo("check `mesos-py job status` in two minutes for runs that need your decision")
     if policy_differs:
         click.echo("kept later changes to the security policy; see `mesos-py security status`")
     _require_all_uploads(source)
