@@ -13,7 +13,7 @@
 #   docker-compose --profile secure run --rm secure-init revoke /security agent2
 #
 # Requires Compose v2 (`docker compose`) or docker-compose 1.29 or later. Set MESOS_PY_IMAGE, BASE,
-# ZOOKEEPER_IMAGE and AGENT_RESOURCES in the environment or `.env`. See docs/operations/install.md.
+# ZOOKEEPER_IMAGE and AGENT_RESOURCES in the environment or `.env`. See docs/operations/manual-install.md.
 
 x-zookeeper: &zookeeper
   image: ${ZOOKEEPER_IMAGE:-zookeeper:3.9}
