@@ -83,7 +83,7 @@ def test_setup_can_be_repeated_changed_and_undone(world):
         assert root_key not in content
         assert token.strip() not in content
     with pytest.raises(
-        Unavailable, match="exited before it could register.*previous containerizers"
+        Unavailable, match=r"exited before it could register.*previous containerizers"
     ):
         agent.setup("agent", "--set=containerizers=nonsense", WAIT)
     assert agent.files() == before[1]
