@@ -50,6 +50,7 @@ from agent.os_level.signalling.targets import Target
 from agent.os_level.spawn import StartRequest
 from agent.os_level.users import User, Users
 from agent.os_level.volume_links import SandboxDir
+from agent.sharing.requester import Requester
 from agent.volumes.links import VolumeLinks
 from mesos_py.errors import MesosPyError, Refused
 from mesos_py.model.images import has_image
@@ -238,10 +239,16 @@ class Launcher:
         self._containers[spec.container_id] = container
         if spec.command.uris:
             self._fetcher.begin(
-                spec, self.users.find, lambda reason: self._fetched(container, spec, reason)
+                spec,
+                self.users.find,
+                lambda reason: self._fetched(container, spec, reason),
+                self._requester(spec),
             )
         else:
             self._continue_launch(container, spec)
+
+    def _requester(self, spec: ContainerSpec) -> Requester:
+        return Requester(spec.user)
 
     def _fetched(
         self, container: TrackedContainer, spec: ContainerSpec, reason: Exception | None
@@ -255,7 +262,7 @@ class Launcher:
     def _continue_launch(self, container: TrackedContainer, spec: ContainerSpec) -> None:
         if has_image(spec.container):
             assert self.images is not None  # the core rejects such tasks otherwise
-            pulling = self.images.prepare(spec, self._prepare_in_thread)
+            pulling = self.images.prepare(spec, self._prepare_in_thread, self._requester(spec))
             pulling.add_done_callback(partial(self._prepared, container, spec))
             return
         user = self.users.known(spec.user)

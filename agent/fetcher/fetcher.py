@@ -27,6 +27,7 @@ from agent.fetcher.uris import parse_item
 from agent.fetcher.watch import FetchFailed, JobMonitor
 from agent.os_level import sandbox
 from agent.os_level.users import User
+from agent.sharing.requester import NOBODY, Requester
 from mesos_py.base.human_units import format_size
 from mesos_py.config.types import duration_text
 from mesos_py.errors import InvalidValue, MesosPyError, Refused
@@ -92,6 +93,7 @@ class Fetcher:
         spec: ContainerSpec,
         find_user: Callable[[str], User],
         done: Callable[[Exception | None], None],
+        requester: Requester = NOBODY,
     ) -> None:
         """Start a fetch in the background, and call `done` with its error or None.
 

@@ -17,16 +17,15 @@ from pathlib import Path
 from typing import Final
 
 from agent.containers.images.binds import Bind
-from agent.containers.images.oci import ROOTFS
-from agent.os_level.sandbox import UPPER, closing, open_root
+from agent.os_level.sandbox import closing, open_root
 from mesos_py.base import syscalls
-from mesos_py.errors import InvalidValue, Unavailable
+from mesos_py.errors import InvalidValue
 
 CGROUPS: Final = Path("/sys/fs/cgroup")
 _CLONE_NEWNS: Final = 0x20000
 # The first two have the same values for mount_setattr(2).
 _READ_ONLY: Final = 0x1
-_NODEV: Final = 0x4
+NODEV: Final = 0x4
 _RBIND: Final = 0x5000
 _RSLAVE: Final = 0x84000
 
@@ -56,26 +55,6 @@ async def in_new_namespace(work: Callable[[], None]) -> io.FileIO:
     return await asyncio.wrap_future(done)
 
 
-def mount_root(bundle: Path, image: Path) -> None:
-    """Mount a writable overlay of `image`. Call this only through `in_new_namespace`."""
-    # The thread has its own working directory, and relative paths need no escaping.
-    os.chdir(bundle)
-    Path("lower").symlink_to(image)
-    for name in (UPPER, "work", ROOTFS):
-        Path(name).mkdir()
-    Path(UPPER).chmod(0o755)
-    # Without `volatile`, unmounting would sync the whole file system of the work directory.
-    options = f"lowerdir=lower,upperdir={UPPER},workdir=work,volatile"
-    try:
-        syscalls.mount("overlay", ROOTFS, "overlay", _NODEV, options)
-    except OSError as error:
-        text = f"cannot mount an overlay file system in {bundle.parent}: {error.strerror}"
-        raise Unavailable(text) from None
-    # The kernel falls back to a read-only overlay if it cannot create its work directory.
-    if os.statvfs(ROOTFS).f_flag & os.ST_RDONLY:
-        raise Unavailable(f"cannot mount a writable overlay: {bundle.parent} may be full")
-
-
 def mount_binds(bundle: Path, binds: Mapping[str, Bind]) -> list[tuple[str, str]]:
     """Mount each source inside the bundle, and return (that place, target) for runc.
 
@@ -89,7 +68,7 @@ def mount_binds(bundle: Path, binds: Mapping[str, Bind]) -> list[tuple[str, str]
             source = Path(f"/proc/self/fd/{fd}")
             (place.mkdir if source.is_dir() else place.touch)()
             syscalls.mount(str(source), str(place), "", _RBIND)
-        syscalls.restrict_mounts(str(place), _NODEV | (_READ_ONLY if bind.read_only else 0))
+        syscalls.restrict_mounts(str(place), NODEV | (_READ_ONLY if bind.read_only else 0))
         found.append((str(place), target))
     return found
 

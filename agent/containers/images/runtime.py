@@ -11,7 +11,6 @@ from __future__ import annotations
 import asyncio
 import io
 import os
-import platform
 import shutil
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -20,12 +19,10 @@ from pathlib import Path
 from typing import Any, Final, TypeAlias
 
 from agent.containers import conventions
-from agent.containers.images import mounts, oci
+from agent.containers.images import mounts, oci, rootfs
 from agent.containers.images.accounts import image_user
 from agent.containers.images.binds import Bind, Binds
 from agent.containers.images.bundle import Bundle, bundle_ids
-from agent.containers.images.store.core.manifests import parse_stop_signal
-from agent.containers.images.store.directory import config_blob
 from agent.containers.images.store.manager import Image, ImageStore
 from agent.core.recovery import SavedContainer
 from agent.core.state.effects import ContainerSpec
@@ -35,10 +32,10 @@ from agent.core.tasks.nested import NestedSpec
 from agent.isolation.base import Preparation
 from agent.os_level.spawn import StartRequest
 from agent.os_level.users import User
+from agent.sharing.requester import NOBODY, Requester
 from mesos_py.errors import HostNotReady, InvalidValue
 from mesos_py.executor.environment import CA_FILE, ENDPOINT
 from mesos_py.model.images import has_image
-from mesos_py.model.stopping import signal_name
 from mesos_py.telemetry import logs
 from mesos_py.telemetry.metrics import Metrics
 
@@ -133,7 +130,10 @@ class ImageRuntime:
     # --- Launching -------------------------------------------------------------------------------
 
     def prepare(
-        self, spec: ContainerSpec, isolate: Callable[[ContainerSpec], Awaitable[Prepared]]
+        self,
+        spec: ContainerSpec,
+        isolate: Callable[[ContainerSpec], Awaitable[Prepared]],
+        requester: Requester = NOBODY,
     ) -> asyncio.Task[Prepared]:
         """Pull the image, call `isolate` and build the bundle. `stop` cancels the task."""
         container = self._containers[spec.container_id] = _Container(
@@ -149,6 +149,7 @@ class ImageRuntime:
                 source.docker.name,
                 credentials=secret.value.data if source.docker.HasField("config") else None,
                 cached=source.cached or not source.HasField("cached"),
+                requester=requester,
             )
             container.pulled = True
             user, extra = await isolate(replace(spec, container=info))
@@ -166,7 +167,8 @@ class ImageRuntime:
     ) -> None:
         confined = self._isolate_users and self._switch_user and user.uid != 0
         as_host_user = confined or bool(spec.command.user and self._switch_user)
-        identity = image_user(image.rootfs, "" if as_host_user else image.config.user)
+        rootfs.mount_root(bundle.path, image)
+        identity = image_user(bundle.path / oci.ROOTFS, "" if as_host_user else image.config.user)
         identity = _identity(user) if as_host_user else identity
         if identity.uid not in (0, user.uid):
             # The image's own user reaches the sandbox through its group, and owns the volumes.
@@ -175,11 +177,10 @@ class ImageRuntime:
             user = User(identity.uid, identity.gid, None)
         process = oci.main_process(spec, image.config, identity, extra, confined=confined)
         binds = self._agent_binds(bundle, spec) | self._binds.prepare(spec, user, process["cwd"])
-        mounts.mount_root(bundle.path, image.rootfs)
         mounted = mounts.mount_binds(bundle.path, binds)
         cgroup_v2 = (mounts.CGROUPS / "cgroup.controllers").exists()
         config = oci.configuration(spec, process, mounted, cgroup_v2=cgroup_v2)
-        bundle.write_config(config, image.digest, _stop_signal(image))
+        bundle.write_config(config, image.digest, rootfs.stop_signal(image))
 
     def _agent_binds(self, bundle: Bundle, spec: ContainerSpec) -> dict[str, Bind]:
         """Return the files that the agent provides, by target."""
@@ -301,15 +302,6 @@ class ImageRuntime:
         self.store.release(container_id)
         self._removals.submit(container.close_namespace)
         self._removals.submit(container.bundle.remove)
-
-
-def _stop_signal(image: Image) -> str:
-    try:
-        given = parse_stop_signal(config_blob(image.rootfs.parent, platform.machine()))
-        return signal_name("STOPSIGNAL", given) if given else ""
-    except (OSError, InvalidValue) as error:
-        log.warning("ignoring the image's STOPSIGNAL", image=image.digest, error=error)
-        return ""
 
 
 def _identity(user: User) -> oci.Identity:

@@ -22,6 +22,7 @@ from agent.containers.images.store.core.references import Reference, parse_refer
 from agent.containers.images.store.directory import ROOTFS, StoreDirectory
 from agent.containers.images.store.puller import Puller
 from agent.containers.images.store.tools import Tools
+from agent.sharing.requester import NOBODY, Requester
 from mesos_py.config import textfiles
 from mesos_py.errors import MesosPyError, Refused, Unavailable
 from mesos_py.telemetry import logs
@@ -115,7 +116,13 @@ class ImageStore:
         self._collector = asyncio.create_task(self._cache.watch())
 
     async def acquire(
-        self, container_id: str, name: str, *, credentials: bytes | None, cached: bool
+        self,
+        container_id: str,
+        name: str,
+        *,
+        credentials: bytes | None,
+        cached: bool,
+        requester: Requester = NOBODY,
     ) -> Image:
         """Return an image, pinned until `release`. Raises MesosPyError, and then pins nothing.
 

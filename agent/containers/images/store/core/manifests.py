@@ -37,6 +37,7 @@ class ImageConfig:
     env: dict[str, str] = field(default_factory=dict)
     user: str = ""
     working_dir: str = ""
+    volumes: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True)
@@ -110,6 +111,9 @@ def parse_config(data: bytes, machine: str) -> ImageConfig:
         env={name: value for name, equals, value in variables if name and equals},
         user=_string("User", config.get("User")),
         working_dir=_string("WorkingDir", config.get("WorkingDir")),
+        volumes=tuple(
+            _string("Volumes", each) for each in _typed("Volumes", config.get("Volumes"), dict)
+        ),
     )
 
 

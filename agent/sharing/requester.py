@@ -1,0 +1,24 @@
+"""The launch on whose behalf the agent uses a shared pool."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Final
+
+
+@dataclass(frozen=True)
+class Requester:
+    """A launch that needs a download or an image.
+
+    Attributes:
+        tenant: The user to charge.
+        report_wait: Receives what the launch is now waiting for, such as "pulling image 'app:1'".
+            Call it on the event loop. The text must reveal nothing about other tenants.
+    """
+
+    tenant: str = ""
+    report_wait: Callable[[str], None] = lambda _: None
+
+
+NOBODY: Final = Requester()
