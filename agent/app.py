@@ -78,6 +78,7 @@ class AgentDaemon:
             shutdown.started = True
             tasks = background.BackgroundTasks(stack, shutdown)
             background.monitor_health(tasks, base, parts, registration)
+            background.govern(tasks, base, parts)
             state = parts.core.state
             reboots.recognize_host(state, base.work_dir, machine)
             tasks.run(

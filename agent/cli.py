@@ -30,6 +30,7 @@ _IMAGES: Final = "--image-providers"
 _NEEDS: Final = {
     "cgroups-enable-cfs": ("cgroups", "docker"),
     "cgroups-pids-limit": ("cgroups", "docker"),
+    "cgroups-service-precedence": ("cgroups", "docker"),
     "cgroups-limit-swap": ("cgroups",),
     "cgroups-io-max": ("cgroups",),
     "container-disk-": ("disk",),

@@ -191,6 +191,12 @@ class AgentFlags(
         group="Isolation",
         help="Enforce hard CPU limits (CFS quota) in addition to shares (cgroups, docker)",
     )
+    cgroups_service_precedence: bool = flag(
+        True,
+        kind=flags.boolean,
+        group="Isolation",
+        help="Run services before batch work while they stay within their cpus (cgroups, docker)",
+    )
     cgroups_limit_swap: bool = flag(
         False,
         kind=flags.boolean,

@@ -11,6 +11,7 @@ from typing import Final
 import psutil
 
 from mesos_py.errors import InvalidResources, InvalidValue
+from mesos_py.host.capacity import Capacity
 from mesos_py.http import jsonpb
 from mesos_py.resources import Resources, agent_flag, ranges
 from mesos_py.resources.ranges import Ranges
@@ -45,17 +46,30 @@ def detect(work_dir: Path) -> Resources:
     )
 
 
+def offerable(usable: Capacity) -> dict[str, int]:
+    """Return the most milli-CPUs and milli-MB to offer of what a confined agent may use."""
+    mem_mb = usable_mb(usable.mem_bytes // MB, 1024)
+    return {"cpus": round(usable.cpus * MILLI), "mem": mem_mb * MILLI}
+
+
 def offered(
-    text: str, work_dir: Path, default_role: str = "*", devices: Mapping[str, int] | None = None
+    text: str,
+    work_dir: Path,
+    default_role: str = "*",
+    devices: Mapping[str, int] | None = None,
+    ceilings: Mapping[str, int] | None = None,
 ) -> Resources:
     """Return the agent's resources: those in `text`, plus detected values for the rest.
 
     `text` is a Mesos JSON list or a string like "cpus:4;cpus(ads):2;ports:[31000-31099]". A zero or
     empty value disables a resource. Resources without a role get `default_role`. `devices` has the
-    detected number of each device resource. Raises InvalidResources.
+    detected number of each device resource, and `ceilings` caps detected amounts. Raises
+    InvalidResources.
     """
     counted = Resources({name: count * MILLI for name, count in (devices or {}).items()})
-    found = (detect(work_dir) + counted).renamed(
+    host, most = detect(work_dir), ceilings or {}
+    capped = {name: min(milli, most.get(name, milli)) for name, milli in host.scalars.items()}
+    found = (Resources(capped, dict(host.ranges)) + counted).renamed(
         lambda name: key_from("default-role", pb.Resource(name=name, role=default_role))
     )
     absent, named = agent_flag.parse(text, default_role)

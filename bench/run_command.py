@@ -38,7 +38,7 @@ class Round:
 def measure(master: str, tasks: int, cpus: float) -> Sample:
     """Run `echo hi` as `tasks` instances and verify that each line arrives once."""
     argv = [sys.executable, "-m", "mesos_py.cli", "run", "--master", master, "--timeout", "15m"]
-    argv += ["-q", "-n", str(tasks), "--cpus", str(cpus), "--mem", "1", "echo hi"]
+    argv += ["-q", "-n", str(tasks), "--cpus", str(cpus), "--mem", "32", "echo hi"]
     peak_kb = 0
     with tempfile.TemporaryFile("w+") as out:
         start_s = time.perf_counter()

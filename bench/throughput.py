@@ -28,8 +28,8 @@ ARGV: Final = ["/bin/true"]
 # Maximum number of concurrent tasks.
 SLOTS: Final = 200
 CPUS: Final = 0.01
-NEED: Final = Resources.of(cpus=CPUS, mem=1)
-AGENT: Final = f"cpus:{SLOTS * CPUS:g};mem:{SLOTS}"
+NEED: Final = Resources.of(cpus=CPUS, mem=32)
+AGENT: Final = f"cpus:{SLOTS * CPUS:g};mem:{SLOTS * 32}"
 TIMEOUT_S: Final = 900.0
 
 

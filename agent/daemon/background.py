@@ -1,4 +1,4 @@
-"""The last phase of start-up: health monitoring, the link to the master and usage sampling."""
+"""The last phase of start-up: health checks, the governor, the master link and usage sampling."""
 
 from __future__ import annotations
 
@@ -6,11 +6,14 @@ import asyncio
 import contextlib
 from collections.abc import Coroutine
 
+from agent.daemon.confinement import usable_capacity
 from agent.daemon.foundation import Foundation
 from agent.daemon.registration import Registration
 from agent.daemon.shutdown import Shutdown
 from agent.daemon.wiring import Components
 from agent.flags import AgentFlags
+from agent.governor.cpu import ServicePrecedence
+from agent.governor.loop import Governor
 from agent.health.monitor import Host
 from agent.health.processes import ProcessChecks
 from agent.usage.network import NetworkSampler
@@ -60,6 +63,19 @@ def monitor_health(
     parts.shell.scan_devices = base.devices.scan
     watch = base.devices.watch(flags.health_interval_s, parts.shell.refresh_devices)
     tasks.run_essential("device monitor", watch)
+
+
+def govern(tasks: BackgroundTasks, base: Foundation, parts: Components) -> None:
+    """Start dividing CPU time and process IDs, if containers have cgroups."""
+    flags, precedence = base.flags, None
+    if "cgroups" not in flags.isolation and parts.docker is None:
+        return
+    if flags.cgroups_service_precedence:
+        offered = base.resources.plain.scalar("cpus")
+        precedence = ServicePrecedence(usable_capacity(flags).cpus, offered)
+    governor = Governor(parts.core.state, parts.shell, precedence, flags.cgroups_pids_limit)
+    governor.count(base.metrics)
+    tasks.run_essential("governor", governor.run())
 
 
 def connect_to_master(tasks: BackgroundTasks, flags: AgentFlags, parts: Components) -> None:

@@ -12,6 +12,7 @@ from agent.api.access.executors import ExecutorAuth
 from agent.api.access.logins import Logins
 from agent.checkpoint.history import AgentHistory
 from agent.checkpoint.store import Checkpoint
+from agent.daemon.confinement import ceilings
 from agent.daemon.recovery import open_checkpoint
 from agent.daemon.shutdown import Shutdown
 from agent.devices.manager import DeviceManager
@@ -77,7 +78,8 @@ async def acquire(
     stack.push_async_callback(history.close)
     devices = DeviceManager(flags, enforced="cgroups" in flags.isolation)
     counts = devices.detect(checkpoint.read)
-    resources = offered(flags.resources, work_dir, flags.default_role, counts)
+    most = ceilings(flags, checkpoint.read)
+    resources = offered(flags.resources, work_dir, flags.default_role, counts, most)
     devices.check(resources)
     warn_of_ephemeral_ports(resources)
     if flags.isolate_users:

@@ -8,8 +8,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from agent.isolation.cgroups.files import MOUNTINFO
-from agent.isolation.cgroups.mounts import mounts_of
 from bench.processes import BenchFailed
+from mesos_py.host.cgroup_mounts import mounts_of
 
 
 @contextlib.contextmanager

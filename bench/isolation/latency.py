@@ -1,12 +1,12 @@
 """Latency of sequential httperf requests to an Apache server that runs next to a CPU hog.
 
-The server and the hog are tasks of equal size on one agent. Each request compresses a page, which
-takes a few milliseconds of CPU time.
+The server is a service job and the hog a batch job, of equal size on one agent. Each request
+compresses a page, which takes a few milliseconds of CPU time.
 """
 
 from __future__ import annotations
 
-import asyncio
+import contextlib
 import os
 import random
 import re
@@ -15,36 +15,46 @@ import socket
 import statistics
 import subprocess
 import time
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
-from bench.isolation.tasks import TaskRunner
+import psutil
+
+from bench.jobs.common import apply, wait
 from bench.processes import LOOPBACK, BenchFailed, Processes, processes
+from frameworks.jobs.client import JobClient
 
 REQUIRED_TOOLS: Final = ("apache2", "httperf", "chrt", "setsid")
 MODULES: Final = Path("/usr/lib/apache2/modules")
 HOG_PROCESSES: Final = 256
-OWN_CORE: Final = "own core"
+ALONE: Final = "no hog"
+CGROUPS: Final = "hog under cgroups"
+EQUAL: Final = "hog under cgroups, without precedence"
+POSIX: Final = "hog without isolation"
+AGENT_FLAGS: Final = {
+    CGROUPS: ("--isolation", "cgroups"),
+    EQUAL: ("--isolation", "cgroups", "--no-cgroups-service-precedence"),
+    POSIX: (),
+}
 # Requests per nominal second of a run. Without isolation a request can take seconds, so fewer are
 # sent.
 REQUESTS_PER_S: Final = 10
 REQUESTS_UNISOLATED_PER_S: Final = 0.5
 PAGE_BYTES: Final = 500_000
-SIZE: Final = "cpus:1;mem:512"
+SIZE: Final = {"cpus": 1, "mem": 512}
 AGENT: Final = "cpus:2;mem:2048"
 READY_TIMEOUT_S: Final = 60.0
 # Each process starts its own session, like a daemon, so that sched_autogroup does not schedule them
 # as one group.
 HOG: Final = (
     "i=0; while [ $i -lt {spinning} ]; do setsid sh -c 'while :; do :; done' & i=$((i+1));"
-    " done; wait"
+    " done; echo $$ >{started}; wait"
 )
 NOTES: Final = (
     "latency: httperf runs at real-time priority to emulate a separate machine. Each hog process "
-    "has its own session to bypass sched_autogroup. The kernel splits the hog's CPU shares "
-    "across cores, so with equal shares on two cores a single-threaded server gets two thirds of "
-    "a core.",
+    "has its own session to bypass sched_autogroup.",
 )
 CONFIG: Final = """
 ServerRoot "{directory}"
@@ -65,71 +75,93 @@ SetOutputFilter DEFLATE
 
 @dataclass
 class Latencies:
-    """The median request latency of each run in milliseconds, by configuration.
+    """The figures of each run, by configuration.
 
-    The keys are "no hog", "cgroups", "own core" (cgroups with a dedicated core for the server) and
-    "posix".
+    Attributes:
+        samples: The mean request latency in milliseconds. The key ALONE has the runs without a hog.
+        hog_cpus: The CPUs that the hog used meanwhile. It is allocated one.
     """
 
     samples: dict[str, list[float]] = field(default_factory=dict)
+    hog_cpus: dict[str, list[float]] = field(default_factory=dict)
 
-    @property
-    def alone(self) -> float:
-        return statistics.median(self.samples["no hog"])
+    def slowdown(self, kind: str) -> float:
+        """Return the percentage by which the hog slows the median run."""
+        beside, alone = (statistics.median(self.samples[each]) for each in (kind, ALONE))
+        return 100 * (beside / alone - 1)
 
 
-def measure(root: str, runs: int, seconds: float, hog_processes: int) -> Latencies:
+def measure(
+    root: str, runs: int, seconds: float, hog_processes: int, kinds: Iterable[str] = AGENT_FLAGS
+) -> Latencies:
+    """Measure each configuration on a cluster of its own."""
     missing = [name for name in REQUIRED_TOOLS if shutil.which(name) is None]
     if missing:
         raise BenchFailed(f"needs {', '.join(missing)}")
     results = Latencies()
-    for kind in ("cgroups", OWN_CORE, "posix"):
-        isolation = "cgroups" if kind == OWN_CORE else kind
+    count = max(5, int(REQUESTS_PER_S * seconds))
+    for kind in kinds:
         with processes() as running:
-            port = _write_site(running.directory)
-            _, master = running.daemon("master")
-            flags = ["--master", master, "--resources", AGENT, "--isolation", isolation]
-            running.daemon("agent", *flags, "--tasks-on-exit=end", "--cgroups-root", root)
-            hog = HOG.replace("{spinning}", str(hog_processes))
-            asyncio.run(
-                _measure_with_hog(
-                    running, master, port, kind, hog, results, runs=runs, seconds=seconds
-                )
-            )
+            client, port = _start_server(running, root, kind)
+            _requests(port, count)  # warm-up
+            sent = max(3, int(REQUESTS_UNISOLATED_PER_S * seconds)) if kind == POSIX else count
+            for _ in range(runs):
+                if kind == CGROUPS:
+                    results.samples.setdefault(ALONE, []).append(_requests(port, count))
+                with _job(client, running.directory, "batch", hog_processes) as cpus:
+                    results.samples.setdefault(kind, []).append(_requests(port, sent))
+                    results.hog_cpus.setdefault(kind, []).append(cpus())
     return results
 
 
-async def _measure_with_hog(
-    running: Processes,
-    master: str,
-    port: int,
-    kind: str,
-    command: str,
-    results: Latencies,
-    *,
-    runs: int,
-    seconds: float,
-) -> None:
+def batch_cpus_beside_a_busy_service(root: str, seconds: float, spinning: int) -> float:
+    """Return the CPUs that a batch job gets when a service of the same size spins too."""
+    with processes() as running:
+        client = _start_cluster(running, root, CGROUPS)
+        with (
+            _job(client, running.directory, "service", spinning),
+            _job(client, running.directory, "batch", spinning) as cpus,
+        ):
+            time.sleep(seconds)
+            return cpus()
+
+
+def _start_cluster(running: Processes, root: str, kind: str) -> JobClient:
+    _, master = running.daemon("master")
+    flags = ["--master", master, "--resources", AGENT, *AGENT_FLAGS[kind]]
+    running.daemon("agent", *flags, "--tasks-on-exit=end", "--cgroups-root", root)
+    return running.enter(JobClient(master))
+
+
+def _start_server(running: Processes, root: str, kind: str) -> tuple[JobClient, int]:
+    client, port = _start_cluster(running, root, kind), _write_site(running.directory)
     web = ["apache2", "-DFOREGROUND", "-f", str(running.directory / "httpd.conf")]
-    async with TaskRunner(master) as tasks:
-        labels = {"whole_cores": "true"} if kind == OWN_CORE else {}
-        await tasks.start(SIZE, ("web", web), **labels)
-        await asyncio.to_thread(_wait_for, port)
-        count = max(5, int(REQUESTS_PER_S * seconds))
-        await asyncio.to_thread(_requests, port, count)  # warm-up
-        for number in range(runs):
-            if kind == "cgroups":
-                alone = await asyncio.to_thread(_requests, port, count)
-                results.samples.setdefault("no hog", []).append(alone)
-            hog = f"hog-{number}"
-            await tasks.start(SIZE, (hog, command))
-            await asyncio.sleep(0.5)  # let all hog processes start
-            if kind == "posix":
-                count = max(3, int(REQUESTS_UNISOLATED_PER_S * seconds))
-            with_hog = await asyncio.to_thread(_requests, port, count)
-            results.samples.setdefault(kind, []).append(with_hog)
-            await tasks.kill(hog)
-        await tasks.kill("web")
+    apply(client, name="web", type="service", command=web, **SIZE)
+    _wait_for(port)
+    return client, port
+
+
+@contextlib.contextmanager
+def _job(
+    client: JobClient, directory: Path, kind: str, spinning: int
+) -> Iterator[Callable[[], float]]:
+    """Run a hog, and yield a function that returns its mean CPU use since it was complete."""
+    name = f"hog-{time.monotonic_ns()}"
+    started = directory / name
+    command = HOG.format(spinning=spinning, started=started)
+    apply(client, name=name, type=kind, command=command, kill_grace="0s", **SIZE)
+    wait("the hog", lambda: started.exists() and started.read_text())
+    children = psutil.Process(int(started.read_text())).children()
+
+    def used_s() -> float:
+        # Nanoseconds, because clock ticks are too coarse for processes that each run so little.
+        files = (Path(f"/proc/{each.pid}/schedstat") for each in children)
+        return sum(int(each.read_text().split()[0]) for each in files) / 1e9
+
+    before_s, began_s = used_s(), time.monotonic()
+    yield lambda: (used_s() - before_s) / (time.monotonic() - began_s)
+    client.request("DELETE", f"/jobs/{name}")
+    wait("the hog's exit", lambda: not any(each.is_running() for each in children))
 
 
 def _write_site(directory: Path) -> int:
@@ -160,13 +192,13 @@ def _wait_for(port: int) -> None:
 
 
 def _requests(port: int, count: int) -> float:
-    """Send `count` requests and return their median latency in milliseconds."""
+    """Send `count` requests and return their mean latency in milliseconds."""
     command = ["chrt", "-f", "10", "httperf", "--hog", "--server", LOOPBACK, "--port", str(port)]
     command += ["--uri", "/page.html", "--num-conns", str(count)]
     command += ["--add-header", "Accept-Encoding: gzip\\n", "--timeout", "60"]
     done = subprocess.run(command, check=False, capture_output=True, text=True, env=os.environ)
-    median = re.search(r"^Connection time \[ms\]:.* median ([\d.]+)", done.stdout, re.MULTILINE)
+    mean = re.search(r"^Connection time \[ms\]:.* avg ([\d.]+)", done.stdout, re.MULTILINE)
     replies = re.search(r"^Reply status:.* 2xx=(\d+)", done.stdout, re.MULTILINE)
-    if median is None or replies is None or int(replies[1]) < count:
+    if mean is None or replies is None or int(replies[1]) < count:
         raise BenchFailed(f"httperf: {done.stdout}{done.stderr}")
-    return float(median[1])
+    return float(mean[1])

@@ -37,13 +37,11 @@ class TaskRunner:
     async def __aexit__(self, *error: object) -> None:
         await self._client.__aexit__(*error)  # type: ignore[arg-type]
 
-    async def start(
-        self, resources: str, *commands: tuple[str, str | list[str]], **labels: str
-    ) -> None:
+    async def start(self, resources: str, *commands: tuple[str, str | list[str]]) -> None:
         """Launch (name, command) pairs on the next suitable offer and wait until all run."""
         for tries_left in range(3, -1, -1):
             try:
-                await self._start(resources, commands, labels)
+                await self._start(resources, commands)
             except OfferRescinded:
                 # The master may rescind an offer just before it is accepted.
                 if not tries_left:
@@ -55,7 +53,6 @@ class TaskRunner:
         self,
         resources: str,
         commands: tuple[tuple[str, str | list[str]], ...],
-        labels: dict[str, str],
     ) -> None:
         async with asyncio.timeout(TIMEOUT_S):
             need = Resources.parse(resources)
@@ -64,9 +61,6 @@ class TaskRunner:
             while (offer := self._take_offer(need)) is None:
                 await self._event()
             tasks = [command_task(n, n, offer, c, resources=need) for n, c in commands]
-            for task in tasks:
-                for name, value in labels.items():
-                    task.labels.labels.add(key=f"mesos_py.{name}", value=value)
             self._client.launch_tasks(offer, tasks, filters=0)
             await self._until(TASK_RUNNING.__eq__, {name for name, _ in commands})
 

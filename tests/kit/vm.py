@@ -89,11 +89,13 @@ class Guest:
         command += [SCRIPTS / "enter.sh", CACHE / "root", self._scratch, "sh", "-c", script]
         return _run(command, within_s, self._echo, self._interrupted)
 
-    def run_in_vm(self, script: str, within_s: float, *, own_time: bool = False) -> Result:
+    def run_in_vm(
+        self, script: str, within_s: float, *, own_time: bool = False, parallel: bool = False
+    ) -> Result:
         """Boot, run a shell script as a systemd service, and power off.
 
         With `own_time`, an emulated machine's clock counts instructions, so that default timeouts
-        hold however slow the emulation is.
+        hold however slow the emulation is. With `parallel`, its CPUs do not slow each other.
         """
         upper, payload = self._scratch / "upper", self._scratch / "payload.tar"
         (upper / "payload.sh").write_text(script)
@@ -102,7 +104,7 @@ class Guest:
         options += " systemd.mask=serial-getty@ttyS0.service systemd.mask=getty.target"
         # Tests of disk limits need /tmp on a disk.
         options += " systemd.mask=tmp.mount"
-        command = _qemu(accelerator(), options)
+        command = _qemu(accelerator(), options, "multi" if parallel else "single")
         if own_time and accelerator() == "tcg":
             command += ["-icount", "shift=0,sleep=off"]
         command += ["-initrd", CACHE / "initrd"]
@@ -131,9 +133,9 @@ def accelerator() -> str:
     return "kvm" if b"Unable to mount root fs" in probe.stdout else "tcg"
 
 
-def _qemu(accel: str, options: str) -> list[str | Path]:
+def _qemu(accel: str, options: str, threads: str = "single") -> list[str | Path]:
     # With a thread per emulated CPU, the kernel can crash while it patches its own code.
-    accel, cpu = ("kvm", "host") if accel == "kvm" else ("tcg,thread=single", "Nehalem")
+    accel, cpu = ("kvm", "host") if accel == "kvm" else (f"tcg,thread={threads}", "Nehalem")
     return [
         *("qemu-system-x86_64", "-accel", accel, "-cpu", cpu, "-m", "6144", "-smp", "2"),
         *("-display", "none", "-no-reboot", "-nodefaults", "-serial", "stdio"),

@@ -22,6 +22,7 @@ VM_TESTS: Final = (
     "tests/vm",
     "tests/system/agent/test_cgroups.py",
     "tests/system/agent/test_devices.py",
+    "tests/system/agent/test_neighbours.py",
     "tests/system/images/test_containers.py",
     "tests/system/torque/test_torque.py::test_slurm_job_wider_than_the_running_nodes_completes",
 )

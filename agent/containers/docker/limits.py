@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any, Final, NamedTuple
 
 from agent.containers.docker.settings import DockerSettings
+from mesos_py.model.minimum_size import MIN_MEM_MB
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import MILLI
 
@@ -13,7 +14,6 @@ SHARES_PER_CPU: Final = 1024
 SHARES_MIN: Final = 2
 CPU_PERIOD_US: Final = 100_000
 CPU_QUOTA_MIN_US: Final = 1_000
-MEM_MIN_MB: Final = 32
 _MB: Final = 1024 * 1024
 
 
@@ -46,5 +46,5 @@ def limits_of(resources: Resources, settings: DockerSettings) -> Limits:
     return Limits(
         cpu_shares=max(SHARES_MIN, SHARES_PER_CPU * cpus_milli // MILLI),
         cpu_quota_us=quota_us,
-        mem_bytes=max(MEM_MIN_MB * _MB, _MB * mem_milli // MILLI),
+        mem_bytes=max(MIN_MEM_MB * _MB, _MB * mem_milli // MILLI),
     )

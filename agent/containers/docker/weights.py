@@ -14,8 +14,8 @@ from agent.containers.docker.records import Container
 from agent.containers.docker.settings import cgroup_parent
 from agent.isolation.cgroups import cpu
 from agent.isolation.cgroups.files import MOUNTINFO, CgroupError, Group
-from agent.isolation.cgroups.mounts import choose_mounts, mounts_of
 from agent.isolation.cgroups.parents import children_total, write_chain
+from mesos_py.host.cgroup_mounts import choose_mounts, mounts_of
 from mesos_py.telemetry import logs
 
 log = logs.get("agent.docker")

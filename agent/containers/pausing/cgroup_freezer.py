@@ -11,9 +11,9 @@ from typing import Any, Final
 
 from agent.containers.pausing.freezer import FREEZE_TIMEOUT_S
 from agent.isolation.cgroups.files import MOUNTINFO, Group
-from agent.isolation.cgroups.mounts import choose_mounts, mounts_of, own_groups
 from agent.isolation.cgroups.teardown import CgroupKiller
 from mesos_py.errors import Unavailable
+from mesos_py.host.cgroup_mounts import choose_mounts, mounts_of, own_groups
 
 # By cgroup version: the hierarchy's key, the control file, and the value that thaws.
 _CONTROLS: Final = {1: ("freezer", "freezer.state", "THAWED"), 2: ("", "cgroup.freeze", "0")}

@@ -9,5 +9,5 @@ Each container gets the cgroup `ROOT/AGENT_ID/CONTAINER_ID` in every hierarchy i
     oom            the thread that waits for OOM notifications
     teardown       kills a cgroup's processes and removes it
     files          all access to the cgroup filesystem
-    mounts, stat_parsing, options    pure parsers
+    stat_parsing, options    pure parsers
 """

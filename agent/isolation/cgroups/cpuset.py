@@ -56,6 +56,11 @@ class Cpuset(Controller):
         self.all = cpu_list(
             hierarchy.agent.read("cpuset.cpus" if self.v1 else "cpuset.cpus.effective")
         )
+        # Joining a cpuset can widen a process's affinity, so the cpusets repeat the agent's mask.
+        allowed = self.all & options.affinity or self.all
+        self._is_masked, self.all = allowed != self.all, allowed
+        if self.v1:
+            self._update_shared()
 
     def _set_up(self, hierarchy: Hierarchy) -> None:
         """Initialize the v1 cpusets, which accept no processes until they have CPUs and memory."""
@@ -105,6 +110,8 @@ class Cpuset(Controller):
             milli = resources.scalars.get("cpus", 0)
             if cpus and cpus != self.all and len(cpus) * MILLI == milli:
                 self._exclusive[container_id] = cpus
+                if self.v1:
+                    self._update_shared()
             elif not self.v1:
                 self._sharing.add(container_id)
 
@@ -119,12 +126,12 @@ class Cpuset(Controller):
         if not self.v1:
             group.make()
             self._sharing.add(container_id)
-            if self._exclusive:
+            if self._exclusive or self._is_masked:
                 group.write("cpuset.cpus", self._shared_cpus())
         return group
 
     def _shared_cpus(self) -> str:
-        return cpu_text(self.all.difference(*self._exclusive.values()))
+        return cpu_text(self.all.difference(*self._exclusive.values()) or self.all)
 
     def _update_shared(self) -> None:
         """Restrict the containers without exclusive cores to the remaining cores."""

@@ -9,7 +9,7 @@ from __future__ import annotations
 import os
 import threading
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Final
 
 from agent.isolation.base import (
@@ -93,6 +93,8 @@ class CgroupIsolator(Isolator):
         super().__init__(facts)
         options = Options.of(facts.flags, facts.work_dir)
         parse_limits(options.io_max, FLAG)
+        if layout is None:
+            options = replace(options, affinity=frozenset(os.sched_getaffinity(0)))
         self.layout = layout or places.find(
             options,
             facts.agent_id,

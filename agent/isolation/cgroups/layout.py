@@ -16,9 +16,9 @@ from dataclasses import dataclass
 from typing import Final
 
 from agent.isolation.cgroups.files import PROCS, CgroupError, Group
-from agent.isolation.cgroups.mounts import Mount, choose_mounts, mounts_of, own_groups
 from agent.isolation.cgroups.options import Options, check_name
 from mesos_py.errors import InvalidValue
+from mesos_py.host.cgroup_mounts import Mount, choose_mounts, mounts_of, own_groups
 from mesos_py.telemetry import logs
 
 log = logs.get("agent.isolation.cgroups")

@@ -18,6 +18,7 @@ from agent.isolation.cgroups.layout import Hierarchy
 from agent.isolation.cgroups.options import Options
 from agent.isolation.cgroups.parents import ParentTotal
 from agent.isolation.cgroups.stat_parsing import MIB, number, parse_keyed
+from mesos_py.model.minimum_size import MIN_MEM_MB
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import MILLI
 from mesos_py.telemetry import logs
@@ -25,8 +26,7 @@ from mesos_py.v1 import types_pb2 as pb
 
 log = logs.get("agent.isolation.cgroups")
 
-# Minimum limit, as in Mesos.
-MIN_BYTES: Final = 32 * MIB
+MIN_BYTES: Final = MIN_MEM_MB * MIB
 # Headroom required to lower a v2 limit. Unlike v1, it OOM-kills instead of refusing.
 HEADROOM_BYTES: Final = 4 * MIB
 _MAX_BYTES: Final = 2**63 - 1

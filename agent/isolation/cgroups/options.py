@@ -32,6 +32,8 @@ class Options:
     work_dir: str = "/"
     # The value of --devices.
     devices: tuple[str, ...] = ()
+    # The agent's affinity mask, or empty for all CPUs.
+    affinity: frozenset[int] = frozenset()
 
     @classmethod
     def of(cls, flags: Mapping[str, object], work_dir: str) -> Options:

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Final
 
 from agent.isolation.cgroups.files import MOUNTINFO
-from agent.isolation.cgroups.mounts import mounts_of
+from mesos_py.host.cgroup_mounts import mounts_of
 
 # Unique to this test run.
 ROOT: Final = f"mesos_py_test_{os.getpid()}"

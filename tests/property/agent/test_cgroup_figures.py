@@ -6,7 +6,6 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from agent.isolation.cgroups.io import merge_limits, parse_limits
-from agent.isolation.cgroups.mounts import choose_mounts, mounts_of, own_groups
 from agent.isolation.cgroups.stat_parsing import (
     blkio,
     cpu_list,
@@ -16,6 +15,7 @@ from agent.isolation.cgroups.stat_parsing import (
     parse_keyed,
 )
 from mesos_py.errors import InvalidValue
+from mesos_py.host.cgroup_mounts import choose_mounts, mounts_of, own_groups
 
 words = st.sampled_from(
     [

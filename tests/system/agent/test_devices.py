@@ -8,8 +8,8 @@ import pytest
 from agent.core.state.device_edits import DeviceNumber
 from agent.isolation.cgroups import device_filter
 from agent.isolation.cgroups.files import MOUNTINFO, Group
-from agent.isolation.cgroups.mounts import mounts_of
 from agent.isolation.cgroups.teardown import remove
+from mesos_py.host.cgroup_mounts import mounts_of
 from mesos_py.v1 import types_pb2 as pb
 from tests.kit.agent import cgroup_host
 from tests.kit.agent.core import command, with_gpus

@@ -11,7 +11,7 @@ import psutil
 import pytest
 
 from agent.isolation.cgroups.files import MOUNTINFO
-from agent.isolation.cgroups.mounts import mounts_of
+from mesos_py.host.cgroup_mounts import mounts_of
 from mesos_py.v1 import types_pb2 as pb
 from tests.kit.agent import cgroup_host
 from tests.kit.agent.fake_master import until_gone

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import json
-import os
 import shutil
 from pathlib import Path
 from typing import Final, NamedTuple
 
 from mesos_py.errors import InvalidValue
+from mesos_py.host.capacity import capacity, own_cgroups
 from mesos_py.http import jsonpb
 from mesos_py.resources import Resources, agent_flag
 from mesos_py.resources import ranges as rng
@@ -35,10 +35,10 @@ class Machine(NamedTuple):
 
 def this_machine(work_dir: Path) -> Machine:
     """Detect this machine's capacity, leaving some memory and disk for the system."""
-    pages = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
+    usable = capacity(own_cgroups())
     return Machine(
-        cpus=len(os.sched_getaffinity(0)),
-        mem_mb=_usable_memory(pages >> 20),
+        cpus=max(int(usable.cpus), 1),
+        mem_mb=_usable_memory(usable.mem_bytes >> 20),
         disk_mb=shutil.disk_usage(work_dir).free >> 21,
     )
 

@@ -89,6 +89,15 @@ def choose_mounts(mounts: Iterable[Mount], own: Mapping[str, str]) -> dict[str, 
     return chosen
 
 
+def lineage(mounts: Mapping[str, Mount], own: Mapping[str, str], controller: str) -> list[str]:
+    """Return the directories of a process's cgroup and its visible ancestors, nearest first."""
+    key = controller if controller in mounts else ""
+    if key not in mounts or (path := mounts[key].group_of(own.get(key))) is None:
+        return []
+    names = [mounts[key].point, *filter(None, path.split("/"))]
+    return ["/".join(names[:length]) for length in range(len(names), 0, -1)]
+
+
 def _rank(mount: Mount, own: str | None) -> tuple[bool, bool, bool]:
     usual = mount.point == STANDARD_MOUNT or mount.point.startswith(f"{STANDARD_MOUNT}/")
     return mount.writable, mount.group_of(own) is not None, usual

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from agent.isolation.cgroups.mounts import Mount, choose_mounts, mounts_of, own_groups
+from mesos_py.host.cgroup_mounts import Mount, choose_mounts, mounts_of, own_groups
 
 HYBRID = """\
 22 27 0:21 / /proc rw,relatime - proc proc rw

@@ -1,0 +1,8 @@
+"""Adjusts the cgroups of running containers by what they use, for every containerizer.
+
+loop        runs the two policies four times per second
+cpu         gives services precedence while they stay within their allocation
+pids        stops the tenant that is using up the process IDs
+rules       the arithmetic of both, without I/O
+members     what the policies know of a container, and where its cgroups are
+"""

@@ -1,0 +1,113 @@
+"""Give a service the kernel's highest CPU weight while it stays within its allocation.
+
+`cpu.idle` on batch containers would protect services too, but all idle cgroups weigh the same, so
+batch tasks would no longer share by their allocations.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections import defaultdict
+from collections.abc import Sequence
+from typing import Final, NamedTuple
+
+from agent.governor.members import Member
+from agent.governor.rules import BURST_S, Budget
+from agent.isolation.cgroups import cpu
+from agent.isolation.cgroups.files import CgroupError, Group
+from agent.isolation.cgroups.stat_parsing import number, parse_keyed
+from mesos_py.resources.vector import MILLI
+
+# The weight file, its highest value, and the normal value for a number of milli-CPUs.
+_V1: Final = ("cpu.shares", cpu.MAX_SHARES, cpu.shares)
+_V2: Final = ("cpu.weight", cpu.MAX_WEIGHT, cpu.weight)
+
+
+class _Account(NamedTuple):
+    budget: Budget
+    used_s: float
+    at_s: float
+
+
+class ServicePrecedence:
+    """Raises and restores the weights of services. Methods block."""
+
+    def __init__(self, usable_cpus: float, offered_cpus: float) -> None:
+        self._usable_cpus = usable_cpus
+        self._offered_cpus = offered_cpus
+        self._accounts: dict[Group, _Account] = {}
+        # The weight file and its normal value, for each cgroup that has precedence.
+        self._raised: dict[Group, tuple[str, int]] = {}
+
+    def __len__(self) -> int:
+        return len(self._raised)
+
+    def adjust(self, members: Sequence[Member], now_s: float) -> None:
+        """Charge the services for their CPU time, and set their weights."""
+        has_service = any(each.is_service for each in members)
+        chosen = (
+            {e.cgroups("cpu")[0]: e for e in self._choose(members, now_s)} if has_service else {}
+        )
+        self._accounts = {key: each for key, each in self._accounts.items() if each.at_s == now_s}
+        for group in self._raised.keys() - chosen.keys():
+            # Any container may have exited meanwhile.
+            with contextlib.suppress(CgroupError):
+                self._restore(group)
+        for group, member in chosen.items():
+            with contextlib.suppress(CgroupError):
+                self._raise(group, member.milli_cpus)
+
+    def _choose(self, members: Sequence[Member], now_s: float) -> list[Member]:
+        # On an overcommitted agent, an allocated CPU is worth less than a core.
+        allocated = min(sum(each.milli_cpus for each in members) / MILLI, self._offered_cpus)
+        per_milli = self._usable_cpus / max(allocated, self._usable_cpus) / MILLI
+        parents: dict[Group, list[Member]] = defaultdict(list)
+        for each in members:
+            if each.cgroups("cpu") and (accounted := each.cgroups("cpuacct")):
+                parents[accounted[1]].append(each)
+        # Docker containers have a parent of their own. A service with precedence draws all of its
+        # parent's weight, which would leave its siblings none against a hog below the other parent.
+        hogs = {
+            parent
+            for parent, below in parents.items()
+            if not self._charge(parent, per_milli * sum(e.milli_cpus for e in below), now_s)
+        }
+        return [
+            each
+            for parent, below in parents.items()
+            for each in below
+            if each.is_service
+            and self._charge(each.cgroups("cpuacct")[0], per_milli * each.milli_cpus, now_s)
+            and hogs <= {parent}
+        ]
+
+    def _charge(self, group: Group, cpus: float, now_s: float) -> bool:
+        """Charge a cgroup for its use since the last call. Return whether it is within budget."""
+        if (used_s := _cpu_seconds(group)) is None:
+            return False
+        last = self._accounts.get(group) or _Account(Budget(cpus * BURST_S), used_s, now_s)
+        last.budget.charge(cpus, now_s - last.at_s, used_s - last.used_s)
+        self._accounts[group] = _Account(last.budget, used_s, now_s)
+        return last.budget.is_within
+
+    def _raise(self, group: Group, milli_cpus: int) -> None:
+        name, highest, convert = _V1 if group.has("cpu.shares") else _V2
+        # A resize or a reload of systemd overwrites the weight, so it is read each time.
+        if (current := int(group.read(name))) != highest:
+            group.write(name, highest)
+            self._raised[group] = name, current
+        else:
+            # An agent that crashed has left the weight raised.
+            self._raised.setdefault(group, (name, convert(milli_cpus)))
+
+    def _restore(self, group: Group) -> None:
+        name, normal = self._raised.pop(group)
+        if (name, int(group.read(name))) in (_V1[:2], _V2[:2]):
+            group.write(name, normal)
+
+
+def _cpu_seconds(group: Group) -> float | None:
+    if (nanoseconds := number(group.read_or_none("cpuacct.usage"))) is not None:
+        return nanoseconds / 1e9
+    microseconds = parse_keyed(group.read_or_none("cpu.stat")).get("usage_usec")
+    return None if microseconds is None else microseconds / 1e6

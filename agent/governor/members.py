@@ -1,0 +1,76 @@
+"""The governor's view of a running container."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from agent.core.state.effects import sum_of
+from agent.core.state.records import Executor
+from agent.isolation.cgroups.files import Group
+from mesos_py.host.cgroup_mounts import Mount, lineage, own_groups
+from mesos_py.model.task_units import unit_labels
+from mesos_py.v1 import types_pb2 as pb
+
+
+@dataclass(frozen=True)
+class Member:
+    """A container with a main process. `pids_limit` is its configured limit, or 0."""
+
+    container_id: str
+    agent_id: str
+    pid: int
+    tenant: str
+    milli_cpus: int
+    is_service: bool
+    pids_limit: int
+    mounts: Mapping[str, Mount]
+    _cgroups: dict[str, list[Group]] = field(default_factory=dict)
+
+    def cgroups(self, controller: str) -> list[Group]:
+        """Return the container's cgroup and its ancestors, or [] if it has none. Blocks."""
+        if controller not in self._cgroups:
+            try:
+                own = own_groups(Path(f"/proc/{self.pid}/cgroup").read_text())
+            except OSError:
+                return []
+            paths = lineage(self.mounts, own, controller)
+            # Without the isolator, a task is in the agent's cgroup, which is not ours to change.
+            while len(paths) > 1 and not self._is_agents(Path(paths[1]).name):
+                del paths[0]
+            self._cgroups[controller] = list(map(Group, paths)) if len(paths) > 1 else []
+        return self._cgroups[controller]
+
+    def _is_agents(self, name: str) -> bool:
+        as_slice = name.replace("\\x2d", "-")
+        return name == self.agent_id or as_slice.endswith(f"-{self.agent_id}.slice")
+
+
+def member_of(
+    executor: Executor, agent_id: str, pids_limit: int, mounts: Mapping[str, Mount]
+) -> Member:
+    """Describe a container. `pids_limit` is the agent's flag."""
+    tasks = list(executor.tasks.values())
+    infos = [each.info for each in tasks]
+    resources = executor.resources if executor.custom else sum_of([*infos])
+    for holder in infos if executor.info is None else [executor.info]:
+        for each in holder.container.docker.parameters:
+            if each.key == "pids-limit" and each.value.isdecimal():
+                pids_limit = int(each.value)
+    return Member(
+        container_id=executor.container_id,
+        agent_id=agent_id,
+        pid=executor.pid or 0,
+        tenant=tasks[0].user if tasks else executor.user,
+        milli_cpus=resources.plain.scalars.get("cpus", 0),
+        is_service=any(map(is_service, infos)),
+        pids_limit=pids_limit,
+        mounts=mounts,
+    )
+
+
+def is_service(task: pb.TaskInfo) -> bool:
+    """Return whether a task is a service, also if its scheduler was written for Mesos."""
+    is_declared = bool(unit_labels(task.labels).service)
+    return is_declared or task.HasField("health_check") or task.HasField("discovery")
