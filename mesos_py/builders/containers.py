@@ -227,7 +227,7 @@ def parse_rlimit(text: str) -> tuple[str, Limit]:
     soft, colon, hard = value.partition(":")
     if not equals or not name:
         raise InvalidValue("rlimit", text, "must be NAME=LIMIT, such as nofile=1024:2048")
-    if value == "unlimited":
+    if value in ("unlimited", "-1"):
         return name, None
     if name.lower() in _RLIMITS_IN_BYTES:
         low, high = (size_bytes.read_field(name, part) for part in (soft, hard if colon else soft))

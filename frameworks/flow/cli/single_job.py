@@ -27,7 +27,7 @@ from mesos_py.cell.view import CellView
 from mesos_py.cli.commands.tasks.run import execute, settings_of
 from mesos_py.cli.running.job import Job
 from mesos_py.cli.running.shared import MAX_BATCH, SharedOptions, SharedPlacement, offer_of
-from mesos_py.cli.running.spec_options import spec_of
+from mesos_py.cli.running.spec_options import charged, spec_of
 from mesos_py.errors import InvalidValue
 from mesos_py.resources import Resources
 from mesos_py.resources.scalars import MILLI
@@ -42,7 +42,7 @@ SOLVER_TIMEOUT_S = 10.0
 
 def run_job(master: str | None, options: dict[str, Any]) -> int:
     """Run the job that the options describe, and return its exit code."""
-    job = Job(spec_of(options))
+    job = Job(charged(spec_of(options), quiet=options["quiet"]))
     settings = settings_of(master or default_master(), job, options)
     # The policies have no cost that would keep GPU agents as a last resort.
     settings.framework.ClearField("uses_gpu_surplus")

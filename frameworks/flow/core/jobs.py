@@ -12,6 +12,7 @@ from mesos_py.base.local_hosts import agent_name
 from mesos_py.config import fields
 from mesos_py.config.types import duration_s, megabytes
 from mesos_py.errors import InvalidValue
+from mesos_py.model.minimum_size import charged_size
 from mesos_py.resources import Resources
 from mesos_py.scheduler.needs import MIN_TIME_LIMIT_S
 
@@ -96,7 +97,7 @@ def parse_job(document: object) -> JobSpec:
     spec = JobSpec(
         name=name,
         command=job_fields.command("command", job.get("command")),
-        needs=job_fields.resources(job),
+        needs=charged_size(job_fields.resources(job)),
         instances=instances,
         env=job_fields.variables("env", job.get("env", {})),
         uris=fields.items("uris", job.get("uris", []), 100, fields.name),

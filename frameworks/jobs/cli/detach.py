@@ -43,7 +43,7 @@ _MAPPED: Final = frozenset(
     | {"together", "torch", "per_agent", "until_leader_exits", "resources"}
     | {"containerizer", "registry_config", "priority", "preemptible", "pausable"}
     | {"spread", "same", "prefer_same", "kill_signal", "kill_grace_s", "time_limit_notice"}
-    | {"master", "detach", "quiet"}
+    | {"master", "detach", "quiet", "rlimits"}
 )
 _ADVICE: Final = {
     "ports": "run a service with `mesos-py job apply`",
@@ -58,6 +58,7 @@ _OPTION_OF_FIELD: Final = {
     "timeout": "--time-limit",
     "kill_grace": "--kill-grace",
     "mounts": "--volume",
+    "rlimits": "--rlimit",
     "uris": "--uri",
     "resources": "--resource",
     "gang": "--per-agent",
@@ -148,7 +149,6 @@ def _request_of(options: dict[str, Any]) -> Json:
     job = {
         "name": f"{stem}-{secrets.token_hex(4)}",
         "type": "batch",
-        "command": _command_of(spec),
         "instances": spec.instances,
         "cpus": options["cpus"],
         "mem": resource_size.read_field("--mem", options["mem"]),
@@ -157,6 +157,8 @@ def _request_of(options: dict[str, Any]) -> Json:
         "delete_after": DELETE_AFTER,
     }
     optional = {
+        "command": _command_of(spec),
+        "rlimits": dict(each.split("=", 1) for each in options["rlimits"]),
         "disk": resource_size.read_field("--disk", options["disk"]),
         "gpus": options["gpus"],
         "resources": {k: n / 1000 for k, n in spec.each.scalars.items() if k not in AMOUNTS},

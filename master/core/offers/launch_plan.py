@@ -11,7 +11,7 @@ from master.core.state.cluster import Cluster
 from master.core.state.ledger import Holder
 from master.core.state.records import Agent, Executor, Framework, Task, cost_of, extras_of
 from master.core.validation import group_checks, volume_checks
-from master.core.validation.task_checks import check_task, executor_resources
+from master.core.validation.task_checks import check_chargeable, check_task, executor_resources
 from mesos_py.base.clock import Now
 from mesos_py.base.enums import name_of
 from mesos_py.errors import (
@@ -208,6 +208,8 @@ class LaunchPlan:
         if executor is not None:
             volume_checks.require_disjoint(resources, executor.resources)
             needed = resources + executor.resources
+        if c.policies and (executor is not None or executor_id is None):
+            check_chargeable(needed, self.role, c.policies)
         # Positional arguments, because keywords cost a microsecond here.
         task = Task(
             framework.framework_id, task_id, agent_id, info.name, self.role, resources, executor_id

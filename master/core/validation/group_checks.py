@@ -10,11 +10,10 @@ from typing import Final
 from master.core.state.records import Framework
 from mesos_py.base.enums import name_of
 from mesos_py.errors import InvalidValue
+from mesos_py.model.minimum_size import MIN_CPUS, MIN_MEM_MB
 from mesos_py.resources import Resources
 from mesos_py.v1 import types_pb2 as pb
 
-_MIN_CPUS: Final = 0.01
-_MIN_MEM_MB: Final = 32.0
 # The executor is sent with every task, and agents accept messages of up to 32 MB.
 MAX_BYTES: Final = 16 * 1024 * 1024
 
@@ -64,7 +63,7 @@ def _check_executor(executor: pb.ExecutorInfo) -> None:
         raise InvalidValue("executor.type", given, "must be DEFAULT or CUSTOM for a group")
     _reject_docker("executor.container", container)
     own = Resources.from_proto("executor.resources", executor.resources).plain
-    for name, minimum in (("cpus", _MIN_CPUS), ("mem", _MIN_MEM_MB)):
+    for name, minimum in (("cpus", MIN_CPUS), ("mem", MIN_MEM_MB)):
         if own.scalar(name) < minimum:
             text = f"must be at least {minimum:g} for the executor of a group"
             raise InvalidValue(f"executor.resources.{name}", own.scalar(name), text)

@@ -6,7 +6,7 @@ The rules follow Mesos v1, src/master/validation.cpp.
 from __future__ import annotations
 
 import math
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Final, Literal
 
 from master.core.state.records import Executor, Framework
@@ -16,11 +16,13 @@ from mesos_py.errors import InvalidValue, TooLarge
 from mesos_py.model.check_specs import check_plan, health_plan
 from mesos_py.model.executor_equality import same_executor
 from mesos_py.model.images import has_image
+from mesos_py.model.minimum_size import MINIMUM
 from mesos_py.model.stopping import check_kill_policy
 from mesos_py.model.task_units import check_unit_labels
+from mesos_py.policy import RolePolicy, ancestors
 from mesos_py.resources import Resources
 from mesos_py.resources.scalars import to_milli
-from mesos_py.resources.vector import EMPTY
+from mesos_py.resources.vector import EMPTY, milli_text
 from mesos_py.security.redaction import redacted
 from mesos_py.v1 import types_pb2 as pb
 
@@ -81,6 +83,20 @@ def check_task(
         _check_optional_fields(task, resources)
     _require_role(messages, role)
     return task_id, resources, user, basic
+
+
+def check_chargeable(container: Resources, role: str, policies: Mapping[str, RolePolicy]) -> None:
+    """Raise InvalidValue if a new container would get more than a role's limit counts."""
+    for name, least in MINIMUM.scalars.items():
+        if (asked := container.plain.scalars.get(name, 0)) >= least:
+            continue
+        for each in ancestors(role):
+            if each in policies and name in policies[each].limit:
+                reason = (
+                    f"must be at least {milli_text(least)}, because every container may use that "
+                    f"much and role {each!r} has a limit on {name}"
+                )
+                raise InvalidValue(f"resources.{name}", milli_text(asked), reason)
 
 
 def _refuse_rounded_away(field: str, messages: Sequence[pb.Resource]) -> None:

@@ -22,7 +22,7 @@ from master.plans import checks, cluster_checks, parser
 from master.plans.problems import raise_first
 from master.simulator.cluster import NEVER_S
 from master.simulator.events import EventLoop
-from master.simulator.replay.scenario import Scenario
+from master.simulator.replay.scenario import Scenario, multiple
 from master.simulator.replay.trace import RACK
 from master.simulator.replay.windows import Window, hostname
 from master.term import make_allocator
@@ -30,6 +30,7 @@ from mesos_py.base import plugins
 from mesos_py.base.clock import Clock, Now
 from mesos_py.base.ids import MasterIds
 from mesos_py.errors import Conflict, InternalError, InvalidValue
+from mesos_py.model.minimum_size import MINIMUM
 from mesos_py.model.task_states import TASK_FINISHED, TASK_KILLED, TASK_RUNNING, TaskState
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import MILLI
@@ -87,6 +88,11 @@ def _with_ports(each: Resources) -> Resources:
     """Add a port for each gang that could have its leader on the agent. Spare ones cost time."""
     count = min(_MAX_PORTS, max(_MIN_PORTS, 10 * each.scalars.get("cpus", 0) // MILLI))
     return each + Resources.parse(f"ports:[2000-{2000 + count}]")
+
+
+def _with_minimums(each: Resources) -> Resources:
+    """Add plenty of CPUs or memory if the scenario ignores them, since every task takes some."""
+    return each + multiple(MINIMUM.only(lambda name: name not in each.scalars), 1_000_000)
 
 
 def _wall_ns(window: Window) -> tuple[int, int]:
@@ -197,7 +203,7 @@ class JobCluster:
         call.register.protocol_version = self.core.cluster.options.protocol_version
         info = call.register.agent_info
         info.hostname, info.port = hostname(number), 5051
-        info.resources.extend(_with_ports(scenario.each).to_proto())
+        info.resources.extend(_with_minimums(_with_ports(scenario.each)).to_proto())
         if scenario.agents_per_rack:
             rack = info.attributes.add(name=RACK, type=pb.Value.TEXT)
             rack.text.value = f"{RACK}-{number // scenario.agents_per_rack}"

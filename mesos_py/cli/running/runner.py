@@ -412,8 +412,11 @@ class Runner:
         text = f"{title}: {outcome.text}{where}"
         when = f" in {outcome.delay_s:g} s" if outcome.delay_s else ""
         several = len(self._job.instances) > 1
+        # A task that never ran or was lost cannot explain itself, so --quiet keeps the reason.
+        is_silent = not outcome.own_code and instance.code == Exit.NOT_RUN
+        report = self._warn if is_silent or not outcome.ran else self._info
         if outcome.kill:
-            self._info(f"{text}; stopping the rest of the gang")
+            report(f"{text}; stopping the rest of the gang")
         elif outcome.again and several and self._job.spec.together is not None:
             if not outcome.expected:
                 self._info(text)
@@ -425,7 +428,7 @@ class Runner:
             or outcome.out_of_memory
             or (instance.code and not outcome.expected and (several or not outcome.own_code))
         ):
-            self._info(text)
+            report(text)
 
     # --- Aborting --------------------------------------------------------------------------------
 

@@ -6,8 +6,11 @@ import re
 import secrets
 import shlex
 from collections.abc import Sequence
+from dataclasses import replace
 from pathlib import PurePath
 from typing import TYPE_CHECKING, Any, Final
+
+import click
 
 from mesos_py.cli.env_option import require_text, variables_of
 from mesos_py.cli.running import stdio_options
@@ -40,7 +43,11 @@ def spec_of(options: dict[str, Any]) -> Spec:
     words: Sequence[str] = options["command"]
     shell = options["shell"] if options["shell"] is not None else len(words) == 1
     is_default = words is stdio_options.DEFAULT_SHELL
-    name = options["name"] or ("shell" if is_default else default_name(words, shell=shell))
+    if shell and not words:
+        raise InvalidValue("--shell", True, "needs a COMMAND")
+    # Without a command, registry/team/train:v2 gives the name "train".
+    source = words or re.split("[:@]", options["image"].rpartition("/")[2])
+    name = options["name"] or ("shell" if is_default else default_name(source, shell=shell))
     if not name.strip() or len(name) > MAX_NAME:
         raise InvalidValue("--name", name, f"must have 1 to {MAX_NAME} characters")
     each = size_of(options)
@@ -82,6 +89,15 @@ def spec_of(options: dict[str, Any]) -> Spec:
         is_gang=bool(gang_flag(options)),
         stopping=stopping_of(options),
     )
+
+
+def charged(spec: Spec, *, quiet: bool) -> Spec:
+    """Raise an attached run to the minimum size, as the job scheduler does for a detached one."""
+    from mesos_py.model.minimum_size import charged_size, rounding_notes
+
+    for note in () if quiet else rounding_notes(spec.each):
+        click.echo(f"mesos-py: note: --{note}", err=True)
+    return replace(spec, each=charged_size(spec.each))
 
 
 def with_secrets(
@@ -127,14 +143,14 @@ def command_of(
     """Build a CommandInfo from the command's arguments, variables and URIs."""
     from mesos_py.v1.types_pb2 import CommandInfo
 
-    if not words[0]:
+    if words and not words[0]:
         raise InvalidValue("COMMAND", words[0], "must not be empty")
     for word in words:
         require_text("COMMAND", word)
     if shell:
         command = CommandInfo(shell=True, value=" ".join(words))
     else:
-        command = CommandInfo(shell=False, value=words[0], arguments=words)
+        command = CommandInfo(shell=False, value=words[0] if words else None, arguments=words)
     command.environment.variables.extend(variables_of(env))
     command.uris.extend(uri_of(text) for text in uris)
     return command

@@ -24,11 +24,13 @@ DEFAULT_SHELL: Final = ("command -v bash >/dev/null && exec bash; exec sh",)
 def command_or_shell(
     context: click.Context, parameter: click.Parameter, words: tuple[str, ...]
 ) -> tuple[str, ...]:
-    """Return COMMAND, which only `-it` makes optional."""
+    """Return COMMAND, which only `-it` and `--image` make optional."""
     if words:
         return words
     if context.params.get("interactive") is True and context.params.get("tty") is True:
         return DEFAULT_SHELL
+    if isinstance(context.params.get("image"), str):
+        return ()
     raise click.MissingParameter(ctx=context, param=parameter, param_hint="'COMMAND...'")
 
 

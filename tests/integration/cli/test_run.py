@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from mesos_py.cli.running.runner import KILL_WAIT_S
+from mesos_py.operator import OperatorClient
 from tests.kit.local import LIMIT_S, Local
 from tests.kit.waiting import gone, until
 
@@ -304,3 +305,17 @@ def test_run_prints_the_last_output_of_a_killed_task(cluster, tmp_path):
 def test_finished_runs_leave_no_registered_frameworks(cluster):
     assert cluster.json("frameworks") == []
     assert os.getpid() not in [row["pid"] for row in cluster.json("tasks", "--all")]
+
+
+def test_quiet_run_still_says_why_its_task_never_ran(cluster):
+    ended = cluster.cli("run", "-q", "--uri", "/no/such/input", "true")
+    assert ended.code == 4
+    assert "/no/such/input" in ended.err
+
+
+def test_run_without_memory_is_charged_the_minimum(cluster):
+    ended = cluster.cli("run", "--name", "tiny", "--mem", "0", "true")
+    assert "--mem: 0: raised to 32 MB" in ended.err
+    with OperatorClient(cluster.address) as operator:
+        (task,) = (each for each in operator.tasks() if each.name.startswith("tiny"))
+    assert {each.name: each.scalar.value for each in task.resources}["mem"] == 32

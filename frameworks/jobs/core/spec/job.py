@@ -41,7 +41,7 @@ FIELDS: Final = (
     *("name", "type", "command", *job_fields.AMOUNTS, "resources", "role", "user", "env", "labels"),
     *("uris", "image", "docker", "network", "mounts", "volume", "secret_env", "secret_files"),
     *("kill_grace", "after", "require", "avoid", "compat_env", "containerizer", "registry_config"),
-    *("priority", "kill_signal", *_COUNTED_FIELDS, *_SERVICE_FIELDS, *_BATCH_FIELDS),
+    *("priority", "kill_signal", "rlimits", *_COUNTED_FIELDS, *_SERVICE_FIELDS, *_BATCH_FIELDS),
 )
 _INAPPLICABLE: Final = {
     SERVICE: _BATCH_FIELDS,

@@ -171,6 +171,11 @@ def _flattened(table: dict[str, Any]) -> list[tuple[str, object]]:
     return pairs
 
 
+def _unlimited(value: object) -> object:
+    """Accept the spellings of Docker and systemd for a missing rlimit."""
+    return "unlimited" if _lower(value) in (-1, "-1:-1", "infinity", "unlimited") else value
+
+
 def _each(rule: _Rule) -> _Rule:
     return lambda value: list(map(rule, value)) if isinstance(value, list) else value
 
@@ -207,6 +212,7 @@ _JOB: Final = _table(
         "command": _each(_text),
         "env": _entries(_text, dotted=False),
         "labels": _entries(_text),
+        "rlimits": _entries(lambda limit: _unlimited(_number(limit))),
         "secret_files": _entries(lambda path: path),
         "network": _network,
         "replace_after": _duration_or_never,

@@ -9,11 +9,13 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Any, Final, NamedTuple
 
+from frameworks.common import job_fields
 from frameworks.jobs.core.spec import spellings
 from frameworks.jobs.core.spec.cron_spellings import CRON_FIELDS
 from frameworks.jobs.core.spec.job import FIELDS, JobSpec, parse_job
 from frameworks.jobs.core.spec.schedule import Cron
 from mesos_py.errors import InvalidValue
+from mesos_py.model.minimum_size import rounding_notes
 
 # What other schedulers call a field, and the fields that are often typed outside their table.
 _MEANINGS: Final = {
@@ -95,6 +97,7 @@ def doubts(document: Mapping[str, Any], spec: JobSpec) -> list[str]:
     """Return warnings about valid values that probably do not mean what their author meant."""
     return [
         *_sizes(document),
+        *rounding_notes(job_fields.resources(document)),
         *_custom_resources(document),
         *_cron_steps(spec),
         *_escapes(document),

@@ -14,6 +14,7 @@ from mesos_py.base.ids import check_id
 from mesos_py.builders import containers, tasks
 from mesos_py.config import fields
 from mesos_py.errors import InvalidValue
+from mesos_py.model.minimum_size import charged_size
 from mesos_py.model.task_input import DIGEST, UPLOAD_PREFIX
 from mesos_py.resources import Resources
 from mesos_py.v1.types_pb2 import CommandInfo, ContainerInfo
@@ -79,11 +80,11 @@ def parse_task(job: Mapping[str, Any]) -> TaskSpec:
     has_command = "command" in job or "image" not in job
     return TaskSpec(
         command=job_fields.command("command", job.get("command")) if has_command else None,
-        size=job_fields.resources(job),
+        size=charged_size(job_fields.resources(job)),
         user=check_id("user", fields.name("user", job["user"])) if "user" in job else None,
         env=env,
         uris=fields.items("uris", job.get("uris", []), _MAX_ENTRIES, _uri),
-        container=_image(job, network) if "image" in job else _plain(job, network),
+        container=_container(job, network),
         bridged=network not in ("host", "none"),
         volume=_volume(job) if "volume" in job else None,
         secret_env=_secret_env(job.get("secret_env", []), env, ports),
@@ -138,6 +139,26 @@ def _network(job: Mapping[str, Any], ports: Sequence[Port]) -> str:
     if network == "none" and ports:
         raise InvalidValue("network", network, "cannot have ports")
     return network
+
+
+def _container(job: Mapping[str, Any], network: str) -> ContainerInfo | None:
+    container = _image(job, network) if "image" in job else _plain(job, network)
+    if limits := _rlimits(job.get("rlimits", {})):
+        container = containers.plain_container() if container is None else container
+        container.rlimit_info.CopyFrom(containers.rlimit_info(limits))
+    return container
+
+
+def _rlimits(value: object) -> dict[str, containers.Limit]:
+    limits: dict[str, containers.Limit] = {}
+    for name, given in sorted(fields.table("rlimits", value).items()):
+        if name.lower() in limits:
+            raise InvalidValue("rlimits", name, "is given twice")
+        try:
+            limits[name.lower()] = containers.parse_rlimit(f"{name}={given}")[1]
+        except InvalidValue as error:
+            raise InvalidValue(f"rlimits.{name}", given, error.reason) from None
+    return limits
 
 
 def _plain(job: Mapping[str, Any], network: str) -> ContainerInfo | None:

@@ -7,6 +7,7 @@ import shlex
 from itertools import chain, repeat
 from typing import Final
 
+from frameworks.common import job_fields
 from frameworks.jobs.core.api import access
 from frameworks.jobs.core.control.compat_env import timestamp
 from frameworks.jobs.core.spec import JobSpec
@@ -88,11 +89,12 @@ def with_service_ports(app: Json, numbers: list[int]) -> Json:
 def derived(document: Json, spec: JobSpec) -> Json:
     """Return the app that comes closest to a job, without its role and service ports."""
     task, count = spec.task, max(1, spec.instances)
+    asked = job_fields.resources(document)
     app: Json = {
         "id": f"/{spec.name}",
         "cmd" if isinstance(task.command, str) else "args": document.get("command"),
         "instances": spec.instances,
-        **{key: task.size.scalars.get(key, 0) / 1000 for key in ("cpus", "mem", "disk")},
+        **{key: asked.scalars.get(key, 0) / 1000 for key in ("cpus", "mem", "disk")},
         "gpus": _whole(task.size.scalars.get("gpus", 0) / 1000),
         "user": task.user,
         "env": dict(task.env),

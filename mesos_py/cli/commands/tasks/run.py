@@ -20,7 +20,14 @@ from mesos_py.cli.running import local_files, stdio_options
 from mesos_py.cli.running.container_options import container_of
 from mesos_py.cli.running.gang_options import gang_flag, gang_options, topology_of
 from mesos_py.cli.running.pause_options import pause_option
-from mesos_py.cli.running.spec_options import MAX_NAME, command_of, default_name, health_of, spec_of
+from mesos_py.cli.running.spec_options import (
+    MAX_NAME,
+    charged,
+    command_of,
+    default_name,
+    health_of,
+    spec_of,
+)
 from mesos_py.cli.running.stop_options import stop_options
 from mesos_py.cli.summaries import SUMMARIES
 from mesos_py.cli.upload_option import upload_options, uploaded
@@ -306,7 +313,7 @@ def command(master: str | None, **options: Any) -> int:
 
     The command starts in an empty sandbox on an agent. --upload copies local files there, as does
     a COMMAND that starts with ./ for its program, except with --image. With -it, COMMAND defaults
-    to a shell.
+    to a shell. Otherwise, with --image, it defaults to the image's ENTRYPOINT and CMD.
 
     Exits with the command's exit code, or 128+N if signal N terminated it. With several instances,
     the lowest-numbered one that failed sets the code, or with --together the first to fail. Code 4
@@ -327,7 +334,7 @@ def command(master: str | None, **options: Any) -> int:
     from mesos_py.cli.running.job import Job
     from mesos_py.security.defaults import default_master
 
-    spec = spec_of(options)
+    spec = charged(spec_of(options), quiet=options["quiet"])
     job = Job(spec) if spec.together is None else GangJob(spec)
     return execute(master, job, settings_of(master or default_master(), job, options))
 

@@ -265,7 +265,7 @@ def test_machine_due_for_maintenance_is_used_last():
 
 
 def test_in_flight_transactions_claim_distinct_reservations_of_the_role():
-    size = "cpus:1;cpus(edge):1;cpus(other):8"
+    size = "cpus:1;cpus(edge):1;cpus(other):8;mem:128"
     cell = replace(view(agent("a", size, total=size, roles=("edge",))), max_precedence={"edge": 0})
     queue, claimed = Queue(Planner(Quincy(), "edge"), "test"), []
     for name in "xyz":
@@ -273,7 +273,7 @@ def test_in_flight_transactions_claim_distinct_reservations_of_the_role():
         for transaction in queue.schedule(cell, 0.0, Cell(Quincy()).solve):
             (claim,) = transaction.message.claims
             claimed.append(str(Resources.from_proto("resources", claim.task.resources)))
-    assert claimed == ["cpus(edge):1", "cpus:1"]
+    assert claimed == ["cpus(edge):1;mem:32", "cpus:1;mem:32"]
 
 
 def test_agent_that_refused_a_task_time_limit_gets_only_tasks_with_a_shorter_one():

@@ -9,6 +9,7 @@ from frameworks.jobs.cli import detach
 from frameworks.jobs.core.api import dry_run
 from frameworks.jobs.core.control.tasks import template_of
 from mesos_py.cli.commands.tasks import run
+from mesos_py.model.minimum_size import charged_size
 from mesos_py.model.task_output import PIPED_LABEL
 
 
@@ -33,12 +34,16 @@ def submit(cli, scheduler):
         "--resource fpgas=2 --resource licenses=0.5 true",
         "--image i --containerizer runc --chdir d --pull --network bridge -- echo echo",
         "--image i --secret-file /k=/dev/null true",
+        "--image registry:5000/team/i:v1",
+        "--image i --containerizer runc",
+        "--rlimit memlock=unlimited --rlimit nofile=10:20 true",
+        "--image i --rlimit memlock=-1 --rlimit stack=64MB true",
     ],
 )
 def test_detached_task_equals_the_attached_one(submit, line):
     attached = run.spec_of(run.command.make_context("run", shlex.split(line)).params)
     task = template_of(version := submit(line))
-    assert version.spec.task.size == attached.each
+    assert version.spec.task.size == charged_size(attached.each)
     if attached.command.arguments[:1] == ["sh"]:
         attached.command.arguments[0] = "/bin/sh"  # a job cannot set argv[0]
     for field in ("shell", "value", "arguments", "uris", "environment"):

@@ -164,7 +164,8 @@ def test_doubtful_file_is_accepted_with_a_warning(apply, fields, message):
     [
         "labels = { user = 'ann', role = 'db' }",
         "role = 'shop'\n[labels]\nname = 'web'\nrole = 'db'\ndrain = 'no'",
-        "mem = '2MB'\ndisk = 0",
+        "mem = '32MB'\ndisk = 0",
+        "disk = '2MB'",
         "mem = 32\nschedule = '*/60 */24 * * *'",
     ],
 )

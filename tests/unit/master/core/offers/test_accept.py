@@ -3,6 +3,7 @@
 import pytest
 
 from master.core.state.cluster import Options
+from mesos_py.policy import RolePolicy
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import EMPTY
 from mesos_py.v1 import agent_pb2
@@ -275,3 +276,22 @@ def test_unknown_operation_type_is_refused(scene, number):
     assert refusal.field == "operations.type"
     assert refusal.value == ("UNKNOWN" if number == 0 else str(number))
     assert scene.ordered() == ["t1"]
+
+
+@pytest.mark.parametrize(
+    ("limited", "size", "problem"),
+    [
+        ("mem", "cpus:1", "resources.mem: '0': must be at least 32,"),
+        ("mem", "cpus:1;mem:2", "resources.mem: '2': must be at least 32,"),
+        ("cpus", "mem:64", "resources.cpus: '0': must be at least 0.01,"),
+    ],
+)
+def test_container_too_small_for_a_parent_roles_limit_to_count_is_refused(limited, size, problem):
+    scene = LaunchScene(role="team/ann")
+    scene.world.cluster.policies["team"] = RolePolicy(limit={limited: 10**9})
+    tasks = scene.task("small", size), scene.task("enough", "cpus:0.01;mem:32")
+    # These share the container of an executor that is large enough.
+    shared = scene.custom("first", text=size), scene.custom("second", text=size)
+    refused = scene.launch(*tasks, *shared)
+    assert list(refused) == ["small"]
+    assert problem in refused["small"][2]
