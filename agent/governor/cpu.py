@@ -1,4 +1,4 @@
-"""Give a service the kernel's highest CPU weight while it stays within its allocation.
+"""Raise a service's CPU weight while it stays within its allocation.
 
 `cpu.idle` on batch containers would protect services too, but all idle cgroups weigh the same, so
 batch tasks would no longer share by their allocations.
@@ -18,9 +18,14 @@ from agent.isolation.cgroups.files import CgroupError, Group
 from agent.isolation.cgroups.stat_parsing import number, parse_keyed
 from mesos_py.resources.vector import MILLI
 
-# The weight file, its highest value, and the normal value for a number of milli-CPUs.
-_V1: Final = ("cpu.shares", cpu.MAX_SHARES, cpu.shares)
-_V2: Final = ("cpu.weight", cpu.MAX_WEIGHT, cpu.weight)
+# A higher factor would starve batch work when processes outside the agent take some of the cores.
+FACTOR: Final = 20
+
+
+class _Weights(NamedTuple):
+    file: str
+    normal: int
+    raised: int
 
 
 class _Account(NamedTuple):
@@ -36,8 +41,7 @@ class ServicePrecedence:
         self._usable_cpus = usable_cpus
         self._offered_cpus = offered_cpus
         self._accounts: dict[Group, _Account] = {}
-        # The weight file and its normal value, for each cgroup that has precedence.
-        self._raised: dict[Group, tuple[str, int]] = {}
+        self._raised: dict[Group, _Weights] = {}
 
     def __len__(self) -> int:
         return len(self._raised)
@@ -65,8 +69,8 @@ class ServicePrecedence:
         for each in members:
             if each.cgroups("cpu") and (accounted := each.cgroups("cpuacct")):
                 parents[accounted[1]].append(each)
-        # Docker containers have a parent of their own. A service with precedence draws all of its
-        # parent's weight, which would leave its siblings none against a hog below the other parent.
+        # Docker containers have a parent of their own. A service with precedence draws most of its
+        # parent's weight, which leaves its siblings little against a hog below the other parent.
         hogs = {
             parent
             for parent, below in parents.items()
@@ -91,18 +95,24 @@ class ServicePrecedence:
         return last.budget.is_within
 
     def _raise(self, group: Group, milli_cpus: int) -> None:
-        name, highest, convert = _V1 if group.has("cpu.shares") else _V2
+        is_v1 = group.has("cpu.shares")
+        name, convert = ("cpu.shares", cpu.shares) if is_v1 else ("cpu.weight", cpu.weight)
+        # Even the smallest service needs a whole core while it answers a request.
+        raised = convert(FACTOR * max(milli_cpus, MILLI))
         # A resize or a reload of systemd overwrites the weight, so it is read each time.
-        if (current := int(group.read(name))) != highest:
-            group.write(name, highest)
-            self._raised[group] = name, current
+        current, known = int(group.read(name)), self._raised.get(group)
+        if known is not None and current == known.raised:
+            normal = known.normal
         else:
-            # An agent that crashed has left the weight raised.
-            self._raised.setdefault(group, (name, convert(milli_cpus)))
+            # An agent that crashed may have left the weight raised.
+            normal = convert(milli_cpus) if current == raised else current
+        self._raised[group] = _Weights(name, normal, raised)
+        if current != raised:
+            group.write(name, raised)
 
     def _restore(self, group: Group) -> None:
-        name, normal = self._raised.pop(group)
-        if (name, int(group.read(name))) in (_V1[:2], _V2[:2]):
+        name, normal, raised = self._raised.pop(group)
+        if int(group.read(name)) == raised:
             group.write(name, normal)
 
 

@@ -17,20 +17,29 @@ def run(quick: bool) -> Result:
     with bench_root() as root:
         hog_processes = 16 if quick else latency.HOG_PROCESSES
         runs, seconds = (1, 1.0) if quick else (5, 10.0)
-        results = latency.measure(root, runs, seconds, hog_processes)
+        by_client = {
+            name: latency.measure(root, runs, seconds, hog_processes, send)
+            for name, send in (
+                ("sleeping client", latency.sleeping_client),
+                ("httperf", latency.httperf),
+            )
+        }
         batch = latency.batch_cpus_beside_a_busy_service(root, 3 * seconds, hog_processes)
         starts = startup.measure(root, runs=1 if quick else 5, launches=5 if quick else 100)
         memory_bytes = memory.measure(root, tasks=20 if quick else 200)
+    slowdowns = {client: each.slowdown(latency.CGROUPS) for client, each in by_client.items()}
     return Result(
         name="isolation",
         title=f"isolation: latency next to {hog_processes} busy processes; container overhead",
         rows=[
             *(
-                Row(f"request, {kind}", Spread.of(values), "ms", kind == latency.ALONE, digits=2)
+                Row(f"{client}, {kind}", Spread.of(values), "ms", kind == latency.ALONE, digits=2)
+                for client, results in by_client.items()
                 for kind, values in results.samples.items()
             ),
             *(
-                Row(f"use by the {kind}", Spread.of(values), "CPUs", digits=2)
+                Row(f"{client}, use by the {kind}", Spread.of(values), "CPUs", digits=2)
+                for client, results in by_client.items()
                 for kind, values in results.hog_cpus.items()
             ),
             Row("use by batch work beside a busy service", Spread.of([batch]), "CPUs", digits=2),
@@ -38,11 +47,11 @@ def run(quick: bool) -> Result:
             *memory.rows(memory_bytes),
         ],
         aim="the hog adds under 15 % latency under cgroups, with no label or dedicated core",
-        reached="; ".join(f"{e}: {results.slowdown(e):+.0f} %" for e in latency.AGENT_FLAGS),
-        met=results.slowdown(latency.CGROUPS) < 15,
+        reached="; ".join(f"{value:+.0f} % with {client}" for client, value in slowdowns.items()),
+        met=max(slowdowns.values()) < 15,
         parameters={"spinning": hog_processes, "page_bytes": latency.PAGE_BYTES},
         details={
-            "request_ms": results.samples,
+            "request_ms": {client: each.samples for client, each in by_client.items()},
             "start_ms": starts.samples,
             "memory_bytes": memory_bytes,
         },

@@ -1,4 +1,4 @@
-"""Latency of sequential httperf requests to an Apache server that runs next to a CPU hog.
+"""Latency of sequential requests to an Apache server that runs next to a CPU hog.
 
 The server is a service job and the hog a batch job, of equal size on one agent. Each request
 compresses a page, which takes a few milliseconds of CPU time.
@@ -17,6 +17,7 @@ import subprocess
 import time
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
+from http.client import HTTPConnection
 from pathlib import Path
 from typing import Final
 
@@ -53,8 +54,8 @@ HOG: Final = (
     " done; echo $$ >{started}; wait"
 )
 NOTES: Final = (
-    "latency: httperf runs at real-time priority to emulate a separate machine. Each hog process "
-    "has its own session to bypass sched_autogroup.",
+    "latency: both clients run at real-time priority. httperf polls, and so takes a whole core. "
+    "Each hog process has its own session to bypass sched_autogroup.",
 )
 CONFIG: Final = """
 ServerRoot "{directory}"
@@ -92,7 +93,12 @@ class Latencies:
 
 
 def measure(
-    root: str, runs: int, seconds: float, hog_processes: int, kinds: Iterable[str] = AGENT_FLAGS
+    root: str,
+    runs: int,
+    seconds: float,
+    hog_processes: int,
+    send: Callable[[int, int], float],
+    kinds: Iterable[str] = AGENT_FLAGS,
 ) -> Latencies:
     """Measure each configuration on a cluster of its own."""
     missing = [name for name in REQUIRED_TOOLS if shutil.which(name) is None]
@@ -103,13 +109,13 @@ def measure(
     for kind in kinds:
         with processes() as running:
             client, port = _start_server(running, root, kind)
-            _requests(port, count)  # warm-up
+            send(port, count)  # warm-up
             sent = max(3, int(REQUESTS_UNISOLATED_PER_S * seconds)) if kind == POSIX else count
             for _ in range(runs):
                 if kind == CGROUPS:
-                    results.samples.setdefault(ALONE, []).append(_requests(port, count))
+                    results.samples.setdefault(ALONE, []).append(send(port, count))
                 with _job(client, running.directory, "batch", hog_processes) as cpus:
-                    results.samples.setdefault(kind, []).append(_requests(port, sent))
+                    results.samples.setdefault(kind, []).append(send(port, sent))
                     results.hog_cpus.setdefault(kind, []).append(cpus())
     return results
 
@@ -191,7 +197,23 @@ def _wait_for(port: int) -> None:
     raise BenchFailed("timed out waiting for the web server to start")
 
 
-def _requests(port: int, count: int) -> float:
+def sleeping_client(port: int, count: int) -> float:
+    """Act like `httperf`, but leave the CPU to the tasks while waiting for a reply."""
+    os.sched_setscheduler(0, os.SCHED_FIFO, os.sched_param(10))
+    try:
+        began_s = time.perf_counter()
+        for _ in range(count):
+            with contextlib.closing(HTTPConnection(LOOPBACK, port, timeout=60)) as connection:
+                connection.request("GET", "/page.html", headers={"Accept-Encoding": "gzip"})
+                reply = connection.getresponse()
+                if not reply.read() or reply.status != 200:
+                    raise BenchFailed(f"the web server answered {reply.status}")
+        return 1000 * (time.perf_counter() - began_s) / count
+    finally:
+        os.sched_setscheduler(0, os.SCHED_OTHER, os.sched_param(0))
+
+
+def httperf(port: int, count: int) -> float:
     """Send `count` requests and return their mean latency in milliseconds."""
     command = ["chrt", "-f", "10", "httperf", "--hog", "--server", LOOPBACK, "--port", str(port)]
     command += ["--uri", "/page.html", "--num-conns", str(count)]

@@ -16,7 +16,9 @@ def measure() -> None:
     """Print the figures of this machine. The runs are short, because it may be emulated."""
     kinds = latency.CGROUPS, latency.EQUAL
     with bench_root() as root:
-        results = latency.measure(root, 3, 5.0, latency.HOG_PROCESSES, kinds)
+        results = latency.measure(
+            root, 3, 5.0, latency.HOG_PROCESSES, latency.sleeping_client, kinds
+        )
     print(results)
     for kind in kinds:
         print(f"{kind}: {results.slowdown(kind):+.0f} %")

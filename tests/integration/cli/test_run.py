@@ -316,6 +316,6 @@ def test_quiet_run_still_says_why_its_task_never_ran(cluster):
 def test_run_without_memory_is_charged_the_minimum(cluster):
     ended = cluster.cli("run", "--name", "tiny", "--mem", "0", "true")
     assert "--mem: 0: raised to 32 MB" in ended.err
-    with OperatorClient(cluster.address) as operator:
+    with OperatorClient(cluster.master) as operator:
         (task,) = (each for each in operator.tasks() if each.name.startswith("tiny"))
     assert {each.name: each.scalar.value for each in task.resources}["mem"] == 32

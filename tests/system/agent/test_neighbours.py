@@ -59,7 +59,7 @@ async def test_service_loses_its_precedence_while_it_spins(master, tmp_path):
             await start(master, "b", "sleep 3000"),
         )
         web, batch = (control(each, "cpu.shares", "cpu.weight") for each in ids)
-        await eventually(lambda: int(web.read_text()) >= 10_000)
+        await eventually(lambda: int(web.read_text()) in (20_480, 2000))
         await eventually((agent.sandbox("web") / "go").exists)
         (agent.sandbox("web") / "go").write_text("\n")
         await eventually(lambda: web.read_text() == batch.read_text())

@@ -16,9 +16,7 @@ from mesos_py.v1 import types_pb2 as pb
 class Host:
     def __init__(self, root, version):
         self.root, self.version, self.now_s = root, version, 0
-        self.file, self.highest = (
-            ("cpu.shares", 262_144) if version == 1 else ("cpu.weight", 10_000)
-        )
+        self.file, self.raised = ("cpu.shares", 20_480) if version == 1 else ("cpu.weight", 2000)
         self.precedence, self.members, self.used_s = ServicePrecedence(2, 8), {}, {}
 
     def add(self, name, milli=1000, parent="agent"):
@@ -48,23 +46,23 @@ def host(request, tmp_path):
     return made
 
 
-def test_service_has_the_highest_weight_only_while_it_is_within_its_allocation(host):
+def test_service_has_a_raised_weight_only_while_it_is_within_its_allocation(host):
     host.add("batch")
-    assert host.run(9, web=0.5, batch=1.5) == [host.highest, 39]
+    assert host.run(9, web=0.5, batch=1.5) == [host.raised, 39]
     assert host.run(3, web=2) == [39, 39]
-    assert host.run(2, batch=2) == [host.highest, 39]
+    assert host.run(2, batch=2) == [host.raised, 39]
 
 
 def test_allocation_on_an_overcommitted_agent_is_a_fraction_of_the_cores(host):
     host.add("batch", 7000)
-    assert host.run(9, web=0.2)[0] == host.highest
+    assert host.run(9, web=0.2)[0] == host.raised
     assert host.run(9, web=0.5)[0] == 39
 
 
 def test_weight_from_a_resize_is_the_one_restored(host):
     host.run(1)
     host.members["web"].cgroups("cpu")[0].write(host.file, 77)
-    assert host.run(1) == [host.highest]
+    assert host.run(1) == [host.raised]
     assert host.run(3, web=2) == [77]
 
 
@@ -77,7 +75,7 @@ def test_weight_that_a_crashed_agent_raised_is_restored_by_the_next(host):
 def test_hog_of_the_other_containerizer_suspends_precedence(host):
     host.add("batch", 500)
     host.add("other", 500, parent="docker")
-    assert host.run(9, other=0.4)[0] == host.highest
+    assert host.run(9, other=0.4)[0] == host.raised
     assert host.run(3, other=1.5)[0] == 39
 
 
