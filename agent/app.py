@@ -14,6 +14,7 @@ import grpc.aio
 from agent.advertised import Listening, warn_if_unreachable
 from agent.api.metrics import PREFIX
 from agent.checkpoint import cleanup, heartbeat
+from agent.containers.containerizers import image_runtimes
 from agent.daemon import background, foundation, reboots, settings, wiring
 from agent.daemon.registration import Registration
 from agent.daemon.shutdown import Shutdown
@@ -70,6 +71,9 @@ class AgentDaemon:
                 resources=base.resources.to_proto(),
                 attributes=attributes,
                 domain=domain,
+                image_runtimes=image_runtimes(
+                    flags.containerizers, runc=bool(flags.image_providers)
+                ),
             )
             registration = self._registration = Registration(base, port, shutdown)
             parts = await wiring.wire(

@@ -9,12 +9,14 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from functools import lru_cache
 from typing import Final
 
 import re2
 
 from mesos_py.base.local_hosts import agent_name, agent_names
 from mesos_py.errors import InvalidValue
+from mesos_py.model.image_runtimes import Runtime, lacks_runtime, required_runtime
 from mesos_py.v1 import scheduler_pb2 as pb
 from mesos_py.v1 import types_pb2
 
@@ -22,6 +24,10 @@ HOSTNAME: Final = "hostname"
 REGION: Final = "region"
 ZONE: Final = "zone"
 MAX_PATTERN_CHARS: Final = 1000
+
+# An agent counts as having one of these attributes for each image runtime that it lacks. Asking for
+# its absence also works with older agents and masters. No real attribute has a colon in its name.
+_LACKS: Final = {each: f"lacks-image-runtime:{each}" for each in Runtime}
 
 _PSEUDO: Final = {
     pb.AttributeConstraint.Selector.HOSTNAME: HOSTNAME,
@@ -99,6 +105,9 @@ class Term:
         return self.pattern is not None and self.pattern.fullmatch(value) is not None
 
     def __str__(self) -> str:
+        for runtime, name in _LACKS.items():
+            if (self.attribute, self.predicate) == (name, "not_exists"):
+                return runtime.description
         subject = self.attribute if self.attribute is not None else self.pseudo
         operator = self.predicate.removeprefix("text_").replace("_", " ")
         return f"{subject} {operator} {self.operand}".rstrip()
@@ -196,6 +205,19 @@ def hosts_only(hostnames: list[str]) -> pb.OfferConstraints.RoleConstraints:
     return pb.OfferConstraints.RoleConstraints(groups=groups)
 
 
+def can_run(
+    container: types_pb2.ContainerInfo | None,
+) -> pb.OfferConstraints.RoleConstraints | None:
+    """Build role constraints for the agents that can run a container's image, if it has one."""
+    if (runtime := required_runtime(container)) is None:
+        return None
+    constraints = pb.OfferConstraints.RoleConstraints()
+    term = constraints.groups.add().attribute_constraints.add()
+    term.selector.attribute_name = _LACKS[runtime]
+    term.predicate.not_exists.SetInParent()
+    return constraints
+
+
 def from_proto(
     field: str, message: pb.OfferConstraints, roles: tuple[str, ...]
 ) -> dict[str, Constraint]:
@@ -256,8 +278,10 @@ def compile_pattern(path: str, text: str) -> re2._Regexp:
         raise InvalidValue(path, text, f"is not a valid pattern: {why}") from None
 
 
-# Shared, because each empty set takes 216 bytes.
-_NO_NAMES: frozenset[str] = frozenset()
+@lru_cache(maxsize=64)
+def _shared(names: frozenset[str]) -> frozenset[str]:
+    """Return one object for equal sets, because even an empty set takes 216 bytes."""
+    return names
 
 
 def host_of(info: types_pb2.AgentInfo) -> Host:
@@ -266,11 +290,12 @@ def host_of(info: types_pb2.AgentInfo) -> Host:
     first = {a.name: a for a in reversed(info.attributes)}.values()
     texts = {a.name: a.text.value for a in first if a.type == types_pb2.Value.TEXT}
     others = frozenset(a.name for a in first if a.type != types_pb2.Value.TEXT)
+    others |= {name for runtime, name in _LACKS.items() if lacks_runtime(info, runtime)}
     domain = info.domain.fault_domain
     return Host(
         hostname=info.hostname,
         texts=texts,
-        others=others or _NO_NAMES,
+        others=_shared(others),
         region=domain.region.name or None,
         zone=domain.zone.name or None,
         numbers={a.name: a.scalar.value for a in first if a.type == types_pb2.Value.SCALAR},

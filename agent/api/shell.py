@@ -297,6 +297,13 @@ class Shell:
 
     # --- ContainerEvents -------------------------------------------------------------------------
 
+    def container_waiting(self, container_id: str, reason: str) -> None:
+        self._guarded("wait", self.core.on_container_waiting, container_id, reason, self._now())
+        self._arm_timer()
+
+    def image_resolved(self, container_id: str, digest: str) -> None:
+        self._guarded("digest", self.core.on_image_resolved, container_id, digest)
+
     def container_addressed(self, container_id: str, addresses: tuple[str, ...]) -> None:
         self._guarded("addresses", self.core.on_container_addressed, container_id, addresses)
 

@@ -12,6 +12,7 @@ from agent.core.recovery import SavedContainer
 from agent.core.state.agent_state import Settings
 from agent.core.tasks import images
 from mesos_py.errors import InvalidValue
+from mesos_py.model.image_runtimes import Runtime
 from mesos_py.model.images import has_image
 from mesos_py.telemetry.metrics import Metrics
 from mesos_py.v1 import types_pb2 as pb
@@ -73,6 +74,12 @@ def split(
 def provided(names: tuple[str, ...], *, runc: bool = False) -> frozenset[str]:
     """Return the features that these containerizers add to `Settings.provided`."""
     return frozenset({DOCKER} & {*names} | ({images.FEATURE} if runc else set()))
+
+
+def image_runtimes(names: tuple[str, ...], *, runc: bool) -> pb.AgentInfo.ImageRuntimes:
+    """Return the image runtimes that the agent advertises."""
+    enabled = {Runtime.DOCKER: DOCKER in names, Runtime.RUNC: runc}
+    return pb.AgentInfo.ImageRuntimes(names=[each.value for each, on in enabled.items() if on])
 
 
 def docker_launcher(

@@ -2,15 +2,26 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Protocol
 
 from agent.core.state.check_state import Outcome
+from agent.core.state.effects import ContainerSpec
 from agent.core.state.records import Exit
 from agent.isolation.base import Limitation
+from agent.sharing.requester import Requester
 
 
 class ContainerEvents(Protocol):
     """Handler for container events. Its methods are called on the event loop."""
+
+    def container_waiting(self, container_id: str, reason: str) -> None:
+        """Record what a launch is waiting for, such as "pulling image 'app:1'". Needs no flush."""
+        ...
+
+    def image_resolved(self, container_id: str, digest: str) -> None:
+        """Record the digest of a container's image, or "". Called before its start."""
+        ...
 
     def container_addressed(self, container_id: str, addresses: tuple[str, ...]) -> None:
         """Record a container's own IP addresses. Called before its start, or after recovery."""
@@ -35,3 +46,8 @@ class ProbedContainerEvents(ContainerEvents, Protocol):
     """Handler for container events and command probe results."""
 
     def probe_ended(self, container_id: str, kind: str, number: int, outcome: Outcome) -> None: ...
+
+
+def requester_of(spec: ContainerSpec, events: ContainerEvents) -> Requester:
+    """Return the requester of a launch, which reports its waits to `events`."""
+    return Requester(spec.user, partial(events.container_waiting, spec.container_id))

@@ -24,7 +24,7 @@ from pathlib import Path
 from typing import Any
 
 from agent.checks.command import CommandProbes, kill_orphaned_probes
-from agent.containers.events import ProbedContainerEvents
+from agent.containers.events import ProbedContainerEvents, requester_of
 from agent.containers.images.runtime import ImageRuntime
 from agent.containers.nested.nested_processes import NestedProcesses
 from agent.containers.pausing.lease_client import LeaseClient
@@ -248,7 +248,7 @@ class Launcher:
             self._continue_launch(container, spec)
 
     def _requester(self, spec: ContainerSpec) -> Requester:
-        return Requester(spec.user)
+        return requester_of(spec, self._events)
 
     def _fetched(
         self, container: TrackedContainer, spec: ContainerSpec, reason: Exception | None
@@ -437,10 +437,18 @@ class Launcher:
             return  # the agent is shutting down
         error = None if done.cancelled() else done.exception()
         if error is None and container.signal is None:
+            self._report_digest(spec)
+        # Reporting runs the core's effects, which may have killed the container.
+        if error is None and container.signal is None:
             self._request(container, spec, *done.result())
             self.flush()
             return
         self._abort_launch(container, error)
+
+    def _report_digest(self, spec: ContainerSpec) -> None:
+        if images := self._images_of(spec.container_id):
+            self._events.image_resolved(spec.container_id, images.source_digest(spec.container_id))
+            self._events.flush_container_events()
 
     def _abort_launch(self, container: TrackedContainer, error: BaseException | None) -> None:
         """Fail a launch because of `error`, or because it was killed if `error` is None."""

@@ -32,6 +32,7 @@ from agent.core.tasks import (
     container_events,
     executors,
     launch,
+    launch_waits,
     pauses,
     returns,
 )
@@ -108,6 +109,8 @@ class AgentCore:
                 pauses.review(s, executor, now)
             elif kind == "devices":
                 devices.on_timeout(s, executor, now)
+            elif kind == "wait":
+                launch_waits.on_timer(s, executor, now)
             elif kind == "drain":
                 draining.on_timeout(s, executor, now)
             elif kind in check_schedule.DUE or kind in check_schedule.LIMIT:
@@ -358,6 +361,14 @@ class AgentCore:
         executors.disconnected(self.state, key, now)
 
     # ---- Containers ---------------------------------------------------------------
+
+    def on_container_waiting(self, container_id: str, reason: str, now: Now) -> None:
+        """Record what a launch is waiting for."""
+        launch_waits.set_reason(self.state, container_id, reason, now)
+
+    def on_image_resolved(self, container_id: str, digest: str) -> None:
+        """Record the digest of the image that a container is about to start."""
+        container_events.set_image_digest(self.state, container_id, digest)
 
     def on_container_addressed(self, container_id: str, addresses: tuple[str, ...]) -> None:
         """Record the IP addresses of a container with its own network."""

@@ -305,6 +305,8 @@ class _Restorer:
         if saved.HasField("status"):
             task.status = saved.status
             record_status(task, saved.status)
+            if digest := saved.status.container_status.image_digest:
+                executor.image_digest = digest
         task.kill = saved.kill if saved.HasField("kill") else None
         task.pause = Pause.from_record(saved.pause) if saved.HasField("pause") else None
         if saved.HasField("kill_reason"):

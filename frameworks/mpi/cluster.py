@@ -16,6 +16,7 @@ from frameworks.runtime.addresses import address_of
 from mesos_py import Resources
 from mesos_py.constraints import Host, host_of
 from mesos_py.election import ELECTION_TIMEOUT_S
+from mesos_py.model.image_runtimes import Runtime, lacks_runtime
 from mesos_py.operator import OperatorClient
 from mesos_py.resources.usable import for_role
 from mesos_py.scheduler.placement import most_in_one_group
@@ -54,11 +55,12 @@ class RoleLimits:
 class MasterClient:
     """An async wrapper that runs blocking operator API calls on background threads."""
 
-    def __init__(self, address: str) -> None:
+    def __init__(self, address: str, runtime: Runtime | None = None) -> None:
         self._address = address
+        self._runtime = runtime
 
     async def agents(self) -> dict[str, Agent]:
-        """Return the active agents by id. Raises MasterUnreachable."""
+        """Return the active agents that can run the job's image, by id. Raises MasterUnreachable."""
         return await _in_background(self._agents)
 
     async def awaits_agents(self) -> bool:
@@ -89,6 +91,8 @@ class MasterClient:
         found = {}
         for row in rows:
             info = row.agent_info
+            if lacks_runtime(info, self._runtime):
+                continue
             size = Resources.from_proto("total", row.total_resources)
             address = info.ip or address_of(info.hostname)
             found[info.id.value] = Agent(

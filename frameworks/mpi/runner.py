@@ -38,7 +38,10 @@ from mesos_py.base.local_hosts import agent_name
 from mesos_py.base.signals import on_ending_signals
 from mesos_py.cell.transaction import with_resources
 from mesos_py.cli.output import discard_stdout
+from mesos_py.constraints import can_run
 from mesos_py.election import ELECTION_TIMEOUT_S
+from mesos_py.model.image_digests import digest_conflict, pin
+from mesos_py.model.image_runtimes import lacks_runtime, required_runtime
 from mesos_py.resources.usable import take_any
 from mesos_py.scheduler.avoidance import (
     NO_AGENTS,
@@ -47,6 +50,7 @@ from mesos_py.scheduler.avoidance import (
 from mesos_py.scheduler.maintenance import MAINTENANCE_REFUSE_S, maintenance_in
 from mesos_py.scheduler.offers import allows_duration
 from mesos_py.v1.scheduler_pb2 import Event
+from mesos_py.v1.types_pb2 import TaskStatus
 from mesos_py.wait_reasons import WaitingLine, main_reason
 
 # The exit code of a job that exceeds the cluster or a limit of its role.
@@ -72,7 +76,8 @@ class Runner:
 
     def __init__(self, settings: Settings) -> None:
         self._settings = settings
-        self._master = MasterClient(settings.master)
+        self._runtime = required_runtime(settings.container)
+        self._master = MasterClient(settings.master, self._runtime)
         self._client = SchedulerClient(
             FrameworkInfo(
                 name=settings.name,
@@ -86,6 +91,8 @@ class Runner:
             election_timeout_s=ELECTION_TIMEOUT_S,
             on_disconnected=self._disconnected,
         )
+        self._client.set_filters(constraints=can_run(settings.container))
+        self._image_digest = ""
         self._gang = Gang(settings.request)
         self._shared = SharedGang(settings.request, settings.limit_s) if settings.shared else None
         self._agents: dict[str, Agent] = {}
@@ -151,6 +158,8 @@ class Runner:
         while True:
             self._agents = await self._master.agents()
             why = rejection_reason(settings.request, self._agents, limits, role=settings.role)
+            if why and self._runtime:
+                why += f"; only agents with {self._runtime.description} count"
             if not why or not recovering or self._now_s() >= deadline_s:
                 return why
             if recovering := await self._master.awaits_agents():
@@ -181,6 +190,7 @@ class Runner:
                         live = [(t.task_id, t.agent_id) for t in self._attempt.job.live_tasks]
                         self._client.reconcile_tasks(live, until_answered=True)
                     case Event.UPDATE if self._attempt is not None:
+                        self._check_digest(event.update.status)
                         self._attempt.status(event.update.status)
                     case Event.CELL:
                         await self._on_cell()
@@ -192,6 +202,14 @@ class Runner:
                         self._info(f"the master refused a call: {event.refused.message}")
                 self._wake.set()
         raise MesosPyError("the subscription has ended")
+
+    def _check_digest(self, status: TaskStatus) -> None:
+        """Fail the job if its ranks run different versions of the image."""
+        reported = status.container_status.image_digest
+        self._image_digest = self._image_digest or reported
+        if conflict := digest_conflict(self._image_digest, reported):
+            why = f"task {status.task_id.value}: {conflict}; give --image as NAME@DIGEST"
+            self._finish(JobResult(LOST, why))
 
     async def _on_offers(self, offers: Sequence[Offer]) -> None:
         now_s = self._now_s()
@@ -232,7 +250,8 @@ class Runner:
         assert self._shared is not None
         # Without a call to `cell`, no further CELL event arrives while the job runs.
         view = self._client.cell() if self._attempt is None else None
-        if view is not None and any(not a.inactive and a.id not in self._agents for a in view):
+        unknown = (a for a in view or () if not a.inactive and a.id not in self._agents)
+        if any(not lacks_runtime(a.info, self._runtime) for a in unknown):
             self._agents = await self._master.agents()
 
     def _on_result(self, result: CommitResult) -> None:
@@ -383,6 +402,8 @@ class Runner:
         except MesosPyError as error:
             self._finish(JobResult(LOST, str(error)))
             return
+        for task in tasks:
+            pin(task.container, self._image_digest, is_gang=True)
         if self._shared is not None:
             self._commit(attempt, tasks)
             return

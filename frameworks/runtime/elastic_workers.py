@@ -24,6 +24,7 @@ from mesos_py import (
     command_task,
 )
 from mesos_py.config import textfiles
+from mesos_py.constraints import can_run
 from mesos_py.operator import OperatorClient
 from mesos_py.security.defaults import default_master, default_user
 from mesos_py.security.identity import Identity
@@ -127,6 +128,7 @@ class ElasticWorkers(PoolScheduler[WorkerPool]):
             connect_timeout_s=_CONNECT_S,
             thread_name=f"{engine} worker pool",
         )
+        self._driver.set_filters(constraints=can_run(container))
         self._answered = threading.Event()
         self._master_host: str | None = None
         self._started = False

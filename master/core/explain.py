@@ -6,6 +6,7 @@ here changes state.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Mapping, Sequence
 
 from master.core.agents import devices, recovery
@@ -58,7 +59,11 @@ def findings(c: Cluster, framework: Framework, now: Now) -> list[str]:
     if uncovered or not framework.requests:
         found.extend(devices.findings(c))
     found.extend(plans.findings(c, framework, now))
-    running = sum(not is_terminal(task.state) for task in framework.tasks.values())
+    waits = _launch_waits(c, framework)
+    for (host, reason), count in waits.most_common(MAX_REASONS):
+        tasks = "1 task is" if count == 1 else f"{count} tasks are"
+        found.append(f"{tasks} starting on {host}: {reason}")
+    running = sum(not is_terminal(task.state) for task in framework.tasks.values()) - waits.total()
     if running and not uncovered:
         tasks = "1 task is running" if running == 1 else f"{running} tasks are running"
         found.append(f"{tasks}; the framework has declared no unmet needs")
@@ -76,6 +81,16 @@ def findings(c: Cluster, framework: Framework, now: Now) -> list[str]:
     found.extend(usage_findings(c, framework))
     found.append(_last_offer(framework, now))
     return found
+
+
+def _launch_waits(c: Cluster, framework: Framework) -> Counter[tuple[str, str]]:
+    """Count the tasks that wait on their agents, by host name and reason."""
+    waits: Counter[tuple[str, str]] = Counter()
+    for task in framework.tasks.values():
+        is_starting = task.state == pb.TASK_STARTING and task.agent_id in c.agents
+        if is_starting and task.statuses and (reason := task.statuses[-1].wait_reason):
+            waits[c.agents[task.agent_id].info.hostname, reason] += 1
+    return waits
 
 
 def is_waiting(c: Cluster, framework: Framework, now: Now) -> bool:

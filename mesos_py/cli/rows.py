@@ -62,6 +62,9 @@ def agent_row(agent: pb.Response.GetAgents.Agent) -> Json:
         "version": agent.version,
         "policy": _policy(agent),
         "attributes": {each.name: _attribute(each) for each in info.attributes},
+        "image_runtimes": list(info.image_runtimes.names)
+        if info.HasField("image_runtimes")
+        else None,
         "total": resources(agent.total_resources),
         "allocated": resources([*agent.allocated_resources, *agent.allocated_to_others]),
         "offered": resources([*agent.offered_resources, *agent.offered_to_others]),

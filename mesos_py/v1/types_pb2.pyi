@@ -1426,6 +1426,26 @@ class AgentInfo(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     @_typing.final
+    class ImageRuntimes(_message.Message):
+        """The enabled ways to run an image: "docker", "runc", both or neither."""
+
+        DESCRIPTOR: _descriptor.Descriptor
+
+        NAMES_FIELD_NUMBER: _builtins.int
+        @_builtins.property
+        def names(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+        def __init__(
+            self,
+            *,
+            names: _abc.Iterable[_builtins.str] | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["names", b"names"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    @_typing.final
     class Capability(_message.Message):
         DESCRIPTOR: _descriptor.Descriptor
 
@@ -1477,6 +1497,7 @@ class AgentInfo(_message.Message):
     DOMAIN_FIELD_NUMBER: _builtins.int
     IP_FIELD_NUMBER: _builtins.int
     HTTP_PORT_FIELD_NUMBER: _builtins.int
+    IMAGE_RUNTIMES_FIELD_NUMBER: _builtins.int
     hostname: _builtins.str
     port: _builtins.int
     ip: _builtins.str
@@ -1491,6 +1512,10 @@ class AgentInfo(_message.Message):
     def id(self) -> Global___AgentID: ...
     @_builtins.property
     def domain(self) -> Global___DomainInfo: ...
+    @_builtins.property
+    def image_runtimes(self) -> Global___AgentInfo.ImageRuntimes:
+        """Unset for an agent of release 0.3.0 or earlier, which may or may not run images."""
+
     def __init__(
         self,
         *,
@@ -1502,10 +1527,11 @@ class AgentInfo(_message.Message):
         domain: Global___DomainInfo | None = ...,
         ip: _builtins.str | None = ...,
         http_port: _builtins.int | None = ...,
+        image_runtimes: Global___AgentInfo.ImageRuntimes | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_http_port", b"_http_port", "_ip", b"_ip", "_port", b"_port", "domain", b"domain", "http_port", b"http_port", "id", b"id", "ip", b"ip", "port", b"port"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_http_port", b"_http_port", "_ip", b"_ip", "_port", b"_port", "domain", b"domain", "http_port", b"http_port", "id", b"id", "image_runtimes", b"image_runtimes", "ip", b"ip", "port", b"port"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_http_port", b"_http_port", "_ip", b"_ip", "_port", b"_port", "attributes", b"attributes", "domain", b"domain", "hostname", b"hostname", "http_port", b"http_port", "id", b"id", "ip", b"ip", "port", b"port", "resources", b"resources"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_http_port", b"_http_port", "_ip", b"_ip", "_port", b"_port", "attributes", b"attributes", "domain", b"domain", "hostname", b"hostname", "http_port", b"http_port", "id", b"id", "image_runtimes", b"image_runtimes", "ip", b"ip", "port", b"port", "resources", b"resources"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__http_port: _TypeAlias = _typing.Literal["http_port"]  # noqa: Y015
     _WhichOneofArgType__http_port: _TypeAlias = _typing.Literal["_http_port", b"_http_port"]  # noqa: Y015
@@ -2964,6 +2990,7 @@ class TaskStatus(_message.Message):
     EXIT_STATUS_FIELD_NUMBER: _builtins.int
     NOT_ON_AGENT_FIELD_NUMBER: _builtins.int
     PAUSE_FIELD_NUMBER: _builtins.int
+    WAIT_REASON_FIELD_NUMBER: _builtins.int
     state: Global___TaskState.ValueType
     data: _builtins.bytes
     message: _builtins.str
@@ -2978,6 +3005,8 @@ class TaskStatus(_message.Message):
     PARTITION_AWARE, the state is TASK_LOST both for this and for a lost agent. Also set when an
     unhealthy agent returns a launch that it did not start.
     """
+    wait_reason: _builtins.str
+    """In TASK_STARTING: what a slow launch is waiting for on the agent, such as an image pull."""
     @_builtins.property
     def task_id(self) -> Global___TaskID: ...
     @_builtins.property
@@ -3022,10 +3051,11 @@ class TaskStatus(_message.Message):
         exit_status: Global___TaskStatus.ExitStatus | None = ...,
         not_on_agent: _builtins.bool | None = ...,
         pause: Global___TaskPause | None = ...,
+        wait_reason: _builtins.str | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_data", b"_data", "_healthy", b"_healthy", "_message", b"_message", "_not_on_agent", b"_not_on_agent", "_reason", b"_reason", "_source", b"_source", "_timestamp", b"_timestamp", "_uuid", b"_uuid", "agent_id", b"agent_id", "check_status", b"check_status", "container_status", b"container_status", "data", b"data", "executor_id", b"executor_id", "exit_status", b"exit_status", "healthy", b"healthy", "labels", b"labels", "limitation", b"limitation", "message", b"message", "not_on_agent", b"not_on_agent", "pause", b"pause", "reason", b"reason", "source", b"source", "task_id", b"task_id", "timestamp", b"timestamp", "unreachable_time", b"unreachable_time", "uuid", b"uuid"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_data", b"_data", "_healthy", b"_healthy", "_message", b"_message", "_not_on_agent", b"_not_on_agent", "_reason", b"_reason", "_source", b"_source", "_timestamp", b"_timestamp", "_uuid", b"_uuid", "_wait_reason", b"_wait_reason", "agent_id", b"agent_id", "check_status", b"check_status", "container_status", b"container_status", "data", b"data", "executor_id", b"executor_id", "exit_status", b"exit_status", "healthy", b"healthy", "labels", b"labels", "limitation", b"limitation", "message", b"message", "not_on_agent", b"not_on_agent", "pause", b"pause", "reason", b"reason", "source", b"source", "task_id", b"task_id", "timestamp", b"timestamp", "unreachable_time", b"unreachable_time", "uuid", b"uuid", "wait_reason", b"wait_reason"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_data", b"_data", "_healthy", b"_healthy", "_message", b"_message", "_not_on_agent", b"_not_on_agent", "_reason", b"_reason", "_source", b"_source", "_timestamp", b"_timestamp", "_uuid", b"_uuid", "agent_id", b"agent_id", "check_status", b"check_status", "container_status", b"container_status", "data", b"data", "executor_id", b"executor_id", "exit_status", b"exit_status", "healthy", b"healthy", "labels", b"labels", "limitation", b"limitation", "message", b"message", "not_on_agent", b"not_on_agent", "pause", b"pause", "reason", b"reason", "source", b"source", "state", b"state", "task_id", b"task_id", "timestamp", b"timestamp", "unreachable_time", b"unreachable_time", "uuid", b"uuid"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_data", b"_data", "_healthy", b"_healthy", "_message", b"_message", "_not_on_agent", b"_not_on_agent", "_reason", b"_reason", "_source", b"_source", "_timestamp", b"_timestamp", "_uuid", b"_uuid", "_wait_reason", b"_wait_reason", "agent_id", b"agent_id", "check_status", b"check_status", "container_status", b"container_status", "data", b"data", "executor_id", b"executor_id", "exit_status", b"exit_status", "healthy", b"healthy", "labels", b"labels", "limitation", b"limitation", "message", b"message", "not_on_agent", b"not_on_agent", "pause", b"pause", "reason", b"reason", "source", b"source", "state", b"state", "task_id", b"task_id", "timestamp", b"timestamp", "unreachable_time", b"unreachable_time", "uuid", b"uuid", "wait_reason", b"wait_reason"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__data: _TypeAlias = _typing.Literal["data"]  # noqa: Y015
     _WhichOneofArgType__data: _TypeAlias = _typing.Literal["_data", b"_data"]  # noqa: Y015
@@ -3043,6 +3073,8 @@ class TaskStatus(_message.Message):
     _WhichOneofArgType__timestamp: _TypeAlias = _typing.Literal["_timestamp", b"_timestamp"]  # noqa: Y015
     _WhichOneofReturnType__uuid: _TypeAlias = _typing.Literal["uuid"]  # noqa: Y015
     _WhichOneofArgType__uuid: _TypeAlias = _typing.Literal["_uuid", b"_uuid"]  # noqa: Y015
+    _WhichOneofReturnType__wait_reason: _TypeAlias = _typing.Literal["wait_reason"]  # noqa: Y015
+    _WhichOneofArgType__wait_reason: _TypeAlias = _typing.Literal["_wait_reason", b"_wait_reason"]  # noqa: Y015
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__data) -> _WhichOneofReturnType__data | None: ...
     @_typing.overload
@@ -3059,6 +3091,8 @@ class TaskStatus(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__timestamp) -> _WhichOneofReturnType__timestamp | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__uuid) -> _WhichOneofReturnType__uuid | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__wait_reason) -> _WhichOneofReturnType__wait_reason | None: ...
 
 Global___TaskStatus: _TypeAlias = TaskStatus  # noqa: Y015
 
@@ -3216,8 +3250,11 @@ class ContainerStatus(_message.Message):
     EXECUTOR_PID_FIELD_NUMBER: _builtins.int
     CONTAINER_ID_FIELD_NUMBER: _builtins.int
     DEVICES_FIELD_NUMBER: _builtins.int
+    IMAGE_DIGEST_FIELD_NUMBER: _builtins.int
     executor_pid: _builtins.int
     """PID of the task's first process in the host's PID namespace."""
+    image_digest: _builtins.str
+    """mesos-py extension: the registry's digest of the container's image, if the agent knows it."""
     @_builtins.property
     def network_infos(self) -> _containers.RepeatedCompositeFieldContainer[Global___NetworkInfo]: ...
     @_builtins.property
@@ -3236,14 +3273,20 @@ class ContainerStatus(_message.Message):
         executor_pid: _builtins.int | None = ...,
         container_id: Global___ContainerID | None = ...,
         devices: _abc.Iterable[_builtins.str] | None = ...,
+        image_digest: _builtins.str | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_executor_pid", b"_executor_pid", "cgroup_info", b"cgroup_info", "container_id", b"container_id", "executor_pid", b"executor_pid"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_executor_pid", b"_executor_pid", "_image_digest", b"_image_digest", "cgroup_info", b"cgroup_info", "container_id", b"container_id", "executor_pid", b"executor_pid", "image_digest", b"image_digest"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_executor_pid", b"_executor_pid", "cgroup_info", b"cgroup_info", "container_id", b"container_id", "devices", b"devices", "executor_pid", b"executor_pid", "network_infos", b"network_infos"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_executor_pid", b"_executor_pid", "_image_digest", b"_image_digest", "cgroup_info", b"cgroup_info", "container_id", b"container_id", "devices", b"devices", "executor_pid", b"executor_pid", "image_digest", b"image_digest", "network_infos", b"network_infos"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__executor_pid: _TypeAlias = _typing.Literal["executor_pid"]  # noqa: Y015
     _WhichOneofArgType__executor_pid: _TypeAlias = _typing.Literal["_executor_pid", b"_executor_pid"]  # noqa: Y015
+    _WhichOneofReturnType__image_digest: _TypeAlias = _typing.Literal["image_digest"]  # noqa: Y015
+    _WhichOneofArgType__image_digest: _TypeAlias = _typing.Literal["_image_digest", b"_image_digest"]  # noqa: Y015
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__executor_pid) -> _WhichOneofReturnType__executor_pid | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__image_digest) -> _WhichOneofReturnType__image_digest | None: ...
 
 Global___ContainerStatus: _TypeAlias = ContainerStatus  # noqa: Y015
 
@@ -4303,8 +4346,16 @@ class ContainerInfo(_message.Message):
     LINUX_INFO_FIELD_NUMBER: _builtins.int
     RLIMIT_INFO_FIELD_NUMBER: _builtins.int
     TTY_INFO_FIELD_NUMBER: _builtins.int
+    IMAGE_DIGEST_FIELD_NUMBER: _builtins.int
+    REFRESH_IMAGE_FIELD_NUMBER: _builtins.int
     type: Global___ContainerInfo.Type.ValueType
     hostname: _builtins.str
+    image_digest: _builtins.str
+    """mesos-py extension: run this digest of the image's repository, wherever the tag points now."""
+    refresh_image: _builtins.bool
+    """mesos-py extension: ask the registry whether the tag has moved. Unlike a forced pull, this uses
+    the agent's copy if the request fails or the pull policy is "never".
+    """
     @_builtins.property
     def volumes(self) -> _containers.RepeatedCompositeFieldContainer[Global___Volume]: ...
     @_builtins.property
@@ -4331,14 +4382,25 @@ class ContainerInfo(_message.Message):
         linux_info: Global___LinuxInfo | None = ...,
         rlimit_info: Global___RLimitInfo | None = ...,
         tty_info: Global___TTYInfo | None = ...,
+        image_digest: _builtins.str | None = ...,
+        refresh_image: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_hostname", b"_hostname", "docker", b"docker", "hostname", b"hostname", "linux_info", b"linux_info", "mesos", b"mesos", "rlimit_info", b"rlimit_info", "tty_info", b"tty_info"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_hostname", b"_hostname", "_image_digest", b"_image_digest", "_refresh_image", b"_refresh_image", "docker", b"docker", "hostname", b"hostname", "image_digest", b"image_digest", "linux_info", b"linux_info", "mesos", b"mesos", "refresh_image", b"refresh_image", "rlimit_info", b"rlimit_info", "tty_info", b"tty_info"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_hostname", b"_hostname", "docker", b"docker", "hostname", b"hostname", "linux_info", b"linux_info", "mesos", b"mesos", "network_infos", b"network_infos", "rlimit_info", b"rlimit_info", "tty_info", b"tty_info", "type", b"type", "volumes", b"volumes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_hostname", b"_hostname", "_image_digest", b"_image_digest", "_refresh_image", b"_refresh_image", "docker", b"docker", "hostname", b"hostname", "image_digest", b"image_digest", "linux_info", b"linux_info", "mesos", b"mesos", "network_infos", b"network_infos", "refresh_image", b"refresh_image", "rlimit_info", b"rlimit_info", "tty_info", b"tty_info", "type", b"type", "volumes", b"volumes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__hostname: _TypeAlias = _typing.Literal["hostname"]  # noqa: Y015
     _WhichOneofArgType__hostname: _TypeAlias = _typing.Literal["_hostname", b"_hostname"]  # noqa: Y015
+    _WhichOneofReturnType__image_digest: _TypeAlias = _typing.Literal["image_digest"]  # noqa: Y015
+    _WhichOneofArgType__image_digest: _TypeAlias = _typing.Literal["_image_digest", b"_image_digest"]  # noqa: Y015
+    _WhichOneofReturnType__refresh_image: _TypeAlias = _typing.Literal["refresh_image"]  # noqa: Y015
+    _WhichOneofArgType__refresh_image: _TypeAlias = _typing.Literal["_refresh_image", b"_refresh_image"]  # noqa: Y015
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__hostname) -> _WhichOneofReturnType__hostname | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__image_digest) -> _WhichOneofReturnType__image_digest | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__refresh_image) -> _WhichOneofReturnType__refresh_image | None: ...
 
 Global___ContainerInfo: _TypeAlias = ContainerInfo  # noqa: Y015
 

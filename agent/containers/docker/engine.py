@@ -204,14 +204,15 @@ class Engine:
             if labels.items() <= actual.items()
         ]
 
-    async def has_image(self, image: str) -> bool:
+    async def repo_digests(self, image: str) -> list[str] | None:
+        """Return an image's names of the form REPOSITORY@DIGEST, or None if it is not here."""
         try:
-            await self._call(lambda client: client.inspect_image(image))
+            found = await self._call(lambda client: client.inspect_image(image))
         except EngineRejected as error:
             if error.not_found:
-                return False
+                return None
             raise
-        return True
+        return sorted(found.get("RepoDigests") or ())
 
     # ---- Streams -------------------------------------------------------------------
 

@@ -5,16 +5,28 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import time
-from collections.abc import Mapping
-from typing import Any, Final
+from collections.abc import Awaitable, Callable, Mapping
+from functools import partial
+from typing import Any, Final, NamedTuple, TypeVar
 
-from agent.containers.docker.engine import Engine, EngineRejected, EngineUnreachable
+from agent.containers.docker.engine import THREADS, Engine, EngineRejected, EngineUnreachable
 from agent.containers.docker.settings import DockerSettings
+from agent.sharing.requester import NOBODY, Requester
+from agent.sharing.slots import FairSlots
 from mesos_py.errors import Refused, Unavailable
+from mesos_py.model.image_digests import (
+    pinned_name,
+    repository_of,
+)
 from mesos_py.telemetry import logs
+from mesos_py.v1.types_pb2 import ContainerInfo
 
 log = logs.get("agent.docker")
 
+T = TypeVar("T")
+
+# A pull holds one of the engine's threads while it looks up credentials.
+MAX_PULLS: Final = THREADS // 2
 LOG_INTERVAL_S: Final = 10.0
 RETRY_S: Final = 1.0
 _DONE: Final = ("Pull complete", "Already exists")
@@ -43,45 +55,114 @@ class Progress:
         return f"{done} of {len(self._layers)} layers done, {fetched_mb:.1f} MB downloaded"
 
 
-async def ensure_image(
-    engine: Engine, settings: DockerSettings, image: str, *, force: bool
-) -> None:
-    """Pull the image if the policy requires it. Raises Refused or Unavailable."""
-    policy = "always" if force else settings.pull_policy
-    progress = Progress()
-    try:
-        async with asyncio.timeout(settings.pull_timeout_s):
-            while True:
-                try:
-                    if policy != "always" and await engine.has_image(image):
-                        return
-                    if policy == "never":
-                        raise Refused(
-                            f"image {image!r} is not on this agent, and pulling is disabled",
-                            image=image,
-                        )
-                    await _pull(engine, image, progress)
-                    return
-                except EngineUnreachable as silent:
-                    log.warning("pull interrupted", image=image, error=silent)
-                    await asyncio.sleep(RETRY_S)
-    except EngineRejected as error:
-        raise Unavailable(f"cannot pull image {image!r}: {error}", image=image) from None
-    except TimeoutError:
-        raise Unavailable(
-            f"cannot pull image {image!r}: timed out after {settings.pull_timeout_s:g} s "
-            f"({progress})",
-            image=image,
-        ) from None
+class LocalImage(NamedTuple):
+    """The name to create a container from, and the digest, which is "" for a local build."""
+
+    name: str
+    digest: str
 
 
-async def _pull(engine: Engine, image: str, progress: Progress) -> None:
-    logged_s = time.monotonic()
-    log.info("pulling", image=image)
-    async with contextlib.aclosing(engine.pull(image)) as lines:
-        async for line in lines:
-            progress.take(line)
-            if time.monotonic() - logged_s > LOG_INTERVAL_S:
-                logged_s = time.monotonic()
-                log.info("pulling", image=image, progress=str(progress))
-    log.info("pulled", image=image, progress=str(progress))
+class ImagePuller:
+    """Makes images available to dockerd, and divides the concurrent pulls among tenants."""
+
+    def __init__(self, engine: Engine, settings: DockerSettings) -> None:
+        self._engine = engine
+        self._settings = settings
+        self._slots = FairSlots(MAX_PULLS)
+
+    async def ensure(self, info: ContainerInfo, requester: Requester = NOBODY) -> LocalImage:
+        """Pull a container's image if the policy requires it. Raises Refused or Unavailable."""
+        policy = "always" if info.docker.force_pull_image else self._settings.pull_policy
+        name = pinned_name(info.docker.image, info.image_digest)
+        if policy != "always" and (found := await self._find_copy(info, requester)):
+            # A pull must not replace an image that was built or loaded on this agent.
+            if info.refresh_image and "@" not in name and policy != "never" and found.digest:
+                return await self._refresh(name, requester) or found
+            return found
+        if policy == "never":
+            text = f"image {name!r} is not on this agent, and pulling is disabled"
+            raise Refused(text, image=name)
+        async with self._slot(name, requester):
+            # Another launch may have pulled the image while this one was queued.
+            if policy != "always" and (found := await self._find(name, requester)):
+                return found
+            progress = Progress()
+            pull = partial(self._pull, name, requester, progress)
+            await self._retry(name, requester, pull, progress)
+        return await self._find(name, requester) or LocalImage(name, info.image_digest)
+
+    async def _find_copy(self, info: ContainerInfo, requester: Requester) -> LocalImage | None:
+        found = await self._find(pinned_name(info.docker.image, info.image_digest), requester)
+        if found is not None or not info.image_digest:
+            return found
+        # `docker load` drops the digest, so this may be the pinned image on an offline agent.
+        tagged = await self._find(info.docker.image, requester)
+        return tagged if tagged is not None and not tagged.digest else None
+
+    async def _find(self, name: str, requester: Requester) -> LocalImage | None:
+        inspect = partial(self._engine.repo_digests, name)
+        names = await self._retry(name, requester, inspect, "dockerd is not responding")
+        if names is None:
+            return None
+        own = (each for each in names if _short_repository(each) == _short_repository(name))
+        # Containers are created by digest, because another pull can move the tag at any time.
+        exact = name if "@" in name else next(own, name)
+        return LocalImage(exact, exact.partition("@")[2])
+
+    async def _refresh(self, name: str, requester: Requester) -> LocalImage | None:
+        """Pull a tag again. Return None if the first try fails."""
+        try:
+            async with self._slot(name, requester), asyncio.timeout(self._settings.pull_timeout_s):
+                await self._pull(name, requester, Progress())
+        except (EngineRejected, EngineUnreachable, TimeoutError) as error:
+            log.warning("cannot refresh image; using the cached copy", image=name, error=error)
+            return None
+        return await self._find(name, requester)
+
+    def _slot(
+        self, name: str, requester: Requester
+    ) -> contextlib.AbstractAsyncContextManager[None]:
+        reason = f"waiting to pull image {name!r} behind this user's other pulls"
+        return self._slots.hold(requester.tenant, partial(requester.report_wait, reason))
+
+    async def _retry(
+        self,
+        name: str,
+        requester: Requester,
+        call: Callable[[], Awaitable[T]],
+        state: Progress | str,
+    ) -> T:
+        """Repeat a call until dockerd responds. The error for a timeout includes `state`."""
+        timeout_s = self._settings.pull_timeout_s
+        try:
+            async with asyncio.timeout(timeout_s):
+                while True:
+                    try:
+                        return await call()
+                    except EngineUnreachable as silent:
+                        log.warning("pull interrupted", image=name, error=silent)
+                        requester.report_wait(f"waiting for dockerd to provide image {name!r}")
+                        await asyncio.sleep(RETRY_S)
+        except EngineRejected as error:
+            reason = str(error)
+        except TimeoutError:
+            reason = f"timed out after {timeout_s:g} s ({state})"
+        raise Unavailable(f"cannot pull image {name!r}: {reason}", image=name)
+
+    async def _pull(self, name: str, requester: Requester, progress: Progress) -> None:
+        logged_s = time.monotonic()
+        log.info("pulling", image=name)
+        requester.report_wait(f"pulling image {name!r}")
+        async with contextlib.aclosing(self._engine.pull(name)) as lines:
+            async for line in lines:
+                progress.take(line)
+                if time.monotonic() - logged_s > LOG_INTERVAL_S:
+                    logged_s = time.monotonic()
+                    log.info("pulling", image=name, progress=str(progress))
+        log.info("pulled", image=name, progress=str(progress))
+
+
+def _short_repository(name: str) -> str:
+    """Return a repository as dockerd lists it, without the prefixes of Docker Hub."""
+    repository = repository_of(name).removeprefix("index.docker.io/").removeprefix("docker.io/")
+    return repository.removeprefix("library/")

@@ -39,7 +39,7 @@ from agent.containers.docker.startup import ContainerStarter, UriFetcher, unless
 from agent.containers.docker.statistics import usage_of
 from agent.containers.docker.stdin import STDIN_CUT, Attachments
 from agent.containers.docker.weights import ParentWeights
-from agent.containers.events import ContainerEvents
+from agent.containers.events import ContainerEvents, requester_of
 from agent.containers.signals import TaskSignals
 from agent.core.recovery import SavedContainer
 from agent.core.state.effects import ContainerSpec, Signal
@@ -343,9 +343,14 @@ class DockerLauncher:
 
     async def _launch(self, container: Container, spec: ContainerSpec) -> None:
         create_sent = start_sent = False
+        requester = requester_of(spec, self._events)
+        if not self._connected.is_set():
+            requester.report_wait("waiting for dockerd to respond")
         try:
             await unless_killed(container, self._connected.wait())
-            request = await self._starter.prepare(container, spec)
+            request = await self._starter.prepare(container, spec, requester)
+            self._events.image_resolved(spec.container_id, container.image_digest)
+            self._events.flush_container_events()
             if spec.device_edits.hooks and not reads_cdi(self._engine.dockerd, spec.device_edits):
                 text = "dockerd does not read the CDI files, so their hooks are skipped"
                 log.warning(text, container=spec.container_id)

@@ -40,6 +40,8 @@ class Container:
     stop_signal: str | None = None
     # The name of the image's STOPSIGNAL, or "".
     image_signal: str = ""
+    # The registry's digest of the image, or "".
+    image_digest: str = ""
     # Set if the agent can signal the container's processes itself.
     target: Target | None = None
     kill_requested: asyncio.Event = field(default_factory=asyncio.Event)

@@ -7,12 +7,12 @@ import os
 import time
 from collections.abc import Callable, Coroutine
 from pathlib import Path
-from typing import Any, Final, Protocol
+from typing import Any, Final, Protocol, TypeVar
 
 from agent.containers import conventions
 from agent.containers.docker import translate
 from agent.containers.docker.engine import Engine, EngineRejected, EngineUnreachable
-from agent.containers.docker.images import ensure_image
+from agent.containers.docker.images import ImagePuller
 from agent.containers.docker.limits import limits_of
 from agent.containers.docker.records import Container, NotStarted
 from agent.containers.docker.request import CreateRequest
@@ -23,6 +23,7 @@ from agent.core.resources.sandbox_paths import secrets_of
 from agent.core.state.effects import ContainerSpec
 from agent.os_level import sandbox
 from agent.os_level.users import User, Users
+from agent.sharing.requester import Requester
 from agent.volumes.secrets import SecretStore
 from agent.volumes.store import VolumeStore
 from mesos_py.executor.environment import ENDPOINT
@@ -30,6 +31,8 @@ from mesos_py.telemetry import logs
 from mesos_py.v1 import types_pb2 as pb
 
 log = logs.get("agent.docker")
+
+T = TypeVar("T")
 
 # How long to wait for a start request that timed out but may still be in progress.
 START_CONFIRM_TIMEOUT_S: Final = 60.0
@@ -40,7 +43,9 @@ MAX_NAME_CONFLICTS: Final = 10
 class UriFetcher(Protocol):
     """The part of `agent.fetcher.fetcher.Fetcher` that a Docker launch uses."""
 
-    async def run(self, spec: ContainerSpec, find_user: Callable[[str], User]) -> None:
+    async def run(
+        self, spec: ContainerSpec, find_user: Callable[[str], User], requester: Requester
+    ) -> None:
         """Fetch the command's URIs into its sandbox, raising on failure."""
         ...
 
@@ -63,15 +68,18 @@ class ContainerStarter:
         self._users = Users(switch=settings.switch_user)
         self._volumes = VolumeStore(work_dir)
         self._fetcher = fetcher
+        self._images = ImagePuller(engine, settings)
         self.socket_dir = Path(work_dir, "docker", "socket")
 
-    async def prepare(self, container: Container, spec: ContainerSpec) -> CreateRequest:
+    async def prepare(
+        self, container: Container, spec: ContainerSpec, requester: Requester
+    ) -> CreateRequest:
         """Fetch URIs, create the sandbox, pull the image and return the create request.
 
         Raises NotStarted, MesosPyError, OSError or EngineError.
         """
         if spec.command.uris:
-            await unless_killed(container, self._fetcher.run(spec, self._users.find))
+            await unless_killed(container, self._fetcher.run(spec, self._users.find, requester))
         # Create volume directories after fetching, to detect fetched files in their place.
         user = await asyncio.to_thread(self._make_sandbox, spec)
         groups = tuple(user.switch[2]) if user.switch is not None else ()
@@ -79,9 +87,9 @@ class ContainerStarter:
             self._work_dir, user.uid, user.gid, groups, str(self.socket_dir)
         )
         request = translate.create_request(spec, host, self._settings, self._engine.dockerd)
-        force = spec.container is not None and spec.container.docker.force_pull_image
-        await unless_killed(
-            container, ensure_image(self._engine, self._settings, request.image, force=force)
+        assert spec.container is not None
+        request.image, container.image_digest = await unless_killed(
+            container, self._images.ensure(spec.container, requester)
         )
         # Resources may have changed during the pull.
         container.applied = limits_of(container.resources, self._settings)
@@ -178,14 +186,14 @@ class ContainerStarter:
         return user
 
 
-async def unless_killed(container: Container, work: Coroutine[Any, Any, object]) -> None:
+async def unless_killed(container: Container, work: Coroutine[Any, Any, T]) -> T:
     """Await `work`. If the container is killed first, cancel it and raise NotStarted."""
     task = asyncio.ensure_future(work)
     killed = asyncio.ensure_future(container.kill_requested.wait())
     try:
         await asyncio.wait((task, killed), return_when=asyncio.FIRST_COMPLETED)
         _raise_if_killed(container)
-        task.result()
+        return task.result()
     finally:
         killed.cancel()
         task.cancel()

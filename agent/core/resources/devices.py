@@ -15,7 +15,7 @@ from agent.core.state.agent_state import AgentState
 from agent.core.state.device_pool import Device
 from agent.core.state.effects import ContainerSpec, LaunchContainer
 from agent.core.state.records import Executor
-from agent.core.tasks import executors, returns
+from agent.core.tasks import executors, launch_waits, returns
 from mesos_py.base.clock import Now
 from mesos_py.errors import InvalidValue
 from mesos_py.v1 import agent_pb2
@@ -141,6 +141,8 @@ def _advance(s: AgentState, executor: Executor, spec: ContainerSpec, now: Now) -
         returns.return_unstarted(s, container_id, why, now)
     elif s.timers.at_s(timer) is None:
         s.timers.set(timer, now.monotonic_s + WAIT_S)
+        reason = "waiting for the previous holder of its devices to exit"
+        launch_waits.set_reason(s, container_id, reason, now)
 
 
 def _shortage(s: AgentState, spec: ContainerSpec) -> str:

@@ -245,7 +245,7 @@ class AgentState:
         self.devices.waiting.pop(executor.container_id, None)
         self.journal.remove(Kind.CONTAINER, (executor.container_id,))
         self.effects.append(ForgetContainer(executor.container_id))
-        for kind in ("force", "completion", "registration", "drain", "devices", "pause"):
+        for kind in ("force", "completion", "registration", "drain", "devices", "pause", "wait"):
             self.timers.cancel((kind, executor.container_id))
         self.counters.executors_ended += 1
         self.completed_executors.add(executor)
@@ -294,6 +294,7 @@ class AgentState:
         exit: Exit | None = None,
         limitation: pb.TaskResourceLimitation | None = None,
         returned: bool = False,
+        wait_reason: str = "",
     ) -> None:
         """Create a status update for the task and queue it for delivery."""
         status = pb.TaskStatus()
@@ -307,6 +308,8 @@ class AgentState:
             status.reason = reason
         if message is not None:
             status.message = message
+        if wait_reason:
+            status.message = status.wait_reason = wait_reason
         if exit is not None:
             exit.fill(status)
         if limitation is not None:

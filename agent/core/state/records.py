@@ -250,6 +250,10 @@ class Executor:
     start_ticks: int = 0
     # IP addresses, if the container has its own network.
     addresses: tuple[str, ...] = ()
+    # What its launch was last waiting for.
+    wait_reason: str = ""
+    # The registry's digest of its image, if known.
+    image_digest: str = ""
     # Custom executors: whether it is connected now, and whether it has ever subscribed.
     connected: bool = False
     subscribed: bool = False
@@ -287,7 +291,7 @@ class Executor:
     def fill(
         self, status: pb.ContainerStatus, task: pb.TaskInfo, agent_ip: str, *, networks: bool
     ) -> None:
-        """Set the container id, pid, devices and IP addresses in a task's container status.
+        """Set the container id, pid, devices, image digest and IP addresses in a status.
 
         Containers on the host network report `agent_ip`. `networks` is whether the agent supports
         container networks.
@@ -299,6 +303,8 @@ class Executor:
         # Without variables, the devices were only set aside for it during recovery.
         if self.device_env:
             status.devices.extend(name for names in self.devices.values() for name in names)
+        if self.image_digest:
+            status.image_digest = self.image_digest
         addresses = self.addresses
         if not addresses and agent_ip and not status.network_infos:
             holder = self.info if self.info is not None else task

@@ -21,6 +21,20 @@ def set_addresses(s: AgentState, container_id: str, addresses: tuple[str, ...]) 
         task.status_template = None
 
 
+def set_image_digest(s: AgentState, container_id: str, digest: str) -> None:
+    """Add the image's digest to all further updates of the container's tasks."""
+    executor = s.containers.get(container_id)
+    if executor is None or not digest:
+        return
+    executor.image_digest = digest
+    for task in executor.tasks.values():
+        task.status_template = None
+        if task.status is not None:
+            # Recovery reads the digest from here, even if the agent dies before TASK_RUNNING.
+            task.status.container_status.image_digest = digest
+            s.journal.task(task)
+
+
 def started(s: AgentState, container_id: str, pid: int, start_ticks: int, now: Now) -> None:
     executor = s.containers.get(container_id)
     if executor is None:

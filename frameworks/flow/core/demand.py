@@ -59,7 +59,7 @@ def _waiting(planner: Planner, now_s: float) -> Iterator[Need]:
         assert demand is not None
         job, avoid = demand.job, []
         hosts = job.hosts
-        if job.bandwidth_mbps or (tasks.max_saving[row] == MAX_COST and not hosts):
+        if job.bandwidth_mbps or (tasks.max_saving[row] == MAX_COST and (job.image or not hosts)):
             allowed = open_nodes(planner, row, now_s)
             if not allowed.any():
                 continue

@@ -19,6 +19,7 @@ from frameworks.flow.core.slots import fitting
 from frameworks.flow.core.tasks import STALE, STOPPING, WAITING
 from frameworks.flow.core.views import describe_needs, task_view
 from mesos_py.base.local_hosts import agent_name
+from mesos_py.model.image_runtimes import Runtime
 from mesos_py.scheduler.avoidance import describe_avoided
 
 MAX_OPTIONS: Final = 20
@@ -173,6 +174,8 @@ class _Case:
         allowed = arc_cost < MAX_COST
         if not allowed.any():
             named = " named in `hosts`" if self._task.job.spec.hosts else ""
+            if self._task.job.spec.image:
+                named += f" with {Runtime.ANY.description}"
             return [f"no agent{named} is active and open to this framework's role"]
         if not fitting(machines.total[allowed], self._needs).any():
             return [f"no agent that it may use is large enough for {needs}"]

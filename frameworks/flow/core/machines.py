@@ -13,6 +13,7 @@ from frameworks.flow.core.arrays import Bools, Ints, grown, ints
 from frameworks.flow.core.network import CLUSTER, SINK
 from mesos_py.base.local_hosts import agent_name
 from mesos_py.cell.view import CellAgent, CellView
+from mesos_py.model.image_runtimes import Runtime, lacks_runtime
 from mesos_py.resources import Resources, ranges
 from mesos_py.resources.scalars import MILLI
 from mesos_py.resources.usable import for_role, usable
@@ -24,7 +25,7 @@ BANDWIDTH_COLUMN: Final = 0
 # The capacity of a link whose speed is unknown.
 UNLIMITED: Final = 10**15
 _MIN_REMOVED: Final = 1000
-_description: Final = attrgetter("total", "roles", "inactive", "network", "unavailability")
+_description: Final = attrgetter("total", "roles", "inactive", "network", "unavailability", "info")
 
 
 class Machines:
@@ -40,7 +41,8 @@ class Machines:
         present: The agents of the latest view.
         labels: The name of each node for messages. A machine's is its host name.
         node_of: The node of each agent ID.
-        layout: Increases when nodes are added.
+        without_images: The machines that cannot run images.
+        layout: Increases when nodes are added or `without_images` changes.
         numbering: Increases when all nodes are numbered again.
     """
 
@@ -61,6 +63,7 @@ class Machines:
         self.agents: dict[int, CellAgent] = {}
         self.labels = ["", "any agent"]
         self.node_of: dict[str, int] = {}
+        self.without_images: set[int] = set()
         # Machines with the same host name form a linked list, which ends with 0.
         self._host_node: dict[str, int] = {}
         self._same_host = ints([0, 0])
@@ -143,6 +146,10 @@ class Machines:
             return
         nodes = [self.node_of[agent.id] for agent in agents]
         self.agents.update(zip(nodes, agents, strict=True))
+        lacking = {self.node_of[a.id] for a in agents if lacks_runtime(a.info, Runtime.ANY)}
+        if changed := lacking ^ self.without_images.intersection(nodes):
+            self.without_images ^= changed
+            self.layout += 1
         rows = ints(nodes)
         self.usable[rows] = [not agent.inactive and self._role in agent.roles for agent in agents]
         self.in_service[rows] = [each.in_service and self._role in each.roles for each in agents]

@@ -78,6 +78,8 @@ def _compute(policy: Policy, machines: Machines, tasks: TaskTable, rows: Ints) -
             )
     if any(demand.job.hosts for demand in demands):
         arcs = _restrict(arcs, demands, machines)
+    if machines.without_images:
+        arcs = _require_images(arcs, demands, machines)
     if retry_rows:
         arcs = _avoid(arcs, retry_rows, machines, tasks)
 
@@ -102,23 +104,45 @@ def _avoid(
     arcs: Preferences, rows: dict[int, int], machines: Machines, tasks: TaskTable
 ) -> Preferences:
     """Route the arcs of retries around their avoided agents. `rows` has one task per demand."""
-    parent, parts, kept = machines.parent, [], np.ones(len(arcs.demand), bool)
+    parts, kept = [], np.ones(len(arcs.demand), bool)
     for demand, row in rows.items():
-        own = arcs.demand == demand
-        direct = np.full(len(parent), MAX_COST)
-        np.minimum.at(direct, arcs.node[own], arcs.cost[own])
-        cost = np.minimum(np.minimum(direct, direct[parent]), direct[CLUSTER])
         avoided = ints([machines.node_of[a] for a in tasks.avoided[row] if a in machines.node_of])
-        closed = np.zeros(len(parent), bool)
-        closed[avoided] = closed[parent[avoided]] = closed[CLUSTER] = True
-        allowed = ~closed & (cost < MAX_COST)
+        detour, allowed = _detour(arcs, demand, avoided, machines.parent)
         # The policy may allow no other machine that is large enough.
         totals = machines.total[allowed & machines.usable]
         if fitting(totals, tasks.needs()[tasks.shape[row]]).any():
-            # An arc to a closed rack or to the cluster becomes one to each open child.
-            nodes = np.flatnonzero(allowed & (closed[parent] | (direct < MAX_COST)))
-            parts.append((np.full(len(nodes), demand), nodes, cost[nodes]))
-            kept &= ~own
+            parts.append(detour)
+            kept &= arcs.demand != demand
+    return _joined(arcs, kept, parts)
+
+
+def _require_images(arcs: Preferences, demands: list[Demand], machines: Machines) -> Preferences:
+    """Route the arcs of jobs with an image around the machines that cannot run images."""
+    with_image = [number for number, each in enumerate(demands) if each.job.image]
+    if not with_image:
+        return arcs
+    lacking = ints(list(machines.without_images))
+    parts = [_detour(arcs, each, lacking, machines.parent)[0] for each in with_image]
+    return _joined(arcs, ~np.isin(arcs.demand, with_image), parts)
+
+
+def _detour(
+    arcs: Preferences, demand: int, avoided: Ints, parent: Ints
+) -> tuple[Preferences, Bools]:
+    """Return arcs for one demand that lead to no avoided machine, and the nodes that they reach."""
+    own = arcs.demand == demand
+    direct = np.full(len(parent), MAX_COST)
+    np.minimum.at(direct, arcs.node[own], arcs.cost[own])
+    cost = np.minimum(np.minimum(direct, direct[parent]), direct[CLUSTER])
+    closed = np.zeros(len(parent), bool)
+    closed[avoided] = closed[parent[avoided]] = closed[CLUSTER] = True
+    allowed = ~closed & (cost < MAX_COST)
+    # An arc to a closed rack or to the cluster becomes one to each open child.
+    nodes = np.flatnonzero(allowed & (closed[parent] | (direct < MAX_COST)))
+    return Preferences(np.full(len(nodes), demand), nodes, cost[nodes]), allowed
+
+
+def _joined(arcs: Preferences, kept: Bools, parts: list[Preferences]) -> Preferences:
     columns = zip((column[kept] for column in arcs), *parts, strict=True)
     return Preferences(*map(np.concatenate, columns))
 

@@ -61,6 +61,8 @@ class Retries:
         nodes = np.flatnonzero(fitting(machines.total, needs) * machines.in_service)
         if job.spec.hosts:
             nodes = np.intersect1d(nodes, machines.find(job.spec.hosts)[1])
+        if job.spec.image:
+            nodes = np.setdiff1d(nodes, list(machines.without_images))
         suitable = {machines.agents[node].id for node in nodes.tolist()}
         occupied = {table.agent_ids[task.row] for task in tasks}
         for task in waiting:

@@ -132,6 +132,12 @@ def _repeat_hint(job: Json) -> str:
     return f"`{command}` runs the time of the {run['state']} run {run['run']}"
 
 
+def _image_digests(job: Json) -> list[str]:
+    """Describe the image digests of the active runs, or else of the latest run."""
+    runs = [run for run in job["runs"] if run["state"] == "running"] or job["runs"][:1]
+    return [f"{run['image_digest']} (run {run['run']})" for run in runs if run.get("image_digest")]
+
+
 def _address(row: Row) -> str:
     return (
         f"[{row['host']}]:{row['port']}" if ":" in row["host"] else f"{row['host']}:{row['port']}"
@@ -241,6 +247,7 @@ def show_job(job: Json) -> None:
         ("Labels", ", ".join(f"{key}={value}" for key, value in job["labels"].items())),
         ("Instances", counts if is_batch else f"{_ready(job)} ready, {counts}"),
         ("Update", job["update"] and describe_update(job)),
+        *(("Image", text) for text in _image_digests(job)),
         ("Schedule", job["schedule"]),
         ("After", ", ".join(job["after"])),
         ("Next run", _moment(job["next_run_time"])),

@@ -48,7 +48,10 @@ _TIMED_OUT: Final = TaskStatus(
 def on_status(s: State, framework: Framework, link: Link, status: TaskStatus) -> None:
     """Apply a status update. Its acknowledgement is sent after the round's writes."""
     task_id = status.task_id.value
-    if (job := framework.tasks.get(task_id)) is None:
+    job = framework.tasks.get(task_id)
+    if job is not None and (digest := status.container_status.image_digest):
+        runs.on_image_digest(s, job, job.attempts[task_id], digest)
+    if job is None:
         _on_unknown_task(s, framework, status)
     elif status.state not in states.TERMINAL:
         _on_progress(s, job, job.attempts[task_id], status)
@@ -98,7 +101,10 @@ def _on_progress(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> No
         if status.HasField("healthy"):
             attempt.healthy = status.healthy
     _track_pause(s, job, attempt, status)
-    if attempt.paused:
+    attempt.wait_reason = shortened(status.wait_reason, MAX_MESSAGE)
+    if attempt.wait_reason:
+        attempt.message = attempt.wait_reason
+    elif attempt.paused:
         attempt.message = shortened(status.pause.message, MAX_MESSAGE)
     elif status.pause.message and attempt.ready:
         attempt.message = shortened(f"the last pause failed: {status.pause.message}", MAX_MESSAGE)

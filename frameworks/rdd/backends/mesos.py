@@ -49,6 +49,7 @@ from mesos_py import (
     docker_container,
 )
 from mesos_py.base.local_hosts import LOOPBACK, is_local_agent
+from mesos_py.constraints import can_run
 from mesos_py.security.defaults import default_role, default_user
 from mesos_py.security.identity import Identity
 from mesos_py.security.tokens import new_token
@@ -138,6 +139,8 @@ class MesosBackend(PoolScheduler[ExecutorPool]):
             connect_timeout_s=_CONNECT_S,
             thread_name="rdd cluster",
         )
+        if self._image:
+            self._driver.set_filters(constraints=can_run(docker_container(self._image)))
         self._env = properties.executor_environment(conf)
         self._secret_env: dict[str, str] = {}
         if self.is_secure:

@@ -389,8 +389,12 @@ def _complete(c: Cluster, admission: Admission, checked: _Validated, now: Now) -
 
 
 def _hosts_differ(old: pb.AgentInfo, new: pb.AgentInfo) -> bool:
-    """Return whether attributes or domain changed, which invalidates decline filters."""
-    return list(old.attributes) != list(new.attributes) or old.domain != new.domain
+    """Return whether attributes, domain or runtimes changed, which invalidates decline filters."""
+    return (
+        list(old.attributes) != list(new.attributes)
+        or old.domain != new.domain
+        or host_of(old) != host_of(new)
+    )
 
 
 def _send_registered(c: Cluster, agent: Agent) -> None:

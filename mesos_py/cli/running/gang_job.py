@@ -35,6 +35,8 @@ class _Attempt:
     # Whether a retry is ruled out, whatever the other members report.
     final: bool = False
     preempted: bool = False
+    # Whether its members run different image digests, so that their results do not count.
+    is_mixed: bool = False
     suspects: set[str] = field(default_factory=set)
 
     @property
@@ -123,7 +125,12 @@ class GangJob(Job):
     def on_status(self, status: TaskStatus, now_s: float = 0.0) -> Heard | None:
         """Apply a status update, and stop or restart the gang if it calls for that."""
         outcome = super().on_status(status, now_s)
-        if outcome is None or not outcome.ended or self.given_up is not None:
+        if outcome is None or self.given_up is not None:
+            return outcome
+        if outcome.conflict:
+            self._discard_mixed_attempt()
+            outcome = replace(outcome, kill=tuple(self.live))
+        if not outcome.ended:
             return outcome
         attempt, was_stopping = self._attempt, self._attempt.stopping
         # The master preempts all members at once, and only the first of those updates is news.
@@ -132,12 +139,20 @@ class GangJob(Job):
         self._record_exit(outcome.instance, status)
         if was_stopping:
             killed = (status.state == TASK_KILLED or is_preempted(status)) and not first_preempted
-            outcome = replace(outcome, expected=killed or not attempt.code)
+            outcome = replace(outcome, expected=killed or attempt.is_mixed or not attempt.code)
         elif attempt.stopping:
             outcome = replace(outcome, kill=tuple(self.live))
         if (retry := self._restart_if_due()) is not None:
             return replace(outcome, again=True, delay_s=retry.delay_s)
         return outcome
+
+    def _discard_mixed_attempt(self) -> None:
+        """Restart the gang on the job's image digest, without using a retry."""
+        attempt = self._attempt
+        was_killed = attempt.final and attempt.verdict is not Verdict.SUCCEEDED
+        attempt.final = was_killed or self.spec.is_session
+        attempt.is_mixed, attempt.code = True, attempt.code or Exit.NOT_RUN
+        attempt.verdict, attempt.retry = Verdict.RESTART, Retry(self._failures, 0.0)
 
     def _prepare_retry(self, instance: Instance, status: TaskStatus) -> None:
         """Never retry a member by itself."""
@@ -146,7 +161,7 @@ class GangJob(Job):
         attempt = self._attempt
         retry = self._policy.after(status, self._failures, ran=member.ran)
         # The leader's success also overrides the failure of a worker that noticed its exit first.
-        completes = member.index == 0 and self.together.until_leader_exits
+        completes = member.index == 0 and self.together.until_leader_exits and not attempt.is_mixed
         verdict = new_verdict(
             attempt.verdict, status, retry, failures=self._failures, completes_gang=completes
         )
@@ -169,6 +184,7 @@ class GangJob(Job):
             return None
         if retry.failures > self._failures:
             self.failures_on.update(attempt.suspects)
+        self._has_conflict = False
         self._used_ports[attempt.leader_port] = self._number
         self._attempt, self._number, self._failures = _Attempt(), self._number + 1, retry.failures
         for each in self.instances:

@@ -10,7 +10,7 @@ from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from enum import Enum
-from itertools import groupby
+from itertools import groupby, islice
 from typing import Final
 
 from mesos_py.base.exit_codes import Exit
@@ -19,6 +19,10 @@ from mesos_py.cell.demand import total_needs
 from mesos_py.cli.running.maintenance import MaintenanceNotes
 from mesos_py.cli.running.ready import ReadyQueue
 from mesos_py.config.types import duration_text
+from mesos_py.model.image_digests import (
+    digest_conflict,
+    pin,
+)
 from mesos_py.model.stopping import DEFAULT_GRACE_S, Notice, ordered_stop
 from mesos_py.model.task_input import STDIN_LABEL
 from mesos_py.model.task_output import FOLLOWED_LABEL, PIPED_LABEL
@@ -53,6 +57,7 @@ from mesos_py.v1.types_pb2 import (
 )
 
 MAX_RETRY_DELAY_S: Final = 60.0
+_MAX_WAITS_SHOWN: Final = 3
 
 
 @dataclass(frozen=True)
@@ -159,6 +164,8 @@ class Instance:
     why: str = ""
     # Whether a process of the current attempt was OOM-killed.
     out_of_memory: bool = False
+    # What the current attempt is waiting for on its agent.
+    wait_reason: str = ""
     ports: Sequence[int] = ()
     # That of the current attempt's agent, as of the launch.
     maintenance: Maintenance = NO_MAINTENANCE
@@ -184,6 +191,7 @@ class Heard:
         kill: The other members of the gang, which the caller must kill.
         expected: The task ended because its gang was being stopped.
         pause_changed: The task was paused or resumed, as `text` says.
+        conflict: A message if the task is the first to run another image digest than the job.
     """
 
     instance: Instance
@@ -197,6 +205,7 @@ class Heard:
     kill: Sequence[Instance] = ()
     expected: bool = False
     pause_changed: bool = False
+    conflict: str = ""
 
 
 @dataclass
@@ -234,6 +243,9 @@ class Job:
         self.maintenance = MaintenanceNotes(self.spec.hard_limit_s)
         # The indices of the running instances that the master has paused.
         self.paused: set[int] = set()
+        # The first image digest that a task reported, to which later tasks are pinned.
+        self.image_digest = ""
+        self._has_conflict = False
 
     # --- Queries ---------------------------------------------------------------------------------
 
@@ -256,6 +268,19 @@ class Job:
         """Which hosts the queued instances avoid, or "" if none."""
         hosts = [self._failed_hosts[each] for avoided in self.groups() for each in avoided]
         return describe_avoided(hosts) if hosts else ""
+
+    @property
+    def launch_waits(self) -> str:
+        """What the launched instances are waiting for on their agents, or ""."""
+        by_reason: dict[str, list[Instance]] = {}
+        for each in self.live:
+            if each.wait_reason:
+                by_reason.setdefault(each.wait_reason, []).append(each)
+        parts = []
+        for reason, (first, *others) in islice(by_reason.items(), _MAX_WAITS_SHOWN):
+            verb = f"and {len(others)} more are" if others else "is"
+            parts.append(f"{self.title(first)} (on {first.hostname}) {verb} starting: {reason}")
+        return "; ".join(parts)
 
     def groups(self) -> dict[frozenset[str], int]:
         """Return the number of queued instances by the agents that they avoid."""
@@ -429,6 +454,7 @@ class Job:
         add_variables(task, self._variables(instance))
         if self.spec.container is not None:
             task.container.CopyFrom(self.spec.container)
+            pin(task.container, self.image_digest, is_gang=self.spec.is_gang)
         self._add_limits(task, capacity)
         task.labels.labels.add(key=FOLLOWED_LABEL)
         if self.spec.piped:
@@ -499,6 +525,7 @@ class Job:
             instance.ran = True
         ran = instance.ran
         pause_text = self._track_pause(instance, status)
+        instance.wait_reason, conflict = status.wait_reason, self._track_digest(status)
         if status.state not in TERMINAL:
             text = f"out of memory: {status.message}" if oom else short_name(status.state)
             return Heard(
@@ -510,6 +537,7 @@ class Job:
                 ran=ran,
                 out_of_memory=oom and not pause_text,
                 pause_changed=bool(pause_text),
+                conflict=conflict,
             )
         oom = instance.out_of_memory and status.state != TASK_FINISHED
         text = self._describe_status(status) + (" (out of memory; raise --mem)" if oom else "")
@@ -534,7 +562,16 @@ class Job:
             ran=ran,
             out_of_memory=oom,
             delay_s=delay_s,
+            conflict=conflict,
         )
+
+    def _track_digest(self, status: TaskStatus) -> str:
+        """Record the job's image digest. Return a message for the first task that differs."""
+        reported = status.container_status.image_digest
+        self.image_digest = self.image_digest or reported
+        conflict = "" if self._has_conflict else digest_conflict(self.image_digest, reported)
+        self._has_conflict |= bool(conflict)
+        return conflict
 
     def _track_pause(self, instance: Instance, status: TaskStatus) -> str:
         """Return a message if the update pauses or resumes a running instance, or else ""."""

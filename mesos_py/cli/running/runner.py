@@ -25,6 +25,7 @@ from mesos_py.cli.running.shared import SharedOptions, SharedPlacement
 from mesos_py.cli.running.stdin import StdinForwarder
 from mesos_py.cli.running.watchdog import Watchdog
 from mesos_py.config.types import duration_text
+from mesos_py.constraints import can_run
 from mesos_py.election import ELECTION_TIMEOUT_S
 from mesos_py.errors import FrameworkRemoved, InvalidValue, TooLarge
 from mesos_py.model.stopping import grace_warning
@@ -48,6 +49,8 @@ CONNECT_S: Final = 10.0
 FAILOVER_S: Final = 600.0
 EXPLAIN_AFTER_S: Final = 2.0
 EXPLAIN_AGAIN_S: Final = 5.0
+# The waits that agents report within this time share one line.
+GATHER_WAITS_S: Final = 0.5
 # How long to wait for killed tasks after an interrupt, beyond their grace period. The teardown
 # kills any that remain.
 KILL_WAIT_S: Final = 60.0
@@ -121,6 +124,8 @@ class Runner:
         self._signalled_at: float | None = None
         self._launched_at = 0.0
         self._waiting_line = WaitingLine()
+        self._launch_waits_timer: asyncio.TimerHandle | None = None
+        self._launch_waits_line = WaitingLine()
         self._warning = self._grace_warning = ""
         self._needs_timer: asyncio.TimerHandle | None = None
         # Offers of machines that are due for maintenance, kept until the timer fires.
@@ -137,7 +142,11 @@ class Runner:
         """Run the job and return its exit code. Raises MesosPyError if it cannot subscribe."""
         spec = self._job.spec
         self._launched_at = asyncio.get_running_loop().time()
-        self._client.set_filters(hosts=self._settings.hosts or None, min_free=spec.each)
+        self._client.set_filters(
+            hosts=self._settings.hosts or None,
+            min_free=spec.each,
+            constraints=can_run(spec.container),
+        )
         if self._settings.shared is not None:
             self._client.set_needs_offers(False)
             self._client.watch_cell(tasks=self._settings.shared.preempt)
@@ -367,6 +376,10 @@ class Runner:
         if outcome is None:
             return
         self._connect_stdio(status, outcome)
+        if status.wait_reason and self._launch_waits_timer is None:
+            self._launch_waits_timer = loop.call_later(GATHER_WAITS_S, self._print_launch_waits)
+        if outcome.conflict:
+            self._on_digest_conflict(outcome)
         self._report_outcome(outcome)
         for each in outcome.kill:
             self._client.kill_task(each.task_id, each.agent_id)
@@ -380,6 +393,16 @@ class Runner:
             self._update_demand()
         if self._job.done:
             self._finished.set()
+
+    def _on_digest_conflict(self, outcome: Heard) -> None:
+        instance, spec = outcome.instance, self._job.spec
+        text = f"{self._job.title(instance)}: {outcome.conflict} (on {instance.hostname})"
+        if spec.together is not None:
+            self._warn(f"{text}; stopping the gang")
+        elif spec.is_gang:
+            self._fail(f"{text}; use --pull or name a digest", Exit.NOT_RUN)
+        else:
+            self._warn(f"warning: {text}; use --pull or name a digest")
 
     def _connect_stdio(self, status: TaskStatus, outcome: Heard) -> None:
         task_id, instance, loop = status.task_id.value, outcome.instance, asyncio.get_running_loop()
@@ -485,7 +508,10 @@ class Runner:
 
     async def _enforce_timeout(self) -> None:
         await asyncio.sleep(self._deadline.left_s())
-        self._abort(Exit.TIMED_OUT, self._deadline.message)
+        if waits := self._job.launch_waits:
+            self._fail(f"{self._deadline.message}; {waits}", Exit.TIMED_OUT)
+        else:
+            self._abort(Exit.TIMED_OUT, self._deadline.message)
         # Without a master, the tasks have not been told to stop.
         grace_s = self._job.spec.grace_s if self._job.live and self._client.connected else 0.0
         self._deadline.extend(grace_s)
@@ -506,6 +532,11 @@ class Runner:
             pause_s = EXPLAIN_AGAIN_S
             if self._job.wants() and self._client.connected:
                 await self._print_wait_reason()
+
+    def _print_launch_waits(self) -> None:
+        self._launch_waits_timer, now_s = None, asyncio.get_running_loop().time()
+        if (text := self._job.launch_waits) and self._launch_waits_line.update(text, now_s):
+            self._info(text)
 
     async def _print_wait_reason(self) -> None:
         findings = await self._relay.explain(self._client.framework_id)

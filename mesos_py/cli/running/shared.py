@@ -13,6 +13,7 @@ from mesos_py.cell.view import CellAgent, CellView
 from mesos_py.cli.running.job import Job
 from mesos_py.cli.running.topology import Topology
 from mesos_py.errors import InvalidValue
+from mesos_py.model.image_runtimes import lacks_runtime, required_runtime
 from mesos_py.resources import Resources
 from mesos_py.resources.usable import for_role
 from mesos_py.resources.vector import EMPTY
@@ -283,6 +284,10 @@ class SharedPlacement:
         if has_gpus and not self._job.spec.each.scalar("gpus"):
             idle = " while idle" if view.gpu_surplus_only else ""
             rules = f"accept only tasks with --gpus{idle}, {rules}"
+        runtime = required_runtime(self._job.spec.container)
+        if runtime and (lacking := sum(lacks_runtime(each.info, runtime) for each in closed)):
+            further = f", {rules}" if lacking < len(closed) else ""
+            rules = f"have no {runtime.description}{further}"
         return f"{text}; the others {rules}"
 
     def _demand(self) -> str:

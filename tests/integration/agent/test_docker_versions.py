@@ -12,11 +12,12 @@ import pytest
 from aiohttp import web
 
 from agent.containers.docker.engine import Engine
-from agent.containers.docker.images import ensure_image
+from agent.containers.docker.images import ImagePuller
 from agent.containers.docker.limits import Limits
 from agent.containers.docker.request import CreateRequest
 from agent.containers.docker.settings import DockerSettings
 from agent.containers.docker.statistics import usage_of
+from mesos_py.builders.containers import docker_container
 from mesos_py.errors import Unavailable
 
 FIXTURES = Path(__file__).parents[2] / "fixtures" / "docker"
@@ -132,4 +133,6 @@ async def test_permanent_docker_pull_error_is_reported_without_retries(
 ):
     engine = await connect(SUPPORTED["29.0"], config=config)
     with pytest.raises(Unavailable, match=f"cannot pull image .*{cause}"):
-        await ensure_image(engine, DockerSettings(pull_timeout_s=20), image, force=True)
+        await ImagePuller(engine, DockerSettings(pull_timeout_s=20)).ensure(
+            docker_container(image, force_pull=True)
+        )

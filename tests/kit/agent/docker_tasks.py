@@ -85,8 +85,16 @@ class RecordingListener:
     def __init__(self) -> None:
         self.events: list[tuple[Any, ...]] = []
         self.addresses: dict[str, tuple[str, ...]] = {}
+        self.waits: dict[str, str] = {}
+        self.digests: dict[str, str] = {}
         # The agent calls this after it has checkpointed a container's exit.
         self.forget: Callable[[str], None] = lambda _: None
+
+    def container_waiting(self, container_id: str, reason: str) -> None:
+        self.waits[container_id] = reason
+
+    def image_resolved(self, container_id: str, digest: str) -> None:
+        self.digests[container_id] = digest
 
     def container_addressed(self, container_id: str, addresses: tuple[str, ...]) -> None:
         self.addresses[container_id] = addresses
@@ -124,7 +132,7 @@ class ManualFetcher:
     def __init__(self) -> None:
         self.begun: dict[str, asyncio.Future[None]] = {}
 
-    async def run(self, spec: ContainerSpec, find_user: Callable[[str], User]) -> None:
+    async def run(self, spec: ContainerSpec, find_user: Callable[[str], User], requester) -> None:
         find_user(spec.user)
         created = self.begun[spec.container_id] = asyncio.get_running_loop().create_future()
         await created

@@ -72,9 +72,9 @@ def unplaced(s: State, job: Job, version: Version) -> tuple[int, str | None]:
         return (spec.instances, obstacle) if obstacle else (0, None)
     kept = [each for each in job.attempts.values() if each not in ended and not each.stopping]
     if job.type == SYSTEM:
-        used, rules = {each.agent_id for each in kept}, spec.task.rules
+        used = {each.agent_id for each in kept}
         agents = (a for a in room.view if room.suits_system_jobs(a) and a.id not in used)
-        slots = [Slot(0, a.id) for a in agents if not rules.mismatch(room.attributes(a))]
+        slots = [Slot(0, a.id) for a in agents if not room.exclusion(spec.task, a)]
     else:
         filled = {each.index for each in kept}
         slots = [Slot(i) for i in range(min(spec.instances, spec.parallel)) if i not in filled]

@@ -147,6 +147,7 @@ def _run(run: Run) -> Json:
         "times": run.times or 1,
         "restarts": run.restarts,
         "backfill": run.backfill,
+        "image_digest": run.image_digest or None,
     }
 
 

@@ -15,6 +15,7 @@ from frameworks.jobs.core.state.records import Job, Slot, Wait, Want
 from frameworks.jobs.core.state.state import State
 from mesos_py.base.local_hosts import agent_name
 from mesos_py.config.types import duration_text
+from mesos_py.model.image_runtimes import required_runtime
 from mesos_py.model.task_states import TASK_UNKNOWN
 from mesos_py.resources import ranges
 
@@ -51,6 +52,7 @@ def describe(s: State, job: Job) -> list[dict[str, Any]]:
         *unplaced,
         *job.waits,
         *_others(s, job),
+        *_launched(job),
         *stuck.advice(job),
     ):
         fits = len(groups) < MAX_WAITS or (run, reason) in groups
@@ -105,12 +107,20 @@ def _others(s: State, job: Job) -> Iterator[Wait]:
             hint = "set update.unavailable = 1 and no canary to replace instances in place"
             yield Wait(0, [], f"there is no room for an additional instance; {hint}")
     if job.type == SYSTEM and job.matching_agents == 0 and not job.stopped:
-        yield Wait(0, [], "no active agent matches the job's role, require and avoid")
+        runtime = required_runtime(job.spec.task.container)
+        having = f" with {runtime.description}" if runtime else ""
+        yield Wait(0, [], f"no active agent{having} matches the job's role, require and avoid")
     for retry in job.retries.values():
         if retry.due_s > s.now_s:
             delay = f"backoff of {duration_text(retry.delay_s)} after failure {retry.failures}"
             yield Wait(retry.run, [(retry.index, retry.index)], f"{delay}: {retry.message}")
+
+
+def _launched(job: Job) -> Iterator[Wait]:
     for attempt in job.attempts.values():
+        if attempt.wait_reason and not attempt.stopping:
+            reason = f"starting on {agent_name(attempt.host)}: {attempt.wait_reason}"
+            yield Wait(attempt.run, [(attempt.index, attempt.index)], reason)
         if not attempt.lost_s:
             continue
         host, wait_s = agent_name(attempt.host), job.spec.replace_after_s

@@ -64,6 +64,13 @@ def on_end(s: State, job: Job, run: Run, attempt: Attempt, status: TaskStatus) -
     abort(s, job, run)
 
 
+def restart(s: State, job: Job, run: Run, message: str) -> None:
+    """Discard the gang's current attempt without using a retry."""
+    if run.verdict != Verdict.RESTART:
+        run.verdict, run.message, run.not_before_s = Verdict.RESTART.value, message, 0.0
+        abort(s, job, run)
+
+
 def abort(s: State, job: Job, run: Run) -> None:
     """Have the next round stop all members."""
     run.next_index = 0

@@ -145,7 +145,7 @@ class Rollout:
     def _fits_an_idle_agent(self, version: Version) -> bool:
         room, task = self._room, version.spec.task
         assert room is not None
-        matching = (each for each in room.view if not task.rules.mismatch(room.attributes(each)))
+        matching = (each for each in room.view if not room.exclusion(task, each))
         return any(usable(room.total(each)).contains(task.size) for each in matching)
 
     def _move(self, version: Version, moving: list[Attempt], limit: int) -> None:

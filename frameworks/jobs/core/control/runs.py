@@ -10,6 +10,10 @@ from frameworks.jobs.core.state.pace import MAX_CLAIMS
 from frameworks.jobs.core.state.records import Attempt, Job, Run, Slot, Wait, Want
 from frameworks.jobs.core.state.rewind import UNKNOWN_RESULT
 from frameworks.jobs.core.state.state import State
+from mesos_py.base.local_hosts import agent_name
+from mesos_py.model.image_digests import (
+    digest_conflict,
+)
 from mesos_py.model.task_states import TASK_FINISHED, TASK_GONE
 from mesos_py.resources import ranges
 from mesos_py.scheduler.outcomes import is_maintenance
@@ -186,6 +190,23 @@ def _plan(s: State, job: Job, run: Run, live: int) -> None:
         job.waits.append(Wait(run.number, held, reason))
     if slots := [Slot(index) for index in (*due[:allowed], *fresh[:MAX_CLAIMS])]:
         job.wants.append(Want(version, run, slots, fresh[MAX_CLAIMS:]))
+
+
+def on_image_digest(s: State, job: Job, attempt: Attempt, digest: str) -> None:
+    """Pin a run to the first digest that is reported, and restart a gang whose members differ."""
+    run = job.runs.get(attempt.run)
+    if run is None or run.end_s is not None:
+        return
+    if not run.image_digest:
+        run.image_digest = digest
+        s.save(job, run)
+    elif conflict := digest_conflict(run.image_digest, digest):
+        message = f"index {attempt.index}: {conflict} (on {agent_name(attempt.host)})"
+        if job.versions[run.version].spec.task.gang:
+            gangs.restart(s, job, run, message)
+        elif not run.is_mixed:
+            run.is_mixed = True
+            s.log(job, f"run {run.number}, {message}; set docker.force_pull or name a digest")
 
 
 def on_end(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> None:

@@ -68,8 +68,8 @@ def _system_indices(s: State, job: Job) -> dict[int, str] | None:
     version = job.current if job.update.promoted else job.stable or job.current
     if (room := s.watch(version, job, always=True)) is None:
         return None
-    rules, agents = version.spec.task.rules, room.view.agents
-    excluded = {agent.id for agent in room.view if rules.mismatch(room.attributes(agent))}
+    task, agents = version.spec.task, room.view.agents
+    excluded = {agent.id for agent in room.view if room.exclusion(task, agent)}
     for attempt in job.attempts.values():
         if attempt.agent_id in excluded and job.update.promoted:
             attempts.stop(s, job, attempt, "its agent no longer matches")

@@ -11,6 +11,9 @@ from frameworks.jobs.core.spec.task import TaskSpec
 from frameworks.jobs.core.state.records import Attempt, Job, Run, Version, Want
 from frameworks.jobs.core.state.rewind import PORTS_LABEL, REVISION_LABEL
 from mesos_py.builders.tasks import command_task
+from mesos_py.model.image_digests import (
+    pin,
+)
 from mesos_py.model.job_requests import JOB_LABEL
 from mesos_py.model.stopping import ordered_stop
 from mesos_py.model.task_output import PIPED_LABEL, needs_pipes
@@ -63,6 +66,8 @@ def template_for(job: Job, want: Want) -> TaskInfo:
     elif run is not None and want.version.spec.task.gang:
         labels = labels._replace(gang=f"{job.task_prefix}{run.number}.{run.restarts}")
     labels.add_to(info)
+    if run is not None:
+        pin(info.container, run.image_digest, is_gang=want.version.spec.task.gang is not None)
     if spec.preemptible:
         info.revocation_cost = 0
     return info

@@ -23,12 +23,14 @@ from typing import Final
 from frameworks.jobs.core.placement import gangs
 from frameworks.jobs.core.placement.placer import Placer
 from frameworks.jobs.core.spec.job import BATCH, SERVICE, SYSTEM
+from frameworks.jobs.core.spec.task import TaskSpec
 from frameworks.jobs.core.state.framework import Framework, Link
 from frameworks.jobs.core.state.records import Attempt, Job, Slot, Version, Want
 from frameworks.jobs.core.state.room import Room
 from frameworks.jobs.core.state.state import State
 from mesos_py.cell.demand import Running, total_needs
 from mesos_py.constraints import HOSTNAME
+from mesos_py.model.images import has_image
 from mesos_py.scheduler.needs import MAX_BYTES, MAX_NEEDS, Need
 
 # Each change of needs costs the master an allocation, so changes are coalesced.
@@ -81,7 +83,9 @@ def declare(s: State, framework: Framework) -> None:
             if room is None or want.version.account != framework.account or want.version.denial:
                 continue
             items += _ITEMS_PER_WANT
-            if _runs_anywhere(want):
+            if _runs_anywhere(framework, want):
+                # An agent that cannot run the image may join.
+                names_agents |= has_image(want.version.spec.task.container)
                 waiting.append(_need_of(job, want.version, len(want)))
                 continue
             items, names_agents = items + len(room.view.agents), True
@@ -157,7 +161,7 @@ def _vacant(s: State, framework: Framework) -> dict[Job, list[Need]]:
         # Once its backoff is over, the instance has a need of its own.
         if (retry := next(retries, None)) is not None:
             task = job.spec.task
-            is_tied = job.type == SYSTEM or task.rules or task.volume or task.fixed_ports
+            is_tied = job.type == SYSTEM or _is_confined(framework, task) or task.fixed_ports
             need = replace(_need_of(job, job.current), agent_id=each.agent_id if is_tied else "")
             found.setdefault(job, []).append(need)
             s.remind("declare", framework.id, retry.due_s)
@@ -175,7 +179,7 @@ def _running(framework: Framework, link: Link) -> Counter[Running]:
                 groups[attempt.revision].append(attempt)
         for group in groups.values():
             task = job.version_of(group[0]).spec.task
-            if task.rules or task.volume:
+            if _is_confined(framework, task):
                 running.update(Running(task.size, agent_id=each.agent_id) for each in group)
             else:
                 running[Running(task.size)] += len(group)
@@ -190,9 +194,15 @@ def _committed(framework: Framework, link: Link) -> Iterator[Need]:
             yield _need_of(job, job.version_of(job.attempts[live[0]]), len(live))
 
 
-def _runs_anywhere(want: Want) -> bool:
+def _is_confined(framework: Framework, task: TaskSpec) -> bool:
+    """Return whether a task's rules, volume or image keep it from some agents."""
+    room = framework.room
+    return bool(task.rules or task.volume) or (room is not None and room.is_confined_by_image(task))
+
+
+def _runs_anywhere(framework: Framework, want: Want) -> bool:
     task = want.version.spec.task
-    if task.rules or task.ports or task.volume:
+    if task.ports or _is_confined(framework, task):
         return False
     return bool(task.gang) or all(each[1:] == _ANY_SLOT[1:] for each in want.slots)
 

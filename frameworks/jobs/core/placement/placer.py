@@ -162,10 +162,10 @@ class Placer:
 
     def mismatch(self, agent: CellAgent, slot: Slot) -> str:
         """Return the part of `unsuitable` that the master cannot know."""
+        if reason := self._room.exclusion(self._task, agent):
+            return reason
         if rules := self._task.rules:
             attributes = self._room.attributes(agent)
-            if reason := rules.mismatch(attributes):
-                return reason
             for key, limit in rules.max_per.items():
                 if self._present[key, attributes[key]] >= limit:
                     return f"max_per.{key} = {limit} is reached"

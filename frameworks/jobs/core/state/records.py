@@ -141,6 +141,8 @@ class Attempt:
     paused_s: float = field(default=0.0, init=False)
     pause_reported_s: float = field(default=0.0, init=False)
     message: str = field(default="", init=False)
+    # What its launch is waiting for on the agent.
+    wait_reason: str = field(default="", init=False)
     # Whether the master has reported it, or it was launched, on the current stream.
     confirmed: bool = field(default=False, init=False)
     # The latest TaskState that the master or agent reported.
@@ -232,6 +234,10 @@ class Run:
     backfill: bool = field(default=False, metadata=FORMAT_5)
     # Whether the clock was ahead by hours when it ran, so that its time may run again.
     premature: bool = field(default=False, metadata=FORMAT_5)
+    # The first image digest that one of its tasks reported, to which later tasks are pinned.
+    image_digest: str = field(default="", metadata=FORMAT_5)
+    # Whether the job's events already say that a task ran another digest.
+    is_mixed: bool = field(default=False, init=False)
     avoidance: Avoidance = field(default_factory=Avoidance, init=False)
     # When it last made progress or was excused, and whether a parent or an earlier run holds it.
     progress_s: float = field(default=-math.inf, init=False)

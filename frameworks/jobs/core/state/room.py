@@ -8,8 +8,10 @@ from functools import cached_property
 
 from frameworks.common.open_commits import OpenCommit
 from frameworks.jobs.core.spec.rules import attributes_of
+from frameworks.jobs.core.spec.task import TaskSpec
 from mesos_py.builders.volumes import volumes_in
 from mesos_py.cell.view import CellAgent, CellView
+from mesos_py.model.image_runtimes import Runtime, lacks_runtime, required_runtime
 from mesos_py.resources import Resources
 from mesos_py.resources.overlap import without
 from mesos_py.resources.usable import for_role, usable
@@ -38,6 +40,7 @@ class Room:
         self._free: dict[str, Resources] = {}
         self._fitting: dict[Resources, list[CellAgent]] = {}
         self._attributes: dict[str, tuple[AgentInfo, Mapping[str, str]]] = {}
+        self._lacking: dict[Runtime, bool] = {}
         if previous is not None and len(previous._attributes) <= len(view.agents):
             self._attributes = previous._attributes
         for commit in commits:
@@ -67,6 +70,21 @@ class Room:
         if found is None or found[0] is not agent.info:
             found = self._attributes[agent.id] = agent.info, attributes_of(agent.info)
         return found[1]
+
+    def exclusion(self, task: TaskSpec, agent: CellAgent) -> str:
+        """Return why a task cannot use an agent whatever runs there, or an empty string."""
+        runtime = required_runtime(task.container)
+        if runtime and lacks_runtime(agent.info, runtime):
+            return f"no {runtime.description}"
+        return task.rules.mismatch(self.attributes(agent)) if task.rules else ""
+
+    def is_confined_by_image(self, task: TaskSpec) -> bool:
+        """Return whether some agent cannot run a task's image."""
+        if (runtime := required_runtime(task.container)) is None:
+            return False
+        if runtime not in self._lacking:
+            self._lacking[runtime] = any(lacks_runtime(each.info, runtime) for each in self.view)
+        return self._lacking[runtime]
 
     def total(self, agent: CellAgent) -> Resources:
         """Return what the role could use on an agent if it were idle."""

@@ -30,6 +30,7 @@ def command(client: OperatorClient, *, with_gone: bool, as_json: bool) -> None:
     CPUS and MEM (in MB) show allocated/total. --json adds offered and free resources. On a secure
     cluster, POLICY is the version of the security policy that the agent enforces. VERSION appears
     while the agents run different releases. Device resources, such as GPUS, show assigned/total.
+    IMAGES lists the image runtimes, if any agent has one.
     Missing devices and the problems of unhealthy agents follow the table.
     """
     from mesos_py.cli import rows
@@ -50,6 +51,7 @@ def columns(listed: Sequence[Row], now: float) -> list[Column]:
     ids = short_ids([row["id"] for row in listed])
     has_policies = any(row.get("policy") for row in listed)
     kinds = sorted({each["resource"] for row in listed for each in row.get("devices", ())})
+    has_images = any(row.get("image_runtimes") for row in listed)
     mixed = len({row["version"] for row in listed if row["version"]}) > 1
     return [
         Column("ID", lambda row: row["id"], lambda row: ids[row["id"]]),
@@ -61,9 +63,15 @@ def columns(listed: Sequence[Row], now: float) -> list[Column]:
         *(Column(name.upper(), partial(_format_devices, name), right=True) for name in kinds),
         *([Column("POLICY", policy)] if has_policies else []),
         *([Column("VERSION", lambda row: row["version"] or "-")] if mixed else []),
+        *([Column("IMAGES", _image_runtimes)] if has_images else []),
         Column("ATTRIBUTES", lambda row: output.amounts(row["attributes"]), loose=True),
         Column("AGE", lambda row: output.age(row["registered"], now), right=True),
     ]
+
+
+def _image_runtimes(row: Row) -> str:
+    names = row["image_runtimes"]
+    return "unknown" if names is None else ",".join(names) or "none"
 
 
 def state(row: Row) -> str:

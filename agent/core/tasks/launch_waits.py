@@ -1,0 +1,43 @@
+"""Tell the scheduler what a slow launch is waiting for, in further TASK_STARTING updates.
+
+The tasks of executors get no such updates. They stay in TASK_STAGING until their executor reports
+on them, and both schedulers and agent recovery rely on that.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from agent.core.state.agent_state import AgentState
+from agent.core.state.records import Executor
+from mesos_py.base.clock import Now
+from mesos_py.errors import shortened
+from mesos_py.v1 import types_pb2 as pb
+
+# A shorter wait costs no update.
+FIRST_REPORT_S: Final = 2.0
+REPORT_INTERVAL_S: Final = 5.0
+MAX_REASON_CHARS: Final = 500
+
+
+def set_reason(s: AgentState, container_id: str, reason: str, now: Now) -> None:
+    """Record what a launch is waiting for. A timer reports the latest reason."""
+    executor = s.containers.get(container_id)
+    if executor is None or executor.custom:
+        return
+    executor.wait_reason = shortened(reason, MAX_REASON_CHARS)
+    if s.timers.at_s(("wait", container_id)) is None:
+        s.timers.set(("wait", container_id), now.monotonic_s + FIRST_REPORT_S)
+
+
+def on_timer(s: AgentState, executor: Executor, now: Now) -> None:
+    """Report the reason if it has changed and the task is still starting."""
+    reason = executor.wait_reason
+    for task in executor.tasks.values():
+        is_reported = task.status is not None and task.status.wait_reason == reason
+        if is_reported or task.state != pb.TASK_STARTING or executor.terminating:
+            continue
+        # Updates must not pile up while the scheduler is away.
+        if not s.updates.waiting(task.key):
+            s.report(task, pb.TASK_STARTING, now, wait_reason=reason)
+        s.timers.set(("wait", executor.container_id), now.monotonic_s + REPORT_INTERVAL_S)
