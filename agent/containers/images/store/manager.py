@@ -40,6 +40,8 @@ class Image:
     digest: str
     rootfs: Path
     config: ImageConfig
+    # What the name resolved to: the index of a multi-platform image, otherwise the manifest.
+    source_digest: str = field(default="", compare=False)
 
 
 @dataclass(eq=False)
@@ -152,7 +154,8 @@ class ImageStore:
             if self._pins.get(container_id) == "":
                 del self._pins[container_id]
         self._cache.touch(record.digest)
-        return Image(record.digest, self._directory.path(record.digest) / ROOTFS, record.config)
+        rootfs = self._directory.path(record.digest) / ROOTFS
+        return Image(record.digest, rootfs, record.config, reference.digest or record.digest)
 
     def release(self, container_id: str) -> None:
         """Unpin a container's image, if it has one."""
