@@ -21,6 +21,7 @@ log = logs.get("agent.images")
 FORMAT: Final = "1"
 _FORMAT_KEY: Final = "mesos_py.format"
 _DIGEST_KEY: Final = "mesos_py.image_digest"
+_SOURCE_KEY: Final = "mesos_py.source_digest"
 _STOP_SIGNAL_KEY: Final = "org.opencontainers.image.stopSignal"
 _DELETE_TIMEOUT_S: Final = 30.0
 # Far longer than runc takes to read the description of a process.
@@ -47,10 +48,13 @@ class Bundle:
         self.path.parent.mkdir(0o700, exist_ok=True)
         self.path.mkdir(0o700)
 
-    def write_config(self, config: Json, digest: str, stop_signal: str = "") -> None:
+    def write_config(
+        self, config: Json, digest: str, stop_signal: str = "", source_digest: str = ""
+    ) -> None:
         """Write config.json. It is not synced, because no container survives a reboot."""
         annotations = {_FORMAT_KEY: FORMAT, _DIGEST_KEY: digest}
         annotations |= {_STOP_SIGNAL_KEY: stop_signal} if stop_signal else {}
+        annotations |= {_SOURCE_KEY: source_digest} if source_digest else {}
         (self.path / "config.json").write_text(json.dumps(config | {"annotations": annotations}))
 
     def read_config(self) -> Json:
@@ -70,8 +74,15 @@ class Bundle:
 
     def stop_signal(self) -> str:
         """Return the name of the image's STOPSIGNAL, or "" if it is unknown."""
+        return self._annotation(_STOP_SIGNAL_KEY)
+
+    def source_digest(self) -> str:
+        """Return the digest that the image's name resolved to, or "" if it is unknown."""
+        return self._annotation(_SOURCE_KEY)
+
+    def _annotation(self, key: str) -> str:
         try:
-            return str(self.read_config()["annotations"].get(_STOP_SIGNAL_KEY, ""))
+            return str(self.read_config()["annotations"].get(key, ""))
         except (OSError, ValueError):
             return ""
 

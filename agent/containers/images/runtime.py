@@ -180,7 +180,7 @@ class ImageRuntime:
         mounted = mounts.mount_binds(bundle.path, binds)
         cgroup_v2 = (mounts.CGROUPS / "cgroup.controllers").exists()
         config = oci.configuration(spec, process, mounted, cgroup_v2=cgroup_v2)
-        bundle.write_config(config, image.digest, rootfs.stop_signal(image))
+        bundle.write_config(config, image.digest, rootfs.stop_signal(image), image.source_digest)
 
     def _agent_binds(self, bundle: Bundle, spec: ContainerSpec) -> dict[str, Bind]:
         """Return the files that the agent provides, by target."""
@@ -274,6 +274,11 @@ class ImageRuntime:
     def stop_signal(self, container_id: str) -> str:
         """Return the name of the STOPSIGNAL of a container's image, or "" if it has none."""
         return self._containers[container_id].bundle.stop_signal()
+
+    def source_digest(self, container_id: str) -> str:
+        """Return the digest that a container's image name resolved to, or "" if it is unknown."""
+        container = self._containers.get(container_id)
+        return container.bundle.source_digest() if container is not None else ""
 
     def is_starting(self, container_id: str) -> bool:
         return not self._containers[container_id].bundle.has_started()
