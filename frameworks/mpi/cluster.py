@@ -60,7 +60,7 @@ class MasterClient:
         self._runtime = runtime
 
     async def agents(self) -> dict[str, Agent]:
-        """Return the active agents that can run the job's image, by id. Raises MasterUnreachable."""
+        """Return the active agents that can run the image, by id. Raises MasterUnreachable."""
         return await _in_background(self._agents)
 
     async def awaits_agents(self) -> bool:

@@ -238,7 +238,8 @@ class FakeMaster(agent_pb2_grpc.AgentServiceServicer):
         ]
 
     def states(self, task_id: str) -> list[str]:
-        return [short_name(status.state) for status in self.updates(task_id)]
+        """Return the reported states, without the wait reports that a busy machine can add."""
+        return [short_name(each.state) for each in self.updates(task_id) if not each.wait_reason]
 
     async def status(self, task_id: str, state: int) -> pb.TaskStatus:
         """Wait for the task to be reported in `state`."""

@@ -50,6 +50,7 @@ class Process:
         self.launched_s = host.cluster.loop.now_s
         self.started_s = self.signalled_s = self.ended_s = self.wait_status = None
         self.signals = []
+        self.image_digest = ""
         # When the current pause began, and the length of the pauses that have ended.
         self.frozen_s, self.paused_s = None, 0.0
         self.sick = self.passed_check = self.failed = False
@@ -102,6 +103,8 @@ class Host:
         self.partitioned = self.broken = False
         self._info = _agent_info(name, resources, attributes)
         self._checkpoint, self._processes = {}, {}
+        # The digest that every tag has on this host, and how long a pull takes.
+        self.image_digest, self.pull_s = "", 0
         self._timer_s = math.inf
         self._boot()
 
@@ -122,6 +125,13 @@ class Host:
         records = [Record(kind, key, data) for (kind, key), data in self._checkpoint.items()]
         self._core.restore(sorted(records, key=lambda each: each.key), self.cluster.now())
         self._input(self._core.on_rebooted)
+
+    def advertise_runtimes(self, *names):
+        """Register again with these image runtimes."""
+        self._info.image_runtimes.CopyFrom(pb.AgentInfo.ImageRuntimes(names=names))
+        self.partition()
+        self.heal()
+        self.cluster.run_for(1)
 
     # --- Faults ----------------------------------------------------------------------------------
 
@@ -202,7 +212,11 @@ class Host:
             case effects.LaunchContainer(spec):
                 process = self._processes[spec.container_id] = Process(self, spec)
                 self.cluster.launched(process)
-                self._later(_START_S, self._start, process)
+                if self.pull_s:
+                    self._core.on_container_waiting(
+                        spec.container_id, "pulling", self.cluster.now()
+                    )
+                self._later(_START_S + self.pull_s, self._start, process)
             case effects.KillContainer(container_id, signal) if container_id in self._processes:
                 self._signal(self._processes[container_id], signal)
             case effects.PauseContainer() | effects.ResumeContainer():
@@ -226,6 +240,8 @@ class Host:
             self._input(self._core.on_container_failed, container_id, "failed to fetch")
             return
         process.started_s = self.cluster.loop.now_s
+        process.image_digest = process.info.container.image_digest or self.image_digest
+        self._core.on_image_resolved(container_id, process.image_digest)
         self._input(self._core.on_container_started, container_id, 100)
         program = Program(run_s=0.1, code=1) if self.broken else process.program
         process.work = program

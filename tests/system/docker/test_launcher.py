@@ -10,6 +10,7 @@ from agent.containers.launcher import STOPPED
 from agent.core.state.effects import Signal
 from agent.core.state.records import Exit
 from mesos_py.errors import Refused, Unavailable
+from mesos_py.model.image_digests import pin
 from mesos_py.resources import Resources
 from mesos_py.v1 import types_pb2 as pb
 from tests.kit.agent.docker_tasks import Docker, Rig, container_info, container_spec, rig
@@ -250,6 +251,22 @@ async def test_missing_docker_image_is_pulled(here, dockerd):
         here.launcher.launch(container_spec("echo here", container=container_info(image=image)))
         assert await ended(here) == OK
     assert here.output() == "here\n"
+    dockerd.client.remove_image(image, force=True)
+
+
+async def test_pulled_image_runs_by_tag_and_by_digest_while_the_registry_is_down(here, dockerd):
+    async def run(name, digest=""):
+        pin(info := container_info(image=image), digest, is_gang=True)
+        here.launcher.launch(container_spec("true", container_id=name, container=info))
+        assert await ended(here, name) == OK
+        return here.listener.digests[name]
+
+    with dockerd.registry("serve") as address:
+        image = f"{address}/pinned:1"
+        digest = await run("c1")
+    assert digest.startswith("sha256:")
+    assert here.listener.waits["c1"] == f"pulling image {image!r}"
+    assert [await run("c2"), await run("c3", digest)] == [digest] * 2
     dockerd.client.remove_image(image, force=True)
 
 

@@ -13,6 +13,7 @@ from mesos_py.cell.view import CellView
 from mesos_py.model.task_output import PIPED_LABEL
 from mesos_py.scheduler.avoidance import FIRST_WAIT_S
 from mesos_py.v1.cell_pb2 import CommitResult, Rejection
+from mesos_py.v1.types_pb2 import AgentInfo
 from tests.kit.flow.cell import Cell, reads
 
 
@@ -272,3 +273,22 @@ def test_retry_waits_for_an_unhealthy_agent_and_names_its_problem():
     cell.agents["good"] = cell.agents["good"]._replace(inactive="the agent is unhealthy: hot")
     cell.settle(2)
     assert "good: the agent is unhealthy: hot" in cell.explain(job)["reasons"]
+
+
+@pytest.mark.parametrize("fields", [{}, {"hosts": ["a1", "a2"]}])
+def test_image_job_uses_and_asks_for_only_the_agents_that_run_images(fields):
+    def advertise(host, *names):
+        info = AgentInfo(hostname=host, image_runtimes={"names": names})
+        cell.agents[host] = cell.agents[host]._replace(info=info)
+
+    cell = Cell(Spread(), a1="cpus:1", a2="cpus:1", b="cpus:1")
+    for host in list(cell.agents):
+        advertise(host)
+    job = cell.submit("j", image="app", instances=2, **fields)
+    cell.settle()
+    assert "--image-providers docker" in str(cell.explain(job))
+
+    advertise("a2", "runc")
+    cell.settle()
+    assert cell.counts() == {"a2": 1}
+    assert set(needs_of(cell.queue.planner, cell.now_s)[-1].hosts) == {"a2"}

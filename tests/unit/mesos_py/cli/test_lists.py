@@ -234,6 +234,7 @@ def test_agent_json_row_contains_all_fields(master, cli):
             "version": "0.1.0",
             "policy": None,
             "attributes": {"rack": "a"},
+            "image_runtimes": None,
             "total": {"cpus": 4.0, "mem": 1024.0, "ports": "[1000-1009]"},
             "allocated": {"cpus": 1.5, "ports": "[1000-1001]"},
             "offered": {"cpus": 1.0},
