@@ -28,6 +28,7 @@ from mesos_py.config.types import duration_text
 from mesos_py.constraints import can_run
 from mesos_py.election import ELECTION_TIMEOUT_S
 from mesos_py.errors import FrameworkRemoved, InvalidValue, TooLarge
+from mesos_py.model.image_runtimes import required_runtime
 from mesos_py.model.stopping import grace_warning
 from mesos_py.model.task_states import TASK_FAILED, TASK_FINISHED, TASK_KILLED
 from mesos_py.output.copies import Copies
@@ -550,7 +551,10 @@ class Runner:
         waiting = len(self._job.waiting)
         if waiting and self._waiting_line.update(text, asyncio.get_running_loop().time()):
             which = "" if len(self._job.instances) == 1 else f" for {waiting} more"
-            self._info(f"waiting{which}: {text}")
+            # Only an operator can end the wait for an image runtime, so --quiet shows it too.
+            runtime = required_runtime(self._job.spec.container)
+            show = self._warn if runtime and runtime.description in text else self._info
+            show(f"waiting{which}: {text}")
 
     def _info(self, text: str) -> None:
         if not self._settings.quiet:
