@@ -50,7 +50,10 @@ async def test_images_cached_by_an_earlier_release_are_served_and_stay_private(f
     async with Store(work_dir, docker_pull_policy="never") as store:
         for kind, written in images.items():
             image = await store.get(written["name"], logins.get(kind))
-            assert (image.digest, (image.rootfs / "name").read_text()) == (written["digest"], kind)
+            assert (image.digest, (image.layers[-1] / "name").read_text()) == (
+                written["digest"],
+                kind,
+            )
             assert_retains(asdict(image.config), written["config"])
         with pytest.raises(Refused, match="not on this agent"):
             await store.get(private)

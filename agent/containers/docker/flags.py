@@ -62,7 +62,7 @@ class DockerFlags:
         kind=flags.duration_s,
         check=at_least(0.1),
         group="Containerizers",
-        help="Timeout for pulling an image, after which the task fails",
+        help="Timeout for pulling an image; without dockerd, only time without progress counts",
     )
     docker_config: Path | dict[str, Any] | None = flag(
         None,

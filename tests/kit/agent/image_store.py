@@ -8,12 +8,17 @@ from __future__ import annotations
 import asyncio
 import json
 import sys
-from collections.abc import AsyncIterator
+import tempfile
+from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
+from typing import Any
 
+from agent.containers.images.mounts import in_new_namespace
+from agent.containers.images.rootfs import mount_root
 from agent.containers.images.store.manager import Image, ImageStore
 from agent.flags import ENV_PREFIX, AgentFlags
+from agent.sharing.requester import Requester
 from mesos_py.config import flags
 from mesos_py.errors import MesosPyError
 from mesos_py.telemetry.metrics import Metrics
@@ -48,11 +53,56 @@ class Store(ImageStore):
     ) -> Image:
         return await self.acquire(by, name, credentials=credentials, cached=cached)
 
+    async def inspect(self, image: Image, look: Callable[[Path], Any]) -> Any:
+        """Return what `look` finds in the root directory that a container would get."""
+        bundle, found = Path(tempfile.mkdtemp(dir=self.root.parent)), []
+
+        def work() -> None:
+            mount_root(bundle, image)
+            found.append(look(bundle / "rootfs"))
+
+        (await in_new_namespace(work)).close()
+        return found[0]
+
+    async def files(self, image: Image) -> dict[str, str]:
+        """Return the text of each file that a container would see."""
+
+        def read(root: Path) -> dict[str, str]:
+            paths = (each for each in root.rglob("*") if not each.is_dir())
+            return {str(each.relative_to(root)): each.read_text() for each in paths}
+
+        return await self.inspect(image, read)
+
+    def layers(self) -> set[Path]:
+        return set((self.root / "layers").iterdir())
+
     def digests(self) -> set[str]:
         return {f"sha256:{each.name}" for each in (self.root / "sha256").iterdir()}
 
     def pulls(self, result: str) -> float:
         return self.metrics.snapshot()[f'image_pulls_total{{result="{result}"}}']
+
+
+class Launch:
+    """A tenant's request for an image, with the waits that it has reported."""
+
+    def __init__(self, store: Store, tenant: str, name: str) -> None:
+        self.waits: list[str] = []
+        self._reported = asyncio.Event()
+        requester = Requester(tenant, self._report)
+        self.image = asyncio.create_task(
+            store.acquire(tenant + name, name, credentials=None, cached=True, requester=requester)
+        )
+
+    def _report(self, text: str) -> None:
+        self.waits.append(text)
+        self._reported.set()
+
+    async def reports(self, text: str) -> Launch:
+        while not any(text in each for each in self.waits):
+            self._reported.clear()
+            await self._reported.wait()
+        return self
 
 
 class FakeRegistry:
@@ -61,6 +111,7 @@ class FakeRegistry:
     def __init__(self, manifest: bytes, source: Registry) -> None:
         self.manifest, self.source, self.address = manifest, source, ""
         self.blob_requested, self.resume = asyncio.Event(), asyncio.Event()
+        self.blob_requests = 0
         self.withheld: set[str] = set()
         self.handlers: list[asyncio.Task] = []
 
@@ -71,6 +122,7 @@ class FakeRegistry:
             path = (await reader.readuntil(b"\r\n\r\n")).split()[0].decode()
             status, body = 200, self.manifest
             if "/blobs/" in path:
+                self.blob_requests += 1
                 self.blob_requested.set()
                 await self.resume.wait()
                 if (digest := path.rpartition("/")[2]) in self.withheld:

@@ -5,7 +5,8 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import time
-from collections.abc import Callable, Collection
+from collections import Counter
+from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import replace
 from pathlib import Path
 
@@ -37,6 +38,9 @@ class Cache:
         self._excluded = {parse_reference(name, default_registry) for name in config.excluded}
         self._pinned = pinned
         self._unsaved_uses: dict[str, float] = {}
+        self._pinned_layers: Counter[str] = Counter()
+        # Layers that may belong to no image any more.
+        self._loose_layers: set[str] = set()
         # Orders renames and record writes. Never held during a download or a deletion.
         self._writing = asyncio.Lock()
         self._collecting = asyncio.Lock()
@@ -48,32 +52,54 @@ class Cache:
         metrics.watch("images", "Images in the image store", lambda: len(records))
         metrics.watch(
             "image_store_bytes",
-            "Disk space of the stored images; a shared layer counts for each image",
-            lambda: sum(each.size_bytes for each in list(records.values())),
+            "Disk space of the stored images; a shared layer counts once",
+            self.catalog.size_bytes,
         )
 
-    def touch(self, digest: str) -> None:
+    def touch(self, digest: str, tenant: str | None = None) -> None:
+        """Record a use of an image in memory."""
         if digest in self.catalog.records:
             self.catalog.used_at[digest] = self._unsaved_uses[digest] = time.time()
+            if tenant is not None:
+                self.catalog.tenants[digest].add(tenant)
 
-    async def add(self, record: Record, proof: Proof, staging: Path | None = None) -> Record:
+    @contextlib.contextmanager
+    def pin_layers(self, ids: Collection[str]) -> Iterator[None]:
+        """Keep the layers that a pull builds on, even if their images are removed."""
+        self._pinned_layers += Counter(ids)
+        try:
+            yield
+        finally:
+            self._pinned_layers -= Counter(ids)
+
+    async def add(self, record: Record, proof: Proof, tenant: str, staging: Path | None) -> Record:
         """Store a proof for a pinned image, and the image itself if it is new."""
         async with self._writing:
-            return await uninterrupted(self._add(record, proof, staging))
+            return await uninterrupted(self._add(record, proof, tenant, staging))
 
-    async def _add(self, record: Record, proof: Proof, staging: Path | None) -> Record:
-        previous = self.catalog.find(proof)
-        if previous is not None:
-            if previous.digest == record.digest:
+    async def _add(self, record: Record, proof: Proof, tenant: str, staging: Path | None) -> Record:
+        if previous := self.catalog.find(proof):
+            if (previous.digest, previous.source_digest(proof)) == (record.digest, proof.source):
                 return previous
-            previous = previous.untagged(proof)
-            await in_thread(self.directory.save, previous)
-            self.catalog.put(previous, self.catalog.used_at[previous.digest])
+            await self._save(previous.untagged(proof))
         if stored := self.catalog.records.get(record.digest):
-            record = replace(record, proofs=stored.proofs)
-        record = record.with_proof(proof)
+            # Containers may be using the stored files, so those stay.
+            size = stored.size_bytes or record.size_bytes
+            record = replace(stored, config=record.config, size_bytes=size)
+        try:
+            return await self._save(replace(record.with_proof(proof), tenants=(tenant,)), staging)
+        except OSError:
+            self._loose_layers.update(each.id for each in record.layers)
+            raise
+
+    async def _save(self, record: Record, staging: Path | None = None) -> Record:
+        tenants = {*record.tenants, *self.catalog.tenants.get(record.digest, ())}
+        record = replace(record, tenants=tuple(sorted(tenants)))
         await in_thread(self.directory.save, record, staging)
-        self.catalog.put(record, time.time())
+        used_at = self.catalog.used_at.get(record.digest, time.time())
+        self.catalog.put(record, used_at)
+        # The write has changed the modification time that stores this.
+        self._unsaved_uses[record.digest] = used_at
         return record
 
     async def watch(self) -> None:
@@ -84,36 +110,68 @@ class Cache:
                     await self._wake.wait()
             self._wake.clear()
             try:
+                await uninterrupted(self._remove_loose_layers())
                 await self.collect()
             except OSError as error:
                 log.error("image garbage collection failed", error=error)
-            await self.save_use_times()
+            await self.save_uses()
 
     def collect_soon(self) -> None:
         self._wake.set()
 
-    async def collect(self, incoming_bytes: int = 0) -> None:
+    async def collect(self, incoming_bytes: int = 0, tenant: str = "") -> None:
         """Remove images until the disk has its headroom, or none can be removed."""
-        headroom = self._config.headroom
-        async with self._collecting:
-            while (await in_thread(self.directory.space)).lacks_headroom(headroom, incoming_bytes):
-                if not await uninterrupted(self._remove_one(self._excluded)):
-                    break
+
+        async def is_short() -> bool:
+            space = await in_thread(self.directory.space)
+            return space.lacks_headroom(self._config.headroom, incoming_bytes)
+
+        # Locked for one image at a time, so that a small pull does not wait for a large one's room.
+        while await is_short():
+            async with self._collecting:
+                if not await is_short() or not await uninterrupted(
+                    self._remove_one(self._excluded, {tenant: incoming_bytes})
+                ):
+                    return
 
     async def prune(self, excluded: Collection[Reference]) -> None:
         """Remove all images that are neither pinned nor excluded."""
         async with self._collecting:
-            while await uninterrupted(self._remove_one({*excluded, *self._excluded})):
+            while await uninterrupted(self._remove_one({*excluded, *self._excluded}, {})):
                 pass
 
-    async def save_use_times(self) -> None:
+    async def save_uses(self) -> None:
+        """Write the tenants and the times of use, on which only the order of removal depends."""
+        async with self._writing:
+            for digest in self._unsaved_uses.keys() & self.catalog.records.keys():
+                record = self.catalog.records[digest]
+                if self.catalog.tenants[digest] != set(record.tenants):
+                    with contextlib.suppress(OSError):
+                        await uninterrupted(self._save(record))
         uses, self._unsaved_uses = self._unsaved_uses, {}
         if uses:
             await in_thread(self.directory.save_use_times, uses)
 
-    async def _remove_one(self, excluded: Collection[Reference]) -> bool:
+    async def _remove_loose_layers(self) -> bool:
+        """Delete the layers that no image and no pull has, and return whether there were any."""
+        if not self._loose_layers:
+            return False
         async with self._writing:
-            victim = self.catalog.next_victim(self._pinned(), excluded)
+            self._loose_layers -= self.catalog.layer_ids()
+            unused = self._loose_layers - self._pinned_layers.keys()
+            retired = await in_thread(self.directory.retire_layers, unused)
+            self._loose_layers -= unused
+        for path in retired:
+            await in_thread(self.directory.delete, path)
+        return bool(retired)
+
+    async def _remove_one(
+        self, excluded: Collection[Reference], incoming: Mapping[str, int]
+    ) -> bool:
+        if await self._remove_loose_layers():
+            return True
+        async with self._writing:
+            victim = self.catalog.next_victim(self._pinned(), excluded, incoming)
             if victim is None:
                 return False
             # Before the first await, so that no launch can pin it.
@@ -124,7 +182,9 @@ class Cache:
                 # As the newest, it does not hold up the removal of the others.
                 self.catalog.put(victim, time.time())
                 raise
+            self._loose_layers.update(each.id for each in victim.layers)
         await in_thread(self.directory.delete, retired)
+        await self._remove_loose_layers()
         self._removals.inc()
         log.info("removed image", digest=victim.digest, size_bytes=victim.size_bytes)
         return True

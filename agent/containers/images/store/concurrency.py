@@ -4,27 +4,76 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Hashable
 from concurrent.futures import ThreadPoolExecutor
 from typing import TypeVar
 from weakref import WeakValueDictionary
+
+from agent.containers.images.store.core.references import Reference
+from agent.sharing.requester import Requester
+from agent.sharing.slots import FairSlots
 
 T = TypeVar("T")
 
 
 class Slots:
-    """A limit on concurrent holders for each key and, optionally, in total."""
+    """A limit on concurrent holders for each key."""
 
-    def __init__(self, per_key: int, total: int | None = None) -> None:
+    def __init__(self, per_key: int) -> None:
         self._per_key = per_key
-        self._total = contextlib.nullcontext() if total is None else asyncio.Semaphore(total)
-        self._by_key: WeakValueDictionary[str, asyncio.Semaphore] = WeakValueDictionary()
+        self._by_key: WeakValueDictionary[Hashable, asyncio.Semaphore] = WeakValueDictionary()
 
     @contextlib.asynccontextmanager
-    async def hold(self, key: str) -> AsyncIterator[None]:
+    async def hold(
+        self, key: Hashable, on_wait: Callable[[], None] = lambda: None
+    ) -> AsyncIterator[None]:
         own = self._by_key.setdefault(key, asyncio.Semaphore(self._per_key))
-        async with own, self._total:
+        if own.locked():
+            on_wait()
+        async with own:
             yield
+
+
+class RegistrySlots:
+    """Slots that tenants share fairly. A registry may hang, so it gets part of a tenant's."""
+
+    def __init__(self, per_registry: int, total: int) -> None:
+        self._by_registry = Slots(per_registry)
+        self._by_tenant = FairSlots(total)
+
+    @contextlib.asynccontextmanager
+    async def hold(self, image: Reference, requester: Requester) -> AsyncIterator[None]:
+        def report() -> None:
+            requester.report_wait(f"pulling image '{image}': queued behind this user's other pulls")
+
+        async with (
+            self._by_registry.hold((requester.tenant, image.registry), report),
+            self._by_tenant.hold(requester.tenant, report),
+        ):
+            yield
+
+
+async def together(*work: Awaitable[object]) -> None:
+    """Run all of `work`. After an error, cancel the rest and wait for its cleanup."""
+    await _run_until(asyncio.FIRST_EXCEPTION, work)
+
+
+async def watched(work: Awaitable[object], watcher: Awaitable[object]) -> None:
+    """Run `work` until it ends or `watcher` raises."""
+    await _run_until(asyncio.FIRST_COMPLETED, (work, watcher))
+
+
+async def _run_until(condition: str, work: tuple[Awaitable[object], ...]) -> None:
+    tasks = [asyncio.ensure_future(each) for each in work]
+    try:
+        await asyncio.wait(tasks, return_when=condition)
+        for task in tasks:
+            if task.done():
+                task.result()
+    finally:
+        for task in tasks:
+            task.cancel()
+        await uninterrupted(asyncio.gather(*tasks, return_exceptions=True))
 
 
 async def uninterrupted(work: Awaitable[T]) -> T:

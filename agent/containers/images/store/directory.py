@@ -1,7 +1,4 @@
-"""The store's files (see docs/operations/image-store.md). All methods that do I/O block.
-
-Images share a blob through hard links, so it disappears with the last image that has it.
-"""
+"""The store's files (see docs/operations/image-store.md). All methods that do I/O block."""
 
 from __future__ import annotations
 
@@ -10,21 +7,18 @@ import json
 import os
 import secrets
 from collections.abc import Collection, Iterable, Iterator, Mapping
-from dataclasses import asdict
+from dataclasses import asdict, astuple, replace
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
-from agent.containers.images.store.core.catalog import Proof, Record
-from agent.containers.images.store.core.manifests import (
-    ImageConfig,
-    parse_manifest,
-    select_platform,
-)
+from agent.containers.images.store import format1
+from agent.containers.images.store.core.catalog import Layer, Proof, Record
+from agent.containers.images.store.core.manifests import ImageConfig
 from agent.containers.images.store.core.references import DIGEST, parse_reference
 from agent.containers.images.store.core.space import Space
+from agent.containers.images.store.flush import fsync
 from agent.isolation.disk.walk import measure_tree
 from agent.os_level.tree_removal import Trash
-from mesos_py.base import syscalls
 from mesos_py.base.atomic_files import write_durably
 from mesos_py.config import textfiles
 from mesos_py.errors import InvalidValue
@@ -33,23 +27,35 @@ from mesos_py.telemetry import logs
 
 log = logs.get("agent.images")
 
-FORMAT: Final = 1
-ROOTFS: Final = "rootfs"
-LAYOUT: Final = "oci"
-_BLOBS: Final = f"{LAYOUT}/blobs/sha256"
+FORMAT: Final = 2
 _RECORD: Final = "image.json"
+# Written once and kept apart from the record, so that a damaged record frees no layer in use.
+_LAYERS: Final = "layers.json"
+_DAMAGED: Final = (ValueError, LookupError, TypeError, InvalidValue)
 
 
 class StoreDirectory:
-    """Moves complete images in and out by renaming, so that a crash never leaves part of one."""
+    """Moves layers and images in and out by renaming, so that a crash never leaves part of one.
+
+    Layers arrive before their image and leave after it.
+    """
 
     def __init__(self, root: Path) -> None:
         self.root = root
         self._images = root / "sha256"
+        self._layers = root / "layers"
         self._scratch = root / "tmp"
 
     def path(self, digest: str) -> Path:
         return self._images / _hex(digest)
+
+    def layer_path(self, layer_id: str) -> Path:
+        return self._layers / layer_id
+
+    def trees(self, record: Record) -> tuple[Path, ...]:
+        """Return the directories to stack for an image, lowest first."""
+        layers = tuple(self.layer_path(each.id) for each in record.layers)
+        return layers or (self.path(record.digest) / format1.ROOTFS,)
 
     def scratch_path(self) -> Path:
         """Return an unused path that the next start cleans up."""
@@ -65,60 +71,83 @@ class StoreDirectory:
             _write(marker, {FORMAT_KEY: FORMAT, "salt": secrets.token_hex(16)})
         text = textfiles.read_text("image store", marker)
         content = textfiles.parse_json("image store", text, source=str(marker))
-        pop_format(marker, content, FORMAT)
+        version = pop_format(marker, content, FORMAT)
         if not isinstance(content, dict) or not isinstance(salt := content.get("salt"), str):
             raise InvalidValue("image store", str(marker), "has no salt; delete the file")
-        self._images.mkdir(exist_ok=True)
         self._scratch.mkdir(exist_ok=True)
         for each in list(self._scratch.iterdir()):
             self.delete(each)
+        self._images.mkdir(exist_ok=True)
+        self._layers.mkdir(exist_ok=True)
+        if version < FORMAT:
+            # An older agent would delete layered images as incomplete. `load` migrates the records.
+            _write(marker, {FORMAT_KEY: FORMAT, "salt": salt})
         return salt
 
     def load(self) -> list[tuple[Record, float]]:
-        """Return each image with its time of last use."""
+        """Return each image with its time of last use, and delete the layers that none has."""
         found = []
         for path in list(self._images.iterdir()):
-            digest = f"sha256:{path.name}"
-            if not DIGEST.fullmatch(digest) or not (path / ROOTFS).is_dir():
+            used_at = path.lstat().st_mtime
+            if record := self._load_image(path):
+                found.append((record, used_at))
+            else:
                 log.warning("deleting an incomplete image", path=str(path))
                 self.delete(path)
-                continue
-            try:
-                record = _decode(digest, (path / _RECORD).read_bytes())
-            except (OSError, ValueError, LookupError, TypeError, InvalidValue) as error:
-                # A container may still use the tree. Without proofs, a launch pulls again.
-                log.warning("damaged image record", path=str(path), error=error)
-                record = Record(digest, ImageConfig())
-            found.append((record, path.stat().st_mtime))
+        # Migrating a record changes its directory's modification time.
+        self.save_use_times({record.digest: used_at for record, used_at in found})
+        used = {each.id for record, _ in found for each in record.layers}
+        for path in self.retire_layers({each.name for each in self._layers.iterdir()} - used):
+            self.delete(path)
         return found
 
-    def stage(self, staging: Path, layers: Collection[str], sources: Iterable[str]) -> None:
-        """Create a directory for a pull, with the layers that the images `sources` have."""
-        (staging / _BLOBS).mkdir(parents=True)
-        missing = set(layers)
-        for source in map(self.path, sources):
-            with contextlib.suppress(FileNotFoundError):  # collected meanwhile
-                for blob in (source / _BLOBS).iterdir():
-                    if (digest := f"sha256:{blob.name}") in missing:
-                        os.link(blob, blob_path(staging, digest))
-                        missing.remove(digest)
+    def _load_image(self, path: Path) -> Record | None:
+        bare = Record(f"sha256:{path.name}", ImageConfig(), layers=_read_layers(path))
+        present = [each.is_dir() for each in self.trees(bare)]
+        if not DIGEST.fullmatch(bare.digest) or not any(present):
+            return None
+        try:
+            if not all(present):
+                raise ValueError("a layer is missing")
+            content = json.loads((path / _RECORD).read_bytes())
+            record = _decode(bare, content)
+        except (OSError, *_DAMAGED) as error:
+            # A container may still use the files. Without proofs, a launch pulls again.
+            log.warning("damaged image record", path=str(path), error=error)
+            return bare
+        if "tenants" not in content:  # format 1
+            record = replace(record, config=format1.complete_config(path, record.config))
+            with contextlib.suppress(OSError):  # the next start tries again
+                self.save(record)
+        return record
+
+    def link_old_blobs(self, wanted: Collection[Path], donors: Iterable[Record]) -> set[Path]:
+        """Create those files of `wanted`, named by digest, that images from format 1 have."""
+        found: set[Path] = set()
+        for image in (self.path(each.digest) for each in donors if not each.layers):
+            for path in set(wanted) - found:
+                with contextlib.suppress(FileNotFoundError):
+                    path.hardlink_to(format1.blob_path(image, path.name))
+                    found.add(path)
+        return found
 
     def save(self, record: Record, staging: Path | None = None) -> None:
-        """Write a record. If the image is new, move the flushed `staging` into place."""
-        content = {
-            "config": asdict(record.config),
-            "size_bytes": record.size_bytes,
-            "proofs": [
-                {"name": str(each.reference), "login": each.login} for each in record.proofs
-            ],
-        }
+        """Write a record, after moving the flushed layers that the store lacks out of `staging`."""
+        if staging is not None:
+            for layer in record.layers:
+                if not self.layer_path(layer.id).exists():
+                    (staging / layer.id).rename(self.layer_path(layer.id))
+            fsync(self._layers)
         target = self.path(record.digest)
         if staging is None or target.exists():
-            _write(target / _RECORD, content)
-        else:
-            _write(staging / _RECORD, content)
-            staging.rename(target)
-            _fsync(self._images)
+            _write(target / _RECORD, _encode(record))
+            return
+        (image := staging / "image").mkdir()
+        layers = json.dumps([astuple(each) for each in record.layers])
+        write_durably(image / _LAYERS, layers.encode(), private=True)
+        _write(image / _RECORD, _encode(record))
+        image.rename(target)
+        fsync(self._images)
 
     def save_use_times(self, used_at: Mapping[str, float]) -> None:
         for digest, timestamp in used_at.items():
@@ -127,16 +156,24 @@ class StoreDirectory:
 
     def retire(self, digest: str) -> Path:
         """Move an image out of the store, and return the path to `delete`."""
-        retired = self.scratch_path()
-        with contextlib.suppress(FileNotFoundError):
-            self.path(digest).rename(retired)
-        return retired
+        return self._retire(self._images, [_hex(digest)])[0]
+
+    def retire_layers(self, ids: Collection[str]) -> list[Path]:
+        """Move layers out of the store, and return the paths to `delete`."""
+        return self._retire(self._layers, ids) if ids else []
+
+    def _retire(self, parent: Path, names: Collection[str]) -> list[Path]:
+        retired = {name: self.scratch_path() for name in names}
+        for name, path in retired.items():
+            with contextlib.suppress(FileNotFoundError):
+                (parent / name).rename(path)
+        # Otherwise, a power loss could bring back a retired tree with files missing.
+        fsync(parent)
+        return list(retired.values())
 
     def delete(self, path: Path) -> None:
         """Delete a tree, if it exists. The next start tries again after an error."""
         try:
-            # Otherwise, a power loss could bring back a retired image with files missing.
-            _fsync(self._images)
             with _opened(self.root) as root, _opened(path.parent) as parent:
                 with contextlib.closing(Trash(root, self._scratch.name)) as trash:
                     trash.take(parent, path.name)
@@ -147,40 +184,54 @@ class StoreDirectory:
         except OSError as error:
             log.error("cannot delete image files", path=str(path), error=error)
 
-    def flush(self) -> None:
-        """Make unpacked trees durable, with one call instead of an fsync per file."""
-        with _opened(self.root) as fd:
-            syscalls.syncfs(fd)
-
     def space(self) -> Space:
         disk = os.statvfs(self.root)
         unit = disk.f_frsize
         return Space(disk.f_blocks * unit, disk.f_bavail * unit, disk.f_files, disk.f_favail)
 
 
-def blob_path(image: Path, digest: str) -> Path:
-    return image / _BLOBS / _hex(digest)
-
-
-def config_blob(image: Path, machine: str) -> bytes:
-    """Read the configuration of a stored or staged image. Raises OSError or InvalidValue."""
-    # Conversion to OCI changes the digests, so start from skopeo's index.
-    digest = select_platform((image / LAYOUT / "index.json").read_bytes(), machine) or ""
-    config = parse_manifest(blob_path(image, digest).read_bytes()).config
-    return blob_path(image, config).read_bytes()
-
-
 def disk_usage(path: Path) -> int:
-    with _opened(path) as fd:
-        return measure_tree(fd).bytes
+    """Return the bytes below `path`, or 0 if it is not a directory."""
+    try:
+        with _opened(path, os.O_NOFOLLOW) as fd:
+            return measure_tree(fd).bytes
+    except (FileNotFoundError, NotADirectoryError):
+        return 0
 
 
-def _decode(digest: str, data: bytes) -> Record:
-    content = json.loads(data)
-    config = content["config"]
-    config |= {key: tuple(config[key]) for key in ("entrypoint", "cmd")}
-    proofs = (Proof(parse_reference(each["name"]), each["login"]) for each in content["proofs"])
-    return Record(digest, ImageConfig(**config), int(content["size_bytes"]), tuple(proofs))
+def _read_layers(image: Path) -> tuple[Layer, ...]:
+    try:
+        entries = json.loads((image / _LAYERS).read_bytes())
+        return tuple(Layer(str(name), int(size)) for name, size in entries)
+    except (FileNotFoundError, NotADirectoryError, *_DAMAGED):
+        return ()
+
+
+def _encode(record: Record) -> dict[str, object]:
+    return {
+        "config": asdict(record.config),
+        "size_bytes": record.size_bytes,
+        "proofs": [
+            {"name": str(each.reference), "login": each.login, "source": each.source}
+            for each in record.proofs
+        ],
+        "tenants": record.tenants,
+    }
+
+
+def _decode(bare: Record, content: Any) -> Record:
+    config = {"volumes": (), **content["config"]}
+    config |= {key: tuple(config[key]) for key in ("entrypoint", "cmd", "volumes")}
+    return replace(
+        bare,
+        config=ImageConfig(**config),
+        size_bytes=int(content["size_bytes"]),
+        proofs=tuple(
+            Proof(parse_reference(each["name"]), each["login"], each.get("source", ""))
+            for each in content["proofs"]
+        ),
+        tenants=tuple(content.get("tenants", ())),
+    )
 
 
 def _hex(digest: str) -> str:
@@ -189,17 +240,12 @@ def _hex(digest: str) -> str:
 
 def _write(path: Path, content: object) -> None:
     write_durably(path, json.dumps(content).encode(), private=True)
-    _fsync(path.parent)
-
-
-def _fsync(directory: Path) -> None:
-    with _opened(directory) as fd:
-        os.fsync(fd)
+    fsync(path.parent)
 
 
 @contextlib.contextmanager
-def _opened(directory: Path) -> Iterator[int]:
-    fd = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
+def _opened(directory: Path, flags: int = 0) -> Iterator[int]:
+    fd = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | flags)
     try:
         yield fd
     finally:

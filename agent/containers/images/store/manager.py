@@ -7,20 +7,22 @@ import errno
 import os
 import time
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
 from agent.containers.images.flags import read_gc_config, read_registry
 from agent.containers.images.store.cache import Cache
-from agent.containers.images.store.concurrency import Slots, in_thread
+from agent.containers.images.store.concurrency import in_thread
 from agent.containers.images.store.core import references
 from agent.containers.images.store.core.catalog import ANONYMOUS, Proof, Record
 from agent.containers.images.store.core.logins import Login, decode_config, select_login
 from agent.containers.images.store.core.manifests import ImageConfig
 from agent.containers.images.store.core.references import Reference, parse_reference
-from agent.containers.images.store.directory import ROOTFS, StoreDirectory
+from agent.containers.images.store.directory import StoreDirectory
 from agent.containers.images.store.puller import Puller
+from agent.containers.images.store.resolver import Resolver, host_platform
+from agent.containers.images.store.retries import DENIED
 from agent.containers.images.store.tools import Tools
 from agent.sharing.requester import NOBODY, Requester
 from mesos_py.config import textfiles
@@ -35,10 +37,11 @@ log = logs.get("agent.images")
 
 @dataclass(frozen=True)
 class Image:
-    """An unpacked image. Containers share `rootfs`, so nothing may write to it."""
+    """An unpacked image. Containers share `layers`, so nothing may write to them."""
 
     digest: str
-    rootfs: Path
+    # Lower directories for overlayfs, lowest first.
+    layers: tuple[Path, ...]
     config: ImageConfig
     # What the name resolved to: the index of a multi-platform image, otherwise the manifest.
     source_digest: str = field(default="", compare=False)
@@ -46,14 +49,24 @@ class Image:
 
 @dataclass(eq=False)
 class _Pull:
-    """One pull for all launches with the same name and login."""
+    """One pull for all launches with the same tenant, name and login."""
 
+    tenant: str
     proof: Proof
     login: Login | None
-    task: asyncio.Task[Record] = field(init=False)
+    task: asyncio.Task[Image] = field(init=False)
     # Empty until the manifest has arrived.
     digest: str = ""
-    waiters: int = 0
+    # Set when a pull that resolved the name later has stored its result.
+    superseded: bool = False
+    waiters: list[Requester] = field(default_factory=list)
+    step: str = ""
+
+    def report(self, step: str) -> None:
+        if step != self.step:
+            self.step = step
+            for each in list(self.waiters):
+                each.report_wait(step)
 
 
 class ImageStore:
@@ -76,16 +89,22 @@ class ImageStore:
             self._pinned,
             metrics,
         )
+        platform = host_platform()
+        self._resolver = Resolver(self._tools, platform, self._timeout_s)
         self._puller = Puller(
-            self._tools, self._cache, flags["image_max_pulls"], flags["image_max_size_bytes"]
+            self._tools,
+            self._cache,
+            platform,
+            max_pulls=flags["image_max_pulls"],
+            max_bytes=flags["image_max_size_bytes"],
+            timeout_s=self._timeout_s,
         )
         self._salt = ""
         # Digests by container id; "" while the container waits for its image.
         self._pins: dict[str, str] = {}
         # Pulls that are running or still have waiters, and those that a launch may join.
         self._pulls: set[_Pull] = set()
-        self._joinable: dict[Proof, _Pull] = {}
-        self._same_image = Slots(1)
+        self._joinable: dict[tuple[str, Proof], _Pull] = {}
         self._collector: asyncio.Task[None] | None = None
         self._hits = metrics.counter(
             "image_cache_hits_total", "Launches that got their image without contacting a registry"
@@ -140,22 +159,22 @@ class ImageStore:
             proof = Proof(reference, login.fingerprint(self._salt) if login else ANONYMOUS)
             if policy != "always" and (record := self._cache.catalog.find(proof)):
                 self._hits.inc()
+                image = self._image(record, record.source_digest(proof))
             elif policy == "never":
                 raise Refused(
                     f"image {name!r} is not on this agent for these credentials, "
                     "and pulling is disabled"
                 )
             else:
-                record = await self._join(proof, login, fresh=policy == "always")
+                image = await self._join(proof, login, requester, fresh=policy == "always")
             if container_id not in self._pins:
                 raise Refused(f"the container was destroyed while it waited for image {name!r}")
-            self._pins[container_id] = record.digest
+            self._pins[container_id] = image.digest
         finally:
             if self._pins.get(container_id) == "":
                 del self._pins[container_id]
-        self._cache.touch(record.digest)
-        rootfs = self._directory.path(record.digest) / ROOTFS
-        return Image(record.digest, rootfs, record.config, reference.digest or record.digest)
+        self._cache.touch(image.digest, requester.tenant)
+        return image
 
     def release(self, container_id: str) -> None:
         """Unpin a container's image, if it has one."""
@@ -180,7 +199,10 @@ class ImageStore:
         for task in tasks:
             task.cancel()
         await asyncio.wait(tasks)
-        await self._cache.save_use_times()
+        await self._cache.save_uses()
+
+    def _image(self, record: Record, source_digest: str) -> Image:
+        return Image(record.digest, self._directory.trees(record), record.config, source_digest)
 
     def _pinned(self) -> set[str]:
         return {*self._pins.values(), *(each.digest for each in self._pulls)}
@@ -195,17 +217,21 @@ class ImageStore:
             config = await in_thread(_read_config, config)
         return None if config is None else select_login(config, reference, "--docker-config")
 
-    async def _join(self, proof: Proof, login: Login | None, *, fresh: bool) -> Record:
+    async def _join(
+        self, proof: Proof, login: Login | None, requester: Requester, *, fresh: bool
+    ) -> Image:
         """Wait for a shared pull. Its pin ends on return, so pin before the next await."""
-        pull = self._joinable.get(proof)
+        pull = self._joinable.get((requester.tenant, proof))
         # A tag may have moved since a running pull resolved it.
         if pull is None or (fresh and pull.digest):
-            pull = self._start_pull(proof, login)
-        pull.waiters += 1
+            pull = self._start_pull(requester.tenant, proof, login)
+        pull.waiters.append(requester)
         try:
+            if pull.step:
+                requester.report_wait(pull.step)
             await asyncio.wait([pull.task])
         finally:
-            pull.waiters -= 1
+            pull.waiters.remove(requester)
             if not pull.waiters:
                 pull.task.cancel()
                 self._forget(pull)
@@ -213,58 +239,53 @@ class ImageStore:
             raise Unavailable(f"cannot pull image '{proof.reference}': the agent is stopping")
         return pull.task.result()
 
-    def _start_pull(self, proof: Proof, login: Login | None) -> _Pull:
-        pull = self._joinable[proof] = _Pull(proof, login)
+    def _start_pull(self, tenant: str, proof: Proof, login: Login | None) -> _Pull:
+        pull = self._joinable[tenant, proof] = _Pull(tenant, proof, login)
         pull.task = asyncio.create_task(self._run(pull))
         pull.task.add_done_callback(lambda _: self._forget(pull))
         self._pulls.add(pull)
         return pull
 
     def _forget(self, pull: _Pull) -> None:
-        if self._joinable.get(pull.proof) is pull:
-            del self._joinable[pull.proof]
+        if self._joinable.get((pull.tenant, pull.proof)) is pull:
+            del self._joinable[pull.tenant, pull.proof]
         if pull.task.done() and not pull.waiters:
             self._pulls.discard(pull)
 
-    async def _run(self, pull: _Pull) -> Record:
+    async def _run(self, pull: _Pull) -> Image:
         try:
-            async with asyncio.timeout(self._timeout_s):
-                return await self._pull(pull)
+            return await self._pull(pull)
         except TimeoutError:
-            reason = f"timed out after {self._timeout_s:g} s (--docker-pull-timeout)"
+            reason = (
+                f"timed out after {self._timeout_s:g} s without progress (--docker-pull-timeout)"
+            )
         except (MesosPyError, OSError) as error:
             reason = self._explain(error)
         name = str(pull.proof.reference)
         self._results.labels("failed").inc()
         log.warning("pull failed", image=name, error=reason)
-        anonymous = "" if pull.login or pull.digest else " without credentials"
+        anonymous = " without credentials" if not pull.login and DENIED.search(reason) else ""
         raise Unavailable(f"cannot pull image {name!r}{anonymous}: {reason}", image=name)
 
-    async def _pull(self, pull: _Pull) -> Record:
-        reference = pull.proof.reference
-        manifest = await self._puller.resolve(reference, pull.login)
-        pull.digest = manifest.digest
-        # By repository, or a registry that stalls on a copied manifest would block the original.
-        async with self._same_image.hold(str(reference.at(manifest.digest))):
-            record = self._cache.catalog.records.get(manifest.digest)
-            if record is not None and record.is_readable_with(pull.proof):
-                record = await self._cache.add(record, self._proof_to_store(pull))
-                self._results.labels("verified").inc()
-                return record
-            log.info("pulling", image=str(reference), digest=manifest.digest)
-            started = time.monotonic()
-            async with self._puller.staged(manifest, pull.proof, pull.login) as (record, staging):
-                record = await self._cache.add(record, self._proof_to_store(pull), staging)
-        self._pull_time.inc(time.monotonic() - started)
-        self._results.labels("downloaded").inc()
-        log.info("pulled", image=str(reference), size_bytes=record.size_bytes)
-        return record
-
-    def _proof_to_store(self, pull: _Pull) -> Proof:
-        """Leave the tag to the newest pull, so that a slow one cannot move it back."""
-        if self._joinable.get(pull.proof) is pull:
-            return pull.proof
-        return Proof(pull.proof.reference.at(pull.digest), pull.proof.login)
+    async def _pull(self, pull: _Pull) -> Image:
+        reference, requester = pull.proof.reference, Requester(pull.tenant, pull.report)
+        resolved = await self._resolver.resolve(reference, pull.login, requester)
+        earlier = [each for each in self._pulls if each.proof == pull.proof and each.digest]
+        pull.digest = resolved.manifest.digest
+        proof = replace(pull.proof, source=resolved.source_digest)
+        started = time.monotonic()
+        async with self._puller.staged(resolved, proof, pull.login, requester) as (record, staging):
+            # A slow pull must not move a tag back.
+            for each in earlier:
+                each.superseded = True
+            if pull.superseded:
+                proof = proof.at(proof.source)
+            record = await self._cache.add(record, proof, pull.tenant, staging)
+        self._results.labels("downloaded" if staging else "verified").inc()
+        if staging:
+            self._pull_time.inc(time.monotonic() - started)
+            log.info("pulled", image=str(reference), size_bytes=record.size_bytes)
+        return self._image(record, proof.source)
 
     def _explain(self, error: Exception) -> str:
         # The tools report a full disk only as text.

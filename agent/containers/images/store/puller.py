@@ -1,135 +1,193 @@
-"""The steps of a pull, and its limits on concurrency and disk space."""
+"""The steps of a pull: wait for a turn, then download and unpack the layers that are missing."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-import errno
-import os
-import time
-from collections.abc import AsyncIterator, Coroutine
+from collections.abc import AsyncIterator, Sequence
+from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
-from typing import Any, Final
+from weakref import WeakValueDictionary
 
+from agent.containers.images.store import unpack
+from agent.containers.images.store.archives import ArchiveTooLarge
 from agent.containers.images.store.cache import Cache
-from agent.containers.images.store.concurrency import Slots, in_thread, uninterrupted
+from agent.containers.images.store.concurrency import RegistrySlots, Slots, in_thread, watched
 from agent.containers.images.store.core import manifests
-from agent.containers.images.store.core.catalog import Proof, Record
+from agent.containers.images.store.core.catalog import Layer, Proof, Record
 from agent.containers.images.store.core.logins import Login
-from agent.containers.images.store.core.manifests import ImageConfig, Manifest
-from agent.containers.images.store.core.references import Reference
-from agent.containers.images.store.directory import ROOTFS, config_blob, disk_usage
+from agent.containers.images.store.core.manifests import LayerSource
+from agent.containers.images.store.core.platforms import Platform
+from agent.containers.images.store.directory import disk_usage
+from agent.containers.images.store.downloads import Downloads
+from agent.containers.images.store.flush import flush_trees
+from agent.containers.images.store.resolver import Resolved
+from agent.containers.images.store.staging import StagingArea
 from agent.containers.images.store.tools import Tools
+from agent.sharing.requester import Requester
 from mesos_py.base.human_units import format_size
-from mesos_py.errors import InvalidValue, TooLarge, Unavailable
+from mesos_py.errors import InvalidValue
+from mesos_py.telemetry import logs
 
-MANIFEST_TIMEOUT_S: Final = 60.0
-_POLL_S: Final = 0.1
-# An estimate of a layer's download plus its unpacked files, relative to the download.
-_EXPANSION: Final = 3
+log = logs.get("agent.images")
+
+
+@dataclass
+class _Group:
+    """The pulls of one manifest from one repository with one login. One of them does the work."""
+
+    lock: asyncio.Lock = field(default_factory=asyncio.Lock)
+    jobs: list[_Job] = field(default_factory=list)
+    step: str = "downloading"
+
+    def report(self, step: str) -> None:
+        self.step = step
+        for each in self.jobs:
+            each.report(step)
+
+
+@dataclass(eq=False)
+class _Job:
+    """One pull. `layers` and `trees` have the layers that are ready, lowest first."""
+
+    proof: Proof
+    requester: Requester
+    downloads: Downloads
+    group: _Group
+    layers: list[Layer] = field(default_factory=list)
+    trees: list[Path] = field(default_factory=list)
+
+    def report(self, step: str) -> None:
+        self.requester.report_wait(f"pulling image '{self.proof.reference}': {step}")
 
 
 class Puller:
-    """Fetches manifests and images. Methods raise MesosPyError or OSError."""
+    """Fetches images. Methods raise MesosPyError, OSError or TimeoutError."""
 
-    def __init__(self, tools: Tools, cache: Cache, max_pulls: int, max_bytes: int) -> None:
+    def __init__(
+        self,
+        tools: Tools,
+        cache: Cache,
+        platform: Platform,
+        *,
+        max_pulls: int,
+        max_bytes: int,
+        timeout_s: float,
+    ) -> None:
         self._tools = tools
         self._cache = cache
         self._directory = cache.directory
-        self._max_bytes = max_bytes
-        self._machine = os.uname().machine
-        # One registry gets only part of the slots, in case it hangs.
-        self._downloads = Slots(max(1, max_pulls // 2), max_pulls)
-        # Separate, because the launch of a cached image may need a manifest.
-        self._lookups = Slots(4, 32)
-
-    async def resolve(self, reference: Reference, login: Login | None) -> Manifest:
-        """Fetch the manifest for this machine, which also shows that the login has access."""
-        async with self._lookups.hold(reference.registry):
-            data = await self._manifest(reference, login)
-            if digest := manifests.select_platform(data, self._machine):
-                data = await self._manifest(reference.at(digest), login)
-        return manifests.parse_manifest(data)
-
-    async def _manifest(self, reference: Reference, login: Login | None) -> bytes:
-        try:
-            async with asyncio.timeout(MANIFEST_TIMEOUT_S):
-                data = await self._tools.manifest(reference, login)
-        except TimeoutError:
-            raise Unavailable(f"no manifest arrived within {MANIFEST_TIMEOUT_S:g} s") from None
-        if reference.digest not in ("", manifests.digest_of(data)):
-            raise InvalidValue("manifest", reference.digest, "does not match its digest")
-        return data
+        self._platform = platform
+        self._timeout_s = timeout_s
+        self._area = StagingArea(cache, max_bytes)
+        self._slots = RegistrySlots(max(1, max_pulls // 2), max_pulls)
+        self._same_base = Slots(1)
+        self._groups: WeakValueDictionary[Proof, _Group] = WeakValueDictionary()
 
     @contextlib.asynccontextmanager
     async def staged(
-        self, manifest: Manifest, proof: Proof, login: Login | None
-    ) -> AsyncIterator[tuple[Record, Path]]:
-        """Yield an unpacked, durable image. Delete it afterwards, unless it has been moved."""
-        self._check_size(sum(manifest.layers.values()))
-        source = proof.reference.at(manifest.digest)
-        staging = self._directory.scratch_path()
-        async with self._downloads.hold(source.registry):
-            try:
-                readable = self._cache.catalog.readable_with(proof)
-                # This comes first because `stage` needs some space too.
-                await self._cache.collect(_EXPANSION * sum(manifest.layers.values()))
-                await self._check_space()
-                await in_thread(self._directory.stage, staging, manifest.layers, readable)
-                await self._supervise(self._tools.download(source, login, staging), staging)
-                config = await in_thread(self._read_config, staging)
-                # Even if the tree exists: only this shows that every layer has arrived.
-                await self._supervise(self._tools.unpack(staging), staging)
-                self._check_size(size := await in_thread(_unpacked_size, staging))
-                await self._check_space()
-                await in_thread(self._directory.flush)
-                yield Record(manifest.digest, config, size), staging
-            finally:
-                await in_thread(self._directory.delete, staging)
+        self, resolved: Resolved, proof: Proof, login: Login | None, requester: Requester
+    ) -> AsyncIterator[tuple[Record, Path | None]]:
+        """Yield an image and the directory of its new, durable layers, or None if it is stored."""
+        manifest, catalog = resolved.manifest, self._cache.catalog
+        if stored := catalog.readable(manifest.digest, proof):
+            yield stored, None
+            return
+        self._area.check_size(sum(each.size for each in set(manifest.layers)))
+        log.info("pulling", image=str(proof.reference), digest=manifest.digest)
+        downloads = Downloads(self._tools, resolved.address, login, self._timeout_s)
+        group = self._groups.setdefault(proof.at(manifest.digest), _Group())
+        job = _Job(proof, requester, downloads, group)
+        async with self._slots.hold(proof.reference, requester), contextlib.aclosing(downloads):
+            job.report("downloading")
+            data = await downloads.read(manifest.config)
+            config = manifests.parse_config(data, self._platform)
+            sources = manifests.parse_layers(manifest, data)
+            async with self._turn(job, sources):
+                if stored := catalog.readable(manifest.digest, proof):
+                    yield stored, None
+                    return
+                async with self._stage_layers(job, sources) as staging:
+                    size = sum(each.size_bytes for each in job.layers)
+                    yield Record(manifest.digest, config, size, layers=tuple(job.layers)), staging
 
-    def _read_config(self, staging: Path) -> ImageConfig:
-        return manifests.parse_config(config_blob(staging, self._machine), self._machine)
+    @contextlib.asynccontextmanager
+    async def _turn(self, job: _Job, sources: Sequence[LayerSource]) -> AsyncIterator[None]:
+        """Wait for running pulls that fetch the same data.
 
-    async def _supervise(self, tool: Coroutine[Any, Any, None], staging: Path) -> None:
-        """Run a tool until it ends or uses too much space. Declared sizes cannot be trusted."""
-        work = (tool, self._watch_space(), self._watch_size(staging))
-        tasks = [asyncio.create_task(each) for each in work]
+        A tenant's images that lack the same base take turns, so the base is downloaded once. Only
+        the group's lock spans tenants. Its holder has left all queues, and sends the same requests
+        that the waiter would send.
+        """
+        reusable = self._cache.catalog.reusable_layers([each.id for each in sources], job.proof)
+        base = sources[min(len(reusable), len(sources) - 1)].id
+        key = (job.requester.tenant, job.proof.reference.registry, base)
+        job.report(job.group.step)
+        job.group.jobs.append(job)
         try:
-            done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
-            for task in done:
-                task.result()
+            queued = partial(job.report, "queued behind this user's pull of the same layers")
+            async with self._same_base.hold(key, queued), job.group.lock:
+                yield
         finally:
-            for task in tasks:
-                task.cancel()
-            await uninterrupted(asyncio.gather(*tasks, return_exceptions=True))
+            job.group.jobs.remove(job)
 
-    async def _watch_space(self) -> None:
-        while True:
-            await asyncio.sleep(_POLL_S)
-            await self._check_space()
+    @contextlib.asynccontextmanager
+    async def _stage_layers(self, job: _Job, sources: Sequence[LayerSource]) -> AsyncIterator[Path]:
+        job.layers += self._cache.catalog.reusable_layers([each.id for each in sources], job.proof)
+        job.trees += (self._directory.layer_path(each.id) for each in job.layers)
+        missing = sources[len(job.layers) :]
+        download_bytes = sum(blob.size for blob in {each.blob for each in missing})
+        with self._cache.pin_layers([each.id for each in job.layers]):
+            async with self._area.create(job.requester.tenant, download_bytes) as staging:
+                job.group.report(f"downloading {format_size(download_bytes)}")
+                await self._area.supervise(staging, self._fetch(job, missing, staging.path))
+                await in_thread(flush_trees, [staging.path / each.id for each in missing])
+                yield staging.path
 
-    async def _watch_size(self, staging: Path) -> None:
-        walk_s = 0.0
-        while True:
-            # Spend at most a tenth of the time on walking a large tree.
-            await asyncio.sleep(max(5 * _POLL_S, 9 * walk_s))
-            self._cache.collect_soon()
-            started = time.monotonic()
-            self._check_size(await in_thread(disk_usage, staging))
-            walk_s = time.monotonic() - started
+    async def _fetch(self, job: _Job, missing: Sequence[LayerSource], staging: Path) -> None:
+        blobs = {staging / each.blob.digest: each.blob for each in missing}
+        donors = self._cache.catalog.readable_with(job.proof)
+        found = await in_thread(self._directory.link_old_blobs, list(blobs), donors)
+        await job.downloads.save({path: blobs[path] for path in blobs if path not in found})
+        await job.downloads.aclose()
+        await in_thread(_distribute, staging, missing)
+        for number, source in enumerate(missing, 1):
+            job.group.report(f"unpacking layer {number} of {len(missing)}")
+            await self._unpack(job, source, staging)
 
-    async def _check_space(self) -> None:
-        if (await in_thread(self._directory.space)).is_full():
-            raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+    async def _unpack(self, job: _Job, source: LayerSource, staging: Path) -> None:
+        work, tree = _work_dir(staging, source), staging / source.id
+        lower_bytes = sum(each.size_bytes for each in job.layers)
+        try:
+            await watched(
+                self._tools.unpack(work, source, job.trees, self._area.max_bytes - lower_bytes),
+                self._area.watch_size(work / unpack.TREE, lower_bytes),
+            )
+        except ArchiveTooLarge:
+            raise self._area.too_large() from None
+        size = await in_thread(_take_tree, work / unpack.TREE, tree)
+        self._area.check_size(lower_bytes + size)
+        await in_thread(self._directory.delete, work)
+        job.layers.append(Layer(source.id, size))
+        job.trees.append(tree)
 
-    def _check_size(self, size_bytes: int) -> None:
-        if size_bytes > self._max_bytes:
-            limit = format_size(self._max_bytes)
-            raise TooLarge(f"it needs more than {limit} of disk space (--image-max-size)")
+
+def _work_dir(staging: Path, source: LayerSource) -> Path:
+    return staging / f"{source.id}.work"
 
 
-def _unpacked_size(staging: Path) -> int:
-    rootfs = staging / ROOTFS
-    if rootfs.is_symlink() or not rootfs.is_dir():
+def _distribute(staging: Path, sources: Sequence[LayerSource]) -> None:
+    """Give each layer a link to its blob, so that a repeated blob lasts until its last use."""
+    for each in sources:
+        (work := _work_dir(staging, each)).mkdir()
+        (work / unpack.BLOB).hardlink_to(staging / each.blob.digest)
+    for digest in {each.blob.digest for each in sources}:
+        (staging / digest).unlink()
+
+
+def _take_tree(tree: Path, target: Path) -> int:
+    """Move an unpacked layer, and return its size."""
+    if tree.is_symlink() or not tree.is_dir():
         raise InvalidValue("layers", "/", "a layer deletes or replaces the root directory")
-    return disk_usage(staging)
+    return disk_usage(tree.rename(target))

@@ -4,17 +4,22 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import json
 import os
 import re
 import shutil
-from collections.abc import Collection, Iterator
+import signal
+import sys
+from collections.abc import AsyncIterator, Collection, Iterator, Sequence
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
-from agent.containers.images.store.concurrency import uninterrupted
+from agent.containers.images.store import unpack
+from agent.containers.images.store.archives import ArchiveTooLarge
+from agent.containers.images.store.concurrency import in_thread, uninterrupted
 from agent.containers.images.store.core.logins import Login
+from agent.containers.images.store.core.manifests import LayerSource
 from agent.containers.images.store.core.references import Reference, is_loopback
-from agent.containers.images.store.directory import LAYOUT, ROOTFS
 from mesos_py.base import syscalls
 from mesos_py.base.atomic_files import write_atomically
 from mesos_py.errors import Unavailable
@@ -24,8 +29,15 @@ _PACKAGES: Final = {"skopeo": "skopeo", "umoci": "umoci", "setpriv": "util-linux
 _INHERITED: Final = re.compile(r"PATH|SSL_CERT_(FILE|DIR)|(?i:(https?|no)_proxy)")
 # The shell covers an agent that died before setpriv asked for the signal.
 _TETHER: Final = ("--pdeathsig", "KILL", "/bin/sh", "-c", '[ "$PPID" = "$0" ] && exec "$@"')
-# Relative, because both tools split their argument at a colon, which a work directory may have.
-_IMAGE: Final = f"{LAYOUT}:image"
+# What the agent's interpreter may need to start.
+_FOR_PYTHON: Final = re.compile(r"PYTHON\w+|LD_LIBRARY_PATH")
+_POLICY: Final = Path("/etc/containers/policy.json")
+# No manifest has this digest, so skopeo refuses the destination without contacting it.
+_NOWHERE: Final = f"docker://localhost:0/nowhere@sha256:{'0' * 64}"
+# The errors of the two steps that follow the policy check.
+_POLICY_PASSED: Final = re.compile(
+    r"skopeo failed: (initializing image from source |Digest of source image's manifest would not)"
+)
 _MAX_ERROR: Final = 600
 
 
@@ -47,30 +59,68 @@ class Tools:
 
     async def manifest(self, reference: Reference, login: Login | None) -> bytes:
         """Fetch a manifest or an index, exactly as the registry serves it."""
-        with self._source(reference, login, "--") as (source, fds):
-            return await self._run("skopeo", ["inspect", "--raw", *source], self._home, login, fds)
+        with self._access(reference, login, "--") as (options, fds):
+            arguments = ["inspect", "--raw", *options, "--", f"docker://{reference}"]
+            return await self._skopeo(arguments, login, fds)
 
-    async def download(self, reference: Reference, login: Login | None, staging: Path) -> None:
-        """Download and verify the blobs that `staging` lacks."""
-        options = ["--tmpdir=.", "copy", "--quiet", "--remove-signatures", "--retry-times=2"]
-        # umoci 0.4 cannot read zstd.
-        options.append("--dest-compress-format=gzip")
-        with self._source(reference, login, "--src-") as (source, fds):
-            await self._run("skopeo", [*options, *source, f"oci:{_IMAGE}"], staging, login, fds)
+    @contextlib.asynccontextmanager
+    async def proxy(
+        self, reference: Reference, login: Login | None, channel: int
+    ) -> AsyncIterator[asyncio.subprocess.Process]:
+        """Run skopeo's image proxy on the socket `channel`."""
+        with self._access(reference, login, "--") as (options, fds):
+            command = [_find("skopeo"), "experimental-image-proxy", *options]
+            streams = {"stdin": channel, "stderr": asyncio.subprocess.DEVNULL}
+            async with self._started(command, pass_fds=fds, **streams) as process:
+                yield process
 
-    async def unpack(self, staging: Path) -> None:
-        """Flatten the downloaded layers into one tree."""
-        arguments = ["--log=error", "raw", "unpack", "--image", _IMAGE, ROOTFS]
-        await self._run("umoci", arguments, staging, None, [])
+    async def check_policy(self, reference: Reference, login: Login | None) -> None:
+        """Apply the host's signature policy, which older releases of the proxy ignore.
+
+        Only `skopeo copy` applies it there, so start a copy that fails right after the check.
+        """
+        if await in_thread(self._accepts_anything):
+            return
+        with self._access(reference, login, "--src-") as (options, fds):
+            arguments = ["copy", "--quiet", *options, "--", f"docker://{reference}", _NOWHERE]
+            try:
+                await self._skopeo(arguments, login, fds)
+            except Unavailable as error:
+                if not _POLICY_PASSED.match(str(error)):
+                    raise
+
+    def _accepts_anything(self) -> bool:
+        own = self._home / ".config/containers/policy.json"
+        try:
+            policy = json.loads((own if own.exists() else _POLICY).read_bytes())
+            scopes = [policy["default"], *policy.get("transports", {}).get("docker", {}).values()]
+        except (OSError, ValueError, LookupError, TypeError, AttributeError):
+            return False  # skopeo explains what is wrong
+        return all(each == [{"type": "insecureAcceptAnything"}] for each in scopes)
+
+    async def unpack(
+        self, work: Path, layer: LayerSource, lower: Sequence[Path], max_bytes: int
+    ) -> None:
+        """Run the `unpack` program in `work`. Also raises ArchiveTooLarge."""
+        command = [sys.executable, "-P", "-s", "-X", "utf8", "-m", unpack.__name__, _find("umoci")]
+        command += [layer.diff_id, str(max_bytes), *map(str, lower)]
+        env = _inherited(_FOR_PYTHON) | {"PYTHONPATH": _python_path()}
+        async with self._started(command, cwd=work, env=env) as process:
+            _, errors = await process.communicate()
+        if process.returncode == unpack.EXIT_TOO_LARGE:
+            raise ArchiveTooLarge
+        if process.returncode != 0:
+            reason = error_summary(errors, None) or f"exit status {process.returncode}"
+            raise Unavailable(f"cannot unpack layer {layer.blob.digest}: {reason}")
 
     @contextlib.contextmanager
-    def _source(
+    def _access(
         self, reference: Reference, login: Login | None, prefix: str
     ) -> Iterator[tuple[list[str], list[int]]]:
-        """Yield skopeo's arguments for a source image, and the descriptors that they name."""
-        arguments = ["--", f"docker://{reference}"]
+        """Yield skopeo's options for a registry, and the descriptors that they name."""
+        arguments = []
         if is_loopback(reference.registry) or reference.registry in self._insecure:
-            arguments.insert(0, f"{prefix}tls-verify=false")
+            arguments.append(f"{prefix}tls-verify=false")
         if login is None:
             yield [f"{prefix}no-creds", *arguments], []
             return
@@ -81,32 +131,53 @@ class Tools:
             file.flush()
             yield [f"{prefix}authfile=/proc/self/fd/{fd}", *arguments], [fd]
 
-    async def _run(
-        self, tool: str, arguments: list[str], cwd: Path, login: Login | None, fds: list[int]
-    ) -> bytes:
-        inherited = {key: value for key, value in os.environ.items() if _INHERITED.fullmatch(key)}
-        process = await asyncio.create_subprocess_exec(
-            *(_find("setpriv"), *_TETHER, str(os.getpid()), _find(tool), *arguments),
-            stdin=asyncio.subprocess.DEVNULL,
-            stdout=asyncio.subprocess.PIPE,
-            stderr=asyncio.subprocess.PIPE,
-            cwd=cwd,
-            env={**inherited, "HOME": str(self._home), "XDG_RUNTIME_DIR": str(self._home)},
-            pass_fds=fds,
-            umask=0o022,
-            start_new_session=True,
-        )
-        try:
+    async def _skopeo(self, arguments: list[str], login: Login | None, fds: list[int]) -> bytes:
+        async with self._started([_find("skopeo"), *arguments], pass_fds=fds) as process:
             output, errors = await process.communicate()
-        except asyncio.CancelledError:
-            with contextlib.suppress(ProcessLookupError):
-                process.kill()
-            await uninterrupted(process.communicate())
-            raise
         if process.returncode != 0:
             reason = error_summary(errors, login) or f"exit status {process.returncode}"
-            raise Unavailable(f"{tool} failed: {reason}")
+            raise Unavailable(f"skopeo failed: {reason}")
         return output
+
+    @contextlib.asynccontextmanager
+    async def _started(
+        self, command: list[str], **options: Any
+    ) -> AsyncIterator[asyncio.subprocess.Process]:
+        """Start a process that outlives neither the block nor the agent."""
+        home = str(self._home)
+        defaults: dict[str, Any] = {
+            "stdin": asyncio.subprocess.DEVNULL,
+            "stdout": asyncio.subprocess.PIPE,
+            "stderr": asyncio.subprocess.PIPE,
+            "cwd": home,
+            "env": _inherited(_INHERITED) | {"HOME": home, "XDG_RUNTIME_DIR": home},
+        }
+        process = await asyncio.create_subprocess_exec(
+            *(_find("setpriv"), *_TETHER, str(os.getpid()), *command),
+            umask=0o022,
+            start_new_session=True,
+            **defaults | options,
+        )
+        try:
+            yield process
+        finally:
+            kill(process)
+            await uninterrupted(process.communicate())
+
+
+def kill(process: asyncio.subprocess.Process) -> None:
+    """Kill a process. `process.kill` could reap it, which asyncio would log as an unknown child."""
+    if process.returncode is None:
+        with contextlib.suppress(ProcessLookupError):
+            os.kill(process.pid, signal.SIGKILL)
+
+
+def _inherited(names: re.Pattern[str]) -> dict[str, str]:
+    return {key: value for key, value in os.environ.items() if names.fullmatch(key)}
+
+
+def _python_path() -> str:
+    return os.pathsep.join(str(Path(each).absolute()) for each in sys.path)
 
 
 def error_summary(stderr: bytes, login: Login | None) -> str:

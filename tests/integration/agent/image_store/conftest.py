@@ -1,6 +1,7 @@
 import pytest
 
 from tests.kit.agent.image_store import Store
+from tests.kit.agent.memory_registry import memory_registry
 from tests.kit.registry import Registry
 
 
@@ -20,3 +21,9 @@ def private():
 async def store(tmp_path):
     async with Store(tmp_path) as started:
         yield started
+
+
+@pytest.fixture
+async def memory():
+    async with memory_registry() as running:
+        yield running

@@ -11,7 +11,7 @@ import pytest
 
 from mesos_py.errors import InvalidValue, Unavailable
 from tests.kit.agent.image_store import Store, fake_registry
-from tests.kit.registry import docker_config
+from tests.kit.registry import docker_config, layer
 
 pytestmark = pytest.mark.needs("root", "skopeo", "umoci", "docker-registry")
 
@@ -45,10 +45,10 @@ async def test_copied_manifest_gives_no_access_to_private_layers(store, private,
 @pytest.mark.extended
 async def test_complete_copy_in_another_registry_shares_the_tree(store, private, secret):
     image = await store.get(secret, private.credentials("alice"))
-    inode = image.rootfs.stat().st_ino
+    inode = image.layers[-1].stat().st_ino
     async with fake_registry(private.manifests[secret], private) as fake:
         assert await store.get(f"{fake.address}/copy") == image
-    assert (image.rootfs.stat().st_ino, store.pulls("downloaded")) == (inode, 2)
+    assert (image.layers[-1].stat().st_ino, store.pulls("downloaded")) == (inode, 2)
 
 
 @pytest.mark.extended
@@ -121,3 +121,21 @@ async def test_plain_http_is_refused_unless_loopback_or_configured(tmp_path, reg
         await store.get(name)
     async with Store(tmp_path, docker_registry=f"http://{registry.address}/") as store:
         await store.get(name, cached=False)
+
+
+async def test_false_diff_id_neither_poisons_nor_reveals_a_layer(store, private, secret, memory):
+    forged = memory.push("a", [layer({"key": "private"})], [memory.add(layer({"key": "false"}))])
+    for _ in ("before the real layer is stored", "and after"):
+        with pytest.raises(Unavailable, match="does not match its diff ID"):
+            await store.get(forged)
+        image = await store.get(secret, private.credentials("alice"))
+        assert await store.files(image) == {"key": "private"}
+
+
+async def test_signature_policy_is_applied(store, memory):
+    allowed = {f"{memory.address}/allowed": [{"type": "insecureAcceptAnything"}]}
+    policy = {"default": [{"type": "reject"}], "transports": {"docker": allowed}}
+    (store.root / "home/.config/containers/policy.json").write_text(json.dumps(policy))
+    with pytest.raises(Unavailable, match="rejected by policy"):
+        await store.get(memory.push("a", [layer({"a": ""})]))
+    await store.get(f"{memory.address}/allowed:a")

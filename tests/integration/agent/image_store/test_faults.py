@@ -8,6 +8,7 @@ import sys
 import psutil
 import pytest
 
+from agent.containers.images.store import flush
 from mesos_py.base import syscalls
 from mesos_py.errors import Refused, Unavailable
 from tests.kit.agent.image_store import Store, fake_registry
@@ -36,7 +37,7 @@ async def test_cancelling_or_releasing_one_launch_does_not_fail_the_others(store
     store.release("b")
     await store.prune([])
     stalled.resume.set()
-    assert ((await launches[2]).rootfs / "a").exists()
+    assert ((await launches[2]).layers[-1] / "a").exists()
     with pytest.raises(Refused, match="destroyed"):
         await launches[1]
     store.release("c")
@@ -62,7 +63,7 @@ async def test_hanging_registry_blocks_no_other_and_close_ends_its_pulls(tmp_pat
         hanging = [asyncio.create_task(store.get(f"{stalled.address}/{n}", by=n)) for n in "xyz"]
         await stalled.blob_requested.wait()
         assert await store.get(small) == await store.get(small, cached=False)
-        assert len(list((store.root / "tmp").iterdir())) == 1
+        assert stalled.blob_requests == 1
     for error in await asyncio.gather(*hanging, return_exceptions=True):
         assert "the agent is stopping" in str(error)
 
@@ -96,18 +97,15 @@ async def test_image_above_the_size_limit_is_refused(tmp_path, registry, content
 
 
 @pytest.mark.extended
-async def test_growing_download_is_stopped_at_the_size_limit(tmp_path, stalled):
-    async with Store(tmp_path, image_max_size="1MB") as store:
-        launch = asyncio.create_task(store.get(f"{stalled.address}/a"))
-        await stalled.blob_requested.wait()
-        (next((store.root / "tmp").iterdir()) / "partial").write_bytes(os.urandom(2 * MB))
-        with pytest.raises(Unavailable, match="--image-max-size"):
-            await launch
+async def test_growing_download_is_stopped_at_its_declared_size(store, memory):
+    blob = memory.add(bytes(8 * MB)) | {"size": 100}
+    with pytest.raises(Unavailable, match="exceeds its declared 100 bytes"):
+        await store.get(memory.push("a", [b""], [blob]))
 
 
 @pytest.mark.extended
 async def test_image_without_a_root_directory_is_refused(store, registry):
-    with pytest.raises(Unavailable, match=r"root|umoci failed"):
+    with pytest.raises(Unavailable, match=r"root|cannot unpack"):
         await store.get(registry.push("rootless", layers=[], files={".wh..": ""}))
     assert store.digests() == set()
 
@@ -118,7 +116,7 @@ def test_full_disk_fails_the_pull_and_old_images_make_way_for_new_ones(tmp_path,
         {"download": os.urandom(12 * MB)},
         {"unpack": bytes(12 * MB)},
         {f"inode{n}": "" for n in range(600)},
-        *({"fits": os.urandom(3 * MB // 2)} for _ in range(4)),
+        *({"fits": os.urandom(2 * MB)} for _ in range(4)),
     ]
     names = [registry.push(f"full{n}", layers=[], files=each) for n, each in enumerate(contents)]
     script = 'mount -t tmpfs -o size=10m,nr_inodes=500 tmpfs "$0" && exec "$@"'
@@ -129,10 +127,11 @@ def test_full_disk_fails_the_pull_and_old_images_make_way_for_new_ones(tmp_path,
 
 
 @pytest.mark.extended
-async def test_killed_agent_leaves_no_process_and_its_successor_cleans_up(tmp_path, stalled):
-    agent = await asyncio.create_subprocess_exec(*PULL, tmp_path, f"{stalled.address}/a")
+async def test_killed_agent_leaves_no_process_and_its_successor_cleans_up(tmp_path, memory):
+    name, gate = memory.push_stalled("a")
+    agent = await asyncio.create_subprocess_exec(*PULL, tmp_path, name)
     try:
-        await stalled.blob_requested.wait()
+        await gate.reached.wait()
         (skopeo,) = psutil.Process(agent.pid).children(recursive=True)
     finally:
         agent.kill()
@@ -144,8 +143,18 @@ async def test_killed_agent_leaves_no_process_and_its_successor_cleans_up(tmp_pa
 
 
 @pytest.mark.extended
-async def test_tree_is_flushed_before_it_is_renamed_into_place(store, small, monkeypatch):
+async def test_large_tree_is_flushed_before_it_is_renamed_into_place(store, small, monkeypatch):
     seen = []
-    monkeypatch.setattr(syscalls, "syncfs", lambda _: seen.extend(store.root.glob("*/*/rootfs/a")))
+    monkeypatch.setattr(flush, "MAX_FSYNCS", 1)
+    monkeypatch.setattr(syscalls, "syncfs", lambda _: seen.extend(store.root.glob("*/*/*/a")))
     await store.get(small)
     assert [each.parents[2].name for each in seen] == ["tmp"]
+
+
+async def test_small_tree_is_flushed_without_other_tasks_data(store, small, monkeypatch):
+    seen = []
+    monkeypatch.delattr(syscalls, "syncfs")
+    monkeypatch.setattr(flush, "fsync", seen.append)
+    (tree,) = (await store.get(small)).layers
+    assert {each.name for each in seen} == {tree.name, "a"}
+    assert all(each.is_relative_to(store.root / "tmp") for each in seen)

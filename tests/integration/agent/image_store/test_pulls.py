@@ -27,7 +27,7 @@ async def test_100_simultaneous_launches_pull_once(store, private):
     assert images == [image] * 100
     assert image.digest == digest_of(private.manifests[name])
     assert image.config == ImageConfig(("env",), ("sh",), {"PATH": "/bin"}, "nobody", "/tmp")
-    paths = (store.root, image.rootfs, image.rootfs / "su")
+    paths = (store.root, image.layers[-1], image.layers[-1] / "su")
     assert [stat.S_IMODE(each.stat().st_mode) for each in paths] == [0o700, 0o755, 0o4755]
 
 
@@ -45,12 +45,12 @@ async def test_cached_image_needs_no_process_or_fsync(store, registry, monkeypat
 @pytest.mark.parametrize(
     ("compression", "types"), [("zstd", OCI), ("none", OCI), ("gzip", OCI), ("gzip", DOCKER)]
 )
-async def test_repeated_layers_and_whiteouts_are_flattened(store, registry, compression, types):
+async def test_repeated_layers_and_whiteouts_are_applied(store, registry, compression, types):
     repeated = layer({"a": "first"})
     layers = [repeated, layer({"a": "second", "b": ""}), repeated, layer({".wh.b": ""})]
     name = registry.push("layers", layers=layers, compression=compression, media_types=types)
     image = await store.get(name)
-    assert {each.name: each.read_text() for each in image.rootfs.iterdir()} == {"a": "first"}
+    assert await store.files(image) == {"a": "first"}
 
 
 @pytest.mark.extended
@@ -60,7 +60,7 @@ async def test_shared_layer_is_downloaded_once(store, registry, types):
     before = registry.blob_gets
     image = await store.get(registry.push("two", files={"a": "2"}, media_types=types))
     assert registry.blob_gets - before == 2
-    assert (image.rootfs / "bin/busybox").exists()
+    assert (image.layers[0] / "bin/busybox").exists()
 
 
 async def test_index_and_digests_resolve_to_the_same_image(store, registry):
@@ -70,9 +70,9 @@ async def test_index_and_digests_resolve_to_the_same_image(store, registry):
     }
     name = registry.push_index("multi", images)
     image = await store.get(name)
-    assert (image.rootfs / "a").read_text() == ARCHITECTURE
+    assert (image.layers[-1] / "a").read_text() == ARCHITECTURE
     assert await store.get(f"{name}:ignored@{digest_of(registry.manifests[name])}") == image
-    assert (store.pulls("downloaded"), store.pulls("verified")) == (1, 1)
+    assert (store.pulls("downloaded"), store.pulls("verified")) == (1, 0)
     with pytest.raises(Unavailable, match=f"'linux/mips': this agent needs linux/{ARCHITECTURE}"):
         await store.get(images["mips"])
 
@@ -110,9 +110,9 @@ async def test_pull_policies_and_default_registry_apply(tmp_path, registry):
 @pytest.mark.parametrize(
     ("fault", "message"),
     [
-        ("not-tar", "umoci failed"),
+        ("not-tar", "cannot unpack layer"),
         ("unknown", "skopeo failed: reading manifest .* manifest unknown"),
-        ("corrupt", "(?i)digest did not match"),
+        ("corrupt", "corrupted blob"),
         ("config", "Cmd"),
     ],
 )

@@ -1,6 +1,7 @@
 """Recovery and garbage collection, on a recorded store whose registry no longer exists."""
 
 import asyncio
+import gzip
 import json
 import shutil
 import subprocess
@@ -37,7 +38,7 @@ def names(store):
 async def test_format_1_is_read_and_its_images_stay_private(reopen):
     async with reopen() as store:
         image = await store.get("a", LOGIN)
-        assert (image.rootfs / "name").read_text() == "a"
+        assert (image.layers[-1] / "name").read_text() == "a"
         assert image.config == ImageConfig(("env",), ("sh",), {"PATH": "/bin"}, "nobody", "/tmp")
         with pytest.raises(Refused, match="not on this agent"):
             await store.get("a")
@@ -45,7 +46,7 @@ async def test_format_1_is_read_and_its_images_stay_private(reopen):
 
 async def test_newer_format_is_refused_and_left_unchanged(reopen):
     store = reopen()
-    (store.root / "store.json").write_text('{"format": 2}')
+    (store.root / "store.json").write_text('{"format": 3}')
     (store.root / "tmp/kept").touch()
     with pytest.raises(UnsupportedFormat, match=r"store\.json"):
         await store.start({})
@@ -55,8 +56,8 @@ async def test_newer_format_is_refused_and_left_unchanged(reopen):
 async def test_damaged_image_is_not_served_but_stays_while_a_container_uses_it(reopen):
     async with reopen() as store:
         a, b = await store.get("a", LOGIN), await store.get("b", LOGIN)
-    (a.rootfs.parent / "image.json").write_text("{")
-    shutil.rmtree(b.rootfs)
+    (a.layers[-1].parent / "image.json").write_text("{")
+    shutil.rmtree(b.layers[-1])
     async with reopen({"survivor": a.digest}) as store:
         for name in "ab":
             with pytest.raises(Refused):
@@ -104,3 +105,54 @@ async def test_collector_removes_the_least_recently_used_after_a_restart(
     async with reopen(image_gc_config='{"image_disk_watch_interval": {"nanoseconds": 1e7}}'):
         await restored.wait()
     assert set(names(store)) == set(order[1:])
+
+
+def old_blobs(root):
+    """Return the files of the configuration and the layers of one image in format 1."""
+    layout = next(root.glob("sha256/*/oci"))
+
+    def path(descriptor):
+        return layout / "blobs" / descriptor["digest"].replace(":", "/")
+
+    index = json.loads((layout / "index.json").read_text())
+    manifest = json.loads(path(index["manifests"][0]).read_text())
+    return [path(each) for each in (manifest["config"], *manifest["layers"])]
+
+
+@pytest.mark.parametrize("interrupted", [False, True])
+async def test_migration_records_new_settings_and_keeps_trees_and_use_times(reopen, interrupted):
+    root = reopen().root
+    config, marker = old_blobs(root)[0], root / "store.json"
+    config.write_text(json.dumps({"config": {"Volumes": {"/data": {}}, "StopSignal": "INT"}}))
+    if interrupted:
+        marker.write_text(json.dumps(json.loads(marker.read_text()) | {"format": 2}))
+
+    def trees():
+        paths = root.glob("sha256/*/rootfs")
+        return {each: (each.stat().st_ino, each.parent.stat().st_mtime) for each in paths}
+
+    before = trees()
+    async with reopen():
+        assert (trees(), json.loads(marker.read_text())["format"]) == (before, 2)
+    config.unlink()
+    async with reopen() as store:
+        name = (config.parents[3] / "rootfs/name").read_text()
+        image = await store.get(name, LOGIN)
+        assert (image.config.volumes, image.config.stop_signal) == (("/data",), "INT")
+        assert await store.get(f"{name}@{image.source_digest}", LOGIN) == image
+
+
+@pytest.mark.needs("root")
+@pytest.mark.parametrize("public", [True, False])
+async def test_rebuild_uses_the_blobs_of_a_migrated_image_that_it_may_read(reopen, memory, public):
+    blob = old_blobs(reopen().root)[1]
+    if public:
+        record = blob.parents[3] / "image.json"
+        proofs = [{"name": f"{REGISTRY}/old", "login": ""}]
+        record.write_text(json.dumps(json.loads(record.read_text()) | {"proofs": proofs}))
+    base = memory.add(blob.read_bytes())
+    async with reopen() as store:
+        await store.get(
+            memory.push("a", [gzip.decompress(blob.read_bytes())], [base]), cached=False
+        )
+    assert memory.requests[base["digest"]] == (0 if public else 1)

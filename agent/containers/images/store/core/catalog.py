@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
-from dataclasses import dataclass, replace
+from collections import Counter, defaultdict
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from itertools import takewhile
 from typing import Final
 
 from agent.containers.images.store.core.manifests import ImageConfig
@@ -20,16 +22,37 @@ class Proof:
 
     reference: Reference
     login: str
+    # The digest of the index or manifest that was served. Format 1 did not record it.
+    source: str = field(default="", compare=False)
+
+    def at(self, digest: str) -> Proof:
+        return Proof(self.reference.at(digest), self.login, digest)
+
+
+@dataclass(frozen=True)
+class Layer:
+    """An unpacked layer. Its ID also covers the layers below it."""
+
+    id: str
+    size_bytes: int
 
 
 @dataclass(frozen=True)
 class Record:
-    """A stored image. `proofs` are ordered from oldest to newest."""
+    """A stored image.
+
+    Attributes:
+        proofs: Ordered from oldest to newest.
+        layers: Lowest first. An image from format 1 has a flattened tree instead.
+        tenants: The users who had launched the image when the record was written.
+    """
 
     digest: str
     config: ImageConfig
     size_bytes: int = 0
     proofs: tuple[Proof, ...] = ()
+    layers: tuple[Layer, ...] = ()
+    tenants: tuple[str, ...] = ()
 
     def is_readable_with(self, proof: Proof) -> bool:
         """Return whether the holder of `proof` could download this image's blobs anyway.
@@ -42,23 +65,38 @@ class Record:
             for each in self.proofs
         )
 
+    def names(self) -> Iterator[Proof]:
+        """Yield each proof, and the proofs by digest that it implies."""
+        for each in self.proofs:
+            yield from (each, each.at(self.digest), each.at(each.source or self.digest))
+
+    def source_digest(self, proof: Proof) -> str:
+        """Return the digest that the name in `proof` resolved to."""
+        recorded = (each.source for each in self.proofs if each == proof)
+        return proof.reference.digest or next(recorded, "") or self.digest
+
     def with_proof(self, proof: Proof) -> Record:
         if proof in self.proofs:
             return self
         return replace(self, proofs=(*self.proofs, proof)[-MAX_PROOFS:])
 
     def untagged(self, proof: Proof) -> Record:
-        """Replace a tag that has moved to another image with this image's digest."""
+        """Replace a tag that has moved with the digest that it had."""
         rest = replace(self, proofs=tuple(each for each in self.proofs if each != proof))
-        return rest.with_proof(Proof(proof.reference.at(self.digest), proof.login))
+        return rest.with_proof(proof.at(self.source_digest(proof)))
+
+    def parts(self) -> tuple[Layer, ...]:
+        """Return the units of disk space: the layers, or the flattened tree."""
+        return self.layers or (Layer(self.digest, self.size_bytes),)
 
 
 class Catalog:
-    """Records and their times of last use, by digest."""
+    """Records, their times of last use and their tenants, by digest."""
 
     def __init__(self) -> None:
         self.records: dict[str, Record] = {}
         self.used_at: dict[str, float] = {}
+        self.tenants: dict[str, set[str]] = {}
         self._by_proof: dict[Proof, Record] = {}
 
     def find(self, proof: Proof) -> Record | None:
@@ -66,30 +104,80 @@ class Catalog:
         return self._by_proof.get(proof)
 
     def put(self, record: Record, used_at: float) -> None:
+        tenants = {*record.tenants, *self.tenants.get(record.digest, ())}
         if record.digest in self.records:
             self.remove(record.digest)
         self.records[record.digest] = record
         self.used_at[record.digest] = used_at
-        self._by_proof.update(dict.fromkeys(record.proofs, record))
+        self.tenants[record.digest] = tenants
+        self._by_proof.update(dict.fromkeys(record.names(), record))
 
     def remove(self, digest: str) -> None:
-        del self.used_at[digest]
-        for proof in self.records.pop(digest).proofs:
+        del self.used_at[digest], self.tenants[digest]
+        for proof in self.records.pop(digest).names():
             self._by_proof.pop(proof, None)
 
-    def readable_with(self, proof: Proof) -> list[str]:
-        """Return the images whose blobs a pull may reuse."""
-        return [each.digest for each in self.records.values() if each.is_readable_with(proof)]
+    def readable(self, digest: str, proof: Proof) -> Record | None:
+        """Return an image if it is stored and a pull with `proof` may reuse it."""
+        record = self.records.get(digest)
+        return record if record is not None and record.is_readable_with(proof) else None
+
+    def readable_with(self, proof: Proof) -> list[Record]:
+        """Return the images whose layers a pull may reuse."""
+        return [each for each in self.records.values() if each.is_readable_with(proof)]
+
+    def reusable_layers(self, ids: Sequence[str], proof: Proof) -> list[Layer]:
+        """Return the lowest layers among `ids` that a pull need not download."""
+        known = {each.id: each for record in self.readable_with(proof) for each in record.layers}
+        return [known[each] for each in takewhile(known.__contains__, ids)]
+
+    def layer_ids(self) -> set[str]:
+        return {each.id for record in self.records.values() for each in record.layers}
+
+    def size_bytes(self) -> int:
+        """Return the disk space of all images, counting each layer once."""
+        records = list(self.records.values())
+        return sum({each.id: each.size_bytes for r in records for each in r.parts()}.values())
+
+    def usage(self) -> Counter[str]:
+        """Return each tenant's bytes. A layer is divided evenly among the tenants that use it."""
+        users: defaultdict[str, set[str]] = defaultdict(set)
+        sizes = {}
+        for record in self.records.values():
+            for part in record.parts():
+                users[part.id] |= self._charged(record)
+                sizes[part.id] = part.size_bytes
+        usage: Counter[str] = Counter()
+        for layer_id, tenants in users.items():
+            usage.update(dict.fromkeys(tenants, sizes[layer_id] // len(tenants)))
+        return usage
 
     def next_victim(
-        self, pinned: Collection[str], excluded: Collection[Reference]
+        self,
+        pinned: Collection[str],
+        excluded: Collection[Reference],
+        incoming: Mapping[str, int] | None = None,
     ) -> Record | None:
-        """Return the least recently used image that is neither pinned nor excluded."""
+        """Return the least recently used image of the tenant that uses the most space.
+
+        `incoming` has the bytes that tenants are about to add. An image with several tenants counts
+        as that of the most modest one. Pinned and excluded images are never chosen.
+        """
         kept = {*pinned, *(each.digest for each in excluded)}
         candidates = (
             record
             for record in self.records.values()
             if record.digest not in kept
-            and not any(each.reference in excluded for each in record.proofs)
+            and not (excluded and any(each.reference in excluded for each in record.names()))
         )
-        return min(candidates, key=lambda record: self.used_at[record.digest], default=None)
+        usage = self.usage()
+        usage.update(incoming or {})
+
+        def rank(record: Record) -> tuple[int, float]:
+            return -min(usage[each] for each in self._charged(record)), self.used_at[record.digest]
+
+        return min(candidates, key=rank, default=None)
+
+    def _charged(self, record: Record) -> set[str]:
+        # Format 1 recorded no tenants, so its images count as one tenant's until they are launched.
+        return self.tenants[record.digest] or {""}

@@ -6,6 +6,7 @@ import hashlib
 from dataclasses import dataclass, field
 from typing import Any, Final, TypeVar
 
+from agent.containers.images.store.core.platforms import Platform
 from agent.containers.images.store.core.references import DIGEST
 from mesos_py.config import textfiles
 from mesos_py.errors import InvalidValue, shortened
@@ -13,17 +14,14 @@ from mesos_py.errors import InvalidValue, shortened
 T = TypeVar("T")
 
 MAX_LAYERS: Final = 500
-# By `uname -m`: the OCI architecture and the variants that every such CPU runs, best first.
-_PLATFORMS: Final = {
-    "x86_64": ("amd64", ("", "v1")),
-    "aarch64": ("arm64", ("v8", "")),
-    "armv7l": ("arm", ("v7", "v6", "v5", "")),
-    "i686": ("386", ("",)),
-    "loongarch64": ("loong64", ("",)),
-}
+_MAX_CONFIG_BYTES: Final = 4 * 2**20
 _CONFIG_TYPES: Final = (
     "application/vnd.oci.image.config.v1+json",
     "application/vnd.docker.container.image.v1+json",
+    # Early builders wrote these.
+    "application/octet-stream",
+    "",
+    None,
 )
 _TYPE_NAMES: Final = {dict: "an object", list: "an array", str: "a string", int: "an integer"}
 
@@ -38,67 +36,117 @@ class ImageConfig:
     user: str = ""
     working_dir: str = ""
     volumes: tuple[str, ...] = ()
+    stop_signal: str = ""
+
+
+@dataclass(frozen=True)
+class Blob:
+    """A file in a registry, with its declared size. A foreign layer may be at `urls` instead."""
+
+    digest: str
+    size: int
+    urls: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True)
 class Manifest:
-    """The manifest of one platform. `layers` has the declared size of each distinct layer."""
+    """The manifest of one platform. `layers` starts with the lowest."""
 
     digest: str
-    config: str
-    layers: dict[str, int]
+    config: Blob
+    layers: tuple[Blob, ...]
 
 
-def digest_of(data: bytes) -> str:
-    return f"sha256:{hashlib.sha256(data).hexdigest()}"
+@dataclass(frozen=True)
+class LayerSource:
+    """A layer to pull.
+
+    Attributes:
+        id: A hash of the diff IDs of this layer and of all layers below it.
+        diff_id: The digest that the image claims for the decompressed blob.
+    """
+
+    id: str
+    diff_id: str
+    blob: Blob
 
 
-def select_platform(data: bytes, machine: str) -> str | None:
-    """Return the digest that an index lists for `machine`, or None if this is not an index."""
+def digest_of(data: bytes, algorithm: str = "sha256") -> str:
+    return f"{algorithm}:{hashlib.new(algorithm, data).hexdigest()}"
+
+
+def select_entries(data: bytes, platform: Platform) -> list[str]:
+    """Return the digests that an index lists for `platform`, best first, or [] for a manifest."""
     index = _document("manifest", data)
     if "manifests" not in index:
-        return None
-    offered: dict[str, dict[str, Any]] = {}
+        return []
+    offered: dict[str, list[object]] = {}
     for each in _typed("manifests", index["manifests"], list):
         entry = _typed("manifests[]", each, dict)
-        platform = _typed("platform", entry.get("platform"), dict)
-        parts = (_typed(key, platform.get(key), str) for key in ("os", "architecture", "variant"))
-        offered.setdefault("/".join(parts).rstrip("/"), entry)
-    architecture, variants = _platform(machine)
+        given = _typed("platform", entry.get("platform"), dict)
+        parts = (_typed(key, given.get(key), str) for key in ("os", "architecture", "variant"))
+        if not _is_artifact(entry):
+            offered.setdefault("/".join(parts).rstrip("/"), []).append(entry.get("digest"))
+    needed = f"linux/{platform.architecture}"
     # An entry without a platform suits all.
-    for wanted in (*(f"linux/{architecture}/{each}".rstrip("/") for each in variants), ""):
-        if wanted in offered:
-            return _digest("manifests[]", offered[wanted])
-    raise InvalidValue("platforms", ", ".join(offered), f"this agent needs linux/{architecture}")
+    wanted = (*(f"{needed}/{each}".rstrip("/") for each in platform.variants), "")
+    if found := [digest for name in wanted for digest in offered.get(name, ())]:
+        return [_digest("manifests[].digest", each) for each in found]
+    if any(name.startswith(f"{needed}/") for name in offered) and any(platform.variants):
+        needed += f" up to variant {max(platform.variants)}"
+    raise InvalidValue("platforms", ", ".join(offered), f"this agent needs {needed}")
+
+
+def _is_artifact(entry: dict[str, Any]) -> bool:
+    """Return whether an index entry is an attestation, a signature or the like."""
+    kind = _typed("annotations", entry.get("annotations"), dict).get("vnd.docker.reference.type")
+    return kind == "attestation-manifest" or entry.get("artifactType") not in _CONFIG_TYPES
 
 
 def parse_manifest(data: bytes) -> Manifest:
-    """Parse an OCI or Docker schema 2 manifest."""
+    """Parse an OCI or Docker schema 2 manifest. The media types of layers do not matter."""
     content = _document("manifest", data)
     if (version := content.get("schemaVersion")) != 2:
         raise InvalidValue("schemaVersion", version, "must be 2; push the image with a newer tool")
-    if "manifests" in content:
-        raise InvalidValue("manifest", digest_of(data), "nested indexes are not supported")
     config = _typed("config", content.get("config"), dict)
     if config.get("mediaType") not in _CONFIG_TYPES:
         raise InvalidValue("config.mediaType", config.get("mediaType"), "is not a container image")
     layers = _typed("layers", content.get("layers"), list)
     if not 1 <= len(layers) <= MAX_LAYERS:
         raise InvalidValue("layers", len(layers), f"an image must have 1 to {MAX_LAYERS} layers")
-    sizes = {}
-    for each in layers:
-        layer = _typed("layers[]", each, dict)
-        sizes[_digest("layers[]", layer)] = max(0, _typed("size", layer.get("size"), int))
-    return Manifest(digest_of(data), _digest("config", config), sizes)
+    if (blob := _blob("config", config)).size > _MAX_CONFIG_BYTES:
+        raise InvalidValue("config.size", blob.size, f"must be at most {_MAX_CONFIG_BYTES}")
+    return Manifest(digest_of(data), blob, tuple(_blob("layers[]", each) for each in layers))
 
 
-def parse_config(data: bytes, machine: str) -> ImageConfig:
-    """Parse an image's configuration and check that `machine` can run it."""
+def parse_layers(manifest: Manifest, config: bytes) -> list[LayerSource]:
+    """Pair a manifest's layers with the diff IDs in its configuration."""
+    rootfs = _typed("rootfs", _document("configuration", config).get("rootfs"), dict)
+    diff_ids = _typed("rootfs.diff_ids", rootfs.get("diff_ids"), list)
+    if len(diff_ids) != len(manifest.layers):
+        reason = f"must have one entry for each of the {len(manifest.layers)} layers"
+        raise InvalidValue("rootfs.diff_ids", len(diff_ids), reason)
+    chain, found = hashlib.sha256(), []
+    for diff_id, blob in zip(diff_ids, manifest.layers, strict=True):
+        # Unlike an OCI chain ID, this also hashes the first diff ID, so that no single layer can
+        # have the ID of a stack.
+        chain.update(f"{_digest('rootfs.diff_ids[]', diff_id)} ".encode())
+        found.append(LayerSource(chain.hexdigest(), diff_id, blob))
+    return found
+
+
+def parse_config(data: bytes, platform: Platform) -> ImageConfig:
+    """Parse an image's configuration and check that `platform` can run it."""
     content = _document("configuration", data)
     found = f"{content.get('os')}/{content.get('architecture')}"
-    if found != (needed := f"linux/{_platform(machine)[0]}"):
+    if found != (needed := f"linux/{platform.architecture}"):
         raise InvalidValue("platform", found, f"this agent needs {needed}")
-    config = _typed("config", content.get("config"), dict)
+    return parse_settings(data)
+
+
+def parse_settings(data: bytes) -> ImageConfig:
+    """Parse an image's configuration, whatever its platform."""
+    config = _typed("config", _document("configuration", data).get("config"), dict)
 
     def strings(key: str) -> tuple[str, ...]:
         return tuple(_string(key, each) for each in _typed(key, config.get(key), list))
@@ -114,17 +162,8 @@ def parse_config(data: bytes, machine: str) -> ImageConfig:
         volumes=tuple(
             _string("Volumes", each) for each in _typed("Volumes", config.get("Volumes"), dict)
         ),
+        stop_signal=_string("StopSignal", config.get("StopSignal")),
     )
-
-
-def parse_stop_signal(data: bytes) -> str:
-    """Return the STOPSIGNAL of an image's configuration as written, or "" if it has none."""
-    config = _typed("config", _document("configuration", data).get("config"), dict)
-    return _string("StopSignal", config.get("StopSignal"))
-
-
-def _platform(machine: str) -> tuple[str, tuple[str, ...]]:
-    return _PLATFORMS.get(machine, (machine, ("",)))
 
 
 def _document(name: str, data: bytes) -> dict[str, Any]:
@@ -132,14 +171,20 @@ def _document(name: str, data: bytes) -> dict[str, Any]:
     return _typed(name, content, dict)
 
 
-def _digest(name: str, descriptor: dict[str, Any]) -> str:
-    # skopeo would skip such a blob, or fetch it from any host. Go ignores the case of keys.
-    for key, value in descriptor.items():
-        if key.casefold() == "urls" and value:
-            raise InvalidValue(f"{name}.urls", value, "foreign layers are not supported")
-    digest = _typed(f"{name}.digest", descriptor.get("digest"), str)
-    if not DIGEST.fullmatch(digest):
-        raise InvalidValue(f"{name}.digest", digest, "is not a SHA-256 digest")
+def _blob(name: str, value: object) -> Blob:
+    descriptor = _typed(name, value, dict)
+    field = f"{name}.urls"
+    urls = (_string(field, each) for each in _typed(field, descriptor.get("urls"), list))
+    return Blob(
+        _digest(f"{name}.digest", descriptor.get("digest")),
+        max(0, _typed(f"{name}.size", descriptor.get("size"), int)),
+        tuple(each for each in urls if each.startswith(("http://", "https://"))),
+    )
+
+
+def _digest(name: str, value: object) -> str:
+    if not DIGEST.fullmatch(digest := _typed(name, value, str)):
+        raise InvalidValue(name, digest, "is not a SHA-256 or SHA-512 digest")
     return digest
 
 

@@ -10,7 +10,7 @@ from typing import Final
 from mesos_py.errors import InvalidValue
 
 DOCKER_HUB: Final = "docker.io"
-DIGEST: Final = re.compile(r"sha256:[0-9a-f]{64}")
+DIGEST: Final = re.compile(r"sha256:[0-9a-f]{64}|sha512:[0-9a-f]{128}")
 
 _HUB_ALIASES: Final = ("index.docker.io", "registry-1.docker.io")
 _LABEL: Final = r"[a-zA-Z0-9]+(?:-+[a-zA-Z0-9]+)*"
@@ -54,7 +54,7 @@ def _parse(name: str, registry: str) -> Reference:
         raise ValueError("must be [REGISTRY/]PATH[:TAG][@DIGEST], without a scheme")
     rest, at, digest = name.partition("@")
     if at and not DIGEST.fullmatch(digest):
-        raise ValueError("a digest must be sha256: and 64 lowercase hexadecimal digits")
+        raise ValueError("a digest must be sha256: and 64 lowercase hex digits, or sha512: and 128")
     first, slash, remainder = rest.partition("/")
     if slash and _is_host(first):
         registry, rest = parse_registry(first), remainder

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections import Counter
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
@@ -33,3 +35,14 @@ class Space:
         min_bytes = min(_RESERVED_BYTES, _RESERVED_FRACTION * self.total_bytes)
         min_inodes = min(_RESERVED_INODES, _RESERVED_FRACTION * self.total_inodes)
         return self.free_bytes < min_bytes or self.free_inodes < min_inodes
+
+
+def greediest(pulls: Sequence[tuple[str, int]]) -> int:
+    """Return the index of the pull to fail, given each running pull's tenant and bytes.
+
+    It is the largest pull of the tenant whose pulls take the most space.
+    """
+    totals: Counter[str] = Counter()
+    for tenant, size in pulls:
+        totals[tenant] += size
+    return pulls.index(max(pulls, key=lambda pull: (totals[pull[0]], pull[1])))

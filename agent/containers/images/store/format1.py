@@ -1,0 +1,33 @@
+"""Images from store format 1, which have one flattened tree and an OCI layout of their blobs."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import replace
+from pathlib import Path
+from typing import Final
+
+from agent.containers.images.store.core.manifests import ImageConfig, parse_settings
+from mesos_py.errors import InvalidValue
+from mesos_py.telemetry import logs
+
+log = logs.get("agent.images")
+
+ROOTFS: Final = "rootfs"
+
+
+def blob_path(image: Path, digest: str) -> Path:
+    return image.joinpath("oci/blobs", *digest.split(":"))
+
+
+def complete_config(image: Path, config: ImageConfig) -> ImageConfig:
+    """Add the settings that format 1 did not record, from the image's own configuration. Blocks."""
+    try:
+        # Conversion to OCI changed the digests, so start from skopeo's index.
+        index = json.loads((image / "oci/index.json").read_bytes())
+        manifest = json.loads(blob_path(image, index["manifests"][0]["digest"]).read_bytes())
+        full = parse_settings(blob_path(image, manifest["config"]["digest"]).read_bytes())
+    except (OSError, ValueError, LookupError, TypeError, InvalidValue) as error:
+        log.warning("ignoring the image's VOLUME and STOPSIGNAL", path=str(image), error=error)
+        return config
+    return replace(config, volumes=full.volumes, stop_signal=full.stop_signal)

@@ -1,0 +1,115 @@
+"""The directories of running pulls, and the limits on their disk space."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import errno
+import os
+import time
+from collections.abc import AsyncIterator, Awaitable
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+from agent.containers.images.store.cache import Cache
+from agent.containers.images.store.concurrency import in_thread, watched
+from agent.containers.images.store.core.space import greediest
+from agent.containers.images.store.directory import disk_usage
+from mesos_py.base.human_units import format_size
+from mesos_py.errors import TooLarge
+
+_POLL_S: Final = 0.1
+# An estimate of a layer's unpacked and temporary files, relative to its download.
+_EXPANSION: Final = 3
+
+
+@dataclass(eq=False)
+class Staging:
+    """The directory of one pull. `peak_bytes` is measured only when the disk is short."""
+
+    tenant: str
+    path: Path
+    peak_bytes: int = 0
+
+
+class StagingArea:
+    """Divides the disk among pulls. Methods raise TooLarge or OSError."""
+
+    def __init__(self, cache: Cache, max_bytes: int) -> None:
+        self.max_bytes = max_bytes
+        self._cache = cache
+        self._directory = cache.directory
+        self._active: list[Staging] = []
+
+    @contextlib.asynccontextmanager
+    async def create(self, tenant: str, download_bytes: int) -> AsyncIterator[Staging]:
+        """Make room for a download and yield a directory, which is deleted afterwards."""
+        # A pull that can never fit must not evict other images first.
+        space = await in_thread(self._directory.space)
+        if download_bytes > space.total_bytes:
+            raise _no_space()
+        await self._cache.collect(_EXPANSION * download_bytes, tenant)
+        staging = Staging(tenant, self._directory.scratch_path())
+        self._active.append(staging)
+        try:
+            await self.wait_for_space(staging)
+            await in_thread(staging.path.mkdir)
+            yield staging
+        finally:
+            try:
+                await in_thread(self._directory.delete, staging.path)
+            finally:
+                self._active.remove(staging)
+
+    async def supervise(self, staging: Staging, work: Awaitable[None]) -> None:
+        """Run `work`, and stop it if it is the pull that must give way on a full disk."""
+        await watched(work, self._watch_space(staging))
+        await self.wait_for_space(staging)
+
+    async def wait_for_space(self, staging: Staging) -> None:
+        """If the disk is short, fail the greediest pull, and let others wait for its space."""
+        while True:
+            # Listed first, so that a pull that leaves meanwhile does not pass the blame on.
+            rivals = list(self._active)
+            if not (await in_thread(self._directory.space)).is_full():
+                return
+            if len(rivals) > 1:
+                await in_thread(_measure, rivals)
+            if rivals[greediest([(each.tenant, each.peak_bytes) for each in rivals])] is staging:
+                raise _no_space()
+            await asyncio.sleep(_POLL_S)
+
+    async def watch_size(self, tree: Path, lower_bytes: int) -> None:
+        """Fail once a layer is too large. Sparse files and copy-ups can far exceed its tar file."""
+        walk_s = 0.0
+        while True:
+            # Spend at most a tenth of the time on walking a large tree.
+            await asyncio.sleep(max(5 * _POLL_S, 9 * walk_s))
+            started = time.monotonic()
+            self.check_size(lower_bytes + await in_thread(disk_usage, tree))
+            walk_s = time.monotonic() - started
+
+    def check_size(self, size_bytes: int) -> None:
+        if size_bytes > self.max_bytes:
+            raise self.too_large()
+
+    def too_large(self) -> TooLarge:
+        limit = format_size(self.max_bytes)
+        return TooLarge(f"it needs more than {limit} of disk space (--image-max-size)")
+
+    async def _watch_space(self, staging: Staging) -> None:
+        while True:
+            await asyncio.sleep(_POLL_S)
+            self._cache.collect_soon()
+            await self.wait_for_space(staging)
+
+
+def _measure(stagings: list[Staging]) -> None:
+    for each in stagings:
+        # A failed pull stays the greediest while its files are being deleted.
+        each.peak_bytes = max(each.peak_bytes, disk_usage(each.path))
+
+
+def _no_space() -> OSError:
+    return OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
