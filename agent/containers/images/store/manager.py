@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-import errno
-import os
+import contextlib
 import time
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
@@ -23,6 +22,7 @@ from agent.containers.images.store.directory import StoreDirectory
 from agent.containers.images.store.puller import Puller
 from agent.containers.images.store.resolver import Resolver, host_platform
 from agent.containers.images.store.retries import DENIED
+from agent.containers.images.store.staging import Displaced, is_no_space
 from agent.containers.images.store.tools import Tools
 from agent.sharing.requester import NOBODY, Requester
 from mesos_py.config import textfiles
@@ -254,6 +254,8 @@ class ImageStore:
 
     async def _run(self, pull: _Pull) -> Image:
         try:
+            with contextlib.suppress(Displaced):  # worth a second attempt
+                return await self._pull(pull)
             return await self._pull(pull)
         except TimeoutError:
             reason = (
@@ -270,7 +272,9 @@ class ImageStore:
     async def _pull(self, pull: _Pull) -> Image:
         reference, requester = pull.proof.reference, Requester(pull.tenant, pull.report)
         resolved = await self._resolver.resolve(reference, pull.login, requester)
-        earlier = [each for each in self._pulls if each.proof == pull.proof and each.digest]
+        earlier = [
+            each for each in self._pulls - {pull} if each.proof == pull.proof and each.digest
+        ]
         pull.digest = resolved.manifest.digest
         proof = replace(pull.proof, source=resolved.source_digest)
         started = time.monotonic()
@@ -288,8 +292,7 @@ class ImageStore:
         return self._image(record, proof.source)
 
     def _explain(self, error: Exception) -> str:
-        # The tools report a full disk only as text.
-        if os.strerror(errno.ENOSPC).lower() in str(error).lower():
+        if is_no_space(error):
             return f"not enough free disk space or inodes in {self._directory.root}"
         return str(error)
 

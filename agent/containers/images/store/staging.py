@@ -17,11 +17,15 @@ from agent.containers.images.store.concurrency import in_thread, watched
 from agent.containers.images.store.core.space import greediest
 from agent.containers.images.store.directory import disk_usage
 from mesos_py.base.human_units import format_size
-from mesos_py.errors import TooLarge
+from mesos_py.errors import TooLarge, Unavailable
 
 _POLL_S: Final = 0.1
 # An estimate of a layer's unpacked and temporary files, relative to its download.
 _EXPANSION: Final = 3
+
+
+class Displaced(OSError):
+    """A write failed because another tenant's pull had filled the disk between two checks."""
 
 
 @dataclass(eq=False)
@@ -31,6 +35,8 @@ class Staging:
     tenant: str
     path: Path
     peak_bytes: int = 0
+    # Whether a greedier tenant has filled the disk during this pull.
+    displaced: bool = False
 
 
 class StagingArea:
@@ -56,6 +62,12 @@ class StagingArea:
             await self.wait_for_space(staging)
             await in_thread(staging.path.mkdir)
             yield staging
+        except (OSError, Unavailable) as error:
+            if is_no_space(error):
+                await self._blame(list(self._active))
+                if staging.displaced:
+                    raise Displaced(*_no_space().args) from None
+            raise
         finally:
             try:
                 await in_thread(self._directory.delete, staging.path)
@@ -74,11 +86,21 @@ class StagingArea:
             rivals = list(self._active)
             if not (await in_thread(self._directory.space)).is_full():
                 return
-            if len(rivals) > 1:
-                await in_thread(_measure, rivals)
-            if rivals[greediest([(each.tenant, each.peak_bytes) for each in rivals])] is staging:
+            if await self._blame(rivals) is staging:
+                staging.displaced = False
                 raise _no_space()
             await asyncio.sleep(_POLL_S)
+
+    async def _blame(self, rivals: list[Staging]) -> Staging:
+        """Return the pull that must give way, and mark other tenants' pulls as displaced."""
+        for each in rivals if len(rivals) > 1 else ():
+            size = await in_thread(disk_usage, each.path)
+            # A failed pull stays the greediest while its files are being deleted.
+            each.peak_bytes = max(each.peak_bytes, size)
+        culprit = rivals[greediest([(each.tenant, each.peak_bytes) for each in rivals])]
+        for each in rivals:
+            each.displaced |= each.tenant != culprit.tenant
+        return culprit
 
     async def watch_size(self, tree: Path, lower_bytes: int) -> None:
         """Fail once a layer is too large. Sparse files and copy-ups can far exceed its tar file."""
@@ -105,10 +127,9 @@ class StagingArea:
             await self.wait_for_space(staging)
 
 
-def _measure(stagings: list[Staging]) -> None:
-    for each in stagings:
-        # A failed pull stays the greediest while its files are being deleted.
-        each.peak_bytes = max(each.peak_bytes, disk_usage(each.path))
+def is_no_space(error: Exception) -> bool:
+    # The tools report a full disk only as text.
+    return os.strerror(errno.ENOSPC).lower() in str(error).lower()
 
 
 def _no_space() -> OSError:

@@ -1,6 +1,7 @@
 """Pulls of a greedy and a modest tenant."""
 
 import asyncio
+import errno
 import json
 import os
 from contextlib import nullcontext
@@ -9,7 +10,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from agent.containers.images.store import downloads
+from agent.containers.images.store import downloads, puller
 from agent.containers.images.store.core.manifests import Blob
 from agent.containers.images.store.core.space import Space
 from agent.containers.images.store.directory import StoreDirectory
@@ -76,6 +77,31 @@ async def test_greedy_pull_fails_on_a_full_disk_and_the_modest_one_finishes(
     await modest.image
     with pytest.raises(Unavailable, match="not enough free disk space"):
         await greedy.image
+
+
+async def test_modest_pull_starts_again_after_a_failed_write_and_the_greedy_one_does_not(
+    store, memory, monkeypatch
+):
+    large, gate = memory.push_stalled("large")
+    greedy = Launch(store, "greedy", large)
+    await gate.reached.wait()
+    (next((store.root / "tmp").iterdir()) / "data").write_bytes(os.urandom(2**21))
+    full = OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+    monkeypatch.setattr(puller, "flush_trees", Mock(side_effect=[full, None, full, None]))
+    await Launch(store, "modest", memory.push("small", [layer({"a": ""})])).image
+    gate.opened.set()
+    with pytest.raises(Unavailable, match="not enough free disk space"):
+        await greedy.image
+
+
+async def test_killing_one_tenants_launch_does_not_fail_anothers_of_the_same_image(store, memory):
+    name, gate = memory.push_stalled("a")
+    ann, bob = [
+        await Launch(store, each, name).reports("downloading 10") for each in ("ann", "bob")
+    ]
+    ann.image.cancel()
+    gate.opened.set()
+    assert await store.files(await bob.image) == {"a": ""}
 
 
 async def test_download_times_out_only_after_data_stops_arriving(monkeypatch):
