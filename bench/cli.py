@@ -44,6 +44,7 @@ BENCHES: Final = {
     "revocation": "bench.revocation",
     "sharing": "bench.sharing",
     "images": "bench.isolation.images",
+    "image_rebuild": "bench.isolation.rebuild",
     "jobs": "bench.jobs",
     "marathon": "bench.jobs.marathon",
     "mapreduce": "bench.mapreduce",

@@ -27,7 +27,7 @@ from mesos_py.scheduler.aio import SchedulerClient
 MIN_SPEEDUP: Final = 5.0
 _TITLE: Final = "Images without dockerd"
 _AIM: Final = "a cached image starts 5 times faster than by `docker run`; 100 launches pull once"
-_TOOLS: Final = ("runc", "skopeo", "umoci", "tini-static", "docker-registry")
+TOOLS: Final = ("runc", "skopeo", "umoci", "tini-static", "docker-registry")
 # Without options, this only prints the clock, in microseconds.
 _CLOCK: Final = ["/bin/adjtimex"]
 _STA_NANO: Final = 0x2000
@@ -38,7 +38,7 @@ _BLOBS: Final = 2
 
 
 def run(quick: bool) -> Result:
-    missing = ", ".join(tool for tool in _TOOLS if shutil.which(tool) is None)
+    missing = ", ".join(tool for tool in TOOLS if shutil.which(tool) is None)
     if reason := docker.skip_reason() or (missing and f"needs {missing}"):
         return Result("images", _TITLE, [], _AIM, reason, met=False)
 

@@ -21,6 +21,7 @@ APART = (
     "flow",
     "flow_figures",
     "http",
+    "image_rebuild",
     "images",
     "isolation",
     "jobs",
@@ -82,8 +83,9 @@ def test_isolation_benchmark_runs_and_saves_its_result(tmp_path):
 
 @pytest.mark.needs("root", "docker", "dockerd", "skopeo", "umoci", "tini-static", "docker-registry")
 @pytest.mark.extended
-def test_images_benchmark_runs_and_saves_its_result(tmp_path):
-    run_and_check(tmp_path, ["images"])
+@pytest.mark.parametrize("name", ["images", "image_rebuild"])
+def test_images_benchmark_runs_and_saves_its_result(tmp_path, name):
+    run_and_check(tmp_path, [name])
 
 
 @pytest.mark.needs("apache2", "haproxy")
