@@ -75,7 +75,8 @@ async def acquire(
     stack.callback(shutdown.close_checkpoint, checkpoint)
     history = AgentHistory(work_dir, flags.history_max_size_bytes)
     stack.push_async_callback(history.close)
-    devices = DeviceManager(flags, enforced="cgroups" in flags.isolation)
+    runs_images = bool(flags.image_providers) or "docker" in flags.containerizers
+    devices = DeviceManager(flags, enforced="cgroups" in flags.isolation, runs_images=runs_images)
     counts = devices.detect(checkpoint.read)
     resources = offered(flags.resources, work_dir, flags.default_role, counts)
     devices.check(resources)

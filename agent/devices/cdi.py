@@ -17,6 +17,8 @@ T = TypeVar("T")
 # A number of a node that the file leaves to the host.
 UNSET: Final = -1
 MAX_ENTRIES: Final = 4 * MAX_DEVICES
+# Valid edits that the agent cannot apply.
+_UNSUPPORTED: Final = ("intelRdt", "netDevices")
 _STAGES: Final = "prestart|createRuntime|createContainer|startContainer|poststart|poststop"
 
 
@@ -27,6 +29,8 @@ class Entry:
     name: str
     own: Edits
     shared: Edits
+    # Why the agent cannot apply the entry, or "".
+    problem: str = ""
 
 
 def kind_of(document: object) -> str:
@@ -47,7 +51,12 @@ def parse(document: object) -> list[Entry]:
         # YAML reads an unquoted index as a number.
         name = str(name) if type(name) is int else name
         name = _text(f"{where}.name", name, r"[A-Za-z0-9][\w.:-]{0,127}", "a CDI device name")
-        return Entry(name, _edits(f"{where}.containerEdits", device.get("containerEdits")), shared)
+        edits, problem = device.get("containerEdits"), ""
+        if isinstance(edits, dict):
+            if used := [each for each in _UNSUPPORTED if edits.get(each)]:
+                problem = f"containerEdits.{used[0]} is not supported"
+            edits = {key: each for key, each in edits.items() if key not in _UNSUPPORTED}
+        return Entry(name, _edits(f"{where}.containerEdits", edits), shared, problem)
 
     entries = _list("", fields, "devices", entry)
     if not 0 < len(entries) <= MAX_ENTRIES:
@@ -68,10 +77,22 @@ def distinct(entries: Iterable[Entry], resolve: Callable[[str], str]) -> list[li
         groups.setdefault(paths or frozenset([entry.name]), []).append(entry)
     single = [a for a in groups if a != frozenset().union(*(b for b in groups if b < a))]
     return [
-        sorted(groups[paths], key=lambda each: not is_uuid(each.name))
+        unit
         for paths in single
         if not any(paths < other for other in single)
+        for unit in _units(groups[paths])
     ]
+
+
+def _units(entries: list[Entry]) -> list[list[Entry]]:
+    """Split entries with the same nodes into slots, if their names differ only in a final number.
+
+    Any other names, such as an index and a UUID, are aliases of one unit.
+    """
+    stems = {re.sub(r"\d+$", "#", each.name) for each in entries}
+    if len(stems) == 1 and not is_uuid(entries[0].name):
+        return [[each] for each in entries]
+    return [sorted(entries, key=lambda each: not is_uuid(each.name))]
 
 
 def _edits(where: str, value: object) -> Edits:
@@ -91,16 +112,17 @@ def _node(where: str, value: object) -> Node:
     fields = _fields(where, value, f"path hostPath type permissions {numeric}")
     numbers = {n: _number(f"{where}.{n}", fields[n]) for n in numeric.split() if n in fields}
     path = _path(f"{where}.path", fields.get("path"))
-    kind = _text(f"{where}.type", fields.get("type", "c"), "[bcu]", "b, c or u")
+    kind = _text(f"{where}.type", fields.get("type", "c"), "[bcup]", "b, c, u or p")
     access = fields.get("permissions", "rwm")
     access = _text(f"{where}.permissions", access, "[rwm]{1,3}|none", "a subset of rwm, or none")
     return Node(
         path=path,
         host_path=_path(f"{where}.hostPath", fields.get("hostPath", path)),
-        type="b" if kind == "b" else "c",
+        type="c" if kind == "u" else kind,
         major=numbers.get("major", UNSET),
         minor=numbers.get("minor", 0),
-        permissions="" if access == "none" else access,
+        # Cgroups do not control a FIFO.
+        permissions="" if access == "none" or kind == "p" else access,
         file_mode=numbers.get("fileMode", UNSET),
         uid=numbers.get("uid"),
         gid=numbers.get("gid"),

@@ -19,6 +19,8 @@ from mesos_py.errors import InvalidValue
 MAX_FILES: Final = 256
 # Includes a common mistake, so that it is reported.
 _SUFFIXES: Final = (".json", ".yaml", ".yml")
+# A mount here is the socket of an optional service, such as nvidia-persistenced.
+_RUNTIME_DIRECTORIES: Final = ("/run/", "/var/run/", "/tmp/")
 _LIBRARY: Final = re.compile(r"(.+\.so)\.\d+\.[\d.]+")
 
 
@@ -34,11 +36,19 @@ class Discovery:
 
     Attributes:
         errors: Why the last scan skipped files or entries.
+        skipped_mounts: The optional files that the last scan did not find.
     """
 
-    def __init__(self, kinds: Mapping[str, str], directories: Sequence[str]) -> None:
-        """Look for the CDI kind of each resource in `kinds`."""
+    def __init__(
+        self, kinds: Mapping[str, str], directories: Sequence[str], *, mounts: bool = True
+    ) -> None:
+        """Look for the CDI kind of each resource in `kinds`.
+
+        Without `mounts`, a device is usable even if the files that it would mount are missing.
+        """
+        self._mounts = mounts
         self.errors: list[str] = []
+        self.skipped_mounts: set[str] = set()
         self._kinds = kinds
         self._directories = directories
         self._files: dict[Path, _File] = {}
@@ -48,7 +58,7 @@ class Discovery:
 
     def scan(self) -> Inventory:
         """Return every device seen so far, in order of discovery, with its current problem."""
-        self.errors = []
+        self.errors, self.skipped_mounts = [], set()
         listings = [self._list(Path(each).resolve()) for each in self._directories]
         self._files = {path: self._read(path) for paths in listings for path in paths}
         self.errors += [f"{path}: {file.error}" for path, file in self._files.items() if file.error]
@@ -63,7 +73,7 @@ class Discovery:
             for group in cdi.distinct(entries.values(), os.path.realpath):
                 # Keep the name under which the device may already be assigned.
                 group.sort(key=lambda each: f"{kind}={each.name}" not in self._devices)
-                device = _device(resource, kind, group)
+                device = self._device(resource, kind, group)
                 found[device.name] = device
         why = "; ".join([UNLISTED, *self.errors[:1]])
         self._devices = {n: replace(each, problem=why) for n, each in self._devices.items()} | found
@@ -113,29 +123,40 @@ class Discovery:
 
     def _remember_numbers(self, entry: cdi.Entry) -> None:
         for node in entry.own.nodes:
+            if node.type == "p":
+                continue
             try:
                 self._numbers[node.host_path] = _check_node(node).number
             except OSError:
                 if node.major != cdi.UNSET:
                     self._numbers.setdefault(node.host_path, node.number)
 
+    def _device(self, resource: str, kind: str, group: Sequence[cdi.Entry]) -> Device:
+        first, ids = group[0], tuple(each.name for each in group)
+        device = Device(resource, f"{kind}={first.name}", ids, first.problem)
+        try:
+            return replace(device, shared=self._check(first.shared), own=self._check(first.own))
+        except OSError as error:
+            return replace(device, problem=f"{error.filename}: {error.strerror}")
 
-def _device(resource: str, kind: str, group: Sequence[cdi.Entry]) -> Device:
-    first = group[0]
-    device = Device(resource, f"{kind}={first.name}", tuple(each.name for each in group))
-    try:
-        return replace(device, shared=_check(first.shared), own=_check(first.own))
-    except OSError as error:
-        return replace(device, problem=f"{error.filename}: {error.strerror}")
-
-
-def _check(edits: Edits) -> Edits:
-    """Complete the edits from the host. Raises OSError if something is missing."""
-    nodes, mounts = map(_check_node, edits.nodes), map(_check_mount, edits.mounts)
-    return replace(edits, nodes=tuple(nodes), mounts=tuple(mounts))
+    def _check(self, edits: Edits) -> Edits:
+        """Complete the edits from the host. Raises OSError if something required is missing."""
+        nodes, mounts = tuple(map(_check_node, edits.nodes)), []
+        for mount in edits.mounts if self._mounts else ():
+            try:
+                mounts.append(_check_mount(mount))
+            except FileNotFoundError:
+                if not mount.container_path.startswith(_RUNTIME_DIRECTORIES):
+                    raise
+                self.skipped_mounts.add(mount.host_path)
+        return replace(edits, nodes=nodes, mounts=tuple(mounts))
 
 
 def _check_node(node: Node) -> Node:
+    if node.type == "p":
+        # The runtime creates a new FIFO, so the host needs none.
+        mode = 0o666 if node.file_mode == cdi.UNSET else node.file_mode & 0o777
+        return replace(node, major=0, minor=0, file_mode=mode)
     status = Path(node.host_path).stat()
     if not (stat.S_ISCHR(status.st_mode) or stat.S_ISBLK(status.st_mode)):
         raise OSError(0, "Not a device node", node.host_path)

@@ -22,12 +22,12 @@ log = logs.get("agent.devices")
 class DeviceManager:
     """The agent's devices. Call `detect` and `check` once, then `scan` for each update."""
 
-    def __init__(self, flags: DeviceFlags, *, enforced: bool) -> None:
+    def __init__(self, flags: DeviceFlags, *, enforced: bool, runs_images: bool = True) -> None:
         """Parse the flags. `enforced` tells whether host processes get cgroups."""
         self.settings = DeviceSettings(parse_kinds(flags.devices), enforced)
         self._cdi = {name: kind for name, kind in self.settings.kinds.items() if kind}
         self._directories = flags.cdi_spec_dirs if self._cdi else ()
-        self._discovery = Discovery(self._cdi, self._directories)
+        self._discovery = Discovery(self._cdi, self._directories, mounts=runs_images)
         self._counts: Counter[str] = Counter()
         self._problems: set[str] = set()
 
@@ -78,6 +78,7 @@ class DeviceManager:
         inventory = self._discovery.scan()
         missing = (f"{each.name}: {each.problem}" for each in inventory.devices if each.problem)
         problems = {*self._discovery.errors, *missing}
+        problems |= {f"{each}: missing, so not mounted" for each in self._discovery.skipped_mounts}
         for problem in sorted(problems - self._problems):
             log.warning("device problem", problem=problem)
         for problem in sorted(self._problems - problems):

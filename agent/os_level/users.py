@@ -6,7 +6,7 @@ import contextlib
 import os
 import pwd
 import time
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 
 from mesos_py.errors import Refused
@@ -30,6 +30,12 @@ class User(NamedTuple):
         """Return `variables` with defaults for HOME, USER and LOGNAME."""
         name, home = self.name or str(self.uid), self.home or variables.get("MESOS_SANDBOX", "/")
         return {"HOME": home, "USER": name, "LOGNAME": name, **variables}
+
+    def with_groups(self, groups: Sequence[int]) -> User:
+        """Add supplementary groups, unless the process keeps the agent's credentials."""
+        if self.switch is None or not groups:
+            return self
+        return self._replace(switch=(self.uid, self.gid, sorted({*self.switch[2], *groups})))
 
 
 class Users:

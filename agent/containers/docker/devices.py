@@ -27,6 +27,9 @@ def apply(request: CreateRequest, spec: ContainerSpec, dockerd: Dockerd) -> None
 
 def _apply_edits(request: CreateRequest, edits: Edits) -> None:
     """Apply all edits but hooks, for which the Engine API has no field."""
+    reason = "needs a dockerd that reads the agent's CDI files"
+    if any(node.type == "p" for node in edits.nodes):
+        raise InvalidValue("containerEdits.deviceNodes.type", "p", reason)
     request.host.setdefault("devices", []).extend(
         {"PathOnHost": n.host_path, "PathInContainer": n.path, "CgroupPermissions": n.permissions}
         for n in edits.nodes
@@ -36,7 +39,6 @@ def _apply_edits(request: CreateRequest, edits: Edits) -> None:
     points: dict[str, MountPoint] = {}
     for mount in edits.mounts:
         if not mount.is_bind:
-            reason = "needs a dockerd that reads the agent's CDI files"
             raise InvalidValue("containerEdits.mounts.type", mount.type, reason)
         # Programs load libraries through links, such as libcuda.so.1, that a hook would create.
         path = PurePosixPath(mount.container_path)

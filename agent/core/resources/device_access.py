@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
-from agent.core.state.device_edits import Edits, merge
+from agent.core.state.device_edits import GROUPS_VARIABLE, Edits, merge
 from agent.core.state.device_pool import Device, DevicePool, id_of, is_uuid
 from mesos_py.model.images import has_image
 from mesos_py.v1 import types_pb2 as pb
@@ -17,6 +17,8 @@ def edits_for(pool: DevicePool, devices: Sequence[Device], container: pb.Contain
     env = {**edits.env, **_gpu_variables(pool, devices, container)}
     if devices:
         env["MESOS_PY_DEVICES"] = ",".join(each.name for each in devices)
+    if edits.groups:
+        env[GROUPS_VARIABLE] = ",".join(map(str, edits.groups))
     for resource in pool.counts:
         if ids := [id_of(each.name) for each in devices if each.resource == resource]:
             env[f"MESOS_PY_DEVICES_{resource.upper()}"] = ",".join(ids)

@@ -78,6 +78,13 @@ class Edits:
 
 
 NO_EDITS: Final = Edits()
+# Carries `Edits.groups` to the checkpoint and to the default executor.
+GROUPS_VARIABLE: Final = "MESOS_PY_DEVICE_GROUPS"
+
+
+def groups_in(variables: Mapping[str, str]) -> list[int]:
+    """Return the groups of a container's devices, from variables that the agent has set."""
+    return [int(each) for each in variables.get(GROUPS_VARIABLE, "").split(",") if each]
 
 
 def merge(parts: Sequence[Edits]) -> Edits:

@@ -48,12 +48,42 @@ def ids(discovery):
         ({"pair": "null zero", "a": "null", "b": "zero", "c": "../dev/zero"}, ["a", "b"]),
         ({"0": "null", "0:0": "null zero", "0:1": "null full"}, ["0:0", "0:1"]),
         ({"all": "null"}, ["all"]),
+        ({"slot9": "null", "slot10": "null", "all": "null"}, ["slot9", "slot10"]),
+        ({"0": "null", "gpu0": "null", "GPU-1": "zero", "GPU-2": "zero"}, ["0", "GPU-1"]),
         ({"a": "", "b": ""}, ["a", "b"]),
     ],
 )
 def test_each_device_is_counted_once(discovery, tmp_path, name, entries, expected):
     write(tmp_path / name, spec(entries))
     assert ids(discovery) == expected
+
+
+def test_unsupported_edit_withholds_only_its_own_device(discovery, tmp_path):
+    document = spec({"a": "null", "b": "zero"})
+    document["devices"][1]["containerEdits"]["intelRdt"] = {"closID": "x"}
+    write(tmp_path / "a.json", document)
+    problems = [each.problem for each in discovery.scan().devices]
+    assert problems == ["", "containerEdits.intelRdt is not supported"]
+
+
+def test_fifo_needs_no_host_node_and_no_cgroup_rule(discovery, tmp_path):
+    document = spec({"a": "absent"})
+    document["devices"][0]["containerEdits"]["deviceNodes"][0]["type"] = "p"
+    write(tmp_path / "a.json", document)
+    [device], numbers = discovery.scan()
+    assert [(each.type, each.permissions) for each in device.own.nodes] == [("p", "")]
+    assert not numbers
+
+
+@pytest.mark.parametrize(
+    ("target", "images", "is_withheld"),
+    [("/run/persistenced/socket", True, False), ("/lib/a", True, True), ("/lib/a", False, False)],
+)
+def test_absent_mount_withholds_a_device_only_if_needed(tmp_path, target, images, is_withheld):
+    mounts = [{"hostPath": str(tmp_path / "absent"), "containerPath": target}]
+    write(tmp_path / "a.json", spec({"a": "null"}, mounts=mounts))
+    [device] = Discovery({"gpus": KIND}, [str(tmp_path)], mounts=images).scan().devices
+    assert (bool(device.problem), device.shared.mounts) == (is_withheld, ())
 
 
 def test_later_directory_wins_and_a_conflict_within_one_is_an_error(discovery, tmp_path):
