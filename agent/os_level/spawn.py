@@ -20,7 +20,7 @@ import signal
 import termios
 from typing import Any, Final, NoReturn, NotRequired, TypedDict
 
-from agent.os_level import sandbox
+from agent.os_level import resolver, sandbox
 from agent.os_level.relay import fork_onto_pipes, fork_onto_terminal
 from agent.os_level.stdin_socket import StdinServer
 
@@ -254,6 +254,7 @@ def _child(
         for file in request["namespaces"]:
             stage = f"cannot enter the namespace {file}"
             _setns(file)
+        _mount_resolver(request, stdio)
         for number, soft, hard in request["rlimits"]:
             stage = f"cannot set the limit {number} to {soft}:{hard}"
             resource.setrlimit(number, (soft, hard))
@@ -279,6 +280,16 @@ def _child(
         os.write(writing, f"{errno.EINVAL} {stage}".encode())
     finally:
         os._exit(127)
+
+
+def _mount_resolver(request: StartRequest, stdio: Stdio) -> None:
+    if request["namespaces"] and resolver.BRIDGE_VARIABLE in request["env"]:
+        try:
+            resolver.mount_for_process()
+        except OSError as error:
+            # The task may not need DNS.
+            warning = f"mesos-py: warning: cannot replace {resolver.DEFAULT}: {error.strerror}\n"
+            os.write(stdio[2], warning.encode())
 
 
 def _attach_streams(request: StartRequest, stdin: StdinServer | None) -> None:

@@ -39,6 +39,7 @@ from agent.isolation.network import addresses, links, names, namespaces, request
 from agent.isolation.network.nat import Nat, flush_conntrack
 from agent.isolation.network.requests import Kind, NetworkRequest, PortMapping
 from agent.isolation.network.rules import Entry
+from agent.os_level import resolver
 from mesos_py.errors import InvalidValue, Refused
 from mesos_py.resources import Resources, ranges
 from mesos_py.telemetry import logs
@@ -97,6 +98,11 @@ class NetworkIsolator(Isolator):
                 "net.ipv4.ip_forward is 0, so container traffic cannot be routed; set it to 1 "
                 "(sysctl -w net.ipv4.ip_forward=1)"
             )
+        if resolver.find() is None:
+            log.warning(
+                "bridged tasks cannot reach any of the host's name servers; list one in this file",
+                path=resolver.OVERRIDE,
+            )
 
     def _probe(self) -> None:
         """Verify that namespaces, nftables and the address range are usable. Raises OSError."""
@@ -118,7 +124,7 @@ class NetworkIsolator(Isolator):
                 environment = {}
             else:
                 self._connect(container, member)
-                environment = {"MESOS_CONTAINER_IP": str(member.address)}
+                environment = {resolver.BRIDGE_VARIABLE: str(member.address)}
         return Preparation(
             environment=environment, namespaces=(namespaces.path_of(member.namespace),)
         )
@@ -131,7 +137,7 @@ class NetworkIsolator(Isolator):
         member = self._members.get(container_id)
         address = member.address if member is not None else None
         return Preparation(
-            environment={"MESOS_CONTAINER_IP": str(address)} if address is not None else {},
+            environment={resolver.BRIDGE_VARIABLE: str(address)} if address is not None else {},
             namespaces=(str(namespace),),
         )
 
