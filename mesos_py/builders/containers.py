@@ -55,7 +55,8 @@ def docker_container(
     Args:
         image: Docker image name.
         network: "host", "bridge", "none" or the name of a Docker network on the agent.
-        volumes: Mounts as for `docker run -v`: `SOURCE:TARGET`, with `:ro` for read-only.
+        volumes: Mounts as `SOURCE:TARGET`, with `:ro` for read-only. The source is a host path, a
+            relative path in the sandbox, or `volume:NAME` for a named volume.
         ports: Map from container port to host port, for bridge and named networks. The host ports
             must be among the task's resources.
         parameters: `docker run` options as (name, value) pairs, without dashes. Agents reject
@@ -142,17 +143,24 @@ def image_container(
 def volume(text: str) -> Volume:
     """Parse a mount of the form `SOURCE:TARGET[:ro|:rw]`.
 
-    A relative source is a directory in the sandbox.
+    A relative source is a directory in the sandbox. The source `volume:NAME` is a named volume.
     """
     source, _, rest = text.partition(":")
+    # "volume:/data:ro" mounts the sandbox's directory "volume".
+    is_named = source == "volume" and "/" not in rest.partition(":")[0] and ":/" in rest
+    if is_named:
+        source, _, rest = rest.partition(":")
     target, _, mode = rest.partition(":")
     if not source or not target or mode not in ("", "ro", "rw"):
         raise InvalidValue(
             "volumes", text, "must be SOURCE:TARGET, optionally followed by :ro or :rw"
         )
-    return Volume(
-        host_path=source, container_path=target, mode=Volume.RO if mode == "ro" else Volume.RW
-    )
+    found = Volume(container_path=target, mode=Volume.RO if mode == "ro" else Volume.RW)
+    if is_named:
+        found.source.type, found.source.docker_volume.name = Volume.Source.DOCKER_VOLUME, source
+    else:
+        found.host_path = source
+    return found
 
 
 def fit(command: CommandInfo, container: ContainerInfo) -> None:

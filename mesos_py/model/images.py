@@ -3,8 +3,13 @@
 from __future__ import annotations
 
 import posixpath
+from typing import Final
 
 from mesos_py.v1 import types_pb2 as pb
+
+# The variable that names the start directory on runc for an image without WORKDIR. Older agents
+# ignore a variable, whereas they would refuse an unknown Docker parameter.
+DEFAULT_WORKDIR: Final = "MESOS_PY_DEFAULT_WORKDIR"
 
 
 def has_image(container: pb.ContainerInfo | None) -> bool:

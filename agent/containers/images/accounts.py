@@ -1,63 +1,74 @@
-"""Resolve an image's USER against the account files inside the image."""
+"""Give the user of a container on runc an account, a home and the image's data directories."""
 
 from __future__ import annotations
 
+import contextlib
 import os
-import stat
-from pathlib import Path
+from collections.abc import Iterable
+from pathlib import PurePosixPath
 from typing import Final
 
-from agent.containers.images.oci import Identity
-from agent.os_level.sandbox import closing, open_root
-from mesos_py.base import syscalls
+from agent.containers.images.files import ImageFiles
+from agent.containers.users.accounts import GROUP, PASSWD, Accounts, Identity, is_valid_home
+from agent.containers.users.handover import group_name
+from agent.core.tasks.images import MAX_VOLUMES, SANDBOX
 from mesos_py.errors import InvalidValue
+from mesos_py.model.images import normalize_path
 
-_MAX_FILE_BYTES: Final = 4 * 1024 * 1024
-_MAX_ID: Final = 2**31 - 1
+# Bounds the start-up time for a home that contains a whole Conda installation.
+_MAX_HOME_DIRECTORIES: Final = 128
+_KERNEL_MOUNTS: Final = ("/dev/", "/proc/", "/sys/")
 
 
-def image_user(rootfs: Path, given: str) -> Identity:
-    """Resolve `USER[:GROUP]`, by name or number. Blocks; raises InvalidValue or OSError.
+def read_accounts(files: ImageFiles) -> Accounts:
+    """Read the account files. Blocks; raises InvalidValue or OSError.
 
     Call this for every image, because runc would hang on an account file that is a pipe.
     """
-    users, groups = _read(rootfs, "/etc/passwd"), _read(rootfs, "/etc/group")
-    user, _, group = given.partition(":")
-    uid, entry = _find(user or "0", users, given, "/etc/passwd")
-    if group:
-        return Identity(uid, _find(group, groups, given, "/etc/group")[0])
-    if entry is None:
-        return Identity(uid, 0)
-    others = tuple(int(each[2]) for each in groups if entry[0] in each[3].split(","))
-    return Identity(uid, int(entry[3]) if _is_id(entry[3]) else 0, others)
+    return Accounts(files.read(PASSWD), files.read(GROUP))
 
 
-def _find(
-    name: str, entries: list[list[str]], given: str, file: str
-) -> tuple[int, list[str] | None]:
-    if _is_id(name):
-        return int(name), next((each for each in entries if int(each[2]) == int(name)), None)
-    for each in entries:
-        if each[0] == name:
-            return int(each[2]), each
-    raise InvalidValue("image USER", given, f"is not in the image's {file}")
+def add_account(files: ImageFiles, accounts: Accounts, user: Identity, wanted_home: str) -> str:
+    """List a non-root user in the account files, and return the user's writable home. Blocks."""
+    home = _make_home(files, accounts, user, wanted_home)
+    if (passwd := accounts.passwd_with(user, home)) != accounts.passwd:
+        files.write(PASSWD, os.fsencode(passwd))
+    if (group := accounts.group_with(user, group_name)) != accounts.group:
+        files.write(GROUP, os.fsencode(group))
+    return home
 
 
-def _is_id(text: str) -> bool:
-    return text.isascii() and text.isdigit() and len(text) <= 10 and int(text) <= _MAX_ID
+def _make_home(files: ImageFiles, accounts: Accounts, user: Identity, wanted: str) -> str:
+    candidates = wanted, accounts.home_of(user), f"/home/{accounts.name_of(user)}"
+    for given in filter(is_valid_home, candidates):
+        home = normalize_path(given)
+        if f"{home}/".startswith(_KERNEL_MOUNTS):
+            continue
+        with contextlib.suppress(OSError):
+            # System accounts have homes such as /bin, which must stay root's.
+            if not files.is_writable(home, user) and (given == wanted or home.startswith("/home/")):
+                files.make_directory(home, user)
+                files.give_directories(home, user, _MAX_HOME_DIRECTORIES)
+            if files.is_writable(home, user):
+                return home
+    return SANDBOX
 
 
-def _read(rootfs: Path, path: str) -> list[list[str]]:
-    try:
-        with open_root(str(rootfs)) as root:
-            fd = syscalls.open_path(root, path, syscalls.RESOLVE_IN_ROOT)
-    except FileNotFoundError:
-        return []
-    with closing(fd):
-        found = os.fstat(fd)
-        if not stat.S_ISREG(found.st_mode) or found.st_size > _MAX_FILE_BYTES:
-            text = f"must be a regular file of at most {_MAX_FILE_BYTES >> 20} MB"
-            raise InvalidValue("image file", path, text)
-        lines = Path(f"/proc/self/fd/{fd}").read_text("utf-8", "replace").splitlines()
-    entries = (line.strip().split(":") for line in lines)
-    return [each for each in entries if len(each) >= 4 and _is_id(each[2])]
+def make_directories(files: ImageFiles, user: Identity, paths: Iterable[str]) -> None:
+    """Create missing directories that runc would otherwise create as root's. Blocks."""
+    for path in paths:
+        if not PurePosixPath(path).is_relative_to(SANDBOX):
+            with contextlib.suppress(OSError):  # runc reports the error
+                files.make_directory(path, user)
+
+
+def make_volumes(files: ImageFiles, user: Identity, paths: tuple[str, ...]) -> None:
+    """Create the image's VOLUME directories, writable for `user`. Blocks; raises InvalidValue."""
+    if len(paths) > MAX_VOLUMES:
+        raise InvalidValue("image VOLUME", len(paths), f"must have at most {MAX_VOLUMES} entries")
+    for path in map(normalize_path, paths):
+        # An image may declare a file that it expects to be mounted.
+        with contextlib.suppress(NotADirectoryError):
+            files.make_directory(path, user)
+            if user.uid and not files.is_writable(path, user):
+                files.give_directories(path, user, 1)

@@ -20,6 +20,7 @@ from agent.volumes.named import create_named_volume
 from agent.volumes.secrets import SecretStore
 from agent.volumes.store import VolumeStore
 from mesos_py.errors import InvalidValue
+from mesos_py.model.images import normalize_path
 from mesos_py.v1 import types_pb2 as pb
 
 
@@ -35,6 +36,8 @@ class Bind:
     base: Path
     beneath: str = ""
     read_only: bool = False
+    # Whether `base` is one of --image-host-paths.
+    is_host_path: bool = False
 
 
 @dataclass(frozen=True)
@@ -45,8 +48,13 @@ class Binds:
     host_paths: Sequence[Path]
     private_volumes: bool
 
-    def prepare(self, spec: ContainerSpec, user: User, workdir: str = "/") -> dict[str, Bind]:
-        """Return the sandbox and the volumes by target. Blocks; raises MesosPyError or OSError."""
+    def prepare(
+        self, spec: ContainerSpec, user: User, directories: Sequence[str] = ()
+    ) -> dict[str, Bind]:
+        """Return the sandbox and the volumes by target. Blocks; raises MesosPyError or OSError.
+
+        Any of `directories` that lie in the sandbox are created.
+        """
         found = {SANDBOX: Bind("sandbox", Path(self.work_dir, *spec.sandbox))}
         store = VolumeStore(self.work_dir)
         for use in spec.volumes:
@@ -59,7 +67,10 @@ class Binds:
             bind = replace(bind, read_only=bind.read_only or volume.read_only)
             _add(found, f"{volume.where}.container_path", volume.target, bind)
         # runc would create these directories too, but as root's.
-        for path in (Path(workdir), *(Path(target).parent for target in found)):
+        for path in (
+            *map(Path, map(normalize_path, directories)),
+            *(Path(target).parent for target in found),
+        ):
             if path.is_relative_to(SANDBOX):
                 with contextlib.suppress(InvalidValue):  # runc resolves links itself
                     _sandbox_path(SandboxPath("", path.relative_to(SANDBOX).parts), user, owned)
@@ -101,7 +112,7 @@ class Binds:
         real, work_dir = prefix.resolve() / beneath, Path(self.work_dir).resolve()
         if real.is_relative_to(work_dir) or work_dir.is_relative_to(real):
             raise InvalidValue(source.field, source.path, "overlaps the agent's work directory")
-        return Bind(source.field, prefix, "/".join(beneath.parts))
+        return Bind(source.field, prefix, "/".join(beneath.parts), is_host_path=True)
 
 
 def _sandbox_path(source: SandboxPath, user: User, owned: dict[str, Bind]) -> Bind:

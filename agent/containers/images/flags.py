@@ -83,7 +83,16 @@ class ImageFlags:
         kind=flags.text_list,
         check=_check_paths,
         group=_GROUP,
-        help="Host directories below which image containers may bind-mount paths",
+        help="Host directories below which image containers may bind-mount paths, and devices "
+        "that they may share, such as /dev/infiniband",
+    )
+    image_seccomp_profile: str = flag(
+        "default",
+        kind=flags.text,
+        check=flags.not_empty,
+        group=_GROUP,
+        help="Seccomp profile of containers on runc: default, none, or the path of a JSON file in "
+        "Docker's format",
     )
     docker_registry: str = flag(
         DOCKER_HUB,

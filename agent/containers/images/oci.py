@@ -8,6 +8,7 @@ from typing import Any, Final, NamedTuple, TypeAlias
 
 from agent.containers import conventions
 from agent.containers.images.store.core.manifests import ImageConfig
+from agent.containers.users.accounts import Identity
 from agent.core.state.effects import ContainerSpec
 from agent.core.tasks.environment import CONTAINER_ID, DEFAULT_PATH
 from agent.core.tasks.images import SANDBOX, overrides_of
@@ -17,7 +18,7 @@ from agent.devices.oci import apply_edits
 from agent.isolation.base import Preparation
 from agent.os_level.signalling.traps import TERM_TRAP
 from mesos_py.errors import InvalidValue
-from mesos_py.model.images import normalize_path
+from mesos_py.model.images import DEFAULT_WORKDIR, normalize_path
 from mesos_py.v1 import types_pb2 as pb
 
 Json: TypeAlias = dict[str, Any]
@@ -28,7 +29,7 @@ _MIN_SHM_MB: Final = 64
 # Ends background processes, for whose output `runc exec` would wait.
 _EXIT_TRAP: Final = """trap 'trap "" TERM; kill 0' EXIT; """
 # Docker's defaults without MKNOD, so that a container has only the device nodes that it was given.
-_CAPABILITIES: Final = [
+CAPABILITIES: Final = [
     f"CAP_{name}"
     for name in (
         *("AUDIT_WRITE", "CHOWN", "DAC_OVERRIDE", "FOWNER", "FSETID", "KILL", "NET_BIND_SERVICE"),
@@ -38,28 +39,23 @@ _CAPABILITIES: Final = [
 _MASKED: Final = [
     *("/proc/acpi", "/proc/kcore", "/proc/keys", "/proc/latency_stats", "/proc/sched_debug"),
     *("/proc/scsi", "/proc/timer_list", "/sys/devices/virtual/powercap", "/sys/firmware"),
+    *("/proc/asound", "/proc/interrupts", "/proc/timer_stats"),
 ]
-_READ_ONLY: Final = [
-    f"/proc/{name}" for name in ("asound", "bus", "fs", "irq", "sys", "sysrq-trigger")
-]
+_READ_ONLY: Final = [f"/proc/{name}" for name in ("bus", "fs", "irq", "sys", "sysrq-trigger")]
 # Python lacks RLIMIT_LOCKS, and runc lacks the alias RLIMIT_OFILE.
-_RLIMITS: Final = {10: "RLIMIT_LOCKS"} | {
+RLIMITS: Final = {10: "RLIMIT_LOCKS"} | {
     number: name
     for name, number in vars(resource).items()
     if name.startswith("RLIMIT_") and name != "RLIMIT_OFILE"
 }
 
 
-class Identity(NamedTuple):
-    """The user of a process. `name` is set if it is an account of the host."""
+class Host(NamedTuple):
+    """The parts of the configuration that depend on the agent's host and flags."""
 
-    uid: int
-    gid: int
-    groups: tuple[int, ...] = ()
-    name: str = ""
-
-    def to_json(self) -> Json:
-        return {"uid": self.uid, "gid": self.gid, "additionalGids": list(self.groups)}
+    cgroup_v2: bool
+    seccomp: Json | None
+    masked_paths: tuple[str, ...]
 
 
 def main_process(
@@ -82,7 +78,8 @@ def main_process(
     }
     is_docker = info.type == pb.ContainerInfo.DOCKER
     arguments = _arguments(spec.command, image, overrides.entrypoint, is_docker=is_docker)
-    directory = overrides.workdir or image.working_dir or ("/" if is_docker else SANDBOX)
+    default = spec.command_environment.get(DEFAULT_WORKDIR, "/" if is_docker else SANDBOX)
+    directory = overrides.workdir or image.working_dir or default
     return {
         "args": [INIT, "-g", "--", *arguments],
         "env": _env(environment),
@@ -91,7 +88,7 @@ def main_process(
         **_credentials(user),
         "noNewPrivileges": confined,
         "rlimits": [
-            {"type": _RLIMITS[number], "soft": soft % 2**64, "hard": hard % 2**64}
+            {"type": RLIMITS[number], "soft": soft % 2**64, "hard": hard % 2**64}
             for number, soft, hard in {each[0]: each for each in extra.rlimits}.values()
         ],
     }
@@ -115,6 +112,10 @@ def _arguments(
 def exec_process(main: Json, command: NestedSpec, user: Identity | None, directory: str) -> Json:
     """Describe another process in the container, which inherits what is not given from `main`."""
     inherited = dict(each.split("=", 1) for each in main["env"])
+    if user is not None and user.uid != main["user"]["uid"]:
+        # runc then takes HOME from /etc/passwd.
+        inherited.pop("HOME", None)
+        inherited |= {"USER": user.name, "LOGNAME": user.name}
     arguments = [command.executable, *command.argv[1:]]
     # A nested container takes signals, so its shell must stay free to exec the program.
     if arguments[:-1] == [SHELL, "-c"] and command.terminal is None and not directory:
@@ -131,7 +132,8 @@ def exec_process(main: Json, command: NestedSpec, user: Identity | None, directo
 
 def _credentials(user: Identity) -> Json:
     sets = ("bounding",) if user.uid else ("bounding", "effective", "permitted")
-    return {"user": user.to_json(), "capabilities": dict.fromkeys(sets, _CAPABILITIES)}
+    ids = {"uid": user.uid, "gid": user.gid, "additionalGids": list(user.groups)}
+    return {"user": ids, "capabilities": dict.fromkeys(sets, CAPABILITIES)}
 
 
 def _env(variables: Mapping[str, str]) -> list[str]:
@@ -139,7 +141,7 @@ def _env(variables: Mapping[str, str]) -> list[str]:
 
 
 def configuration(
-    spec: ContainerSpec, process: Json, binds: Iterable[tuple[str, str]], *, cgroup_v2: bool
+    spec: ContainerSpec, process: Json, binds: Iterable[tuple[str, str]], host: Host
 ) -> Json:
     """Build config.json. `binds` are (source, target), and keep their sources' mount flags.
 
@@ -158,7 +160,7 @@ def configuration(
     # A parent that is mounted later would hide its children.
     for source, target in sorted(binds, key=lambda each: each[1].count("/")):
         mounts.append(_mount("bind", target, "rbind") | {"source": source})
-    namespaces = ["mount", "pid", "ipc", "uts", *(["cgroup"] if cgroup_v2 else [])]
+    namespaces = ["mount", "pid", "ipc", "uts", *(["cgroup"] if host.cgroup_v2 else [])]
     config = {
         "ociVersion": "1.0.2",
         "root": {"path": ROOTFS},
@@ -167,7 +169,8 @@ def configuration(
         "mounts": mounts,
         "linux": {
             "namespaces": [{"type": name} for name in namespaces],
-            "maskedPaths": _MASKED,
+            "maskedPaths": [*_MASKED, *host.masked_paths],
+            **({"seccomp": host.seccomp} if host.seccomp else {}),
             "readonlyPaths": _READ_ONLY,
             # Otherwise a later mount on the host would appear, writable, in a read-only volume.
             "rootfsPropagation": "rprivate",

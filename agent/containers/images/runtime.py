@@ -19,22 +19,22 @@ from pathlib import Path
 from typing import Any, Final, TypeAlias
 
 from agent.containers import conventions
-from agent.containers.images import mounts, oci, rootfs
-from agent.containers.images.accounts import image_user
-from agent.containers.images.binds import Bind, Binds
+from agent.containers.images import mounts, oci
+from agent.containers.images.builder import BundleBuilder, identity_of
 from agent.containers.images.bundle import Bundle, bundle_ids
-from agent.containers.images.store.manager import Image, ImageStore
+from agent.containers.images.store.manager import ImageStore
+from agent.containers.users.handover import SANDBOX_GID, open_to_group
 from agent.core.recovery import SavedContainer
 from agent.core.state.effects import ContainerSpec
 from agent.core.tasks.environment import CONTAINER_ID, DEFAULT_PATH
 from agent.core.tasks.images import SANDBOX, as_mesos
 from agent.core.tasks.nested import NestedSpec
 from agent.isolation.base import Preparation
+from agent.os_level import sandbox
 from agent.os_level.spawn import StartRequest
 from agent.os_level.users import User
 from agent.sharing.requester import NOBODY, Requester
 from mesos_py.errors import HostNotReady, InvalidValue
-from mesos_py.executor.environment import CA_FILE, ENDPOINT
 from mesos_py.model.images import has_image
 from mesos_py.telemetry import logs
 from mesos_py.telemetry.metrics import Metrics
@@ -73,12 +73,10 @@ class ImageRuntime:
         if os.geteuid():
             raise InvalidValue("image-providers", "docker", "needs an agent that runs as root")
         self._runc = _find("image-runtime", str(flags["image_runtime"]), "runc")
-        self._init = Path(_find("image-providers", INIT_PROGRAM, "tini"))
+        init = Path(_find("image-providers", INIT_PROGRAM, "tini"))
         self._work_dir = work_dir
         self._switch_user: bool = flags["switch_user"]
-        self._isolate_users = bool(flags["isolate_users"])
-        prefixes = [Path(each) for each in flags["image_host_paths"]]
-        self._binds = Binds(work_dir, prefixes, self._isolate_users)
+        self._builder = BundleBuilder(flags, work_dir, init)
         self._containers: dict[str, _Container] = {}
         self._removals = ThreadPoolExecutor(2, thread_name_prefix="bundles")
         self.store = ImageStore(flags, work_dir, metrics)
@@ -155,49 +153,12 @@ class ImageRuntime:
             user, extra = await isolate(replace(spec, container=info))
             container.bundle.create()
             container.namespace = await mounts.in_new_namespace(
-                lambda: self._build(container.bundle, spec, image, user, extra)
+                lambda: self._builder.build(container.bundle, spec, image, user, extra)
             )
             return user, extra
 
         container.preparing = asyncio.create_task(work())
         return container.preparing
-
-    def _build(
-        self, bundle: Bundle, spec: ContainerSpec, image: Image, user: User, extra: Preparation
-    ) -> None:
-        confined = self._isolate_users and self._switch_user and user.uid != 0
-        as_host_user = confined or bool(spec.command.user and self._switch_user)
-        rootfs.mount_root(bundle.path, image)
-        identity = image_user(bundle.path / oci.ROOTFS, "" if as_host_user else image.config.user)
-        identity = _identity(user) if as_host_user else identity
-        if identity.uid not in (0, user.uid):
-            # The image's own user reaches the sandbox through its group, and owns the volumes.
-            Path(self._work_dir, *spec.sandbox).chmod(0o770)
-            identity = identity._replace(groups=(*identity.groups, user.gid))
-            user = User(identity.uid, identity.gid, None)
-        process = oci.main_process(spec, image.config, identity, extra, confined=confined)
-        binds = self._agent_binds(bundle, spec) | self._binds.prepare(spec, user, process["cwd"])
-        mounted = mounts.mount_binds(bundle.path, binds)
-        cgroup_v2 = (mounts.CGROUPS / "cgroup.controllers").exists()
-        config = oci.configuration(spec, process, mounted, cgroup_v2=cgroup_v2)
-        bundle.write_config(config, image.digest, rootfs.stop_signal(image), image.source_digest)
-
-    def _agent_binds(self, bundle: Bundle, spec: ContainerSpec) -> dict[str, Bind]:
-        """Return the files that the agent provides, by target."""
-        hosts, resolver = Path("/etc/hosts"), Path("/etc/resolv.conf")
-        found = {str(each): each for each in (hosts, resolver) if each.exists()}
-        if spec.container is not None and spec.container.hostname:
-            own = found[str(hosts)] = bundle.path / "hosts"
-            known = hosts.read_bytes() if hosts.exists() else b""
-            own.write_bytes(known + f"\n127.0.1.1 {spec.container.hostname}\n".encode())
-        if ENDPOINT in spec.environment:
-            bundle.socket_dir.mkdir(0o711)
-            conventions.link_socket(spec.environment[ENDPOINT], bundle.socket_dir)
-            found[conventions.AGENT] = bundle.socket_dir
-        if CA_FILE in spec.environment:
-            found[conventions.CA] = Path(spec.environment[CA_FILE])
-        found[oci.INIT] = self._init
-        return {target: Bind("agent file", path, read_only=True) for target, path in found.items()}
 
     def run_request(self, request: StartRequest) -> StartRequest:
         """Turn the request for a prepared container's process into one that starts runc."""
@@ -229,9 +190,15 @@ class ImageRuntime:
         process = oci.exec_process(
             bundle.read_config()["process"],
             replace(command, environment=variables),
-            _identity(user) if user is not None and self._switch_user else None,
+            identity_of(user) if user is not None and self._switch_user else None,
             directory,
         )
+        if beneath and SANDBOX_GID in process["user"]["additionalGids"]:
+            with (
+                sandbox.open_root(self._work_dir) as root,
+                sandbox.closing(sandbox.create(root, request["sandbox"], *request["owner"])) as fd,
+            ):
+                open_to_group(fd)
         return self._runc_request(request, bundle.exec_command(request["id"], process))
 
     def _runc_request(self, given: StartRequest, argv: list[str]) -> StartRequest:
@@ -307,11 +274,6 @@ class ImageRuntime:
         self.store.release(container_id)
         self._removals.submit(container.close_namespace)
         self._removals.submit(container.bundle.remove)
-
-
-def _identity(user: User) -> oci.Identity:
-    groups = user.switch[2] if user.switch is not None else ()
-    return oci.Identity(user.uid, user.gid, tuple(groups), user.name)
 
 
 def _find(flag: str, program: str, package: str) -> str:

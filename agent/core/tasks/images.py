@@ -22,6 +22,7 @@ MAX_VOLUMES: Final = 256
 _DOCKER: Final = pb.ContainerInfo.DockerInfo
 _NETWORKS: Final = {_DOCKER.BRIDGE: "mesos-py", _DOCKER.NONE: "none"}
 _NEEDS_DOCKER: Final = "needs the Docker containerizer (--containerizers posix,docker)"
+_ULIMIT: Final = re.compile(r"([a-z]+)=(-1|[0-9]{1,19})(?::(-1|[0-9]{1,19}))?")
 _HOSTNAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,63}")
 
 
@@ -69,7 +70,7 @@ def as_mesos(given: pb.ContainerInfo) -> pb.ContainerInfo:
             if descriptor.name != "parameters":
                 text = f"must be DOCKER to use container.docker.{descriptor.name}"
                 raise InvalidValue("container.type", "MESOS", text)
-        return given
+        return _with_ulimits(given)
     info = pb.ContainerInfo()
     info.CopyFrom(given)
     info.type = pb.ContainerInfo.MESOS
@@ -78,7 +79,28 @@ def as_mesos(given: pb.ContainerInfo) -> pb.ContainerInfo:
     image.cached = not docker.force_pull_image
     del info.network_infos[:]
     info.network_infos.extend(_networks(given))
+    return _with_ulimits(info)
+
+
+def _with_ulimits(given: pb.ContainerInfo) -> pb.ContainerInfo:
+    """Add Docker's `ulimit` parameters to `rlimit_info`. For each limit, the last one wins."""
+    parsed = (_ulimit(e.value) for e in given.docker.parameters if e.key.lstrip("-") == "ulimit")
+    if not (limits := {each.type: each for each in parsed}):
+        return given
+    info = pb.ContainerInfo()
+    info.CopyFrom(given)
+    kept = [each for each in given.rlimit_info.rlimits if each.type not in limits]
+    info.rlimit_info.CopyFrom(pb.RLimitInfo(rlimits=[*kept, *limits.values()]))
     return info
+
+
+def _ulimit(value: str) -> pb.RLimitInfo.RLimit:
+    match, types = _ULIMIT.fullmatch(value), dict(pb.RLimitInfo.RLimit.Type.items())
+    if match is None or (kind := types.get(f"RLMT_{match[1].upper()}")) is None:
+        reason = "must be NAME=SOFT[:HARD] with a name such as memlock, and -1 for unlimited"
+        raise InvalidValue("container.docker.parameters.ulimit", value, reason)
+    soft, hard = int(match[2]) % 2**64, int(match[3] or match[2]) % 2**64
+    return pb.RLimitInfo.RLimit(type=kind, soft=soft, hard=hard)
 
 
 def _networks(given: pb.ContainerInfo) -> list[pb.NetworkInfo]:
@@ -136,6 +158,8 @@ def overrides_of(info: pb.ContainerInfo) -> Overrides:
                 if not name or not equals:
                     raise InvalidValue(where, value, "must be NAME=VALUE")
                 found.env[name] = text
+            case "ulimit":
+                pass  # see `as_mesos`
             case _:
                 raise InvalidValue(where, value, _NEEDS_DOCKER)
     return found

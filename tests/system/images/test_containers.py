@@ -4,6 +4,8 @@ import hashlib
 import os
 import random
 import stat
+import subprocess
+from pathlib import Path
 
 import pytest
 
@@ -73,6 +75,58 @@ def test_non_root_user_can_write_its_sandbox_and_read_its_secrets(host, user, im
     container = image_container(host.registry.push(f"user:{user}", config=config))
     script = "touch a ../b ../keys/c && cat ../keys/k"
     assert host.output(script, container, user=user, secret_files={"keys/k": "key"}) == "key"
+
+
+def test_tenant_has_a_name_and_a_home_in_the_task_and_in_exec(host):
+    files = {"etc/passwd": Path("/absent"), "home/app/.cache/": ""}
+    config = {"Env": ["PATH=/bin", "HOME=/home/app"], "WorkingDir": "/w", "Volumes": {"/v": {}}}
+    container = image_container(host.registry.push("home", files=files, config=config))
+    script = "touch ~/.cache/a ~/.ssh/b /w/c /v/d && echo $(id -un) ~; "
+    script += "grep Seccomp: /proc/self/status"
+    secrets = {"/home/app/.ssh/key": "key"}
+    task = host.launch(f"{script}; sleep 600", container, user="nobody", secret_files=secrets)
+    host.framework.status(task, TASK_RUNNING)
+    until(lambda: "Seccomp" in host.read(task))
+    ended = host.cluster.cli("exec", task, script)
+    host.framework.driver.kill_task(task)
+    assert host.read(task) == ended.out.decode() == "nobody /home/app\nSeccomp:\t2\n"
+
+
+def test_image_user_owns_its_uploads_without_the_root_group(host):
+    (project := host.cluster.directory / "project").mkdir()
+    (project / "settings").touch(0o600)
+    image = host.registry.push("numeric", config={"User": "1234:4321"})
+    script = "cat project/settings && touch project/out top && id -un && id -Gn"
+    ended = host.cluster.cli("run", "--image", image, "--upload", "project", script)
+    assert ended.out.split() == [b"user1234", b"group4321", b"mesos-sandbox"], ended
+
+
+def test_container_has_its_own_host_files_and_takes_docker_ulimits(host):
+    container = image_container(host.image, hostname="box", volumes=["volume:cache:/d"])
+    container.docker.parameters.add(key="ulimit", value="memlock=32768")
+    script = "echo '127.0.0.9 added-by-task' >> /etc/hosts && touch /d/f && "
+    script += "cat /etc/hostname /proc/interrupts && ulimit -l"
+    assert host.output(script, container) == "box\n32\n"
+    assert "added-by-task" not in Path("/etc/hosts").read_text()
+    assert (host.agent.work_dir / "named-volumes/cache/f").exists()
+
+
+def test_unlimited_memlock_is_granted_to_a_tenant_if_the_agent_can_raise_limits(host):
+    container = image_container(host.image)
+    container.rlimit_info.rlimits.add(type="RLMT_MEMLOCK")
+    if subprocess.run(["sh", "-c", "ulimit -l unlimited"], check=False).returncode:
+        assert "RLMT_MEMLOCK" in host.failure("true", container, user="nobody")
+    else:
+        assert host.output("ulimit -l", container, user="nobody") == "unlimited\n"
+
+
+def test_volume_below_dev_shares_devices_with_the_permissions_of_the_host(host):
+    for name, mode in (("uverbs0", 0o666), ("umad0", 0o600)):
+        os.mknod(host.shared / name, stat.S_IFCHR, os.makedev(1, 5))
+        (host.shared / name).chmod(mode)
+    container = image_container(host.image, volumes=[f"{host.shared}:/dev/infiniband"])
+    script = "for n in uverbs0 umad0; do head -c3 /dev/infiniband/$n | wc -c; done"
+    assert host.output(script, container, user="nobody") == "3\n0\n"
 
 
 def test_task_variables_do_not_reach_runc(host):

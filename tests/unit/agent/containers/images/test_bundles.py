@@ -9,10 +9,12 @@ import pytest
 
 from agent.containers import containerizers
 from agent.containers.images import oci
-from agent.containers.images.accounts import image_user
+from agent.containers.images.accounts import read_accounts
 from agent.containers.images.binds import Binds
 from agent.containers.images.bundle import Bundle
+from agent.containers.images.files import ImageFiles
 from agent.core.state.effects import ContainerSpec
+from agent.core.tasks.images import as_mesos
 from agent.isolation.base import NOTHING, Preparation
 from agent.os_level.users import User
 from mesos_py import docker_container, image_container
@@ -21,6 +23,10 @@ from mesos_py.v1 import types_pb2 as pb
 
 IMAGE = SimpleNamespace(entrypoint=("entry",), cmd=("default",), env={}, working_dir="")
 ME = User(os.geteuid(), os.getegid(), None)
+
+
+def image_user(rootfs, given):
+    return read_accounts(ImageFiles(rootfs)).resolve(given)
 
 
 def spec_of(container, **command):
@@ -64,6 +70,43 @@ def test_unlimited_rlimit_is_unsigned():
     extra = Preparation(rlimits=((resource.RLIMIT_NOFILE, 5, resource.RLIM_INFINITY),))
     limits = process_of(spec_of(image_container("i")), extra=extra)["rlimits"]
     assert limits == [{"type": "RLIMIT_NOFILE", "soft": 5, "hard": 2**64 - 1}]
+
+
+def test_docker_ulimit_replaces_the_same_rlimit():
+    container = docker_container("i", parameters=[("ulimit", "memlock=5:-1")])
+    container.rlimit_info.rlimits.add(type="RLMT_MEMLOCK", soft=1, hard=1)
+    assert [(e.soft, e.hard) for e in as_mesos(container).rlimit_info.rlimits] == [(5, 2**64 - 1)]
+
+
+@pytest.mark.parametrize("value", ["memlock", "other=1", "stack=-2", "stack=" + "9" * 20])
+def test_invalid_docker_ulimit_is_refused(value):
+    with pytest.raises(InvalidValue, match=f"ulimit.*{value}"):
+        as_mesos(docker_container("i", parameters=[("ulimit", value)]))
+
+
+@pytest.mark.parametrize(("workdir", "expected"), [("", "/"), ("/app", "/app")])
+def test_default_workdir_applies_only_if_the_image_has_none(workdir, expected):
+    spec = spec_of(image_container("i"))
+    spec.command_environment["MESOS_PY_DEFAULT_WORKDIR"] = "/"
+    image = SimpleNamespace(**vars(IMAGE) | {"working_dir": workdir})
+    assert process_of(spec, image)["cwd"] == expected
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [("volume:a:/d:ro", ("", "a")), ("a:/d", ("a", "")), ("volume:/d:ro", ("volume", ""))],
+)
+def test_only_the_volume_prefix_selects_a_named_volume(text, expected):
+    [volume] = image_container("i", volumes=[text]).volumes
+    assert (volume.host_path, volume.source.docker_volume.name) == expected
+
+
+def test_source_digest_is_read_back_from_the_bundle(tmp_path):
+    bundle = Bundle(str(tmp_path), "c", "runc")
+    assert bundle.source_digest() == ""
+    bundle.create()
+    bundle.write_config({}, "sha256:a", source_digest="sha256:b")
+    assert Bundle(str(tmp_path), "c", "runc").source_digest() == "sha256:b"
 
 
 @pytest.fixture

@@ -1,0 +1,134 @@
+"""Build the bundle of a container from its image, its task and the agent's flags."""
+
+from __future__ import annotations
+
+import os
+import re
+import resource
+from collections.abc import Mapping
+from dataclasses import replace
+from pathlib import Path
+from typing import Any, Final
+
+from agent.containers import conventions
+from agent.containers.images import accounts, mounts, oci, rootfs, seccomp, shared_devices
+from agent.containers.images.binds import Bind, Binds
+from agent.containers.images.bundle import Bundle
+from agent.containers.images.files import ImageFiles
+from agent.containers.images.store.manager import Image
+from agent.containers.users.accounts import Identity
+from agent.containers.users.handover import hand_over
+from agent.core.state.effects import ContainerSpec
+from agent.isolation.base import Preparation
+from agent.os_level import resolver
+from agent.os_level.users import User
+from mesos_py.errors import InvalidValue
+from mesos_py.executor.environment import CA_FILE, ENDPOINT
+
+_HOSTS: Final = Path("/etc/hosts")
+_CAP_SYS_RESOURCE: Final = 1 << 24
+
+
+class BundleBuilder:
+    """The settings that all of an agent's bundles share."""
+
+    def __init__(self, flags: Mapping[str, Any], work_dir: str, init: Path) -> None:
+        """Read the flags and the seccomp profile. Raises MesosPyError."""
+        self._work_dir = work_dir
+        self._init = init
+        self._switch_user: bool = flags["switch_user"]
+        self._isolate_users = bool(flags["isolate_users"])
+        prefixes = [Path(each) for each in flags["image_host_paths"]]
+        self._binds = Binds(work_dir, prefixes, self._isolate_users)
+        throttles = Path("/sys/devices/system/cpu").glob("cpu[0-9]*/thermal_throttle")
+        self._host = oci.Host(
+            cgroup_v2=(mounts.CGROUPS / "cgroup.controllers").exists(),
+            seccomp=seccomp.load(flags["image_seccomp_profile"]),
+            masked_paths=tuple(map(str, throttles)),
+        )
+
+    def build(
+        self, bundle: Bundle, spec: ContainerSpec, image: Image, user: User, extra: Preparation
+    ) -> None:
+        """Mount the container's files and write config.json. Call through `in_new_namespace`."""
+        _check_rlimits(extra)
+        confined = self._isolate_users and self._switch_user and user.uid != 0
+        as_host_user = confined or bool(spec.command.user and self._switch_user)
+        rootfs.mount_root(bundle.path, image)
+        files, settings = ImageFiles(bundle.path / oci.ROOTFS), image.config
+        listed = accounts.read_accounts(files)
+        identity = identity_of(user) if as_host_user else listed.resolve(settings.user)
+        groups = [*identity.groups, *spec.device_edits.groups]
+        if identity.uid not in (0, user.uid):
+            groups.append(hand_over(Path(self._work_dir, *spec.sandbox), identity))
+            # The image's own user also owns the volumes and secret files.
+            user = User(identity.uid, identity.gid, None)
+        identity, home = identity._replace(groups=tuple(groups)), "/"
+        if identity.uid:
+            home = accounts.add_account(files, listed, identity, settings.env.get("HOME", ""))
+            settings = replace(settings, env={**settings.env, "HOME": home})
+        process = oci.main_process(spec, settings, identity, extra, confined=confined)
+        binds = _write_network_files(files, spec, extra) | self._agent_binds(bundle, spec)
+        binds |= self._binds.prepare(spec, user, [process["cwd"], home, *settings.volumes])
+        in_home = [str(Path(each).parent) for each in binds if each.startswith(f"{home}/")]
+        accounts.make_directories(files, identity, [process["cwd"], *in_home])
+        accounts.make_volumes(files, identity, settings.volumes)
+        edits = spec.device_edits
+        for target, bind in list(binds.items()):
+            if nodes := shared_devices.nodes_of(target, bind, edits.denied):
+                edits = replace(edits, nodes=(*nodes, *edits.nodes))
+                del binds[target]
+        mounted = mounts.mount_binds(bundle.path, binds)
+        config = oci.configuration(replace(spec, device_edits=edits), process, mounted, self._host)
+        bundle.write_config(config, image.digest, rootfs.stop_signal(image), image.source_digest)
+
+    def _agent_binds(self, bundle: Bundle, spec: ContainerSpec) -> dict[str, Bind]:
+        """Return the files that the agent provides, by target."""
+        found = {oci.INIT: self._init}
+        if ENDPOINT in spec.environment:
+            bundle.socket_dir.mkdir(0o711)
+            conventions.link_socket(spec.environment[ENDPOINT], bundle.socket_dir)
+            found[conventions.AGENT] = bundle.socket_dir
+        if CA_FILE in spec.environment:
+            found[conventions.CA] = Path(spec.environment[CA_FILE])
+        return {target: Bind("agent file", path, read_only=True) for target, path in found.items()}
+
+
+def identity_of(user: User) -> Identity:
+    groups = user.switch[2] if user.switch is not None else ()
+    return Identity(user.uid, user.gid, tuple(groups), user.name)
+
+
+def _write_network_files(
+    files: ImageFiles, spec: ContainerSpec, extra: Preparation
+) -> dict[str, Bind]:
+    """Write the files for name resolution, and return any that must be mounted instead."""
+    hostname = spec.container.hostname if spec.container is not None else ""
+    hosts = _HOSTS.read_bytes() if _HOSTS.exists() else b"127.0.0.1 localhost\n"
+    hosts = hosts.removesuffix(b"\n") + b"\n"
+    files.write(str(_HOSTS), hosts + f"127.0.1.1 {hostname}\n".encode() if hostname else hosts)
+    files.write("/etc/hostname", os.fsencode(f"{hostname or os.uname().nodename}\n"))
+    if resolver.BRIDGE_VARIABLE in extra.environment and (found := resolver.find()):
+        files.write(resolver.DEFAULT, found[1])
+    elif (default := Path(resolver.DEFAULT)).exists():
+        return {resolver.DEFAULT: Bind("agent file", default, read_only=True)}
+    return {}
+
+
+def _check_rlimits(extra: Preparation) -> None:
+    """Refuse a limit that runc cannot set, because runc's error has only the limit's number."""
+    for number, _, hard in extra.rlimits:
+        ceiling = resource.getrlimit(number)[1] % 2**64
+        if hard % 2**64 > ceiling and not _can_raise_rlimits():
+            field = f"container.rlimit_info.{oci.RLIMITS[number].replace('RLIMIT', 'RLMT')}"
+            reason = f"this agent lacks CAP_SYS_RESOURCE and can grant at most {ceiling}"
+            raise InvalidValue(field, "unlimited" if hard < 0 else hard, reason)
+
+
+def _can_raise_rlimits() -> bool:
+    # In a user namespace, the capability has no effect on limits.
+    uid_map = Path("/proc/self/uid_map")
+    if uid_map.exists() and uid_map.read_text().split() != ["0", "0", str(2**32 - 1)]:
+        return False
+    [effective] = re.findall(r"CapEff:\s*(\w+)", Path("/proc/self/status").read_text())
+    return bool(int(effective, 16) & _CAP_SYS_RESOURCE)

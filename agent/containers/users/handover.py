@@ -1,0 +1,66 @@
+"""Open a sandbox to an image's own user, who is not the task's user on the host.
+
+The sandbox keeps its owner, because access control depends on the owner. An ACL entry for the
+image's UID would also admit the host account with that UID, so the entry names a reserved group.
+"""
+
+from __future__ import annotations
+
+import errno
+import grp
+import os
+import stat
+from pathlib import Path
+from typing import Final
+
+from agent.containers.users.accounts import Identity
+from agent.os_level import acls, sandbox
+
+# In a range from which neither useradd nor systemd allocates.
+SANDBOX_GID: Final = 65531
+
+
+def hand_over(path: Path, user: Identity) -> int:
+    """Give `user` the fetched files, and return the group that can write to the sandbox. Blocks."""
+    with sandbox.open_root(str(path)) as root:
+        owner = os.fstat(root).st_uid
+        pending: list[tuple[str, ...]] = [()]
+        while pending:
+            parts = pending.pop()
+            with sandbox.closing(sandbox.open_directory(root, parts)) as parent:
+                for name in os.listdir(parent):  # noqa: PTH208
+                    is_log = not parts and name in (sandbox.STDOUT, sandbox.STDERR)
+                    if not is_log and stat.S_ISDIR(_chown(parent, name, owner, user)):
+                        pending.append((*parts, name))
+        return open_to_group(root)
+
+
+def _chown(parent: int, name: str, owner: int, user: Identity) -> int:
+    """Give one of `owner`'s files or directories to `user`, and return the file's mode."""
+    with sandbox.closing(os.open(name, os.O_PATH | os.O_NOFOLLOW, dir_fd=parent)) as fd:
+        found = os.fstat(fd)
+        # A file of anyone else could be a hard link to a file outside the sandbox.
+        if found.st_uid == owner and not stat.S_ISLNK(found.st_mode):
+            os.chown(f"/proc/self/fd/{fd}", user.uid, user.gid)
+        return found.st_mode
+
+
+def open_to_group(directory: int) -> int:
+    """Let a group write to a sandbox, and return that group. Raises OSError."""
+    try:
+        acls.grant(directory, 0o7, gids=[SANDBOX_GID])
+    except OSError as error:
+        # The file system has no ACLs, or the agent's user namespace lacks the group.
+        if error.errno not in (errno.EOPNOTSUPP, errno.EINVAL):
+            raise
+        os.fchmod(directory, 0o770)
+        return os.fstat(directory).st_gid
+    return SANDBOX_GID
+
+
+def group_name(gid: int) -> str:
+    """Return the name of one of the host's groups, or "". Blocks."""
+    try:
+        return "mesos-sandbox" if gid == SANDBOX_GID else grp.getgrgid(gid).gr_name
+    except KeyError:
+        return ""
