@@ -1,7 +1,8 @@
-"""LRU cache of fetched files, shared by tasks with the same user and URI.
+"""Cache of fetched files, shared by tasks with the same user and URI.
 
-Concurrent requests wait for a single download. Entries in use are never evicted. The cache is
-cleared when the agent starts, and must be used from one event loop.
+Concurrent requests wait for a single download. Eviction takes the least recently used entry of the
+tenant that has most, and never an entry in use. The cache is cleared when the agent starts, and
+must be used from one event loop.
 """
 
 from __future__ import annotations
@@ -10,7 +11,7 @@ import asyncio
 import contextlib
 import os
 import shutil
-from collections import OrderedDict
+from collections import Counter, OrderedDict, deque
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import Final, Protocol, TypeAlias
@@ -41,9 +42,10 @@ Fill: TypeAlias = Callable[[int, Reservation], Awaitable[None]]
 
 
 class _Entry:
-    __slots__ = ("error", "name", "ready", "settled", "size", "stamp", "used_by")
+    __slots__ = ("error", "name", "ready", "settled", "size", "stamp", "tenant", "used_by")
 
-    def __init__(self, name: str) -> None:
+    def __init__(self, name: str, tenant: str) -> None:
+        self.tenant = tenant
         self.name = name
         # The reserved size, while the download is in progress.
         self.size = 0
@@ -101,7 +103,7 @@ class Cache:
     def __len__(self) -> int:
         return len(self._entries)
 
-    async def get(self, key: Key, fill: Fill) -> Lease:
+    async def get(self, key: Key, fill: Fill, tenant: str = "") -> Lease:
         """Lease a cached file, calling `fill` to download it on a miss.
 
         Raises `NotCacheable` or the download's error, which concurrent requests for the key share.
@@ -109,7 +111,7 @@ class Cache:
         while True:
             entry = self._entries.get(key)
             if entry is None:
-                return await self._fill(key, fill)
+                return await self._fill(key, fill, tenant)
             if not entry.ready:
                 await entry.settled.wait()
                 if entry.error is not None:
@@ -129,10 +131,15 @@ class Cache:
         if entry is not None and entry.ready:
             self._remove(key, entry)
 
-    async def _fill(self, key: Key, fill: Fill) -> Lease:
+    def free(self, size: int) -> None:
+        """Evict unused entries until `size` bytes are freed or none is left."""
+        for key in self._victims(size, self._by_tenant()):
+            self._remove(key, self._entries[key])
+
+    async def _fill(self, key: Key, fill: Fill, tenant: str) -> Lease:
         self.misses += 1
         self._names += 1
-        entry = self._entries[key] = _Entry(str(self._names))
+        entry = self._entries[key] = _Entry(str(self._names), tenant)
         path = self._directory / entry.name
         try:
             fd = os.open(path, os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
@@ -171,16 +178,47 @@ class Cache:
         return Lease(entry, fd, found=found)
 
     def _grow(self, entry: _Entry, size: int) -> None:
-        needed = self.used_bytes - entry.size + size - self.capacity_bytes
-        for key, other in list(self._entries.items()):
-            if needed <= 0:
-                break
-            if other.ready and not other.used_by:
-                needed -= other.size
-                self._remove(key, other)
-        if needed > 0:
-            raise NotCacheable("the cache is full of files that are in use")
+        if size > entry.size:
+            used, capacity = self._by_tenant(), self._usable_bytes()
+            used[entry.tenant] += size - entry.size
+            needed = used.total() - capacity
+            victims = self._victims(needed, used, entry.tenant, capacity // len(used))
+            if sum(self._entries[key].size for key in victims) < needed:
+                raise NotCacheable("the cache is full of files that are in use")
+            for key in victims:
+                self._remove(key, self._entries[key])
         entry.size = size
+
+    def _usable_bytes(self) -> int:
+        """Return the capacity, which shrinks on a full disk because no quota covers the cache."""
+        stored = sum(entry.size for entry in self._entries.values() if entry.ready)
+        return min(self.capacity_bytes, (shutil.disk_usage(self._directory).free + stored) // 2)
+
+    def _by_tenant(self) -> Counter[str]:
+        used: Counter[str] = Counter()
+        for entry in self._entries.values():
+            used[entry.tenant] += entry.size
+        return used
+
+    def _victims(
+        self, needed: int, used: Counter[str], requester: str = "", share: int = 0
+    ) -> list[Key]:
+        """Choose entries to evict. Only `requester` loses entries while it is within `share`."""
+        unused: dict[str, deque[Key]] = {tenant: deque() for tenant in used}
+        for key, entry in self._entries.items():
+            if entry.ready and not entry.used_by:
+                unused[entry.tenant].append(key)
+        victims: list[Key] = []
+        while needed > 0:
+            able = [x for x in used if unused[x] and (x == requester or used[x] > share)]
+            if not able:
+                break
+            tenant = max(able, key=used.__getitem__)
+            victims.append(unused[tenant].popleft())
+            size = self._entries[victims[-1]].size
+            used[tenant] -= size
+            needed -= size
+        return victims
 
     def _remove(self, key: Key, entry: _Entry) -> None:
         if self._entries.get(key) is entry:

@@ -14,20 +14,22 @@ import pwd
 import sys
 import tempfile
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from typing import IO, Final
 
 from agent.core.state.effects import ContainerSpec
-from agent.fetcher.cache import Cache, Key, Lease, NotCacheable, Reservation
+from agent.fetcher.cache import Cache, Fill, Key, Lease, NotCacheable, Reservation
 from agent.fetcher.job import FORMAT, Item, Job
+from agent.fetcher.turns import OutOfTime, Turns
 from agent.fetcher.uploads import UploadSource, download
 from agent.fetcher.uris import parse_item
 from agent.fetcher.watch import FetchFailed, JobMonitor
 from agent.os_level import sandbox
 from agent.os_level.users import User
 from agent.sharing.requester import NOBODY, Requester
+from agent.sharing.slots import FairSlots
 from mesos_py.base.human_units import format_size
 from mesos_py.config.types import duration_text
 from mesos_py.errors import InvalidValue, MesosPyError, Refused
@@ -39,7 +41,7 @@ from mesos_py.v1.transfer_pb2 import GetUploadRequest
 
 log = logs.get("agent.fetcher")
 
-# Maximum number of concurrent subprocesses.
+# The slots for each kind of work, which are divided among the tenants.
 MAX_CONCURRENT: Final = 8
 # Agent variables that the subprocess needs: proxies, certificates, locale and Hadoop.
 _INHERITED_ENV: Final = (
@@ -72,7 +74,10 @@ class Fetcher:
         self._limits = limits
         self.cache = Cache(Path(work_dir, "fetcher", "cache"), limits.cache_bytes)
         self._running: dict[str, asyncio.Task[None]] = {}
-        self._slots = asyncio.Semaphore(MAX_CONCURRENT)
+        # Separate queues, so that uploads and cache hits never wait for a slow server.
+        self._uri_slots = FairSlots(MAX_CONCURRENT)
+        self._upload_slots = FairSlots(MAX_CONCURRENT)
+        self._unpack_slots = FairSlots(MAX_CONCURRENT)
         self._outcomes = metrics.counter(
             "fetches_total", "Fetches for tasks, by outcome", ("outcome",)
         )
@@ -100,7 +105,7 @@ class Fetcher:
         `done` is also called, with None, after `stop`. It is not called after `close`.
         """
         container_id = spec.container_id
-        task = asyncio.get_running_loop().create_task(self.run(spec, find_user))
+        task = asyncio.get_running_loop().create_task(self.run(spec, find_user, requester))
         self._running[container_id] = task
 
         def ended(task: asyncio.Task[None]) -> None:
@@ -125,16 +130,20 @@ class Fetcher:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
 
-    async def run(self, spec: ContainerSpec, find_user: Callable[[str], User]) -> None:
+    async def run(
+        self, spec: ContainerSpec, find_user: Callable[[str], User], requester: Requester = NOBODY
+    ) -> None:
         """Fetch all of the command's URIs into its sandbox. Cancel the coroutine to abort.
 
         Raises Refused with the redacted URI and the cause, or any error from `find_user`.
         """
         outcome = "failed"
+        requester = replace(requester, tenant=effective_user(requester.tenant or spec.user))
+        turns = Turns(requester, self._limits.timeout_s)
         try:
             user = await asyncio.to_thread(find_user, spec.user)
-            with self._open_destination(spec, user) as destination:
-                await self._fetch_with_timeout(spec, user, destination)
+            with self._open_destination(spec, user, turns) as destination:
+                await self._fetch_or_refuse(spec, user, destination)
             outcome = "fetched"
         except asyncio.CancelledError:
             outcome = "stopped"
@@ -147,25 +156,25 @@ class Fetcher:
             self._outcomes.labels(outcome).inc()
 
     @contextlib.contextmanager
-    def _open_destination(self, spec: ContainerSpec, user: User) -> Iterator[_Destination]:
+    def _open_destination(
+        self, spec: ContainerSpec, user: User, turns: Turns
+    ) -> Iterator[_Destination]:
         with contextlib.ExitStack() as stack:
             root = stack.enter_context(sandbox.open_root(self._work_dir))
             made = sandbox.create(root, spec.sandbox, user.uid, user.gid)
             directory = stack.enter_context(sandbox.closing(made))
             opened = sandbox.open_output(directory, sandbox.STDERR, user.uid, user.gid)
             stderr = stack.enter_context(sandbox.closing(opened))
-            yield _Destination(directory, stderr, spec)
+            yield _Destination(directory, stderr, spec, turns)
 
-    async def _fetch_with_timeout(
+    async def _fetch_or_refuse(
         self, spec: ContainerSpec, user: User, destination: _Destination
     ) -> None:
-        current: list[str] = []
         try:
-            async with asyncio.timeout(self._limits.timeout_s):
-                await self._fetch_all(spec, user, destination, current)
-        except TimeoutError:
-            limit = duration_text(self._limits.timeout_s)
-            raise self._refusal(destination, current[-1], f"timed out after {limit}") from None
+            await self._fetch_all(spec, user, destination)
+        except OutOfTime:
+            reason = f"timed out after {duration_text(self._limits.timeout_s)}"
+            raise self._refusal(destination, destination.turns.shown, reason) from None
         except FetchFailed as failure:
             raise self._refusal(destination, failure.item["shown"], failure.reason) from None
         except InvalidValue as error:
@@ -180,15 +189,11 @@ class Fetcher:
             destination.make_stdout()
         return Refused(text, uri=uri, why=reason)
 
-    async def _fetch_all(
-        self, spec: ContainerSpec, user: User, destination: _Destination, current: list[str]
-    ) -> None:
+    async def _fetch_all(self, spec: ContainerSpec, user: User, destination: _Destination) -> None:
         home = self._limits.frameworks_home
-        current.append("its URIs")
         items = [parse_item(uri, home) for uri in spec.command.uris]
         with contextlib.ExitStack() as stack:
             for item, uri in zip(items, spec.command.uris, strict=True):
-                current.append(item["shown"])
                 if item.get("upload"):
                     item["source"] = await self._open_upload(stack, item, destination)
                 elif uri.cache and self.cache.capacity_bytes:
@@ -199,12 +204,24 @@ class Fetcher:
             job = _job(items, user, self._limits.max_bytes)
             job["sandbox"] = destination.directory
             try:
-                await self._run_job(job, user, destination, None, current)
+                await self._run_job(job, user, destination, None)
             except FetchFailed as failure:
                 if failure.item["source"] is not None and failure.kind in ("checksum", "refused"):
                     owner = destination.user if failure.item.get("upload") else user.uid
                     self.cache.discard(_key(owner, failure.item))
                 raise
+
+    async def _from_cache(self, owner: int | str, item: Item, fill: Fill, turns: Turns) -> Lease:
+        """Lease the item, sharing the download of any other task that needs it."""
+        turns.working_on(item)
+        while True:
+            try:
+                return await self.cache.get(_key(owner, item), fill, turns.tenant)
+            except OutOfTime as error:
+                # The task that was downloading may have had less time left than this one.
+                if error.turns is turns or error.spent_s >= turns.left_s:
+                    raise
+                turns.left_s -= error.spent_s
 
     async def _open_upload(
         self, stack: contextlib.ExitStack, item: Item, destination: _Destination
@@ -212,7 +229,7 @@ class Fetcher:
         """Return a descriptor of an upload's archive, from the cache if it fits there."""
         fill = partial(self._download, item, destination)
         try:
-            lease = await self.cache.get(_key(destination.user, item), fill)
+            lease = await self._from_cache(destination.user, item, fill, destination.turns)
         except NotCacheable as error:
             log.info("fetch without cache", container=destination.container_id, why=str(error))
             file = stack.enter_context(tempfile.TemporaryFile(dir=self._work_dir))  # noqa: SIM115
@@ -236,7 +253,8 @@ class Fetcher:
         digest = item["uri"].removeprefix(UPLOAD_PREFIX)
         request = GetUploadRequest(user=destination.user, digest=digest)
         try:
-            await download(self._uploads, request, fd, self._limits.stall_timeout_s, announced)
+            async with destination.turns.take(self._upload_slots, item):
+                await download(self._uploads, request, fd, self._limits.stall_timeout_s, announced)
         except MesosPyError as error:
             raise FetchFailed(item, "source", error.message) from None
         log.info(
@@ -251,7 +269,7 @@ class Fetcher:
             job = _job([item], user, limit)
             job["sink"] = fd
             try:
-                await self._run_job(job, user, destination, reservation, [])
+                await self._run_job(job, user, destination, reservation)
             except FetchFailed as failure:
                 # A direct fetch would fail in the same way.
                 if failure.kind in ("source", "checksum"):
@@ -259,7 +277,7 @@ class Fetcher:
                 raise NotCacheable(failure.reason) from None
 
         try:
-            lease = await self.cache.get(_key(user.uid, item), fill)
+            lease = await self._from_cache(user.uid, item, fill, destination.turns)
         except NotCacheable as error:
             destination.report(f"{item['shown']} is fetched without the cache: {error}")
             log.info("fetch without cache", container=destination.container_id, why=str(error))
@@ -274,15 +292,16 @@ class Fetcher:
         user: User,
         destination: _Destination,
         reservation: Reservation | None,
-        current: list[str],
     ) -> None:
-        """Run a job in a subprocess. Raises `FetchFailed` or `NotCacheable`."""
-        async with self._slots:
+        """Run a job in a subprocess. Raises `FetchFailed`, `NotCacheable` or `OutOfTime`."""
+        remote = [item for item in job["items"] if item["source"] is None]
+        slots, turns = self._uri_slots if remote else self._unpack_slots, destination.turns
+        async with turns.take(slots, (remote or job["items"])[0]):
             with tempfile.TemporaryFile() as errors:
                 process = await _spawn(job, user, errors)
                 try:
                     now_s = asyncio.get_running_loop().time()
-                    watch = JobMonitor(job, destination, reservation, current, now_s)
+                    watch = JobMonitor(job, destination, reservation, turns.working_on, now_s)
                     await self._read_messages(process, job, watch)
                 finally:
                     # After EOF it is exiting, and `kill` could reap it before asyncio does.
@@ -318,7 +337,8 @@ class Fetcher:
 class _Destination:
     """The sandbox being fetched into, with its stderr for progress messages."""
 
-    def __init__(self, directory: int, stderr: int, spec: ContainerSpec) -> None:
+    def __init__(self, directory: int, stderr: int, spec: ContainerSpec, turns: Turns) -> None:
+        self.turns = turns
         self.directory = directory
         self.container_id = spec.container_id
         self.user = effective_user(spec.user)

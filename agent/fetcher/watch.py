@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Final, Protocol
 
 from agent.fetcher.cache import Reservation
@@ -41,13 +42,13 @@ class JobMonitor:
         job: Job,
         sink: ProgressSink,
         reservation: Reservation | None,
-        current: list[str],
+        on_start: Callable[[Item], None],
         now_s: float,
     ) -> None:
         self._items = job["items"]
         self._sink = sink
         self._reservation = reservation
-        self._current = current
+        self._on_start = on_start
         self._last: Message | None = None
         self._began_s = self._reported_s = now_s
         self.item = self._items[0]
@@ -59,7 +60,7 @@ class JobMonitor:
         shown = self.item["shown"]
         if message["what"] == "start":
             self._began_s = now_s
-            self._current.append(shown)
+            self._on_start(self.item)
         elif message["what"] == "bytes":
             if self._reservation is not None:
                 self._reservation.grow(max(message["bytes"], message.get("total", 0)))

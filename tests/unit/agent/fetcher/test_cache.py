@@ -178,3 +178,27 @@ async def test_clearing_the_fetcher_cache_removes_files_of_an_earlier_run(cache,
     again.clear()
     assert not files(again)
     assert not len(again)
+
+
+async def is_hit(cache: Cache, tenant: str, name: str, size: int) -> bool:
+    lease = await cache.get(key(name, tenant), Filler(size), tenant)
+    lease.release()
+    return lease.found
+
+
+async def test_fetcher_cache_evicts_from_the_tenant_that_uses_most(cache):
+    await is_hit(cache, "bob", "oldest", 10)
+    for number in range(10):
+        await is_hit(cache, "alice", str(number), 30)
+    await is_hit(cache, "bob", "second", 20)
+    assert await is_hit(cache, "bob", "oldest", 10)
+    assert await is_hit(cache, "alice", "9", 30)
+    cache.free(1)
+    assert cache.used_bytes == 60
+
+
+async def test_large_download_bypasses_the_cache_rather_than_evict_a_modest_tenant(cache):
+    await is_hit(cache, "bob", "small", 10)
+    with pytest.raises(NotCacheable):
+        await is_hit(cache, "alice", "large", 95)
+    assert await is_hit(cache, "bob", "small", 10)

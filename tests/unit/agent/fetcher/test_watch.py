@@ -48,7 +48,9 @@ class World:
         self.place = Place()
         self.current: list[str] = []
         job = Job(items=[item("a"), item("b")], user=None, sandbox=3, sink=None, max_bytes=1)
-        self.watch = JobMonitor(job, self.place, room, self.current, 0.0)
+        self.watch = JobMonitor(
+            job, self.place, room, lambda started: self.current.append(started["shown"]), 0.0
+        )
 
     def on_message(self, at_s: float, **word: object) -> bool:
         made: Message = {"item": 0, **word}  # type: ignore[typeddict-item]

@@ -1,0 +1,62 @@
+"""The time that one fetch spends queueing for slots and working in them."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import AsyncIterator
+
+from agent.fetcher.job import Item
+from agent.sharing.requester import Requester
+from agent.sharing.slots import FairSlots
+
+
+class OutOfTime(Exception):
+    """The fetch of `turns` timed out in a step that took `spent_s`."""
+
+    def __init__(self, turns: Turns, spent_s: float) -> None:
+        super().__init__()
+        self.turns = turns
+        self.spent_s = spent_s
+
+
+class Turns:
+    """The steps of one fetch. They share a timeout, which does not run while a step is queued.
+
+    Attributes:
+        shown: The redacted URI that the fetch is working on.
+        left_s: What remains of the timeout.
+    """
+
+    def __init__(self, requester: Requester, timeout_s: float) -> None:
+        self.tenant = requester.tenant
+        self.shown = "its URIs"
+        self.left_s = timeout_s
+        self._report_wait = requester.report_wait
+        self._reported = ""
+
+    def working_on(self, item: Item) -> None:
+        """Tell the requester which item the launch is waiting for."""
+        self.shown = item["shown"]
+        self._report(f"{'downloading' if item['source'] is None else 'unpacking'} {self.shown}")
+
+    @contextlib.asynccontextmanager
+    async def take(self, slots: FairSlots, item: Item) -> AsyncIterator[None]:
+        """Hold a slot for a step that begins with `item`. Raises OutOfTime."""
+        loop = asyncio.get_running_loop()
+        queued = f"waiting for a free fetcher for {item['shown']}"
+        async with slots.hold(self.tenant, lambda: self._report(queued)):
+            self.working_on(item)
+            began_s = loop.time()
+            try:
+                async with asyncio.timeout(self.left_s):
+                    yield
+            except TimeoutError:
+                raise OutOfTime(self, self.left_s) from None
+            finally:
+                self.left_s -= loop.time() - began_s
+
+    def _report(self, text: str) -> None:
+        if text != self._reported:
+            self._reported = text
+            self._report_wait(text)
