@@ -5,11 +5,12 @@ They are not checkpointed, so only active and unacknowledged tasks survive a res
 
 from __future__ import annotations
 
-from collections import Counter, OrderedDict
+from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Final
 
+from agent.core.state.fair_order import FairOrder
 from agent.core.state.records import Executor, State, Task
 from mesos_py.v1 import types_pb2 as pb
 
@@ -74,7 +75,8 @@ class CompletedExecutors:
         """Keep at most `limit` tasks and executors. An executor is evicted with all its tasks."""
         self._limit = limit
         # Container id -> executor and its task count when it was added.
-        self._executors: OrderedDict[str, tuple[Executor, int]] = OrderedDict()
+        self._executors: dict[str, tuple[Executor, int]] = {}
+        self._order: FairOrder[str] = FairOrder()
         self._tasks = 0
 
     def __iter__(self) -> Iterator[Executor]:
@@ -89,11 +91,12 @@ class CompletedExecutors:
         return None if found is None else found[0]
 
     def add(self, executor: Executor) -> None:
-        """Add or refresh an executor as the newest entry, evicting the oldest ones if needed."""
+        """Add or refresh an executor. If the list is full, evict from the user who has most."""
         _, counted = self._executors.pop(executor.container_id, (executor, 0))
         tasks = len(executor.completed)
         self._executors[executor.container_id] = (executor, tasks)
+        self._order.add(executor.container_id, executor.user, max(tasks, 1))
         self._tasks += tasks - counted
         while self._tasks > self._limit or len(self._executors) > self._limit:
-            _, (_, counted) = self._executors.popitem(last=False)
+            _, counted = self._executors.pop(self._order.pop())
             self._tasks -= counted
