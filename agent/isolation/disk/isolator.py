@@ -6,9 +6,11 @@ can exceed its quota between checks.
 
 from __future__ import annotations
 
+import contextlib
 import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Final
 
 from agent.isolation.base import (
@@ -21,10 +23,10 @@ from agent.isolation.base import (
     Recovered,
     Usage,
 )
+from agent.isolation.disk.footprint import Footprints
 from agent.isolation.disk.periodic import PeriodicWorkers
 from agent.isolation.disk.poll_interval import next_check_s
-from agent.isolation.disk.walk import DiskUsage, Stopped, measure_tree
-from agent.os_level import sandbox
+from agent.isolation.disk.walk import Stopped
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import MILLI
 from mesos_py.telemetry import logs
@@ -33,6 +35,7 @@ from mesos_py.v1 import types_pb2 as pb
 log = logs.get("agent.isolation.disk")
 
 MB: Final = 1024 * 1024
+# For each tenant, so that a huge tree delays only the checks of its owner.
 THREADS: Final = 2
 # Check early, to catch data that was fetched or written at start-up.
 FIRST_CHECK_S: Final = 1.0
@@ -45,6 +48,8 @@ class _DiskState:
     # Path components under the work directory.
     sandbox: tuple[str, ...]
     limit: int | None
+    poller: PeriodicWorkers
+    pid: int = 0
     exceeded: Callable[[Limitation], None] | None = None
     used: int | None = None
     checked_s: float = 0.0
@@ -56,6 +61,9 @@ class DiskIsolator(Isolator):
     """Measures each sandbox every `--container-disk-watch-interval`.
 
     Quotas are only reported unless `--enforce-container-disk-quota` is set.
+
+    Attributes:
+        volume_bytes: Returns the size of a container's persistent volumes, on any thread.
     """
 
     def __init__(self, facts: AgentFacts) -> None:
@@ -64,7 +72,12 @@ class DiskIsolator(Isolator):
         self._enforce: bool = facts.flags.get("enforce_container_disk_quota", False)
         self._default: int = facts.flags.get("container_disk_default_quota_bytes", 0)
         self._states: dict[str, _DiskState] = {}
-        self._poller = PeriodicWorkers(self._check, "disk-usage", THREADS)
+        self._pollers: dict[int, PeriodicWorkers] = {}
+        self._footprints = Footprints(facts.work_dir)
+        self.volume_bytes: Callable[[str], int] = lambda _: 0
+
+    def _poller(self, uid: int) -> PeriodicWorkers:
+        return self._pollers.setdefault(uid, PeriodicWorkers(self._check, "disk-usage", THREADS))
 
     def _limit(self, resources: Resources) -> int | None:
         return limit_of(resources) or self._default or None
@@ -77,21 +90,30 @@ class DiskIsolator(Isolator):
                 *("executors", each.executor_id),
                 *("runs", each.container_id),
             )
-            self._states[each.container_id] = _DiskState(path, self._limit(each.resources))
+            uid = 0
+            with contextlib.suppress(OSError):
+                uid = Path(self.facts.work_dir, *path).lstat().st_uid
+            self._states[each.container_id] = _DiskState(
+                path, self._limit(each.resources), self._poller(uid), each.pid
+            )
 
     def prepare(self, container: Container) -> Preparation:
         path = container.sandbox.removeprefix(self.facts.work_dir).strip("/")
         self._states[container.container_id] = _DiskState(
-            tuple(path.split("/")), self._limit(container.resources)
+            tuple(path.split("/")), self._limit(container.resources), self._poller(container.uid)
         )
         return NOTHING
+
+    def isolate(self, container_id: str, pid: int) -> None:
+        if (state := self._states.get(container_id)) is not None:
+            state.pid = pid
 
     def update(self, container_id: str, resources: Resources) -> None:
         state = self._states.get(container_id)
         if state is not None:
             state.limit = self._limit(resources)
             if state.exceeded is not None:
-                self._poller.add(container_id, min(FIRST_CHECK_S, self._interval_s))
+                state.poller.add(container_id, min(FIRST_CHECK_S, self._interval_s))
 
     def usage(self, container_id: str) -> Usage:
         state = self._states.get(container_id)
@@ -104,13 +126,13 @@ class DiskIsolator(Isolator):
         state = self._states.get(container_id)
         if state is not None:
             state.exceeded = exceeded
-            self._poller.add(container_id, min(FIRST_CHECK_S, self._interval_s))
+            state.poller.add(container_id, min(FIRST_CHECK_S, self._interval_s))
 
     def cleanup(self, container_id: str) -> None:
         state = self._states.pop(container_id, None)
         if state is not None:
             state.gone = True
-        self._poller.remove(container_id)
+            state.poller.remove(container_id)
 
     # --- Worker threads --------------------------------------------------------------------------
 
@@ -121,7 +143,9 @@ class DiskIsolator(Isolator):
             return None
         began_s = time.monotonic()
         try:
-            found = self._measure(state)
+            found = self._footprints.measure(
+                state.sandbox, state.pid, self.volume_bytes(container_id), lambda: state.gone
+            )
         except Stopped:
             return None
         except OSError as error:
@@ -144,24 +168,6 @@ class DiskIsolator(Isolator):
             self._report(state, found.bytes, limit)
             return None
         return next_check_s(self._interval_s, now_s - began_s, found.bytes, limit, growth)
-
-    def _measure(self, state: _DiskState) -> DiskUsage:
-        """Measure the sandbox and, for an image, the writable layer."""
-        found = self._measure_directory(state, state.sandbox)
-        try:
-            layer = self._measure_directory(
-                state, (sandbox.BUNDLES, state.sandbox[-1], sandbox.UPPER)
-            )
-        except FileNotFoundError:
-            return found
-        return DiskUsage(found.bytes + layer.bytes, found.skipped + layer.skipped)
-
-    def _measure_directory(self, state: _DiskState, parts: tuple[str, ...]) -> DiskUsage:
-        with (
-            sandbox.open_root(self.facts.work_dir) as root,
-            sandbox.closing(sandbox.open_directory(root, parts)) as top,
-        ):
-            return measure_tree(top, lambda: state.gone)
 
     def _report(self, state: _DiskState, used: int, limit: int) -> None:
         exceeded, state.exceeded = state.exceeded, None

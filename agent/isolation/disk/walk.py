@@ -14,7 +14,7 @@ from typing import Final
 
 _DIRECTORY: Final = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC | os.O_NONBLOCK
 # The unit of st_blocks, regardless of the filesystem's block size.
-_BLOCK: Final = 512
+BLOCK: Final = 512
 # Number of ancestors kept open. Others are reopened through "..".
 MAX_OPEN: Final = 32
 
@@ -25,18 +25,22 @@ class DiskUsage:
 
     bytes: int
     skipped: int
+    inodes: int
 
 
 class Stopped(Exception):
     """The walk was cancelled."""
 
 
-def measure_tree(root: int, stopped: Callable[[], bool] = lambda: False) -> DiskUsage:
+def measure_tree(
+    root: int, stopped: Callable[[], bool] = lambda: False, counted: set[int] | None = None
+) -> DiskUsage:
     """Return the disk usage of the open directory `root`, counting hard links once.
 
+    The inodes in `counted` are left out, and those with several links are added to the set.
     Raises Stopped once `stopped` returns True, and OSError if `root` is unreadable.
     """
-    return _Walk(root, stopped).run()
+    return _Walk(root, stopped, set() if counted is None else counted).run()
 
 
 @dataclass(slots=True)
@@ -51,7 +55,7 @@ class _Level:
 
 
 class _Walk:
-    def __init__(self, root: int, stopped: Callable[[], bool]) -> None:
+    def __init__(self, root: int, stopped: Callable[[], bool], counted: set[int]) -> None:
         self._root = root
         self._stopped = stopped
         found = os.fstat(root)
@@ -59,8 +63,8 @@ class _Walk:
         self._inode = found.st_ino
         self._blocks = found.st_blocks
         self._skipped = 0
-        # Hard-linked inodes that were already counted.
-        self._linked: set[int] = set()
+        self._inodes = 1
+        self._counted = counted
         self._path: list[_Level] = []
 
     def run(self) -> DiskUsage:
@@ -76,7 +80,7 @@ class _Walk:
         finally:
             for level in self._path:
                 _close(level)
-        return DiskUsage(self._blocks * _BLOCK, self._skipped)
+        return DiskUsage(self._blocks * BLOCK, self._skipped, self._inodes)
 
     def _enter(self, parent: _Level) -> None:
         if self._stopped():
@@ -138,10 +142,11 @@ class _Walk:
                     continue  # a mount point
                 if stat.S_ISDIR(found.st_mode):
                     level.names.append(entry.name)
-                elif found.st_nlink > 1 and found.st_blocks:
-                    if found.st_ino in self._linked:
-                        continue
-                    self._linked.add(found.st_ino)
+                elif found.st_ino in self._counted:
+                    continue
+                elif found.st_nlink > 1:
+                    self._counted.add(found.st_ino)
+                self._inodes += 1
                 self._blocks += found.st_blocks
 
 

@@ -1,6 +1,7 @@
 """The disk isolator on real directories: usage, quota enforcement and cleanup."""
 
 import threading
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -153,3 +154,24 @@ def test_default_quota_applies_only_without_a_disk_resource(tmp_path):
     assert disk.usage("c1") == {"disk_limit_bytes": MB}
     disk.update("c1", Resources.of(disk=5))
     assert disk.usage("c1") == {"disk_limit_bytes": 5 * MB}
+
+
+def test_slow_measurements_do_not_delay_the_quota_check_of_another_tenant(tmp_path, monkeypatch):
+    disk, recorder = isolator(tmp_path, enforce_container_disk_quota=True), LimitationRecorder()
+    measure = disk._footprints.measure
+
+    def slow_for_the_greedy(parts, *rest):
+        if parts[-1] != "modest":
+            recorder.event.wait()
+        return measure(parts, *rest)
+
+    monkeypatch.setattr(disk._footprints, "measure", slow_for_the_greedy)
+    uids = {"huge1": 1, "huge2": 1, "huge3": 1, "modest": 2}
+    for name, uid in uids.items():
+        one = replace(container(tmp_path, Resources.of(disk=0.01), name), uid=uid)
+        Path(one.sandbox, "data").write_bytes(b"x" * 100 * KB)
+        disk.prepare(one)
+        disk.watch(name, recorder)
+    assert recorder.event.wait(LIMIT_S)
+    for name in uids:
+        disk.cleanup(name)

@@ -1,0 +1,64 @@
+"""Measure everything that a container stores on the work directory's file system."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+from collections.abc import Callable
+from pathlib import Path
+
+from agent.core.tasks.images import SANDBOX
+from agent.isolation.disk.members import Members
+from agent.isolation.disk.unlinked import Ownership, unlinked_files
+from agent.isolation.disk.walk import DiskUsage, measure_tree
+from agent.os_level import sandbox, temp_dirs
+from agent.volumes.store import VOLUMES
+
+
+class Footprints:
+    """Measures the containers of one work directory. Thread-safe."""
+
+    def __init__(self, work_dir: str) -> None:
+        self._work_dir = os.path.realpath(work_dir)
+        self._members = Members()
+
+    def measure(
+        self,
+        parts: tuple[str, ...],
+        pid: int,
+        volume_bytes: int = 0,
+        stopped: Callable[[], bool] = lambda: False,
+    ) -> DiskUsage:
+        """Measure the sandbox `parts`, with its TMPDIR, writable layer and unlinked files.
+
+        `pid` is the main process, or 0 before the start. The first `volume_bytes` of unlinked files
+        are free, because a database may hold them in a persistent volume that it was allocated.
+        Raises Stopped, or OSError if the sandbox cannot be read.
+        """
+        temporary = temp_dirs.parts_of(parts[-1])
+        layer = (sandbox.BUNDLES, parts[-1], sandbox.UPPER)
+        unlinked: dict[int, int] = {}
+        if pid:
+            top = Path(self._work_dir, *parts).lstat()
+            paths = ("/".join((self._work_dir, *x, "")) for x in (parts, temporary, (VOLUMES,)))
+            has_overlay = Path(self._work_dir, *layer).exists()
+            own = Ownership(top.st_dev, top.st_uid, (*paths, f"{SANDBOX}/"), has_overlay)
+            # Unlinked files come first, so that a file that is deleted meanwhile counts once.
+            unlinked = unlinked_files(self._members.of(parts[-1], pid, top.st_uid), own)
+        counted = set(unlinked)
+        found = [DiskUsage(max(0, sum(unlinked.values()) - volume_bytes), 0, len(unlinked))]
+        with sandbox.open_root(self._work_dir) as root:
+
+            def add(tree: tuple[str, ...]) -> None:
+                with sandbox.closing(sandbox.open_directory(root, tree)) as fd:
+                    found.append(measure_tree(fd, stopped, counted))
+
+            add(parts)
+            for optional in (temporary, layer):
+                with contextlib.suppress(FileNotFoundError, PermissionError):
+                    add(optional)
+        return DiskUsage(
+            sum(each.bytes for each in found),
+            sum(each.skipped for each in found),
+            sum(each.inodes for each in found),
+        )

@@ -1,0 +1,62 @@
+"""Find the processes of containers, with one scan of the host for all of them."""
+
+from __future__ import annotations
+
+import contextlib
+import re
+import time
+from collections import defaultdict
+from pathlib import Path
+from typing import Final
+
+import psutil
+
+from agent.isolation.disk.poll_interval import IDLE_RATIO
+from agent.os_level.processes import marked_container, read_file, stat_fields
+
+_MIN_REUSE_S: Final = 0.5
+
+
+class _Scan:
+    def __init__(self) -> None:
+        began_s = time.thread_time()
+        # A pid -> its children and the members of its session.
+        self.followers: dict[int, list[int]] = defaultdict(list)
+        # (uid, a name in the process's environment or cgroup path) -> pids.
+        self.named: dict[tuple[int, str], list[int]] = defaultdict(list)
+        for pid in psutil.pids():
+            with contextlib.suppress(OSError, IndexError):  # it has exited
+                self._add(pid)
+        reuse_s = max(_MIN_REUSE_S, (time.thread_time() - began_s) * IDLE_RATIO)
+        self.expires_s = time.monotonic() + reuse_s
+
+    def _add(self, pid: int) -> None:
+        fields = stat_fields(pid)
+        for leader in {int(fields[1]), int(fields[3])}:
+            self.followers[leader].append(pid)
+        uid = Path(f"/proc/{pid}").stat().st_uid
+        groups = re.findall(r"/([^/\n]+)", read_file(f"/proc/{pid}/cgroup").decode("latin-1"))
+        # The ID of a probe or nested container starts with that of its container.
+        for name in {marked_container(pid).partition(".")[0], *groups}:
+            self.named[uid, name].append(pid)
+
+
+class Members:
+    """A recent view of the host's processes. Thread-safe."""
+
+    def __init__(self) -> None:
+        self._scan: _Scan | None = None
+
+    def of(self, container_id: str, leader: int, uid: int) -> set[int]:
+        """Return the pids of the container that `uid` owns and whose main process is `leader`."""
+        scan = self._scan
+        if scan is None or time.monotonic() > scan.expires_s:
+            scan = self._scan = _Scan()
+        # A process of another user could claim any container's ID.
+        pending = [leader, *scan.named.get((uid, container_id), ())]
+        found: set[int] = set()
+        while pending:
+            if (pid := pending.pop()) not in found:
+                found.add(pid)
+                pending += scan.followers.get(pid, ())
+        return found
