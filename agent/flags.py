@@ -240,7 +240,8 @@ class AgentFlags(
         False,
         kind=flags.boolean,
         group="Isolation",
-        help="Kill containers that use more than their allocated disk space",
+        help="Kill containers that exceed their disk quota and, when the disk is nearly full, "
+        "those of the user who is furthest above its allocation",
     )
     container_disk_default_quota_bytes: int = flag(
         0,

@@ -26,6 +26,8 @@ from agent.core.state.agent_state import Settings
 from agent.core.state.journal import Kind
 from agent.isolation import base as isolation
 from agent.os_level.processes import become_subreaper
+from agent.sandboxes.deletions import Deletions
+from agent.sandboxes.temporary import TempDirs
 from agent.volumes.secrets import SecretStore
 from mesos_py.base.atomic_files import DirectoryLock
 from mesos_py.base.clock import SystemClock
@@ -73,10 +75,19 @@ async def clean_up(
             Bundle(str(work_dir), container_id, flags.get("image_runtime", "runc")).remove()
         remove_results(str(work_dir))
         SecretStore(str(work_dir)).remove_all_but(())
+        _remove_temp_dirs(str(work_dir))
         _forget(work_dir, keep_reserved)
         log.info("cleaned up", agent=agent_id, containers_ended=ended)
     finally:
         lock.release()
+
+
+def _remove_temp_dirs(work_dir: str) -> None:
+    temporary, deletions = TempDirs(work_dir), Deletions(work_dir)
+    for parts in temporary.recover(()):
+        deletions.remove_temporary(parts)
+    deletions.wait(None)
+    temporary.close(in_use=False)
 
 
 def _forget(work_dir: Path, keep_reserved: bool) -> None:

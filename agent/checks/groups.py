@@ -21,6 +21,7 @@ from agent.core.tasks.nested import NestedSpec
 from agent.default_executor import description
 from agent.isolation.base import Preparation
 from agent.isolation.runner import IsolatorRunner
+from agent.os_level import temp_dirs
 from agent.os_level.spawn import StartRequest
 from agent.os_level.users import User, Users
 from mesos_py.errors import MesosPyError, Unavailable
@@ -143,7 +144,9 @@ class GroupProbes:
         extra = await self._host.isolator_runner.join(container_id, executor.pid or 0)
         where = (*executor.sandbox, *description.sandbox_of(task.info))
         template = _template(container_id, where, user, extra)
-        template["env"] = self._environment(executor, task, extra.environment)
+        temporary = temp_dirs.parts_of(container_id, task.key[1])
+        template["env"] = temp_dirs.variables(self._s.settings.work_dir, temporary, user)
+        template["env"] |= self._environment(executor, task, extra.environment)
         return template
 
     async def _user(self, name: str, timeout_s: float) -> User:

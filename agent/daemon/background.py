@@ -50,7 +50,6 @@ def monitor_health(
     def changed() -> None:
         parts.link.report_health(health.problems)
         parts.core.on_health(health.reason)
-        parts.sandboxes.set_urgent(health.disk.is_short)
 
     checks = ProcessChecks(parts.launcher, base.work_dir).by_name(flags.health_script)
     if parts.docker is not None:

@@ -4,14 +4,18 @@ from __future__ import annotations
 
 import asyncio
 import dataclasses
+from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
 from agent.checkpoint import clones
 from agent.containers.launcher import Launcher
+from agent.core.state.records import Executor
 from agent.daemon.foundation import Foundation
 from agent.daemon.shutdown import Shutdown
 from agent.isolation import base as isolation
+from agent.isolation.disk.isolator import DiskIsolator
 from agent.isolation.runner import IsolatorRunner
+from agent.sandboxes.evictions import describe
 from mesos_py.base.atomic_files import write_atomically
 from mesos_py.errors import InvalidValue, MesosPyError, Refused
 
@@ -30,6 +34,7 @@ class Registration:
         announced: Set once the agent has registered since it started.
         launcher: The launcher of processes, once start-up has created it.
         docker: The launcher of Docker containers, if the agent has one.
+        containers: The live containers, once start-up has restored them.
     """
 
     def __init__(self, base: Foundation, port: int, shutdown: Shutdown) -> None:
@@ -37,6 +42,7 @@ class Registration:
         self.announced = asyncio.Event()
         self.launcher: Launcher | None = None
         self.docker: DockerLauncher | None = None
+        self.containers: Mapping[str, Executor] = {}
         self._base = base
         self._port = port
         self._shutdown = shutdown
@@ -75,7 +81,15 @@ class Registration:
         facts = isolation.AgentFacts(
             self.agent_id, str(base.work_dir), base.resources.plain, dataclasses.asdict(base.flags)
         )
-        return [factory(facts) for factory in isolation.resolve(base.flags.isolation)]
+        isolators = [factory(facts) for factory in isolation.resolve(base.flags.isolation)]
+        for each in isolators:
+            if isinstance(each, DiskIsolator):
+                each.volume_bytes = self._volume_bytes
+        return isolators
+
+    def _volume_bytes(self, container_id: str) -> int:
+        executor = self.containers.get(container_id)
+        return 0 if executor is None else describe(executor).volume_bytes
 
     def remove_port_file(self) -> None:
         """Remove the port file, unless it is another run's."""

@@ -43,6 +43,7 @@ from agent.fetcher.fetcher import Fetcher
 from agent.fetcher.uploads import from_leader
 from agent.flags import AgentFlags
 from agent.ids import RandomIds
+from agent.isolation.base import Limitation
 from agent.isolation.runner import IsolatorRunner
 from agent.os_level.users import Users
 from agent.sandboxes.manager import SandboxManager
@@ -97,7 +98,7 @@ async def wire(
 
     core_settings = settings.core_settings(base, info, executor_server.endpoint, http.port)
     core, recovered, volumes = _restore_core(base, core_settings, info)
-    registration.agent_id = recovered.agent_id
+    registration.agent_id, registration.containers = recovered.agent_id, core.state.containers
     sandbox_files.user_of = core.user_of
     shell = shutdown.shell = Shell(
         core, SystemClock(), metrics, base.checkpoint, registration, sandboxes, base.health
@@ -134,7 +135,7 @@ async def wire(
         # A recovering agent has other tasks to manage, so it starts even without dockerd.
         await docker.start(docker_saved, required=not recovered.agent_id)
     await launcher.start(others)
-    sandboxes.start(core.state.containers)
+    _start_sandboxes(base, sandboxes, shell, fetcher)
     await executor_server.start(ExecutorService(executors, base.logins.executors))
     if launcher.images is not None:
         launcher.images.link_sockets(executor_server.endpoint)
@@ -161,7 +162,8 @@ async def wire(
 def _sandboxes(
     stack: contextlib.AsyncExitStack, base: Foundation, registration: Registration
 ) -> tuple[SandboxManager, SandboxFiles]:
-    manager = SandboxManager(base.work_dir, base.flags.sandbox_limits(), base.metrics)
+    limits = base.flags.sandbox_limits(evict=base.flags.enforce_container_disk_quota)
+    manager = SandboxManager(base.work_dir, limits, base.metrics)
     stack.push_async_callback(manager.close)
     files = SandboxFiles(
         str(base.work_dir),
@@ -173,6 +175,17 @@ def _sandboxes(
     )
     manager.on_ended = files.ended
     return manager, files
+
+
+def _start_sandboxes(
+    base: Foundation, sandboxes: SandboxManager, shell: Shell, fetcher: Fetcher
+) -> None:
+    def evict(container_id: str, why: Limitation) -> None:
+        shell.container_limited(container_id, why)
+        shell.flush_container_events()
+
+    sandboxes.watch_space(base.health.disk.shortage, fetcher.cache.free, evict)
+    sandboxes.start(shell.core.state.containers)
 
 
 async def _serve_http(

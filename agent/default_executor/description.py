@@ -10,6 +10,7 @@ from agent.core.resources.sandbox_paths import Link
 from agent.core.state.records import TASKS
 from agent.core.tasks import environment
 from agent.core.tasks.launch import argv_of
+from agent.os_level import temp_dirs
 from agent.os_level.users import LOGIN_VARIABLES
 from mesos_py.executor.environment import TOKEN
 from mesos_py.v1 import types_pb2 as pb
@@ -57,7 +58,8 @@ def environment_of(
     """Build a task's environment from the executor's (`inherited`). Raises InvalidValue."""
     dropped = _EXECUTOR_ONLY | environment.port_variables(executor.resources).keys()
     # A task can run as another user than its executor.
-    dropped |= {*LOGIN_VARIABLES} - environment.command_variables(executor.command).keys()
+    personal = {*LOGIN_VARIABLES, temp_dirs.VARIABLE}
+    dropped |= personal - environment.command_variables(executor.command).keys()
     base = {name: value for name, value in inherited.items() if name not in dropped}
     directory = "/".join((inherited["MESOS_SANDBOX"], *sandbox_of(task)))
     own = {

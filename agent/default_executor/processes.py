@@ -13,6 +13,7 @@ from agent.core.state.records import Exit
 from agent.core.state.volume_mounts import mounts_in
 from agent.default_executor import description
 from agent.default_executor.fetching import TaskFetcher
+from agent.default_executor.temporary import MemberTempDirs
 from agent.default_executor.traversal import allow_traversal
 from agent.os_level import sandbox, volume_links
 from agent.os_level.processes import (
@@ -49,6 +50,7 @@ class TaskProcesses:
         self._directory = directory
         self._volumes = VolumeLinks(work_dir)
         self._secrets = SecretStore(work_dir)
+        self._temp_dirs = MemberTempDirs(work_dir, Path(directory).name)
         # Users other than the sandbox's owner that tasks have run as.
         self._guests: set[int] = set()
         self._fetcher = fetcher
@@ -110,7 +112,7 @@ class TaskProcesses:
                 id=task_id,
                 exe=executable,
                 argv=argv,
-                env=user.environment(environment()),
+                env=user.environment(self._temp_dirs.create(task_id, user) | environment()),
                 sandbox=list(description.sandbox_of(task)),
                 owner=(user.uid, user.gid),
                 user=user.switch,
@@ -129,6 +131,7 @@ class TaskProcesses:
 
     def _abort(self, task_id: str, message: str) -> None:
         self._secrets.remove(self._secrets_owner(task_id))
+        self._temp_dirs.remove(task_id)
         self._failed(task_id, message)
 
     def _secrets_owner(self, task_id: str) -> tuple[str, ...]:
@@ -194,6 +197,7 @@ class TaskProcesses:
             self._stops.end(task_id)
             unknown = "" if status is not None else "the process was reaped elsewhere"
             self._secrets.remove(self._secrets_owner(task_id))
+            self._temp_dirs.remove(task_id)
             self._ended(task_id, Exit(status, unknown))
         if self._processes.needs_rescan:
             asyncio.get_running_loop().call_later(IDENTIFY_RETRY_S, self._reap)

@@ -7,6 +7,7 @@ ping replies, and the master marks the agent unreachable.
 from __future__ import annotations
 
 import contextlib
+import math
 import os
 import tempfile
 from pathlib import Path
@@ -63,6 +64,17 @@ class Disk:
             "inodes": inodes if self._short_of_inodes else "",
         }
 
+    def shortage(self) -> tuple[int, int]:
+        """Return the bytes and inodes that must be freed for the checks to pass. Thread-safe."""
+        try:
+            found = os.statvfs(self._work_dir)
+        except OSError:
+            return 0, 0
+        return (
+            _lacking(found.f_bavail * found.f_frsize, self._min_bytes, self._short_of_bytes),
+            _lacking(found.f_favail, self._min_inodes, self._short_of_inodes),
+        )
+
     def check_writable(self, agent_id: str) -> str:
         """Write a file where sandboxes are created. Return the problem, or ""."""
         parent = self._work_dir
@@ -106,6 +118,12 @@ def _minimum(name: str, given: int | None, default: int, total: int) -> int:
         reason = f"is too high for the work directory's file system, which has {total} in total"
         raise HostNotReady(f"health-min-free-{name}", given, reason)
     return given
+
+
+def _lacking(free: int, minimum: int, was_below: bool) -> int:
+    if not _is_below(free, minimum, was_below):
+        return 0
+    return math.ceil(minimum * _RECOVERY_FACTOR) - free
 
 
 def _is_below(free: int, minimum: int, was_below: bool) -> bool:

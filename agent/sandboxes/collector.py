@@ -1,5 +1,7 @@
 """Garbage collection of sandboxes, with a maximum age that shrinks as the disk fills.
 
+`agent.sandboxes.pressure` decides whose sandboxes go first.
+
 Sandboxes are discovered by scanning, so no state is lost in a restart. Liveness is checked again
 just before each removal, which is safe because container ids are never reused.
 """
@@ -10,33 +12,37 @@ import asyncio
 import contextlib
 import math
 import os
-import stat
 import time
-from collections.abc import Callable, Iterator
+from collections import defaultdict, deque
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Final
 
 from agent.os_level import sandbox
 from agent.os_level.tree_removal import Trash, mounted_beneath
+from agent.sandboxes.census import Census, Measured, Running
+from agent.sandboxes.deletions import TRASH, Deletions
+from agent.sandboxes.inventory import BYTES, INODES, SandboxInfo, Size, inspect, move_to_trash, scan
+from agent.sandboxes.pressure import Holding, Ledger
 from agent.sandboxes.removals import Removal, Removals
 from mesos_py.telemetry import logs
 from mesos_py.telemetry.metrics import Metrics
 
 log = logs.get("agent.sandboxes")
 
-# Sandbox subdirectory for data that others read after the task has ended.
-PUBLISHED: Final = "published"
-TRASH: Final = "trash"
-# Interval at which container exit times are written to sandbox mtimes.
-TOUCH_INTERVAL_S: Final = 5.0
-# Tasks can set any mtime, so ignore ones that are this far in the future.
-_CLOCK_SLACK_S: Final = 3600.0
+# Interval at which free space is checked, and exit times are written to sandbox mtimes.
+TICK_S: Final = 1.0
+# Time for clients to read the last output, even on a full disk.
+GRACE_S: Final = 5.0
+# How long a sweep waits for one tenant's measurements or deletions before it goes on without them.
+PATIENCE_S: Final = 2.0
+# Minimum ratio of the pause between sweeps to the CPU time of a sweep.
+_IDLE_RATIO: Final = 5
 # Interval between full scans. In between, only newly exited containers are added.
 RESCAN_S: Final = 3600.0
 # Time for NTP to correct the clock after a boot. A date in the future makes every sandbox look old.
 CLOCK_SETTLE_S: Final = 900.0
-_MAX_PROBLEMS_LOGGED: Final = 5
 
 
 @dataclass(frozen=True)
@@ -47,18 +53,23 @@ class Limits:
     headroom: float = 0.1
     interval_s: float = 60.0
     rescan_s: float = RESCAN_S
+    # The fraction of the disk in which each tenant's newest sandboxes are spared.
+    allowance: float = 0.01
+    # Whether containers above their allocation are killed when the disk is nearly full.
+    evict: bool = False
 
 
-class SandboxInfo(NamedTuple):
-    """A sandbox on disk: its path, last activity time and whether it has published data."""
+@dataclass(frozen=True)
+class Host:
+    """What the collector needs from the rest of the agent."""
 
-    parts: tuple[str, ...]
-    idle_since_wall_s: float
-    published: bool
-
-    @property
-    def container_id(self) -> str:
-        return self.parts[-1]
+    # Returns what the agent lacks to take new tasks.
+    shortage: Callable[[], Size] = Size
+    # Frees up to that many bytes of cached downloads. Called on the event loop.
+    shrink_cache: Callable[[int], None] = lambda _: None
+    running: Callable[[], Iterable[Running]] = tuple
+    # Kills a container for lack of BYTES or INODES.
+    evict: Callable[[Measured, int], None] = lambda *_: None
 
 
 def age_limit_s(limits: Limits, usage: float) -> float:
@@ -71,9 +82,15 @@ def disk_usage(path: str) -> float:
 
     As in Mesos, root's reserve counts as free.
     """
+    return max(_space(path)[1])
+
+
+def _space(path: str) -> tuple[Size, list[float]]:
+    """Return a file system's capacity, and the used fractions of its BYTES and INODES."""
     found = os.statvfs(path)
     counts = (found.f_blocks, found.f_bfree), (found.f_files, found.f_ffree)
-    return max((total - free) / total if total else 0.0 for total, free in counts)
+    used = [(total - free) / total if total else 0.0 for total, free in counts]
+    return Size(max(1, found.f_blocks * found.f_frsize), max(1, found.f_files)), used
 
 
 class Collector:
@@ -97,11 +114,21 @@ class Collector:
         self._is_live = is_live
         self._removals = removals
         self._usage = usage
-        # Set while the agent lacks space for new tasks, which counts as a full disk.
+        self.host = Host()
+        self.deletions = Deletions(work_dir)
+        # Set while the agent lacks space for new tasks.
         self.urgent = False
-        self._ended: list[tuple[str, ...]] = []
-        # Known sandboxes -> time of last activity.
-        self._idle: dict[tuple[str, ...], float] = {}
+        # Limits each wait for a tenant's background work, if set.
+        self.patience_s: float | None = None
+        self._census = Census(work_dir)
+        # Whether the last sweep lacked some sizes.
+        self._unfinished = False
+        self._cpu_s = 0.0
+        # Sandboxes that this sweep failed to remove.
+        self._stuck: set[str] = set()
+        self._evicted: set[str] = set()
+        self._ended: deque[tuple[str, ...]] = deque()
+        self._known: dict[tuple[str, ...], SandboxInfo] = {}
         self._scanned_wall_s: float | None = None
         self._removed = metrics.counter("sandboxes_removed_total", "Sandboxes removed")
         self._failed = metrics.counter("sandbox_removals_failed_total", "Failed sandbox removals")
@@ -120,82 +147,236 @@ class Collector:
 
     async def run(self) -> None:
         """Collect sandboxes periodically until cancelled."""
+        self.patience_s = PATIENCE_S
         started_s = next_s = time.monotonic()
         while True:
-            await asyncio.to_thread(self._touch_exited)
-            if self.urgent or time.monotonic() >= next_s:
-                try:
+            self._cpu_s = 0.0
+            if self._ended:
+                await asyncio.to_thread(self._touch_exited)
+            try:
+                self._check_space()
+                if self.urgent or self._unfinished or time.monotonic() >= next_s:
+                    next_s = time.monotonic() + self._limits.interval_s
                     await asyncio.to_thread(self.sweep, time.time(), time.monotonic() - started_s)
-                except Exception as error:
-                    # Keep collecting after a failed sweep.
-                    log.exception("sandbox garbage collection failed", error=error)
-                next_s = time.monotonic() + self._limits.interval_s
-            await asyncio.sleep(min(TOUCH_INTERVAL_S, self._limits.interval_s))
+            except Exception as error:
+                # Keep collecting after a failed sweep.
+                log.exception("sandbox garbage collection failed", error=error)
+            pause_s = min(max(TICK_S, self._cpu_s * _IDLE_RATIO), GRACE_S)
+            await asyncio.sleep(min(pause_s, self._limits.interval_s))
+
+    def _check_space(self) -> None:
+        shortage = self.host.shortage()
+        if any(shortage) and not self.urgent:
+            self._census.expire()
+        self.urgent = any(shortage)
+        if shortage.bytes:
+            self.host.shrink_cache(shortage.bytes)
 
     def sweep(self, now_wall_s: float, running_s: float = math.inf) -> int:
-        """Remove expired sandboxes and return their count.
+        """Remove the sandboxes that have expired or must make room, and return their count.
 
         `running_s` is the time since the agent started. Raises OSError only if the work directory
         itself is unusable.
         """
-        usage = self._usage(self._work_dir)
-        oldest_s = now_wall_s - age_limit_s(self._limits, usage)
+        began_s, self._unfinished = time.thread_time(), False
+        max_age_s = running_s if running_s < CLOCK_SETTLE_S and not self.urgent else math.inf
+        self._stuck.clear()
+        self.deletions.empty_leftovers()
+        self._rescan(now_wall_s)
+        # What is too old for an empty disk goes without being measured.
+        removed = self._remove(self._older(now_wall_s, max_age_s, 0.0), now_wall_s)
+        removed += self._remove_aged(now_wall_s, max_age_s)
         if self.urgent:
-            # Leave clients a moment to read the last output.
-            oldest_s = now_wall_s - min(TOUCH_INTERVAL_S, self._limits.interval_s)
-        elif running_s < min(CLOCK_SETTLE_S, age_limit_s(self._limits, usage)):
-            oldest_s = -math.inf
-        with sandbox.open_root(self._work_dir) as root:
-            trash = Trash(root, TRASH)
-            try:
-                due = self._due(root, now_wall_s, oldest_s)
-                removed = self._remove(root, trash, [x for x in due if not x.published], now_wall_s)
-                self._report(trash.empty())
-                # Published data gets the full gc_delay, unless the disk is still too full.
-                disk_full = self._usage(self._work_dir) > 1.0 - self._limits.headroom
-                cutoff_s = now_wall_s - self._limits.gc_delay_s
-                last = [
-                    each
-                    for each in due
-                    if each.published and (disk_full or each.idle_since_wall_s <= cutoff_s)
-                ]
-                removed += self._remove(root, trash, last, now_wall_s)
-                self._report(trash.empty())
-            finally:
-                trash.close()
+            removed += sum(self._relieve(kind, now_wall_s) for kind in (BYTES, INODES))
         if removed:
-            log.info("sandboxes removed", count=removed, disk_usage=round(usage, 3))
+            log.info(
+                "sandboxes removed", count=removed, disk_usage=round(disk_usage(self._work_dir), 3)
+            )
+        self._cpu_s = time.thread_time() - began_s
         return removed
 
-    def _due(self, root: int, now_wall_s: float, oldest_s: float) -> list[SandboxInfo]:
-        """Return the expired sandboxes, oldest first."""
+    def _rescan(self, now_wall_s: float) -> None:
         scanned_s = self._scanned_wall_s
-        if scanned_s is None or not 0 <= now_wall_s - scanned_s < self._limits.rescan_s:
-            self._idle = {each.parts: each.idle_since_wall_s for each in _scan(root, now_wall_s)}
-            self._scanned_wall_s = now_wall_s
-        due: list[SandboxInfo] = []
-        for parts, since_s in list(self._idle.items()):
-            if since_s > oldest_s or self._is_live(parts[-1]):
-                continue
-            try:
-                found = _inspect(root, parts, now_wall_s)
-            except OSError:
-                del self._idle[parts]  # removed externally
-                continue
-            # It may have been modified since the scan.
-            self._idle[parts] = found.idle_since_wall_s
-            if found.idle_since_wall_s <= oldest_s:
-                due.append(found)
-        return sorted(due, key=lambda each: each.idle_since_wall_s)
+        if scanned_s is not None and 0 <= now_wall_s - scanned_s < self._limits.rescan_s:
+            return
+        with sandbox.open_root(self._work_dir) as root:
+            found = {each.parts: each for each in scan(root, now_wall_s)}
+        for parts, old in self._known.items():
+            if parts in found and found[parts].idle_since_wall_s == old.idle_since_wall_s:
+                found[parts] = old  # keeps its size
+        self._known, self._scanned_wall_s = found, now_wall_s
 
-    def _remove(self, root: int, trash: Trash, due: list[SandboxInfo], now_wall_s: float) -> int:
-        if not due:
+    def _completed(self) -> list[SandboxInfo]:
+        return [
+            each
+            for each in self._known.values()
+            if not self._is_live(each.container_id) and each.container_id not in self._stuck
+        ]
+
+    def _limit_s(self, usage: float, published: bool) -> float:
+        # Published data gets the full delay while the disk has its headroom.
+        if published and usage <= 1.0 - self._limits.headroom:
+            return self._limits.gc_delay_s
+        return age_limit_s(self._limits, usage)
+
+    def _older(self, now_wall_s: float, max_age_s: float, usage: float) -> list[SandboxInfo]:
+        """Return the completed sandboxes that exceed the age limit for `usage`."""
+        return [
+            each
+            for each in self._completed()
+            if min(now_wall_s - each.idle_since_wall_s, max_age_s)
+            >= self._limit_s(usage, each.published)
+        ]
+
+    def _remove_aged(self, now_wall_s: float, max_age_s: float) -> int:
+        """Apply the age limit that shrinks as the disk fills."""
+        deleting, usage = self.deletions.pending(), self._usage(self._work_dir)
+        if not self._older(now_wall_s, max_age_s, usage):
             return 0
+        capacity, used = _space(self._work_dir)
+        kind = used.index(max(used))
+        usage -= sum(size[kind] for size in deleting if size) / capacity[kind]
+        # Measuring the running containers is costly, and needless if every old sandbox is spared.
+        ledger, _ = self._ledger(kind, usage, deleting, (), now_wall_s)
+        if not any(x.age_s >= self._limit_s(usage, x.published) for x in ledger.surplus):
+            return 0
+        ledger, _ = self._ledger(kind, usage, deleting, self.host.running(), now_wall_s)
+        # Files that vanished during the measurement must not be blamed on the remaining tenants.
+        usage -= max(0.0, used[kind] - _space(self._work_dir)[1][kind])
+
+        def limit_s(usage: float, published: bool) -> float:
+            found_s = self._limit_s(usage, published)
+            return found_s if found_s <= max_age_s else math.inf
+
+        due = [self._known[each.parts] for each in ledger.aged(usage, limit_s)]
+        removed = self._remove([each for each in due if not each.published], now_wall_s)
+        if self._usage(self._work_dir) > 1.0 - self._limits.headroom:
+            removed += self._remove([each for each in due if each.published], now_wall_s)
+        return removed
+
+    def _relieve(self, kind: int, now_wall_s: float) -> int:
+        """Free the BYTES or INODES that the agent lacks to take new tasks."""
+        deleting = self.deletions.pending()
+        freeing = sum(size[kind] for size in deleting if size)
+        if self.host.shortage()[kind] <= freeing:
+            return 0
+        capacity, used = _space(self._work_dir)
+        ledger, running = self._ledger(kind, used[kind], deleting, self.host.running(), now_wall_s)
+        needed = (self.host.shortage()[kind] - freeing) / capacity[kind]
+        if needed <= 0:
+            return 0
+        # The margin keeps running tasks from using up the room before the next health check.
+        relief = ledger.relieve(needed, needed, may_evict=self._limits.evict)
+        for victim in relief.evict:
+            self._evicted.add(victim.parts[-1])
+            self.host.evict(running[victim.parts], kind)
+        return self._remove([self._known[each.parts] for each in relief.remove], now_wall_s)
+
+    def _ledger(
+        self,
+        kind: int,
+        usage: float,
+        deleting: Sequence[Size | None],
+        live: Iterable[Running],
+        now_wall_s: float,
+    ) -> tuple[Ledger, dict[tuple[str, ...], Measured]]:
+        """Measure what each tenant stores. Also return the running containers, by sandbox."""
+        capacity, _ = _space(self._work_dir)
+        measured, is_complete = self._census.running(live, self.patience_s)
+        # A container that has ended meanwhile counts as completed.
+        self._touch_exited()
+        sandboxes = self._completed()
+        ended = {each.parts for each in sandboxes}
+        running = {x.container.parts: x for x in measured if x.container.parts not in ended}
+        self._census.completed(sandboxes, self.patience_s)
+        completed = [
+            Holding(
+                x.parts,
+                x.uid,
+                x.size[kind] / capacity[kind],
+                max(0.0, now_wall_s - x.idle_since_wall_s),
+                x.published,
+            )
+            for x in sandboxes
+            if x.size is not None
+        ]
+        excess, explained = [], sum(each.size for each in completed)
+        for parts, each in running.items():
+            # An allocation of a tenth of the bytes also covers a tenth of the inodes.
+            size, allocated = (
+                each.size[kind] / capacity[kind],
+                each.container.allocated_bytes / capacity.bytes,
+            )
+            excess.append(Holding(parts, each.uid, max(0.0, size - allocated)))
+            explained += size
+        unknown = 0.0
+        if (
+            not is_complete
+            or len(completed) < len(sandboxes)
+            or None in deleting
+            or self._is_freeing_unmeasured()
+        ):
+            unknown, self._unfinished = max(0.0, usage - explained), True
+        return Ledger(completed, excess, self._limits.allowance, unknown), running
+
+    def _is_freeing_unmeasured(self) -> bool:
+        """Return whether space that no measurement sees is about to be freed.
+
+        That is the case for the unlinked files of a container that is being killed, and for the
+        TMPDIR and the writable layer of one that has just ended.
+        """
+        self._evicted = set(filter(self._is_live, self._evicted))
+        if self._evicted or None in self.deletions.pending():
+            return True
+        names = {each.name for each in Path(self._work_dir, sandbox.BUNDLES).glob("*")}
+        recent_s = time.time() - self._limits.interval_s
+        return bool(names) and any(
+            each.container_id in names and each.idle_since_wall_s > recent_s
+            for each in self._completed()
+        )
+
+    def _remove(self, due: list[SandboxInfo], now_wall_s: float) -> int:
+        grace_s = min(GRACE_S, self._limits.interval_s) if self.urgent else 0.0
+        by_tenant: dict[int, list[SandboxInfo]] = defaultdict(list)
+        for each in due:
+            if now_wall_s - each.idle_since_wall_s >= grace_s:
+                by_tenant[each.uid].append(each)
+        removed = 0
+        with sandbox.open_root(self._work_dir) as root:
+            for uid, own in by_tenant.items():
+                trash, size = Trash(root, TRASH), None
+                try:
+                    taken = self._take(root, trash, own, now_wall_s)
+                    removed += len(taken)
+                    if len(sizes := [each.size for each in taken if each.size]) == len(taken):
+                        size = Size(sum(x.bytes for x in sizes), sum(x.inodes for x in sizes))
+                finally:
+                    self.deletions.empty(uid, trash, size)
+        self.deletions.wait(self.patience_s)
+        return removed
+
+    def _is_unchanged(self, root: int, each: SandboxInfo, now_wall_s: float) -> bool:
+        """Look at a sandbox again, because it may have been written to or removed externally."""
+        try:
+            found = inspect(root, each.parts, now_wall_s)
+        except OSError:
+            del self._known[each.parts]
+            return False
+        if found.idle_since_wall_s > each.idle_since_wall_s:
+            self._known[each.parts] = found
+            # On a disk without headroom, any age is too old.
+            return self._usage(self._work_dir) >= 1.0 - self._limits.headroom
+        return True
+
+    def _take(
+        self, root: int, trash: Trash, due: list[SandboxInfo], now_wall_s: float
+    ) -> list[SandboxInfo]:
+        """Move sandboxes to the trash, and return the ones that were moved."""
         mounts = mounted_beneath(Path(self._work_dir))
         base = os.path.realpath(self._work_dir)
-        removed = 0
+        taken = []
         for each in due:
-            if self._is_live(each.container_id):
+            if self._is_live(each.container_id) or not self._is_unchanged(root, each, now_wall_s):
                 continue
             path = "/".join((base, *each.parts))
             if any(mount == path or mount.startswith(path + "/") for mount in mounts):
@@ -205,18 +386,20 @@ class Collector:
             # Record it first, so that a concurrent reader learns why it is missing.
             self._removals.expect(removal)
             try:
-                _move_to_trash(root, trash, each)
+                move_to_trash(root, trash, each)
             except OSError as error:
                 self._removals.cancel_expected(removal)
                 self._skip(each, error.strerror or str(error))
                 continue
-            removed += 1
-            self._idle.pop(each.parts, None)
+            taken.append(each)
+            del self._known[each.parts]
             self._removed.inc()
             self._remember(removal)
-        return removed
+        return taken
 
     def _skip(self, each: SandboxInfo, reason: str) -> None:
+        self._stuck.add(each.container_id)
+        each.size = Size()  # later sweeps must not count on its space
         self._failed.inc()
         log.warning("sandbox cannot be removed", container=each.container_id, why=reason)
 
@@ -227,82 +410,17 @@ class Collector:
             where = removal.container_id
             log.warning("failed to record sandbox removal", error=error, container=where)
 
-    def _report(self, problems: list[OSError]) -> None:
-        for error in problems[:_MAX_PROBLEMS_LOGGED]:
-            log.warning("failed to remove sandbox file", error=error, in_all=len(problems))
-
     def _touch_exited(self) -> None:
         """Touch the sandboxes of exited containers, so that the exit time survives a restart."""
-        ended, self._ended = self._ended, []
-        if not ended:
-            return
         with contextlib.suppress(OSError), sandbox.open_root(self._work_dir) as root:
-            for parts in ended:
+            while self._ended:
+                parts = self._ended.popleft()
                 with (
                     contextlib.suppress(OSError),  # never created, or already removed
                     sandbox.closing(sandbox.open_directory(root, parts)) as fd,
                 ):
                     os.utime(fd)
-                    self._idle[parts] = time.time()
-
-
-def _scan(root: int, now_wall_s: float) -> Iterator[SandboxInfo]:
-    """Yield every sandbox that matches agents/*/frameworks/*/executors/*/runs/*."""
-    for agent in _directories(root, ("agents",)):
-        for framework in _directories(root, (*agent, "frameworks")):
-            for executor in _directories(root, (*framework, "executors")):
-                for run in _directories(root, (*executor, "runs")):
-                    with contextlib.suppress(OSError):
-                        yield _inspect(root, run, now_wall_s)
-
-
-def _directories(root: int, parts: tuple[str, ...]) -> list[tuple[str, ...]]:
-    """Return the paths of a directory's subdirectories, excluding symlinks."""
-    try:
-        with (
-            sandbox.closing(sandbox.open_directory(root, parts)) as fd,
-            os.scandir(fd) as entries,
-        ):
-            names = [entry.name for entry in entries if entry.is_dir(follow_symlinks=False)]
-    except OSError:
-        return []
-    return [(*parts, name) for name in sorted(names)]
-
-
-def _inspect(root: int, parts: tuple[str, ...], now_wall_s: float) -> SandboxInfo:
-    with sandbox.closing(sandbox.open_directory(root, parts)) as fd:
-        times = [os.fstat(fd).st_mtime]
-        published = False
-        for name in (sandbox.STDOUT, sandbox.STDERR, PUBLISHED):
-            with contextlib.suppress(FileNotFoundError):
-                status = os.stat(name, dir_fd=fd, follow_symlinks=False)
-                if name == PUBLISHED:
-                    published = stat.S_ISDIR(status.st_mode)
-                else:
-                    times.append(status.st_mtime)
-        if times[0] > now_wall_s + _CLOCK_SLACK_S:
-            os.utime(fd)
-            times[0] = now_wall_s
-    usable = [each for each in times if each <= now_wall_s + _CLOCK_SLACK_S]
-    return SandboxInfo(parts, max(usable, default=now_wall_s), published)
-
-
-def _move_to_trash(root: int, trash: Trash, each: SandboxInfo) -> None:
-    """Move a sandbox to the trash, and remove its `latest` link and empty parents."""
-    *above, name = each.parts
-    with sandbox.closing(sandbox.open_directory(root, above)) as runs:
-        trash.take(runs, name)
-        with contextlib.suppress(OSError):
-            if os.readlink(sandbox.LATEST, dir_fd=runs) == name:
-                os.unlink(sandbox.LATEST, dir_fd=runs)
-    # Stop at the first parent that is not empty.
-    for length in range(len(above), 2, -1):
-        parent = sandbox.open_directory(root, each.parts[: length - 1])
-        with sandbox.closing(parent):
-            try:
-                os.rmdir(each.parts[length - 1], dir_fd=parent)
-            except OSError:
-                return
+                    self._known[parts] = inspect(root, parts, time.time())
 
 
 def remove_directory(work_dir: str, parts: tuple[str, ...]) -> None:

@@ -33,7 +33,7 @@ class SandboxFlags:
         kind=flags.duration_s,
         check=at_least(0.01),
         group="Fetcher",
-        help="Timeout for fetching and extracting all URIs of a task",
+        help="Timeout for fetching and extracting all URIs of a task, without time in the queue",
     )
     fetcher_max_size_bytes: int = flag(
         10 << 30,
@@ -61,7 +61,8 @@ class SandboxFlags:
         check=between(0, 1),
         group="Sandboxes and task logs",
         help=(
-            "Fraction of the disk to keep free; with less, completed sandboxes are removed at once"
+            "Fraction of the disk to keep free; with less, the completed sandboxes of the user "
+            "who stores most are removed at once"
         ),
     )
     disk_watch_interval_s: float = flag(
@@ -92,12 +93,13 @@ class SandboxFlags:
         "up to this size per log",
     )
 
-    def sandbox_limits(self) -> manager.Limits:
+    def sandbox_limits(self, *, evict: bool = False) -> manager.Limits:
         return manager.Limits(
             collector=collector.Limits(
                 gc_delay_s=self.gc_delay_s,
                 headroom=self.gc_disk_headroom,
                 interval_s=self.disk_watch_interval_s,
+                evict=evict,
             ),
             rotation=rotation.Limits(
                 max_bytes=self.max_log_size_bytes,

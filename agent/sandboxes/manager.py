@@ -1,4 +1,4 @@
-"""A facade over sandbox garbage collection and log rotation."""
+"""A facade over sandbox garbage collection, temporary directories and log rotation."""
 
 from __future__ import annotations
 
@@ -7,10 +7,15 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from agent.sandboxes import collector, rotation
+from agent.core.state.records import Executor
+from agent.isolation.base import Limitation
+from agent.os_level import temp_dirs
+from agent.sandboxes import collector, evictions, rotation
+from agent.sandboxes.census import Measured, Running
+from agent.sandboxes.inventory import Size
 from agent.sandboxes.logfile import RotationState
 from agent.sandboxes.removals import Removals
-from agent.sandboxes.rotation import LiveContainer
+from agent.sandboxes.temporary import TempDirs
 from agent.volumes.secrets import SecretStore
 from mesos_py.telemetry.metrics import Metrics
 
@@ -32,9 +37,10 @@ class SandboxManager:
 
     def __init__(self, work_dir: Path, limits: Limits, metrics: Metrics) -> None:
         self.on_ended: Callable[[tuple[str, ...]], None] = lambda _: None
-        self._live: Mapping[str, LiveContainer] = {}
+        self._live: Mapping[str, Executor] = {}
         self._secrets = SecretStore(str(work_dir))
         self._tasks: list[asyncio.Task[None]] = []
+        self.temp_dirs = TempDirs(str(work_dir))
         self.removals = Removals(work_dir / "sandboxes" / "removed")
         self._collector = collector.Collector(
             str(work_dir), limits.collector, self.is_live, self.removals, metrics
@@ -43,13 +49,15 @@ class SandboxManager:
             str(work_dir), limits.rotation, lambda: self._live, metrics
         )
 
-    def start(self, live: Mapping[str, LiveContainer]) -> None:
+    def start(self, live: Mapping[str, Executor]) -> None:
         """Start garbage collection and log rotation.
 
         `live` must contain every active container from now on. Any other sandbox may be deleted.
         """
         self._live = live
         self._secrets.remove_all_but(live)
+        for parts in self.temp_dirs.recover(live):
+            self._collector.deletions.remove_temporary(parts)
         runs = (self._collector.run(), self._rotator.run())
         self._tasks += [asyncio.create_task(each) for each in runs]
 
@@ -57,17 +65,36 @@ class SandboxManager:
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
+        self.temp_dirs.close(in_use=bool(self._live))
+        await asyncio.to_thread(self._collector.deletions.wait, collector.PATIENCE_S)
 
     def ended(self, parts: tuple[str, ...]) -> None:
         """Handle the exit of the container with sandbox `parts`, which is () if it is unknown."""
         if parts:
             self._secrets.remove(parts[-1:])
             self._collector.ended(parts)
+            self._collector.deletions.remove_temporary(temp_dirs.parts_of(parts[-1]))
             self.on_ended(parts)
 
-    def set_urgent(self, urgent: bool) -> None:
-        """Start or stop removing completed sandboxes regardless of their age."""
-        self._collector.urgent = urgent
+    def watch_space(
+        self,
+        shortage: Callable[[], tuple[int, int]],
+        shrink_cache: Callable[[int], None],
+        kill: Callable[[str, Limitation], None],
+    ) -> None:
+        """Make room whenever `shortage`, which must be thread-safe, returns bytes or inodes."""
+        loop = asyncio.get_running_loop()
+
+        def running() -> list[Running]:
+            return [evictions.describe(each) for each in list(self._live.values())]
+
+        def evict(victim: Measured, kind: int) -> None:
+            why = evictions.limitation(victim, kind)
+            loop.call_soon_threadsafe(kill, victim.container.parts[-1], why)
+
+        self._collector.host = collector.Host(
+            lambda: Size(*shortage()), shrink_cache, running, evict
+        )
 
     def cuts(self, container_id: str, name: str, directory: int) -> RotationState:
         return self._rotator.cuts(container_id, name, directory)

@@ -22,6 +22,7 @@ from agent.core.state.records import Executor, Exit
 from agent.core.tasks import nested
 from agent.core.tasks.nested import ContainerPath, NestedPolicy, NestedSpec, ParentContext
 from agent.isolation.runner import IsolatorRunner
+from agent.os_level import temp_dirs
 from agent.os_level.spawn import StartRequest
 from agent.os_level.users import User, Users
 from agent.sandboxes.collector import remove_directory
@@ -392,11 +393,14 @@ class NestedContainers:
             given = {**extra.environment, **spec.environment, **executor.device_env}
             environment = nested.nested_environment(names, directory, given)
         container.context = ParentContext(spec.user or parent.user, environment, parts)
+        temporary = temp_dirs.variables(
+            self._s.settings.work_dir, temp_dirs.parts_of(names[0]), user
+        )
         request = StartRequest(
             id=nested.warden_id_of(names),
             exe=spec.executable,
             argv=spec.argv,
-            env=user.environment(environment),
+            env=user.environment(temporary | environment),
             sandbox=list(parts),
             owner=(user.uid, user.gid),
             user=user.switch,

@@ -128,6 +128,8 @@ def failed(s: AgentState, executor: Executor, message: str, now: Now) -> None:
             reason = pb.TaskStatus.REASON_TASK_KILLED_DURING_LAUNCH
             text = "Killed before it was started"
             s.report(task, pb.TASK_KILLED, now, source=AGENT, reason=reason, message=text)
+        elif executor.cause is not None and executor.cause.limitation is not None:
+            s.report_cause(task, executor.cause, now)  # its download filled the disk
         else:
             reason = pb.TaskStatus.REASON_CONTAINER_LAUNCH_FAILED
             s.report(task, pb.TASK_FAILED, now, source=AGENT, reason=reason, message=message)

@@ -397,8 +397,10 @@ def on_registration_timeout(s: AgentState, executor: Executor, now: Now) -> None
 
 def failed(s: AgentState, executor: Executor, why: str, now: Now) -> None:
     """Fail the tasks of an executor that could not be started, and notify the master."""
-    reason = pb.TaskStatus.REASON_CONTAINER_LAUNCH_FAILED
-    _end_tasks(s, executor, Cause(pb.TASK_FAILED, reason, why), now)
+    cause = executor.cause
+    if cause is None or cause.limitation is None:
+        cause = Cause(pb.TASK_FAILED, pb.TaskStatus.REASON_CONTAINER_LAUNCH_FAILED, why)
+    _end_tasks(s, executor, cause, now)
     exited(s, executor.key, Exit(None, why))
 
 

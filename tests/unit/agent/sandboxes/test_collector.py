@@ -29,7 +29,7 @@ class World:
         self.metrics = Metrics()
         self.collector = Collector(
             str(work_dir),
-            Limits(**{"gc_delay_s": 7 * DAY, "rescan_s": 0, **limits}),
+            Limits(**{"gc_delay_s": 7 * DAY, "rescan_s": 0, "allowance": 0, **limits}),
             lambda container_id: container_id in self.live,
             self.removals,
             self.metrics,

@@ -1,0 +1,101 @@
+"""Empty the trash in a thread for each tenant, so that a huge tree delays only its owner."""
+
+from __future__ import annotations
+
+import contextlib
+import threading
+from collections.abc import Callable
+from concurrent.futures import Future, wait
+from pathlib import Path
+from typing import Final
+
+from agent.os_level import sandbox, temp_dirs
+from agent.os_level.tree_removal import Trash
+from agent.sandboxes.inventory import Size
+from agent.sharing.threads import TenantThreads
+from mesos_py.telemetry import logs
+
+log = logs.get("agent.sandboxes")
+
+TRASH: Final = "trash"
+_NO_TENANT: Final = -1
+_MAX_PROBLEMS_LOGGED: Final = 5
+
+
+class Deletions:
+    """The deletions in progress in a work directory. Thread-safe."""
+
+    def __init__(self, work_dir: str) -> None:
+        self._work_dir = work_dir
+        self._threads = TenantThreads("sandbox-removal")
+        self._lock = threading.Lock()
+        # What each deletion will free, or None if that is unknown.
+        self._pending: dict[Future[None], Size | None] = {}
+        self._slow: set[Future[None]] = set()
+
+    def pending(self) -> list[Size | None]:
+        """Return what each unfinished deletion will free, or None where that is unknown."""
+        with self._lock:
+            return [size for done, size in self._pending.items() if not done.done()]
+
+    def wait(self, patience_s: float | None) -> None:
+        """Wait for the deletions in progress, except those that outlasted an earlier wait."""
+        with self._lock:
+            pending = set(self._pending)
+        self._slow &= pending
+        self._slow |= wait(pending - self._slow, patience_s).not_done
+
+    def open_trash(self) -> Trash:
+        with sandbox.open_root(self._work_dir) as root:
+            return Trash(root, TRASH)
+
+    def empty(self, uid: int, trash: Trash, size: Size | None) -> None:
+        """Delete what `trash` has taken, and close it."""
+
+        def work() -> list[OSError]:
+            with contextlib.closing(trash):
+                return trash.empty_taken()
+
+        self._submit(uid, work, size)
+
+    def empty_leftovers(self) -> None:
+        """Delete what an earlier run of the agent or a failed deletion left in the trash."""
+
+        def work() -> list[OSError]:
+            with contextlib.closing(self.open_trash()) as trash:
+                return trash.empty()
+
+        if not self.pending():
+            self._submit(_NO_TENANT, work, None)
+
+    def remove_temporary(self, parts: tuple[str, ...]) -> None:
+        """Delete a temporary directory, if it exists. After a failure, the next start retries."""
+
+        def work() -> list[OSError]:
+            with contextlib.closing(self.open_trash()) as trash:
+                temp_dirs.move_to_trash(self._work_dir, parts, trash)
+                return trash.empty_taken()
+
+        if not temp_dirs.remove_if_empty(self._work_dir, parts):
+            try:
+                self._submit(Path(self._work_dir, *parts).lstat().st_uid, work, None)
+            except (OSError, RuntimeError) as error:
+                log.warning("failed to remove temporary directory", error=error)
+
+    def _submit(self, uid: int, work: Callable[[], list[OSError]], size: Size | None) -> None:
+        def run() -> None:
+            try:
+                problems = work()
+            except OSError as failure:
+                problems = [failure]
+            for error in problems[:_MAX_PROBLEMS_LOGGED]:
+                log.warning("failed to remove sandbox file", error=error, in_all=len(problems))
+
+        with self._lock:
+            done = self._threads.submit(uid, run)
+            self._pending[done] = size
+        done.add_done_callback(self._forget)
+
+    def _forget(self, done: Future[None]) -> None:
+        with self._lock:
+            del self._pending[done]

@@ -1,0 +1,144 @@
+"""Decide whose data goes when the disk fills. This module does no I/O.
+
+Every size is a fraction of the file system, either of its bytes or of its inodes. A tenant's load
+is what it stores without an allocation: its completed sandboxes, and whatever its running
+containers use above their `disk` resources.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict, deque
+from collections.abc import Callable, Iterable, Iterator
+from typing import Final, NamedTuple
+
+# Completed sandboxes above this load go before any task is killed, so that one tenant's array
+# cannot cause the eviction of another tenant's long job.
+LARGE: Final = 0.1
+# The allowances of all tenants together are at most this many full allowances.
+MAX_ALLOWANCES: Final = 5
+
+
+class Holding(NamedTuple):
+    """A completed sandbox, or the excess of a running container."""
+
+    parts: tuple[str, ...]
+    uid: int
+    size: float
+    age_s: float = 0.0
+    published: bool = False
+
+
+class Relief(NamedTuple):
+    """The sandboxes to remove and the containers to kill."""
+
+    remove: list[Holding]
+    evict: list[Holding]
+
+
+class Ledger:
+    """The loads of the tenants, from which one decision is made.
+
+    Each tenant's newest sandboxes that fit in `allowance` are spared for as long as possible.
+    `unknown` is usage that has not been measured yet, and that could be any tenant's.
+
+    Attributes:
+        surplus: The sandboxes that are not spared.
+    """
+
+    def __init__(
+        self,
+        completed: Iterable[Holding],
+        running: Iterable[Holding],
+        allowance: float,
+        unknown: float = 0.0,
+    ) -> None:
+        self._running = sorted(running, key=lambda each: -each.size)
+        self._allowance = allowance
+        self._unknown = unknown
+        self._excess = _totals(self._running)
+        newest_first = sorted(completed, key=lambda each: each.age_s)
+        self._loads = _totals([*newest_first, *self._running])
+        shrink = MAX_ALLOWANCES / max(MAX_ALLOWANCES, len(self._loads))
+        left = dict.fromkeys(self._loads, allowance * shrink)
+        self._spared: list[Holding] = []
+        self.surplus: list[Holding] = []
+        for each in newest_first:
+            if each.size < left[each.uid]:
+                left[each.uid] -= each.size
+                self._spared.append(each)
+            else:
+                self.surplus.append(each)
+        for holdings in (self._spared, self.surplus):
+            holdings.sort(key=lambda each: (each.published, -each.age_s))
+
+    def aged(self, usage: float, limit_s: Callable[[float, bool], float]) -> list[Holding]:
+        """Choose the sandboxes that are older than `limit_s(usage, published)`.
+
+        A tenant is judged by the usage that there would be if no other tenant had a higher load.
+        If Alice fills 85% of the disk and Bob 3%, then Bob's sandboxes age as on a disk at 6%.
+        """
+        chosen = []
+        for each in self._heaviest_first(self.surplus):
+            own = self._loads[each.uid]
+            above = sum(max(0.0, load - own) for load in (self._unknown, *self._loads.values()))
+            if each.age_s >= limit_s(max(0.0, usage - above), each.published):
+                chosen.append(each)
+                self._loads[each.uid] -= each.size
+                usage -= each.size
+        return chosen
+
+    def relieve(self, needed: float, margin: float, *, may_evict: bool) -> Relief:
+        """Choose how to free `needed`. The heaviest tenants' sandboxes also provide `margin`."""
+        relief = Relief([], [])
+
+        def take(each: Holding, into: list[Holding]) -> None:
+            nonlocal needed
+            into.append(each)
+            self._loads[each.uid] -= each.size
+            needed -= each.size
+
+        modest = []
+        for each in self._heaviest_first(self.surplus):
+            own = self._loads[each.uid]
+            is_heaviest = own >= max(self._unknown, *self._loads.values())
+            if needed + margin > 0 and (is_heaviest or own - self._excess[each.uid] > LARGE):
+                take(each, relief.remove)
+            else:
+                modest.append(each)
+        victims = self._evictable() if may_evict else []
+        last_resorts = [] if self._unknown else [modest, self._spared]
+        if sum(each.size for group in (victims, *last_resorts) for each in group) < needed:
+            return relief  # something else fills the disk, so further losses would be in vain
+        for group in (victims, *last_resorts):
+            for each in self._heaviest_first(group):
+                if needed <= 0:
+                    return relief
+                take(each, relief.evict if group is victims else relief.remove)
+        return relief
+
+    def _evictable(self) -> list[Holding]:
+        """Return the containers without which each tenant's excess is a trifle."""
+        excess, found = dict(self._excess), []
+        for each in self._running:
+            if each.size and excess[each.uid] > max(self._allowance, self._unknown):
+                excess[each.uid] -= each.size
+                found.append(each)
+        return found
+
+    def _heaviest_first(self, holdings: list[Holding]) -> Iterator[Holding]:
+        """Yield the next holding of whichever tenant has the highest load at that moment."""
+        queues: dict[int, deque[Holding]] = defaultdict(deque)
+        for each in holdings:
+            queues[each.uid].append(each)
+        while queues:
+            uid = max(queues, key=self._loads.__getitem__)
+            yield queues[uid].popleft()
+            if not queues[uid]:
+                del queues[uid]
+
+
+def _totals(holdings: Iterable[Holding]) -> dict[int, float]:
+    totals: dict[int, float] = defaultdict(float)
+    for each in holdings:
+        totals[each.uid] += each.size
+    return totals
