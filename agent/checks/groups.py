@@ -14,6 +14,7 @@ from agent.checks.command import CommandProbes, probe_id
 from agent.checks.prober import ProbeEvents, cancel_and_wait
 from agent.core.state.agent_state import AgentState
 from agent.core.state.check_state import Outcome
+from agent.core.state.device_edits import groups_in
 from agent.core.state.records import Executor, Task
 from agent.core.tasks import check_schedule, environment
 from agent.core.tasks.launch import argv_of
@@ -140,7 +141,7 @@ class GroupProbes:
             # The framework record was corrupt. Never fall back to the agent's user.
             raise Unavailable("its user is not known")
         name = description.user_of(task.info, executor.framework.info)
-        user = await self._user(name, timeout_s)
+        user = (await self._user(name, timeout_s)).with_groups(groups_in(executor.device_env))
         extra = await self._host.isolator_runner.join(container_id, executor.pid or 0)
         where = (*executor.sandbox, *description.sandbox_of(task.info))
         template = _template(container_id, where, user, extra)

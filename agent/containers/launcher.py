@@ -50,6 +50,7 @@ from agent.os_level.signalling.targets import Target
 from agent.os_level.spawn import StartRequest
 from agent.os_level.users import User, Users
 from agent.os_level.volume_links import SandboxDir
+from agent.sandboxes.temporary import TempDirs
 from agent.sharing.requester import Requester
 from agent.volumes.links import VolumeLinks
 from mesos_py.errors import MesosPyError, Refused
@@ -120,6 +121,7 @@ class Launcher:
         # Whether named volumes are closed to other users.
         self.private_volumes = False
         self.images: ImageRuntime | None = None
+        self.temp_dirs: TempDirs | None = None
         self.stdin = StdinSockets(work_dir)
         self._volumes = VolumeLinks(work_dir)
         self._containers: dict[str, TrackedContainer] = {}
@@ -465,16 +467,17 @@ class Launcher:
         self, container: TrackedContainer, spec: ContainerSpec, user: User, extra: Preparation
     ) -> None:
         container.phase = Phase.STARTING
+        temporary = self.temp_dirs.create(spec, user) if self.temp_dirs else {}
         request = StartRequest(
             id=spec.container_id,
             exe=spec.executable,
             argv=spec.argv,
             env=user.environment(
-                {**spec.environment, **extra.environment, **spec.command_environment}
+                {**temporary, **spec.environment, **extra.environment, **spec.command_environment}
             ),
             sandbox=list(spec.sandbox),
             owner=(user.uid, user.gid),
-            user=user.switch if not spec.as_agent else None,
+            user=user.with_groups(spec.device_edits.groups).switch if not spec.as_agent else None,
             enter=list(extra.enter),
             namespaces=list(extra.namespaces),
             rlimits=list(extra.rlimits),

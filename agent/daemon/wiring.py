@@ -109,7 +109,7 @@ async def wire(
 
     uploads = partial(from_leader, base.detector, base.identity)
     fetcher = Fetcher(work_dir, flags.fetcher_limits(), metrics, uploads)
-    launcher = _posix_launcher(base, shell, fetcher)
+    launcher = _posix_launcher(base, shell, fetcher, sandboxes)
     link = shutdown.link = _master_link(base, shell)
     docker = containerizers.docker_launcher(
         dataclasses.asdict(flags), core_settings, shell, fetcher, metrics, launcher.signals
@@ -249,11 +249,14 @@ def _master_link(base: Foundation, shell: Shell) -> MasterLink:
     )
 
 
-def _posix_launcher(base: Foundation, shell: Shell, fetcher: Fetcher) -> Launcher:
+def _posix_launcher(
+    base: Foundation, shell: Shell, fetcher: Fetcher, sandboxes: SandboxManager
+) -> Launcher:
     flags, work_dir = base.flags, str(base.work_dir)
     on_loss = OnAgentLoss.WAIT if flags.tasks_on_exit == "keep" else OnAgentLoss.KILL
     launcher = Launcher(work_dir, shell, fetcher, on_loss, flags.recovery_timeout_s)
     launcher.users = Users(switch=flags.switch_user)
+    launcher.temp_dirs = sandboxes.temp_dirs
     launcher.private_volumes = bool(flags.isolate_users)
     if flags.image_providers:
         launcher.images = ImageRuntime(vars(flags), work_dir, base.metrics)

@@ -9,6 +9,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from agent.core.resources.sandbox_paths import secrets_of
+from agent.core.state.device_edits import groups_in
 from agent.core.state.records import Exit
 from agent.core.state.volume_mounts import mounts_in
 from agent.default_executor import description
@@ -115,7 +116,7 @@ class TaskProcesses:
                 env=user.environment(self._temp_dirs.create(task_id, user) | environment()),
                 sandbox=list(description.sandbox_of(task)),
                 owner=(user.uid, user.gid),
-                user=user.switch,
+                user=user.with_groups(groups_in(os.environ)).switch,
                 enter=[],
                 namespaces=[],
                 rlimits=[],

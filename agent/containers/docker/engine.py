@@ -204,10 +204,14 @@ class Engine:
             if labels.items() <= actual.items()
         ]
 
+    async def inspect_image(self, image: str) -> Mapping[str, Any]:
+        found: Mapping[str, Any] = await self._call(lambda client: client.inspect_image(image))
+        return found
+
     async def repo_digests(self, image: str) -> list[str] | None:
         """Return an image's names of the form REPOSITORY@DIGEST, or None if it is not here."""
         try:
-            found = await self._call(lambda client: client.inspect_image(image))
+            found = await self.inspect_image(image)
         except EngineRejected as error:
             if error.not_found:
                 return None
@@ -240,6 +244,15 @@ class Engine:
         async with self._stream("GET", f"/containers/{docker_id}/logs", query) as response:
             async for chunk in response.content.iter_any():
                 yield chunk
+
+    async def archive(self, docker_id: str, path: str, limit: int) -> bytes:
+        """Return the first `limit` bytes of a tar archive of a path in the container."""
+        url = f"/containers/{docker_id}/archive"
+        async with self._stream("GET", url, {"path": path}) as response:
+            try:
+                return await response.content.readexactly(limit)
+            except asyncio.IncompleteReadError as shorter:
+                return shorter.partial
 
     async def attach(
         self, docker_id: str, *, output: bool

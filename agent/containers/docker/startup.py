@@ -18,6 +18,7 @@ from agent.containers.docker.records import Container, NotStarted
 from agent.containers.docker.request import CreateRequest
 from agent.containers.docker.retries import Attempts, retry_forever
 from agent.containers.docker.settings import DockerSettings
+from agent.containers.docker.users.provision import UserProvisioner
 from agent.containers.launcher import STOPPED
 from agent.core.resources.sandbox_paths import secrets_of
 from agent.core.state.effects import ContainerSpec
@@ -69,6 +70,7 @@ class ContainerStarter:
         self._volumes = VolumeStore(work_dir)
         self._fetcher = fetcher
         self._images = ImagePuller(engine, settings)
+        self._provisioner = UserProvisioner(engine, work_dir)
         self.socket_dir = Path(work_dir, "docker", "socket")
 
     async def prepare(
@@ -91,6 +93,7 @@ class ContainerStarter:
         request.image, container.image_digest = await unless_killed(
             container, self._images.ensure(spec.container, requester)
         )
+        await unless_killed(container, self._provisioner.apply(request, spec, user))
         # Resources may have changed during the pull.
         container.applied = limits_of(container.resources, self._settings)
         request.host.update(container.applied.arguments())

@@ -170,7 +170,6 @@ def labels_of(spec: ContainerSpec) -> dict[str, str]:
 def _set_user(request: CreateRequest, spec: ContainerSpec, host: HostContext) -> None:
     request.config["user"] = f"{host.uid}:{host.gid}"
     request.host["group_add"] = [str(gid) for gid in host.groups]
-    # Docker sets HOME itself, from the image.
     for name in ("USER", "LOGNAME"):
         request.config["environment"].setdefault(name, spec.user)
 

@@ -23,6 +23,7 @@ from agent.containers.images import mounts, oci
 from agent.containers.images.builder import BundleBuilder, identity_of
 from agent.containers.images.bundle import Bundle, bundle_ids
 from agent.containers.images.store.manager import ImageStore
+from agent.containers.images.versions import acquire_image
 from agent.containers.users.handover import SANDBOX_GID, open_to_group
 from agent.core.recovery import SavedContainer
 from agent.core.state.effects import ContainerSpec
@@ -141,14 +142,7 @@ class ImageRuntime:
         async def work() -> Prepared:
             assert spec.container is not None
             info = as_mesos(spec.container)
-            source, secret = info.mesos.image, info.mesos.image.docker.config
-            image = await self.store.acquire(
-                spec.container_id,
-                source.docker.name,
-                credentials=secret.value.data if source.docker.HasField("config") else None,
-                cached=source.cached or not source.HasField("cached"),
-                requester=requester,
-            )
+            image = await acquire_image(self.store, spec.container_id, info, requester)
             container.pulled = True
             user, extra = await isolate(replace(spec, container=info))
             container.bundle.create()

@@ -17,6 +17,7 @@ from agent.containers.images.runtime import ImageRuntime
 from agent.containers.nested.nested_processes import NestedProcesses
 from agent.containers.nested.session import Session
 from agent.core.state.agent_state import AgentState
+from agent.core.state.device_edits import groups_in
 from agent.core.state.effects import Signal
 from agent.core.state.records import Executor, Exit
 from agent.core.tasks import nested
@@ -381,6 +382,7 @@ class NestedContainers:
     ) -> StartRequest:
         names, parent = container.names, container.parent
         user = await asyncio.to_thread(self._user, spec.user, parent.user)
+        user = user.with_groups(groups_in(executor.device_env))
         extra = await self._launcher.isolator_runner.join(names[0], executor.pid or 0)
         session = container.session is not None
         parts = parent.sandbox if session else nested.nested_sandbox(parent.sandbox, names[-1])

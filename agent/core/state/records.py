@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import signal
-from collections import OrderedDict
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple, TypeAlias
 
 from agent.core.state.check_state import Check, fill
 from agent.core.state.effects import ExecutorKey, TaskKey
+from agent.core.state.fair_order import FairOrder
 from agent.core.state.pause_state import Pause
 from agent.core.state.usage_series import UsageSeries
 from mesos_py.base.clock import Now
@@ -378,20 +378,21 @@ class SandboxLocation(NamedTuple):
 
 
 class History:
-    """Sandbox locations of the most recently completed tasks."""
+    """Sandbox locations of completed tasks. The user who has most loses the oldest one first."""
 
     def __init__(self, limit: int) -> None:
         self._limit = limit
-        self._locations: OrderedDict[TaskKey, SandboxLocation] = OrderedDict()
+        self._locations: dict[TaskKey, SandboxLocation] = {}
+        self._order: FairOrder[TaskKey] = FairOrder()
 
     def __len__(self) -> int:
         return len(self._locations)
 
     def add(self, key: TaskKey, location: SandboxLocation) -> None:
-        self._locations.pop(key, None)
+        self._order.add(key, location.user)
         self._locations[key] = location
         if len(self._locations) > self._limit:
-            self._locations.popitem(last=False)
+            del self._locations[self._order.pop()]
 
     def get(self, key: TaskKey) -> SandboxLocation | None:
         return self._locations.get(key)

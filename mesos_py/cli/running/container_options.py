@@ -78,3 +78,9 @@ def set_directory(
         path = str(_SANDBOX_IN_IMAGE / inside)
         # This also works on runc, and for an image without a shell.
         container.docker.parameters.add(key="workdir", value=path)
+    elif options.get("registry_config") and not options.get("containerizer"):
+        from mesos_py.model.images import DEFAULT_WORKDIR
+
+        # Credentials change the container's type, whose default directory is the sandbox.
+        if all(each.name != DEFAULT_WORKDIR for each in to_run.environment.variables):
+            to_run.environment.variables.add(name=DEFAULT_WORKDIR, value="/")

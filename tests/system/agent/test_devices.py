@@ -78,6 +78,24 @@ def test_bpf_filter_denies_only_the_listed_nodes_also_in_a_child_group(gpus, lac
     assert parse_probe(output).usable == (0,)
 
 
+async def test_host_tasks_share_slots_and_join_the_groups_of_the_device(master, host, gpus):
+    edits = {"deviceNodes": [{"path": str(gpus.node(0))}], "additionalGids": [4321]}
+    slots = [{"name": f"slot{number}", "containerEdits": edits} for number in range(2)]
+    gpus.write(gpus.spec() | {"devices": slots})
+    agent = await host.start(*gpus.flags, *CGROUPS)
+    assert 0 in (await start(master, agent, gpus, "a", 1)).usable
+    assert 0 not in (await start(master, agent, gpus, "cpu", 0)).usable
+    task = with_gpus(command("b", "id -G; exec sleep 1000"), 1)
+    task.command.user = "nobody"
+    master.run(task)
+    await master.status("b", pb.TASK_RUNNING)
+    await eventually(lambda: agent.output("b"))
+    assert "4321" in agent.output("b").split()
+    async with NestedCalls(master) as calls:
+        async with calls.session((await calls.container_of("b"), "s"), "id -G") as output:
+            assert "4321" in str(await output.all())
+
+
 async def test_tasks_open_only_their_own_devices_across_an_agent_crash(master, host, gpus):
     agent = await host.start(*gpus.flags, *CGROUPS)
     first = await start(master, agent, gpus, "a", 1)

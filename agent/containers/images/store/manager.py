@@ -136,6 +136,10 @@ class ImageStore:
             await in_thread(_read_config, self._docker_config)
         self._collector = asyncio.create_task(self._cache.watch())
 
+    @property
+    def pull_policy(self) -> str:
+        return str(self._policy)
+
     async def acquire(
         self,
         container_id: str,
@@ -143,11 +147,13 @@ class ImageStore:
         *,
         credentials: bytes | None,
         cached: bool,
+        may_pull: bool = True,
         requester: Requester = NOBODY,
     ) -> Image:
         """Return an image, pinned until `release`. Raises MesosPyError, and then pins nothing.
 
         `credentials` is the task's config.json. Unless `cached`, the registry is always asked.
+        Without `may_pull`, an image that needs the registry raises Refused.
         """
         reference = parse_reference(name, self._registry)
         policy = self._policy if cached else "always"
@@ -160,7 +166,7 @@ class ImageStore:
             if policy != "always" and (record := self._cache.catalog.find(proof)):
                 self._hits.inc()
                 image = self._image(record, record.source_digest(proof))
-            elif policy == "never":
+            elif policy == "never" or not may_pull:
                 raise Refused(
                     f"image {name!r} is not on this agent for these credentials, "
                     "and pulling is disabled"

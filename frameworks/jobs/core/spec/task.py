@@ -22,7 +22,7 @@ from mesos_py.v1.types_pb2 import CommandInfo, ContainerInfo
 INDEX: Final = "{index}"
 _MAX_ENTRIES: Final = 100
 _URI_FLAGS: Final = ("extract", "executable", "cache")
-_RUNC_PARAMETERS: Final = ("workdir", "w", "entrypoint", "env", "e")
+_RUNC_PARAMETERS: Final = ("workdir", "w", "entrypoint", "env", "e", "ulimit")
 _OWN_VARIABLES: Final = ("MESOS_PY_JOB", "MESOS_PY_RUN", "MESOS_PY_SCHEDULED_TIME")
 
 

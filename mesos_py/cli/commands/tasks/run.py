@@ -206,7 +206,7 @@ MAX_FAILOVER_S: Final = 365 * 86400.0
     "volumes",
     multiple=True,
     metavar="SOURCE:TARGET[:ro]",
-    help="With --image: mount an agent path, or a sandbox path if relative. Repeatable.",
+    help="With --image: mount an agent path, a relative sandbox path or volume:NAME. Repeatable.",
 )
 @click.option(
     "--network",

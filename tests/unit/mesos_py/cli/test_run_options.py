@@ -301,6 +301,13 @@ def test_chdir_wrapper_is_displayed_as_a_plain_cd():
     assert as_shell_text([made.value, *made.arguments[1:]]) == "cd './my dir' && ls -l"
 
 
+def test_registry_config_keeps_the_default_directory(tmp_path):
+    (path := tmp_path / "config.json").write_text('{"auths": {"r": {"auth": "eDp5"}}}')
+    command = spec("--image", "r/i", "--registry-config", str(path), "true").command
+    variables = {each.name: each.value for each in command.environment.variables}
+    assert variables["MESOS_PY_DEFAULT_WORKDIR"] == "/"
+
+
 def test_registry_config_selects_runc_and_sends_only_the_credentials(tmp_path):
     (path := tmp_path / "config.json").write_text('{"auths": {"r": {"auth": "eDp5"}}, "other": 1}')
     image = spec("--image", "r/i", "--registry-config", str(path), "true").container.mesos.image

@@ -1,0 +1,41 @@
+"""Choose the version of an image that a container runs."""
+
+from __future__ import annotations
+
+import contextlib
+from functools import partial
+
+from agent.containers.images.store.manager import Image, ImageStore
+from agent.sharing.requester import Requester
+from mesos_py.errors import Refused, Unavailable
+from mesos_py.model.image_digests import pinned_name
+from mesos_py.telemetry import logs
+from mesos_py.v1.types_pb2 import ContainerInfo
+
+log = logs.get("agent.images")
+
+
+async def acquire_image(
+    store: ImageStore, container_id: str, info: ContainerInfo, requester: Requester
+) -> Image:
+    """Acquire a MESOS container's image, as its `image_digest` and `refresh_image` ask."""
+    source, name = info.mesos.image, info.mesos.image.docker.name
+    credentials = source.docker.config.value.data if source.docker.HasField("config") else None
+    acquire = partial(store.acquire, container_id, credentials=credentials, requester=requester)
+    cached = source.cached or not source.HasField("cached")
+    if cached and store.pull_policy != "always" and info.image_digest:
+        # The store may know the image only by its tag, and the registry may be down.
+        with contextlib.suppress(Refused):
+            image = await acquire(name, cached=True, may_pull=False)
+            if image.source_digest == info.image_digest:
+                return image
+            store.release(container_id)
+    elif cached and store.pull_policy == "missing" and info.refresh_image:
+        try:
+            return await acquire(name, cached=False)
+        except Unavailable as error:
+            log.warning("cannot refresh image; trying the cached copy", image=name, error=error)
+            with contextlib.suppress(Refused):
+                return await acquire(name, cached=True, may_pull=False)
+            raise
+    return await acquire(pinned_name(name, info.image_digest), cached=cached)
