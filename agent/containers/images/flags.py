@@ -115,14 +115,14 @@ class ImageFlags:
         kind=flags.size_bytes,
         check=at_least(2**20),
         group=_GROUP,
-        help="Maximum disk space of one image: its compressed layers plus its unpacked files",
+        help="Maximum size of one image's unpacked layers, and of its download",
     )
     image_max_pulls: int = flag(
         6,
         kind=flags.integer,
         check=between(1, 64),
         group=_GROUP,
-        help="Maximum number of concurrent image downloads; one registry gets half of them",
+        help="Concurrent image pulls, divided among users; a user gets half for one registry",
     )
     image_gc_config: str = flag(
         "{}",

@@ -101,6 +101,8 @@ def _on_progress(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> No
         if status.HasField("healthy"):
             attempt.healthy = status.healthy
     _track_pause(s, job, attempt, status)
+    if status.reason == TaskStatus.REASON_CONTAINER_LIMITATION:
+        s.log(job, f"instance {attempt.index}: {shortened(status.message, MAX_MESSAGE)}")
     attempt.wait_reason = shortened(status.wait_reason, MAX_MESSAGE)
     if attempt.wait_reason:
         attempt.message = attempt.wait_reason

@@ -379,6 +379,8 @@ class Runner:
         self._connect_stdio(status, outcome)
         if status.wait_reason and self._launch_waits_timer is None:
             self._launch_waits_timer = loop.call_later(GATHER_WAITS_S, self._print_launch_waits)
+        if status.reason == status.REASON_CONTAINER_LIMITATION and not outcome.ended:
+            self._info(f"{self._job.title(outcome.instance)}: {status.message}")
         if outcome.conflict:
             self._on_digest_conflict(outcome)
         self._report_outcome(outcome)

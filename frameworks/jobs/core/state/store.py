@@ -19,6 +19,7 @@ _LOWEST_WRITTEN_FORMAT: Final = 3
 _JOB_FILE_FORMATS: Final = {
     **dict.fromkeys(("priority", "preemptible", "pausable", "gang.same", "gang.prefer_same"), 4),
     **dict.fromkeys(("kill_signal", "timeout_notice", "wait_for_dependents", "max_failures"), 5),
+    "rlimits": 5,
 }
 FORMAT_KEY: Final = "jobs/format"
 JOB: Final = "jobs/job/"
@@ -125,7 +126,18 @@ def _format_of(record: object) -> int:
         for key, value in record.document.items():
             inner = [f"{key}.{each}" for each in value] if isinstance(value, dict) else []
             used += [_JOB_FILE_FORMATS.get(name, 0) for name in (key, *inner)]
+        if _has_newer_container(record):
+            used.append(5)
     return max([_LOWEST_WRITTEN_FORMAT, *used])
+
+
+def _has_newer_container(version: Version) -> bool:
+    """Return whether a job has a named volume, or `ulimit` on runc, which 0.3.0 cannot parse."""
+    if "image" not in version.document or (container := version.spec.task.container) is None:
+        return False
+    on_runc = container.type == container.MESOS
+    has_ulimit = on_runc and any(each.key == "ulimit" for each in container.docker.parameters)
+    return has_ulimit or any(each.HasField("source") for each in container.volumes)
 
 
 class Journal:
