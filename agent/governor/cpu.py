@@ -7,10 +7,12 @@ batch tasks would no longer share by their allocations.
 from __future__ import annotations
 
 import contextlib
+import os
 from collections import defaultdict
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
+from agent.governor.hogs import Hogs
 from agent.governor.members import Member
 from agent.governor.rules import BURST_S, Budget
 from agent.isolation.cgroups import cpu
@@ -19,7 +21,7 @@ from agent.isolation.cgroups.stat_parsing import number, parse_keyed
 from mesos_py.resources.vector import MILLI
 
 # A higher factor would starve batch work when processes outside the agent take some of the cores.
-FACTOR: Final = 20
+FACTOR: Final = 50
 
 
 class _Weights(NamedTuple):
@@ -42,6 +44,7 @@ class ServicePrecedence:
         self._offered_cpus = offered_cpus
         self._accounts: dict[Group, _Account] = {}
         self._raised: dict[Group, _Weights] = {}
+        self._hogs = Hogs()
 
     def __len__(self) -> int:
         return len(self._raised)
@@ -60,6 +63,10 @@ class ServicePrecedence:
         for group, member in chosen.items():
             with contextlib.suppress(CgroupError):
                 self._raise(group, member.milli_cpus)
+        # Only root can take SCHED_IDLE back.
+        others = members if chosen and not os.geteuid() else ()
+        rivals = {g: e.milli_cpus for e in others for g in e.cgroups("cpu")[:1] if g not in chosen}
+        self._hogs.adjust(rivals, now_s)
 
     def _choose(self, members: Sequence[Member], now_s: float) -> list[Member]:
         # On an overcommitted agent, an allocated CPU is worth less than a core.

@@ -111,7 +111,8 @@ def measure(
             client, port = _start_server(running, root, kind)
             send(port, count)  # warm-up
             sent = max(3, int(REQUESTS_UNISOLATED_PER_S * seconds)) if kind == POSIX else count
-            for _ in range(runs):
+            # Runs with precedence are quick, and their small difference needs more samples.
+            for _ in range({CGROUPS: 2 * runs, POSIX: 1}.get(kind, runs)):
                 if kind == CGROUPS:
                     results.samples.setdefault(ALONE, []).append(send(port, count))
                 with _job(client, running.directory, "batch", hog_processes) as cpus:
@@ -158,6 +159,7 @@ def _job(
     apply(client, name=name, type=kind, command=command, kill_grace="0s", **SIZE)
     wait("the hog", lambda: started.exists() and started.read_text())
     children = psutil.Process(int(started.read_text())).children()
+    time.sleep(0.5)  # let all hog processes start to spin
 
     def used_s() -> float:
         # Nanoseconds, because clock ticks are too coarse for processes that each run so little.

@@ -59,11 +59,25 @@ async def test_service_loses_its_precedence_while_it_spins(master, tmp_path):
             await start(master, "b", "sleep 3000"),
         )
         web, batch = (control(each, "cpu.shares", "cpu.weight") for each in ids)
-        await eventually(lambda: int(web.read_text()) in (20_480, 2000))
+        await eventually(lambda: int(web.read_text()) in (51_200, 5000))
         await eventually((agent.sandbox("web") / "go").exists)
         (agent.sandbox("web") / "go").write_text("\n")
         await eventually(lambda: web.read_text() == batch.read_text())
         assert int(batch.read_text()) <= 20
+
+
+async def test_hog_is_under_sched_idle_only_while_a_service_runs(master, tmp_path):
+    def policy(name):
+        return os.sched_getscheduler(master.updates(name)[-1].container_status.executor_pid)
+
+    async with running_agent(master, tmp_path / "agent", *ISOLATED):
+        await start(master, "modest", "exec sleep 3000")
+        await start(master, "hog", "yes >/dev/null & exec yes >/dev/null")
+        await start(master, "web", "exec sleep 3000", service="web")
+        await eventually(lambda: policy("hog") == os.SCHED_IDLE)
+        assert policy("modest") == policy("web") == os.SCHED_OTHER
+        master.kill("web", grace_s=0)
+        await eventually(lambda: policy("hog") == os.SCHED_OTHER)
 
 
 async def test_tenant_with_most_process_ids_is_restricted_and_the_other_is_not(master, tmp_path):

@@ -16,7 +16,7 @@ from mesos_py.v1 import types_pb2 as pb
 class Host:
     def __init__(self, root, version):
         self.root, self.version, self.now_s = root, version, 0
-        self.file, self.raised = ("cpu.shares", 20_480) if version == 1 else ("cpu.weight", 2000)
+        self.file, self.raised = ("cpu.shares", 51_200) if version == 1 else ("cpu.weight", 5000)
         self.precedence, self.members, self.used_s = ServicePrecedence(2, 8), {}, {}
 
     def add(self, name, milli=1000, parent="agent"):
