@@ -49,6 +49,10 @@ class ServicePrecedence:
     def __len__(self) -> int:
         return len(self._raised)
 
+    def recover(self, members: Sequence[Member]) -> None:
+        """Take over the containers of the agent's previous run."""
+        self._hogs.recover(group for each in members for group in each.cgroups("cpu")[:1])
+
     def adjust(self, members: Sequence[Member], now_s: float) -> None:
         """Charge the services for their CPU time, and set their weights."""
         has_service = any(each.is_service for each in members)

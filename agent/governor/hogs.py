@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import resource
 from collections.abc import Iterable, Mapping
 from itertools import islice
 from pathlib import Path
@@ -21,6 +22,9 @@ from mesos_py.resources.vector import MILLI
 RECHECK_S: Final = 5.0
 # Bounds the time of one call on a large host. The next call continues with the other containers.
 _MAX_THREADS: Final = 500
+# The value of RLIMIT_NICE that allows the default priority, and nothing higher.
+_NICE_ZERO: Final = 20
+_CAP_SYS_NICE: Final = 1 << 23
 
 
 class Hogs:
@@ -29,6 +33,10 @@ class Hogs:
     def __init__(self) -> None:
         self._marked: set[Group] = set()
         self._due_s: dict[Group, float] = {}
+
+    def recover(self, groups: Iterable[Group]) -> None:
+        """Treat containers as marked, because an agent that crashed may have marked them."""
+        self._marked.update(groups)
 
     def adjust(self, rivals: Mapping[Group, int], now_s: float) -> None:
         """Mark the hogs among `rivals`, given with their milli-CPUs, and unmark all others."""
@@ -41,7 +49,8 @@ class Hogs:
                 break
             threads, cpus = _threads(group), -(-rivals[group] // MILLI)
             examined += 1 + len(threads)
-            if len(threads) > cpus and any(islice(filter(_is_runnable, threads), cpus, None)):
+            runnable = (each for each in threads if _is_runnable(each))
+            if len(threads) > cpus and any(islice(runnable, cpus, None)):
                 self._marked.add(group)
                 _change_policy(threads, os.SCHED_OTHER, os.SCHED_IDLE)
             elif group in self._marked:
@@ -70,8 +79,22 @@ def _is_runnable(thread: int) -> bool:
     return stat.rpartition(b")")[2].startswith(b" R")
 
 
+def _allow_return(thread: int) -> bool:
+    """Let a thread leave SCHED_IDLE by itself, and return whether it can.
+
+    Otherwise `pthread_create` with an explicit policy would fail because of a neighbour.
+    """
+    try:
+        if 0 <= resource.prlimit(thread, resource.RLIMIT_NICE)[0] < _NICE_ZERO:
+            resource.prlimit(thread, resource.RLIMIT_NICE, (_NICE_ZERO, _NICE_ZERO))
+    except PermissionError:
+        status = Path(f"/proc/{thread}/status").read_bytes()
+        return bool(int(status.partition(b"\nCapEff:")[2].split()[0], 16) & _CAP_SYS_NICE)
+    return True
+
+
 def _change_policy(threads: Iterable[int], old: int, new: int) -> None:
     for each in threads:
         with contextlib.suppress(OSError):  # it has exited
-            if os.sched_getscheduler(each) == old:
+            if os.sched_getscheduler(each) == old and (old == os.SCHED_IDLE or _allow_return(each)):
                 os.sched_setscheduler(each, new, os.sched_param(0))

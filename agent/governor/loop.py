@@ -89,6 +89,8 @@ class Governor:
         """Undo the restrictions of an agent that crashed."""
         for each in members:
             lift(each)
+        if self._precedence is not None:
+            self._precedence.recover(members)
 
     def _adjust(self, members: list[Member]) -> dict[str, Limitation]:
         if self._precedence is not None:

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 
 from agent.governor.members import Member
-from agent.governor.rules import Pool, restrict
+from agent.governor.rules import PidRationing, Pool
 from agent.isolation.base import Limitation
 from agent.isolation.cgroups.files import CgroupError, Group
 from agent.isolation.cgroups.stat_parsing import number
@@ -32,6 +32,7 @@ class ProcessShares:
     """Lowers and restores the process limits of containers. Methods block."""
 
     def __init__(self) -> None:
+        self._rationing = PidRationing()
         self._restricted: dict[str, Member] = {}
         self._notified: set[str] = set()
         self._victims: list[str] = []
@@ -47,7 +48,7 @@ class ProcessShares:
         counts: dict[str, dict[str, int]] = defaultdict(dict)
         for name, each in known.items() if pool.is_scarce else ():
             counts[each.tenant][name] = _count(each.cgroups("pids")[0])
-        limits, victims = restrict(pool, counts)
+        limits, victims = self._rationing.restrict(pool, counts)
         # Wait for earlier victims to release their processes before choosing more.
         if any(own.get(name) for own in counts.values() for name in self._victims):
             victims = []
@@ -61,7 +62,8 @@ class ProcessShares:
             with contextlib.suppress(CgroupError):
                 member.cgroups("pids")[0].write("pids.max", min(limit, member.pids_limit or limit))
             own = counts[member.tenant]
-            if name in victims or (own[name] >= limit and name not in self._notified):
+            is_large = own[name] >= limit / 2
+            if name in victims or (is_large and name not in self._notified):
                 self._notified.add(name)
                 reports[name] = _limitation(member, own, pool, fatal=name in victims)
         return reports
@@ -81,7 +83,7 @@ def _count(group: Group) -> int:
 
 
 def _limitation(member: Member, counts: dict[str, int], pool: Pool, *, fatal: bool) -> Limitation:
-    outcome = "was killed" if fatal else "cannot start more until some exit"
+    outcome = "was killed" if fatal else "can start only a few more"
     message = (
         f"The agent is short of process IDs: user {member.tenant!r} has {sum(counts.values())} "
         f"processes and threads, and {pool.free} of {pool.size} are free. This task has "

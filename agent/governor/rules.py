@@ -48,22 +48,47 @@ class Restrictions(NamedTuple):
     victims: list[str]
 
 
-def restrict(pool: Pool, tenants: Mapping[str, Mapping[str, int]]) -> Restrictions:
-    """Restrict each tenant that holds more than is free, given its containers' process counts.
+class PidRationing:
+    """Restricts each tenant that holds more process IDs than are free.
 
-    The first greedy tenant thus stops at half of the pool and the second at a quarter, so some is
-    always left. This is the dynamic threshold by which switches share their packet buffers.
+    The first greedy tenant thus stops near half of the pool and the second near a quarter, so some
+    is always left. This is the dynamic threshold by which switches share their packet buffers.
     """
-    # The floor spares modest tenants if something other than a task has used up the pool.
-    floor = pool.size / (4 * max(len(tenants), 1))
-    greedy = [dict(own) for own in tenants.values() if sum(own.values()) > max(pool.free, floor)]
-    limits = {name: max(pool.free // (2 * len(own)), MIN_PIDS) for own in greedy for name in own}
-    # Processes can multiply between two checks, and a limit takes none back.
-    victims, free = [], pool.free
-    while greedy and free < pool.size / 16:
-        own = max(greedy, key=lambda each: sum(each.values()))
-        if sum(own.values()) <= floor:
-            break
-        victims.append(max(own, key=own.__getitem__))
-        free += own.pop(victims[-1])
-    return Restrictions(limits, victims)
+
+    def __init__(self) -> None:
+        # Each restricted container's count when its restriction began.
+        self._anchors: dict[str, int] = {}
+        # Each container's count at the last check before the pool was exhausted.
+        self._before: dict[str, int] = {}
+
+    def restrict(self, pool: Pool, tenants: Mapping[str, Mapping[str, int]]) -> Restrictions:
+        """Decide the restrictions from the process counts of each tenant's containers."""
+        # The floor spares modest tenants if something other than a task has used up the pool.
+        floor = pool.size / (4 * max(len(tenants), 1))
+        greedy = [
+            dict(own) for own in tenants.values() if sum(own.values()) > max(pool.free, floor)
+        ]
+        self._anchors = {n: self._anchors.get(n, own[n]) for own in greedy for n in own}
+        limits: dict[str, int] = {}
+        for own in greedy:
+            level = max(pool.free // (2 * len(own)), MIN_PIDS)
+            # Small containers may still grow, and large ones can replace their threads.
+            limits |= {name: max(level, self._anchors[name] + level // 8) for name in own}
+        if (missing := pool.size / 16 - pool.free) <= 0:
+            self._before = {name: own[name] for own in tenants.values() for name in own}
+        return Restrictions(limits, self._victims(greedy, floor, missing))
+
+    def _victims(self, greedy: list[dict[str, int]], floor: float, missing: float) -> list[str]:
+        """Choose the containers that have grown most, until `missing` process IDs would be free."""
+
+        def growth(counts: Mapping[str, int]) -> tuple[int, int]:
+            total = sum(counts.values())
+            return total - sum(self._before.get(name, 0) for name in counts), total
+
+        victims = []
+        while missing > 0 and (greedy := [own for own in greedy if sum(own.values()) > floor]):
+            own = max(greedy, key=growth)
+            _, name = max((growth({name: count}), name) for name, count in own.items())
+            victims.append(name)
+            missing -= own.pop(name)
+        return victims

@@ -39,7 +39,7 @@ async def start(master, name, script, user="root", service=""):
     task = command(name, script)
     task.command.user = user
     del task.resources[:]
-    task.resources.extend(Resources.of(cpus=0.02, mem=128).to_proto())
+    task.resources.extend(Resources.of(cpus=0.02 if service else 0.5, mem=128).to_proto())
     UnitLabels(service=service).add_to(task)
     master.run(task)
     return (await master.status(name, pb.TASK_RUNNING)).container_status.container_id.value
@@ -62,8 +62,8 @@ async def test_service_loses_its_precedence_while_it_spins(master, tmp_path):
         await eventually(lambda: int(web.read_text()) in (51_200, 5000))
         await eventually((agent.sandbox("web") / "go").exists)
         (agent.sandbox("web") / "go").write_text("\n")
-        await eventually(lambda: web.read_text() == batch.read_text())
-        assert int(batch.read_text()) <= 20
+        await eventually(lambda: int(web.read_text()) in (20, 2))
+        assert int(batch.read_text()) in (512, 50)
 
 
 async def test_hog_is_under_sched_idle_only_while_a_service_runs(master, tmp_path):
@@ -80,6 +80,34 @@ async def test_hog_is_under_sched_idle_only_while_a_service_runs(master, tmp_pat
         await eventually(lambda: policy("hog") == os.SCHED_OTHER)
 
 
+async def test_unprivileged_hog_can_still_choose_its_scheduling_policy(master, tmp_path):
+    spin = "yes >/dev/null & yes >/dev/null & touch spinning; "
+    async with running_agent(master, tmp_path / "agent", *ISOLATED) as agent:
+        script = f"{spin} until [ -e go ]; do sleep 0.1; done; chrt --other 0 true"
+        await start(master, "hog", script, "nobody")
+        await eventually((agent.sandbox("hog") / "spinning").exists)
+        await start(master, "witness", f"{spin} until chrt -p $$ | grep IDLE; do sleep 0.1; done")
+        await start(master, "web", "exec sleep 3000", service="web")
+        await master.status("witness", pb.TASK_FINISHED)
+        (agent.sandbox("hog") / "go").touch()
+        await master.status("hog", pb.TASK_FINISHED)
+
+
+async def test_restarted_agent_undoes_the_restrictions_of_a_crashed_one(master, tmp_path):
+    async with running_agent(
+        master, tmp_path / "agent", *ISOLATED, "--tasks-on-exit", "keep"
+    ) as first:
+        limit = control(await start(master, "t", "exec sleep 3000"), "pids.max")
+        pid = master.updates("t")[-1].container_status.executor_pid
+        first.process.terminate()
+        await eventually(lambda: first.process.poll() is not None)
+        limit.write_text("16")
+        os.sched_setscheduler(pid, os.SCHED_IDLE, os.sched_param(0))
+        async with running_agent(master, tmp_path / "agent", *ISOLATED):
+            await eventually(lambda: os.sched_getscheduler(pid) == os.SCHED_OTHER)
+            assert limit.read_text() == "max\n"
+
+
 async def test_tenant_with_most_process_ids_is_restricted_and_the_other_is_not(master, tmp_path):
     async with running_agent(master, tmp_path / "agent", *ISOLATED):
         modest = control(await start(master, "modest", "sleep 3000"), "pids.max")
@@ -87,12 +115,12 @@ async def test_tenant_with_most_process_ids_is_restricted_and_the_other_is_not(m
         control(cgroup_host.ROOT, "pids.max").write_text("400")
         await start(master, "leak", THREADS.format(250), "nobody")
         await master.until(lambda: master.updates("leak")[-1].reason == LIMITED)
-        assert "cannot start more" in master.updates("leak")[-1].message
+        assert "can start only a few more" in master.updates("leak")[-1].message
         assert int(small.read_text()) <= 50
         assert modest.read_text() == "max\n"
 
         # Leave nothing free, as a fork bomb does between two checks.
-        control(cgroup_host.ROOT, "pids.max").write_text("200")
+        control(cgroup_host.ROOT, "pids.max").write_text("150")
         failed = await master.status("leak", pb.TASK_FAILED)
         assert "short of process IDs: user 'nobody'" in failed.message
         await eventually(lambda: small.read_text() == "max\n")
@@ -120,12 +148,12 @@ async def test_restart_under_lower_limits_offers_less_but_keeps_the_tasks(master
         master, tmp_path / "agent", *flags, "--tasks-on-exit", "keep"
     ) as first:
         await start(master, "t", "sleep 3000")
-        control(cgroup_host.ROOT, "cpu.cfs_quota_us", "cpu.max").write_text("50000")
+        control(cgroup_host.ROOT, "cpu.cfs_quota_us", "cpu.max").write_text("75000")
         control(cgroup_host.ROOT, "memory.limit_in_bytes", "memory.max").write_text("200M")
         first.process.terminate()
         await eventually(lambda: first.process.poll() is not None)
         async with running_agent(master, tmp_path / "agent", *flags):
             # Without the task, half of the memory would be offered.
-            assert (offered(master).scalar("cpus"), offered(master).scalar("mem")) == (0.5, 128)
+            assert (offered(master).scalar("cpus"), offered(master).scalar("mem")) == (0.75, 128)
             master.kill("t", grace_s=0)
             await master.status("t", pb.TASK_KILLED)
