@@ -38,12 +38,12 @@ from agent.core.tasks.nested import NestedPolicy
 from agent.daemon import recovery, settings
 from agent.daemon.foundation import Foundation
 from agent.daemon.registration import Registration
+from agent.daemon.shared_disk import start_sandboxes
 from agent.daemon.shutdown import Shutdown
 from agent.fetcher.fetcher import Fetcher
 from agent.fetcher.uploads import from_leader
 from agent.flags import AgentFlags
 from agent.ids import RandomIds
-from agent.isolation.base import Limitation
 from agent.isolation.runner import IsolatorRunner
 from agent.os_level.users import Users
 from agent.sandboxes.manager import SandboxManager
@@ -135,7 +135,8 @@ async def wire(
         # A recovering agent has other tasks to manage, so it starts even without dockerd.
         await docker.start(docker_saved, required=not recovered.agent_id)
     await launcher.start(others)
-    _start_sandboxes(base, sandboxes, shell, fetcher)
+    images = launcher.images.store if launcher.images else None
+    start_sandboxes(base, sandboxes, shell, fetcher, images)
     await executor_server.start(ExecutorService(executors, base.logins.executors))
     if launcher.images is not None:
         launcher.images.link_sockets(executor_server.endpoint)
@@ -149,7 +150,6 @@ async def wire(
     startup = StartupInfo(
         mesos_compat.as_texts(flags), created, recovered.stats, flags.fetcher_cache_size_bytes
     )
-    images = launcher.images.store if launcher.images else None
     serve_operator_api(
         stack, server, core, used, metrics, http, startup, nested=nested, images=images
     )
@@ -175,17 +175,6 @@ def _sandboxes(
     )
     manager.on_ended = files.ended
     return manager, files
-
-
-def _start_sandboxes(
-    base: Foundation, sandboxes: SandboxManager, shell: Shell, fetcher: Fetcher
-) -> None:
-    def evict(container_id: str, why: Limitation) -> None:
-        shell.container_limited(container_id, why)
-        shell.flush_container_events()
-
-    sandboxes.watch_space(base.health.disk.shortage, fetcher.cache.free, evict)
-    sandboxes.start(shell.core.state.containers)
 
 
 async def _serve_http(

@@ -83,7 +83,7 @@ class Cache:
     """A cache of at most `capacity_bytes` that has exclusive use of `directory`."""
 
     def __init__(self, directory: Path, capacity_bytes: int) -> None:
-        self._directory = directory
+        self.directory = directory
         self.capacity_bytes = capacity_bytes
         # Least recently used first.
         self._entries: OrderedDict[Key, _Entry] = OrderedDict()
@@ -93,8 +93,8 @@ class Cache:
 
     def clear(self) -> None:
         """Delete and recreate the cache directory. Raises OSError."""
-        shutil.rmtree(self._directory, ignore_errors=True)
-        self._directory.mkdir(parents=True, mode=_DIRECTORY_MODE)
+        shutil.rmtree(self.directory, ignore_errors=True)
+        self.directory.mkdir(parents=True, mode=_DIRECTORY_MODE)
 
     @property
     def used_bytes(self) -> int:
@@ -140,7 +140,7 @@ class Cache:
         self.misses += 1
         self._names += 1
         entry = self._entries[key] = _Entry(str(self._names), tenant)
-        path = self._directory / entry.name
+        path = self.directory / entry.name
         try:
             fd = os.open(path, os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
             try:
@@ -168,7 +168,7 @@ class Cache:
 
     def _lease(self, entry: _Entry, *, found: bool) -> Lease | None:
         try:
-            fd = os.open(self._directory / entry.name, os.O_RDONLY | os.O_NOFOLLOW | os.O_CLOEXEC)
+            fd = os.open(self.directory / entry.name, os.O_RDONLY | os.O_NOFOLLOW | os.O_CLOEXEC)
         except OSError:
             return None
         status = os.fstat(fd)
@@ -192,7 +192,7 @@ class Cache:
     def _usable_bytes(self) -> int:
         """Return the capacity, which shrinks on a full disk because no quota covers the cache."""
         stored = sum(entry.size for entry in self._entries.values() if entry.ready)
-        return min(self.capacity_bytes, (shutil.disk_usage(self._directory).free + stored) // 2)
+        return min(self.capacity_bytes, (shutil.disk_usage(self.directory).free + stored) // 2)
 
     def _by_tenant(self) -> Counter[str]:
         used: Counter[str] = Counter()
@@ -224,7 +224,7 @@ class Cache:
         if self._entries.get(key) is entry:
             del self._entries[key]
         with contextlib.suppress(FileNotFoundError):
-            (self._directory / entry.name).unlink()
+            (self.directory / entry.name).unlink()
 
 
 class _EntryReservation:

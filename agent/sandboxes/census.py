@@ -80,25 +80,26 @@ class Census:
         for each in containers:
             with contextlib.suppress(OSError):  # it has no sandbox yet
                 by_tenant[Path(self._work_dir, *each.parts).lstat().st_uid].append(each)
-        new = []
+        new, rounds = [], self._rounds  # `expire` may replace the dictionary meanwhile
         for uid, own in by_tenant.items():
-            if uid not in self._rounds or self._rounds[uid][0].expires_s < time.monotonic():
+            if uid not in rounds or rounds[uid][0].expires_s < time.monotonic():
                 made = _Round()
                 work = partial(self._measure_running, own, made, patience_s or math.inf)
                 new.append(self._threads.submit(uid, work))
-                self._rounds[uid] = made, new[-1]
+                rounds[uid] = made, new[-1]
         wait(new, patience_s)
-        is_complete = all(self._rounds[uid][1].done() for uid in by_tenant)
+        is_complete = all(rounds[uid][1].done() for uid in by_tenant)
         return [
             Measured(each, uid, size)
             for uid, own in by_tenant.items()
             for each in own
-            if (size := self._rounds[uid][0].sizes.get(each.parts)) is not None
+            if (size := rounds[uid][0].sizes.get(each.parts)) is not None
         ], is_complete
 
     def expire(self) -> None:
         """Discard the finished measurements of running containers."""
-        self._rounds = {uid: each for uid, each in self._rounds.items() if not each[1].done()}
+        rounds = self._rounds.copy()
+        self._rounds = {uid: each for uid, each in rounds.items() if not each[1].done()}
 
     def _measure_completed(self, batch: list[SandboxInfo]) -> None:
         for each in batch:
@@ -123,7 +124,12 @@ class Census:
                     found = self._footprints.measure(each.parts, each.pid, each.volume_bytes)
                     into.sizes[each.parts] = Size(found.bytes, found.inodes)
         finally:
-            now_s = time.monotonic()
-            # A quick measurement is repeated, so that no task is killed for a file it has deleted.
-            is_slow = now_s - began_s > slow_s / 2
-            into.expires_s = now_s + (now_s - began_s) * _REUSE_RATIO * is_slow
+            into.expires_s = expiry_s(began_s, slow_s)
+
+
+def expiry_s(began_s: float, slow_s: float) -> float:
+    """Return the time until which a measurement that has just finished is reused."""
+    now_s = time.monotonic()
+    # A quick measurement is repeated, so that no task is killed for a file it has deleted.
+    is_slow = now_s - began_s > slow_s / 2
+    return now_s + (now_s - began_s) * _REUSE_RATIO * is_slow

@@ -12,20 +12,23 @@ import asyncio
 import contextlib
 import math
 import os
+import threading
 import time
 from collections import defaultdict, deque
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
 from agent.os_level import sandbox
 from agent.os_level.tree_removal import Trash, mounted_beneath
-from agent.sandboxes.census import Census, Measured, Running
+from agent.sandboxes.census import Census, Measured
 from agent.sandboxes.deletions import TRASH, Deletions
+from agent.sandboxes.host import Host
 from agent.sandboxes.inventory import BYTES, INODES, SandboxInfo, Size, inspect, move_to_trash, scan
 from agent.sandboxes.pressure import Holding, Ledger
 from agent.sandboxes.removals import Removal, Removals
+from agent.sandboxes.stored_census import Share, StoredCensus
 from mesos_py.telemetry import logs
 from mesos_py.telemetry.metrics import Metrics
 
@@ -59,19 +62,6 @@ class Limits:
     evict: bool = False
 
 
-@dataclass(frozen=True)
-class Host:
-    """What the collector needs from the rest of the agent."""
-
-    # Returns what the agent lacks to take new tasks.
-    shortage: Callable[[], Size] = Size
-    # Frees up to that many bytes of cached downloads. Called on the event loop.
-    shrink_cache: Callable[[int], None] = lambda _: None
-    running: Callable[[], Iterable[Running]] = tuple
-    # Kills a container for lack of BYTES or INODES.
-    evict: Callable[[Measured, int], None] = lambda *_: None
-
-
 def age_limit_s(limits: Limits, usage: float) -> float:
     """Return the maximum sandbox age in seconds at the given disk `usage` (0 to 1)."""
     return limits.gc_delay_s * max(0.0, 1.0 - limits.headroom - usage)
@@ -94,7 +84,7 @@ def _space(path: str) -> tuple[Size, list[float]]:
 
 
 class Collector:
-    """The sandbox garbage collector of a work directory. Only `sweep` blocks.
+    """The sandbox garbage collector of a work directory. Only `sweep` and `make_room` block.
 
     `is_live` must be thread-safe, and true from before a sandbox is created until the agent has
     finished with its container.
@@ -121,6 +111,9 @@ class Collector:
         # Limits each wait for a tenant's background work, if set.
         self.patience_s: float | None = None
         self._census = Census(work_dir)
+        self._stored = StoredCensus(work_dir)
+        # Keeps the threads of sweeps and of pulls apart.
+        self._lock = threading.RLock()
         # Whether the last sweep lacked some sizes.
         self._unfinished = False
         self._cpu_s = 0.0
@@ -155,7 +148,9 @@ class Collector:
                 await asyncio.to_thread(self._touch_exited)
             try:
                 self._check_space()
-                if self.urgent or self._unfinished or time.monotonic() >= next_s:
+                is_due = self.urgent or self._unfinished or time.monotonic() >= next_s
+                # Unused images go first, because they can be pulled again.
+                if is_due and not (self.host.shrink_images and await self.host.shrink_images()):
                     next_s = time.monotonic() + self._limits.interval_s
                     await asyncio.to_thread(self.sweep, time.time(), time.monotonic() - started_s)
             except Exception as error:
@@ -168,6 +163,7 @@ class Collector:
         shortage = self.host.shortage()
         if any(shortage) and not self.urgent:
             self._census.expire()
+            self._stored.expire()
         self.urgent = any(shortage)
         if shortage.bytes:
             self.host.shrink_cache(shortage.bytes)
@@ -178,6 +174,25 @@ class Collector:
         `running_s` is the time since the agent started. Raises OSError only if the work directory
         itself is unusable.
         """
+        with self._lock:
+            return self._sweep(now_wall_s, running_s)
+
+    def make_room(self, tenant: str, incoming_bytes: int, lacking: Callable[[], int]) -> bool:
+        """Try to free `lacking()` bytes for a pull. Return False if a later call may free more."""
+        with self._lock:
+            now_wall_s, deleting = time.time(), self.deletions.pending()
+            freeing = sum(size.bytes for size in deleting if size)
+            if lacking() <= freeing:
+                return not lacking()
+            self._rescan(now_wall_s)
+            capacity, used = _space(self._work_dir)
+            ledger, _ = self._ledger(BYTES, used[BYTES], deleting, now_wall_s)
+            needed = (lacking() - freeing) / capacity.bytes
+            due = ledger.admit(self.host.uid_of(tenant), incoming_bytes / capacity.bytes, needed)
+            self._remove([self._known[x.parts] for x in due if x.age_s >= GRACE_S], now_wall_s)
+            return not lacking() or not (due or any(x.size is None for x in self._completed()))
+
+    def _sweep(self, now_wall_s: float, running_s: float) -> int:
         began_s, self._unfinished = time.thread_time(), False
         max_age_s = running_s if running_s < CLOCK_SETTLE_S and not self.urgent else math.inf
         self._stuck.clear()
@@ -236,11 +251,11 @@ class Collector:
         capacity, used = _space(self._work_dir)
         kind = used.index(max(used))
         usage -= sum(size[kind] for size in deleting if size) / capacity[kind]
-        # Measuring the running containers is costly, and needless if every old sandbox is spared.
-        ledger, _ = self._ledger(kind, usage, deleting, (), now_wall_s)
+        # Measuring containers and volumes is costly, and needless if every old sandbox is spared.
+        ledger, _ = self._ledger(kind, usage, deleting, now_wall_s, only_completed=True)
         if not any(x.age_s >= self._limit_s(usage, x.published) for x in ledger.surplus):
             return 0
-        ledger, _ = self._ledger(kind, usage, deleting, self.host.running(), now_wall_s)
+        ledger, _ = self._ledger(kind, usage, deleting, now_wall_s)
         # Files that vanished during the measurement must not be blamed on the remaining tenants.
         usage -= max(0.0, used[kind] - _space(self._work_dir)[1][kind])
 
@@ -261,7 +276,7 @@ class Collector:
         if self.host.shortage()[kind] <= freeing:
             return 0
         capacity, used = _space(self._work_dir)
-        ledger, running = self._ledger(kind, used[kind], deleting, self.host.running(), now_wall_s)
+        ledger, running = self._ledger(kind, used[kind], deleting, now_wall_s)
         needed = (self.host.shortage()[kind] - freeing) / capacity[kind]
         if needed <= 0:
             return 0
@@ -277,12 +292,21 @@ class Collector:
         kind: int,
         usage: float,
         deleting: Sequence[Size | None],
-        live: Iterable[Running],
         now_wall_s: float,
+        *,
+        only_completed: bool = False,
     ) -> tuple[Ledger, dict[tuple[str, ...], Measured]]:
         """Measure what each tenant stores. Also return the running containers, by sandbox."""
         capacity, _ = _space(self._work_dir)
-        measured, is_complete = self._census.running(live, self.patience_s)
+        shares: list[Share] = []
+        measured: list[Measured] = []
+        is_complete = True
+        if not only_completed:
+            stored = self.host.stored()
+            shares, is_current = self._stored.shares(stored, self.host.uid_of, self.patience_s)
+            measured, is_complete = self._census.running(self.host.running(), self.patience_s)
+            # A pull that has finished meanwhile has moved its files.
+            is_complete &= is_current and stored == self.host.stored()
         # A container that has ended meanwhile counts as completed.
         self._touch_exited()
         sandboxes = self._completed()
@@ -300,15 +324,16 @@ class Collector:
             for x in sandboxes
             if x.size is not None
         ]
-        excess, explained = [], sum(each.size for each in completed)
-        for parts, each in running.items():
+
+        def hold(parts: tuple[str, ...], uid: int, size: Size, allocated_bytes: float) -> Holding:
+            total = size[kind] / capacity[kind]
             # An allocation of a tenth of the bytes also covers a tenth of the inodes.
-            size, allocated = (
-                each.size[kind] / capacity[kind],
-                each.container.allocated_bytes / capacity.bytes,
-            )
-            excess.append(Holding(parts, each.uid, max(0.0, size - allocated)))
-            explained += size
+            covered = min(total, allocated_bytes / capacity.bytes)
+            return Holding(parts, uid, total - covered, covered=covered)
+
+        excess = [hold(at, x.uid, x.size, x.container.allocated_bytes) for at, x in running.items()]
+        kept = [hold((), *each) for each in shares]
+        explained = sum(each.size + each.covered for each in (*completed, *excess, *kept))
         unknown = 0.0
         if (
             not is_complete
@@ -317,7 +342,7 @@ class Collector:
             or self._is_freeing_unmeasured()
         ):
             unknown, self._unfinished = max(0.0, usage - explained), True
-        return Ledger(completed, excess, self._limits.allowance, unknown), running
+        return Ledger(completed, excess, self._limits.allowance, unknown, kept), running
 
     def _is_freeing_unmeasured(self) -> bool:
         """Return whether space that no measurement sees is about to be freed.
@@ -412,7 +437,7 @@ class Collector:
 
     def _touch_exited(self) -> None:
         """Touch the sandboxes of exited containers, so that the exit time survives a restart."""
-        with contextlib.suppress(OSError), sandbox.open_root(self._work_dir) as root:
+        with self._lock, contextlib.suppress(OSError), sandbox.open_root(self._work_dir) as root:
             while self._ended:
                 parts = self._ended.popleft()
                 with (

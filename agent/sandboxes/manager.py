@@ -6,18 +6,20 @@ import asyncio
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import Final
 
 from agent.core.state.records import Executor
-from agent.isolation.base import Limitation
 from agent.os_level import temp_dirs
-from agent.sandboxes import collector, evictions, rotation
-from agent.sandboxes.census import Measured, Running
-from agent.sandboxes.inventory import Size
+from agent.sandboxes import collector, rotation
+from agent.sandboxes.host import Host
 from agent.sandboxes.logfile import RotationState
 from agent.sandboxes.removals import Removals
 from agent.sandboxes.temporary import TempDirs
 from agent.volumes.secrets import SecretStore
 from mesos_py.telemetry.metrics import Metrics
+
+# Limits a pull's wait for sandboxes to be measured and deleted.
+_ROOM_ATTEMPTS: Final = 30
 
 
 @dataclass(frozen=True)
@@ -76,25 +78,16 @@ class SandboxManager:
             self._collector.deletions.remove_temporary(temp_dirs.parts_of(parts[-1]))
             self.on_ended(parts)
 
-    def watch_space(
-        self,
-        shortage: Callable[[], tuple[int, int]],
-        shrink_cache: Callable[[int], None],
-        kill: Callable[[str, Limitation], None],
-    ) -> None:
-        """Make room whenever `shortage`, which must be thread-safe, returns bytes or inodes."""
-        loop = asyncio.get_running_loop()
+    def watch_space(self, host: Host) -> None:
+        """Make room whenever `host` reports a shortage."""
+        self._collector.host = host
 
-        def running() -> list[Running]:
-            return [evictions.describe(each) for each in list(self._live.values())]
-
-        def evict(victim: Measured, kind: int) -> None:
-            why = evictions.limitation(victim, kind)
-            loop.call_soon_threadsafe(kill, victim.container.parts[-1], why)
-
-        self._collector.host = collector.Host(
-            lambda: Size(*shortage()), shrink_cache, running, evict
-        )
+    async def make_room(self, tenant: str, incoming_bytes: int, lacking: Callable[[], int]) -> None:
+        """Remove sandboxes for a tenant's pull. `lacking` returns the bytes to free."""
+        for _ in range(_ROOM_ATTEMPTS):
+            if await asyncio.to_thread(self._collector.make_room, tenant, incoming_bytes, lacking):
+                return
+            await asyncio.sleep(collector.TICK_S)
 
     def cuts(self, container_id: str, name: str, directory: int) -> RotationState:
         return self._rotator.cuts(container_id, name, directory)

@@ -1,14 +1,14 @@
 """Decide whose data goes when the disk fills. This module does no I/O.
 
 Every size is a fraction of the file system, either of its bytes or of its inodes. A tenant's load
-is what it stores without an allocation: its completed sandboxes, and whatever its running
-containers use above their `disk` resources.
+is what it stores without an allocation: its completed sandboxes, images and named volumes, and
+whatever its running containers and persistent volumes use above their `disk` resources.
 """
 
 from __future__ import annotations
 
 from collections import defaultdict, deque
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Final, NamedTuple
 
 # Completed sandboxes above this load go before any task is killed, so that one tenant's array
@@ -19,13 +19,15 @@ MAX_ALLOWANCES: Final = 5
 
 
 class Holding(NamedTuple):
-    """A completed sandbox, or the excess of a running container."""
+    """A completed sandbox, or the excess of a running container, a volume or an image."""
 
     parts: tuple[str, ...]
     uid: int
     size: float
     age_s: float = 0.0
     published: bool = False
+    # Further usage that is within an allocation.
+    covered: float = 0.0
 
 
 class Relief(NamedTuple):
@@ -40,6 +42,7 @@ class Ledger:
 
     Each tenant's newest sandboxes that fit in `allowance` are spared for as long as possible.
     `unknown` is usage that has not been measured yet, and that could be any tenant's.
+    `kept` has the images and volumes, which add to the loads but are never chosen.
 
     Attributes:
         surplus: The sandboxes that are not spared.
@@ -51,6 +54,7 @@ class Ledger:
         running: Iterable[Holding],
         allowance: float,
         unknown: float = 0.0,
+        kept: Sequence[Holding] = (),
     ) -> None:
         self._running = sorted(running, key=lambda each: -each.size)
         self._allowance = allowance
@@ -60,6 +64,10 @@ class Ledger:
         self._loads = _totals([*newest_first, *self._running])
         shrink = MAX_ALLOWANCES / max(MAX_ALLOWANCES, len(self._loads))
         left = dict.fromkeys(self._loads, allowance * shrink)
+        self._kept = _totals(kept)
+        self._covered = _totals(x._replace(size=x.covered) for x in (*self._running, *kept))
+        for uid, size in self._kept.items():
+            self._loads[uid] += size
         self._spared: list[Holding] = []
         self.surplus: list[Holding] = []
         for each in newest_first:
@@ -76,11 +84,15 @@ class Ledger:
 
         A tenant is judged by the usage that there would be if no other tenant had a higher load.
         If Alice fills 85% of the disk and Bob 3%, then Bob's sandboxes age as on a disk at 6%.
+        Unless Bob's sandboxes are LARGE, that also holds if Alice was allocated her 85%.
         """
         chosen = []
         for each in self._heaviest_first(self.surplus):
             own = self._loads[each.uid]
-            above = sum(max(0.0, load - own) for load in (self._unknown, *self._loads.values()))
+            others = {uid: load for uid, load in self._loads.items() if uid != each.uid}
+            if not self._is_large(each.uid):
+                others = {uid: load + self._covered[uid] for uid, load in others.items()}
+            above = sum(max(0.0, load - own) for load in (self._unknown, *others.values()))
             if each.age_s >= limit_s(max(0.0, usage - above), each.published):
                 chosen.append(each)
                 self._loads[each.uid] -= each.size
@@ -101,12 +113,19 @@ class Ledger:
         for each in self._heaviest_first(self.surplus):
             own = self._loads[each.uid]
             is_heaviest = own >= max(self._unknown, *self._loads.values())
-            if needed + margin > 0 and (is_heaviest or own - self._excess[each.uid] > LARGE):
+            if needed + margin > 0 and (is_heaviest or self._is_large(each.uid)):
                 take(each, relief.remove)
             else:
                 modest.append(each)
-        victims = self._evictable() if may_evict else []
-        last_resorts = [] if self._unknown else [modest, self._spared]
+        # Nobody pays for a heavier tenant just because that tenant's data cannot be removed.
+        fixed = {x: self._kept[x] + (0 if may_evict else self._excess[x]) for x in self._loads}
+        floor = max(fixed.values(), default=0.0)
+
+        def liable(group: list[Holding]) -> list[Holding]:
+            return [each for each in group if self._loads[each.uid] >= floor]
+
+        victims = liable(self._evictable()) if may_evict else []
+        last_resorts = [] if self._unknown else [liable(modest), liable(self._spared)]
         if sum(each.size for group in (victims, *last_resorts) for each in group) < needed:
             return relief  # something else fills the disk, so further losses would be in vain
         for group in (victims, *last_resorts):
@@ -115,6 +134,25 @@ class Ledger:
                     return relief
                 take(each, relief.evict if group is victims else relief.remove)
         return relief
+
+    def admit(self, uid: int, incoming: float, needed: float) -> list[Holding]:
+        """Choose sandboxes that free `needed` for a tenant's pull, or none if too few may go.
+
+        Only LARGE holdings give way: the tenant's own, and those of tenants whose load is higher
+        than the tenant's will be with `incoming`.
+        """
+        chosen = []
+        for each in self._heaviest_first(self.surplus):
+            is_liable = each.uid == uid or self._loads[each.uid] > self._loads[uid] + incoming
+            if needed > 0 and is_liable and self._is_large(each.uid):
+                chosen.append(each)
+                self._loads[each.uid] -= each.size
+                needed -= each.size
+        return chosen if needed <= 0 else []
+
+    def _is_large(self, uid: int) -> bool:
+        """Return whether a tenant's remaining completed sandboxes exceed LARGE."""
+        return self._loads[uid] - self._excess[uid] - self._kept[uid] > LARGE
 
     def _evictable(self) -> list[Holding]:
         """Return the containers without which each tenant's excess is a trifle."""

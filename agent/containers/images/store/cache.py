@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import time
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import replace
 from pathlib import Path
@@ -15,6 +15,7 @@ from agent.containers.images.store.core.catalog import Catalog, Proof, Record
 from agent.containers.images.store.core.gc_config import GcConfig
 from agent.containers.images.store.core.references import Reference, parse_reference
 from agent.containers.images.store.directory import StoreDirectory
+from agent.sharing.stored import Stored
 from mesos_py.telemetry import logs
 from mesos_py.telemetry.metrics import Metrics
 
@@ -133,6 +134,24 @@ class Cache:
                     self._remove_one(self._excluded, {tenant: incoming_bytes})
                 ):
                     return
+
+    async def shrink(self, is_short: Callable[[], bool]) -> bool:
+        """Collect, and continue while `is_short`. Return whether the store has become smaller."""
+        before = self.catalog.size_bytes()
+        await self.collect()
+        while self._config.headroom and is_short():
+            async with self._collecting:
+                if not is_short() or not await uninterrupted(self._remove_one(self._excluded, {})):
+                    break
+        return self.catalog.size_bytes() < before
+
+    def stored(self) -> list[Stored]:
+        """Return each layer with the tenants that use it. Thread-safe."""
+        users: defaultdict[Path, set[str]] = defaultdict(set)
+        for record in list(self.catalog.records.values()):
+            for tree in self.directory.trees(record):
+                users[tree].update(self.catalog.tenants.get(record.digest, ()))
+        return [Stored(tree, frozenset(names), immutable=True) for tree, names in users.items()]
 
     async def prune(self, excluded: Collection[Reference]) -> None:
         """Remove all images that are neither pinned nor excluded."""

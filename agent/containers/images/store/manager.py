@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import time
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
@@ -22,9 +22,10 @@ from agent.containers.images.store.directory import StoreDirectory
 from agent.containers.images.store.puller import Puller
 from agent.containers.images.store.resolver import Resolver, host_platform
 from agent.containers.images.store.retries import DENIED
-from agent.containers.images.store.staging import Displaced, is_no_space
+from agent.containers.images.store.staging import Displaced, MakeRoom, is_no_space
 from agent.containers.images.store.tools import Tools
 from agent.sharing.requester import NOBODY, Requester
+from agent.sharing.stored import Stored
 from mesos_py.config import textfiles
 from mesos_py.errors import MesosPyError, Refused, Unavailable
 from mesos_py.telemetry import logs
@@ -70,7 +71,7 @@ class _Pull:
 
 
 class ImageStore:
-    """The images in WORK_DIR/images. All methods run on the event loop."""
+    """The images in WORK_DIR/images. All methods but `stored` run on the event loop."""
 
     def __init__(self, flags: Mapping[str, Any], work_dir: str, metrics: Metrics) -> None:
         self._registry = read_registry(flags["docker_registry"])
@@ -185,6 +186,25 @@ class ImageStore:
     def release(self, container_id: str) -> None:
         """Unpin a container's image, if it has one."""
         self._cache.touch(self._pins.pop(container_id, ""))
+
+    def stored(self) -> list[Stored]:
+        """Return the directories of layers and running pulls, with their tenants. Thread-safe."""
+        return [*self._puller.area.stored(), *self._cache.stored()]
+
+    def is_on_disk_of(self, path: Path) -> bool:
+        return self._directory.root.stat().st_dev == path.stat().st_dev
+
+    def get_room_from(self, make_room: MakeRoom) -> None:
+        """Set what a pull calls if it does not fit."""
+        self._puller.area.make_room = make_room
+
+    async def shrink(self, is_short: Callable[[], bool]) -> bool:
+        """Remove unused images for the headroom and while `is_short`. Return whether any went."""
+        try:
+            return self._collector is not None and await self._cache.shrink(is_short)
+        except OSError as error:
+            log.error("image garbage collection failed", error=error)
+            return False
 
     async def prune(self, excluded: Iterable[str]) -> None:
         """Remove unused images, except these and the configured ones. Raises MesosPyError."""

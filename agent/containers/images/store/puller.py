@@ -80,7 +80,7 @@ class Puller:
         self._directory = cache.directory
         self._platform = platform
         self._timeout_s = timeout_s
-        self._area = StagingArea(cache, max_bytes)
+        self.area = StagingArea(cache, max_bytes)
         self._slots = RegistrySlots(max(1, max_pulls // 2), max_pulls)
         self._same_base = Slots(1)
         self._groups: WeakValueDictionary[Proof, _Group] = WeakValueDictionary()
@@ -94,7 +94,7 @@ class Puller:
         if stored := catalog.readable(manifest.digest, proof):
             yield stored, None
             return
-        self._area.check_size(sum(each.size for each in set(manifest.layers)))
+        self.area.check_size(sum(each.size for each in set(manifest.layers)))
         log.info("pulling", image=str(proof.reference), digest=manifest.digest)
         downloads = Downloads(self._tools, resolved.address, login, self._timeout_s)
         group = self._groups.setdefault(proof.at(manifest.digest), _Group())
@@ -139,9 +139,9 @@ class Puller:
         missing = sources[len(job.layers) :]
         download_bytes = sum(blob.size for blob in {each.blob for each in missing})
         with self._cache.pin_layers([each.id for each in job.layers]):
-            async with self._area.create(job.requester.tenant, download_bytes) as staging:
+            async with self.area.create(job.requester.tenant, download_bytes) as staging:
                 job.group.report(f"downloading {format_size(download_bytes)}")
-                await self._area.supervise(staging, self._fetch(job, missing, staging.path))
+                await self.area.supervise(staging, self._fetch(job, missing, staging.path))
                 await in_thread(flush_trees, [staging.path / each.id for each in missing])
                 yield staging.path
 
@@ -161,13 +161,13 @@ class Puller:
         lower_bytes = sum(each.size_bytes for each in job.layers)
         try:
             await watched(
-                self._tools.unpack(work, source, job.trees, self._area.max_bytes - lower_bytes),
-                self._area.watch_size(work / unpack.TREE, lower_bytes),
+                self._tools.unpack(work, source, job.trees, self.area.max_bytes - lower_bytes),
+                self.area.watch_size(work / unpack.TREE, lower_bytes),
             )
         except ArchiveTooLarge:
-            raise self._area.too_large() from None
+            raise self.area.too_large() from None
         size = await in_thread(_take_tree, work / unpack.TREE, tree)
-        self._area.check_size(lower_bytes + size)
+        self.area.check_size(lower_bytes + size)
         await in_thread(self._directory.delete, work)
         job.layers.append(Layer(source.id, size))
         job.trees.append(tree)

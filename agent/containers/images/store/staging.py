@@ -7,21 +7,25 @@ import contextlib
 import errno
 import os
 import time
-from collections.abc import AsyncIterator, Awaitable
+from collections.abc import AsyncIterator, Awaitable, Callable
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final
+from typing import Final, TypeAlias
 
 from agent.containers.images.store.cache import Cache
 from agent.containers.images.store.concurrency import in_thread, watched
 from agent.containers.images.store.core.space import greediest
 from agent.containers.images.store.directory import disk_usage
+from agent.sharing.stored import Stored
 from mesos_py.base.human_units import format_size
 from mesos_py.errors import TooLarge, Unavailable
 
 _POLL_S: Final = 0.1
 # An estimate of a layer's unpacked and temporary files, relative to its download.
 _EXPANSION: Final = 3
+
+# Frees space outside the store, given a tenant, its incoming bytes and a probe of the shortage.
+MakeRoom: TypeAlias = Callable[[str, int, Callable[[], int]], Awaitable[None]]
 
 
 class Displaced(OSError):
@@ -47,6 +51,11 @@ class StagingArea:
         self._cache = cache
         self._directory = cache.directory
         self._active: list[Staging] = []
+        self.make_room: MakeRoom | None = None
+
+    def stored(self) -> list[Stored]:
+        """Return the directories of the running pulls. Thread-safe."""
+        return [Stored(each.path, frozenset([each.tenant])) for each in list(self._active)]
 
     @contextlib.asynccontextmanager
     async def create(self, tenant: str, download_bytes: int) -> AsyncIterator[Staging]:
@@ -55,7 +64,14 @@ class StagingArea:
         space = await in_thread(self._directory.space)
         if download_bytes > space.total_bytes:
             raise _no_space()
-        await self._cache.collect(_EXPANSION * download_bytes, tenant)
+        incoming_bytes = _EXPANSION * download_bytes
+        await self._cache.collect(incoming_bytes, tenant)
+        if self.make_room is not None and space.lacking_bytes(incoming_bytes):
+            await self.make_room(
+                tenant,
+                incoming_bytes,
+                lambda: self._directory.space().lacking_bytes(incoming_bytes),
+            )
         staging = Staging(tenant, self._directory.scratch_path())
         self._active.append(staging)
         try:

@@ -122,3 +122,16 @@ async def test_download_times_out_only_after_data_stops_arriving(monkeypatch):
     with pytest.raises(TimeoutError):
         await downloads.Downloads(Mock(), Mock(), None, 600).read(Blob("", 100))
     assert now_s >= 5600
+
+
+async def test_pull_asks_for_room_and_its_layers_count_for_its_tenant(store, memory, monkeypatch):
+    asked = []
+
+    async def make_room(tenant, incoming_bytes, lacking):
+        asked.append((tenant, lacking() > incoming_bytes))
+
+    monkeypatch.setattr(StoreDirectory, "space", lambda _: Space(2**30, 2**30 * len(asked), 0, 0))
+    store.get_room_from(make_room)
+    image = await Launch(store, "bob", memory.push("small", [layer({"a": ""})])).image
+    assert asked == [("bob", True)]
+    assert {each.path: each.tenants for each in store.stored()}[image.layers[-1]] == {"bob"}

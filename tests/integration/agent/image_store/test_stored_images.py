@@ -156,3 +156,15 @@ async def test_rebuild_uses_the_blobs_of_a_migrated_image_that_it_may_read(reope
             memory.push("a", [gzip.decompress(blob.read_bytes())], [base]), cached=False
         )
     assert memory.requests[base["digest"]] == (0 if public else 1)
+
+
+@pytest.mark.parametrize(("headroom", "left"), [(0.1, "b"), (0, "abc")])
+async def test_agent_shortage_removes_unused_images_unless_collection_is_off(
+    reopen, monkeypatch, headroom, left
+):
+    monkeypatch.setattr(StoreDirectory, "space", lambda _: Space(100, 100, 0, 0))
+    async with reopen(image_gc_config=json.dumps({"image_disk_headroom": headroom})) as store:
+        await store.get("b", LOGIN)
+        assert not await store.shrink(lambda: False)
+        assert await store.shrink(lambda: True) == bool(headroom)
+        assert names(store) == left

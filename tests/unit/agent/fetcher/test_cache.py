@@ -43,7 +43,7 @@ def cache(tmp_path: Path) -> Cache:
 
 
 def files(cache: Cache) -> int:
-    return len(list(cache._directory.iterdir()))
+    return len(list(cache.directory.iterdir()))
 
 
 async def got(cache: Cache, name: str, size: int) -> None:
@@ -145,7 +145,7 @@ async def test_concurrent_downloads_do_not_overcommit_the_cache(cache):
 @pytest.mark.parametrize("change", ["written", "removed", "longer"])
 async def test_modified_or_removed_cache_file_is_fetched_again(cache, change):
     await got(cache, "a", 10)
-    (path,) = cache._directory.iterdir()
+    (path,) = cache.directory.iterdir()
     if change == "removed":
         path.unlink()
     else:
@@ -167,7 +167,7 @@ async def test_discarded_cache_entry_is_fetched_again(cache):
 
 
 async def test_unwritable_cache_directory_makes_files_not_cacheable(cache):
-    cache._directory.rmdir()
+    cache.directory.rmdir()
     with pytest.raises(NotCacheable, match="cannot be written"):
         await cache.get(key("a"), Filler(1))
 

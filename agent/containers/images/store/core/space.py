@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -32,9 +33,13 @@ class Space:
 
     def is_full(self) -> bool:
         """Return whether pulls must stop."""
-        min_bytes = min(_RESERVED_BYTES, _RESERVED_FRACTION * self.total_bytes)
         min_inodes = min(_RESERVED_INODES, _RESERVED_FRACTION * self.total_inodes)
-        return self.free_bytes < min_bytes or self.free_inodes < min_inodes
+        return self.lacking_bytes(0) > 0 or self.free_inodes < min_inodes
+
+    def lacking_bytes(self, incoming_bytes: int) -> int:
+        """Return the bytes to free so that a pull can write `incoming_bytes`."""
+        min_bytes = min(_RESERVED_BYTES, _RESERVED_FRACTION * self.total_bytes)
+        return max(0, math.ceil(min_bytes + incoming_bytes - self.free_bytes))
 
 
 def greediest(pulls: Sequence[tuple[str, int]]) -> int:

@@ -1,0 +1,68 @@
+"""Connect the sandbox collector to everything else that stores tenants' data on the disk."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from dataclasses import replace
+from functools import partial
+
+from agent.api.shell import Shell
+from agent.containers.images.store.manager import ImageStore
+from agent.daemon.foundation import Foundation
+from agent.fetcher.fetcher import Fetcher
+from agent.isolation.base import Limitation
+from agent.os_level.users import Users
+from agent.sandboxes import evictions
+from agent.sandboxes.census import Measured, Running
+from agent.sandboxes.host import Host
+from agent.sandboxes.inventory import Size
+from agent.sandboxes.manager import SandboxManager
+from agent.sandboxes.volumes import stored_volumes
+from agent.sharing.stored import Stored
+from mesos_py.errors import Refused
+
+
+def start_sandboxes(
+    base: Foundation,
+    sandboxes: SandboxManager,
+    shell: Shell,
+    fetcher: Fetcher,
+    images: ImageStore | None,
+) -> None:
+    """Start sandbox collection, which makes room whenever the agent or a pull lacks space."""
+    loop, state = asyncio.get_running_loop(), shell.core.state
+    users = Users(switch=base.flags.switch_user)
+
+    def shortage() -> Size:
+        return Size(*base.health.disk.shortage())
+
+    def running() -> list[Running]:
+        return [evictions.describe(each) for each in list(state.containers.values())]
+
+    def kill(container_id: str, why: Limitation) -> None:
+        shell.container_limited(container_id, why)
+        shell.flush_container_events()
+
+    def evict(victim: Measured, kind: int) -> None:
+        why = evictions.limitation(victim, kind)
+        loop.call_soon_threadsafe(kill, victim.container.parts[-1], why)
+
+    def stored() -> set[Stored]:
+        # The fetcher cache has its own limit, and shrinks first on a full disk.
+        cache = Stored(fetcher.cache.directory, allocated_bytes=math.inf)
+        volumes = stored_volumes(base.work_dir, state.total)
+        return {cache, *volumes, *(images.stored() if images else ())}
+
+    def uid_of(name: str) -> int:
+        try:
+            return users.find(name).uid
+        except Refused:  # the account was deleted
+            return -1
+
+    host = Host(shortage, fetcher.cache.free, running, evict, stored, uid_of)
+    if images is not None and images.is_on_disk_of(base.work_dir):
+        host = replace(host, shrink_images=partial(images.shrink, lambda: any(shortage())))
+        images.get_room_from(sandboxes.make_room)
+    sandboxes.watch_space(host)
+    sandboxes.start(state.containers)

@@ -1,0 +1,27 @@
+"""The garbage collector's view of the rest of the agent."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterable
+from dataclasses import dataclass
+
+from agent.sandboxes.census import Measured, Running
+from agent.sandboxes.inventory import Size
+from agent.sharing.stored import Stored
+
+
+@dataclass(frozen=True)
+class Host:
+    """What the collector needs from the rest of the agent. Calls come from any thread."""
+
+    # Returns what the agent lacks to take new tasks.
+    shortage: Callable[[], Size] = Size
+    # Frees up to that many bytes of cached downloads. Called on the event loop.
+    shrink_cache: Callable[[int], None] = lambda _: None
+    running: Callable[[], Iterable[Running]] = tuple
+    # Kills a container for lack of BYTES or INODES.
+    evict: Callable[[Measured, int], None] = lambda *_: None
+    stored: Callable[[], set[Stored]] = set
+    uid_of: Callable[[str], int] = lambda _: -1
+    # Removes unused images while space is short, and returns whether it removed any.
+    shrink_images: Callable[[], Awaitable[bool]] | None = None

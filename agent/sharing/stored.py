@@ -1,0 +1,21 @@
+"""Data that tenants keep on the agent's disk outside their sandboxes."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import NamedTuple
+
+
+class Stored(NamedTuple):
+    """A directory such as a volume or an image layer.
+
+    Attributes:
+        tenants: The users among whom its size is divided. If empty, its owner is charged.
+        allocated_bytes: The size up to which it adds to nobody's load.
+        immutable: Whether one measurement is enough.
+    """
+
+    path: Path
+    tenants: frozenset[str] = frozenset()
+    allocated_bytes: float = 0
+    immutable: bool = False
