@@ -184,6 +184,8 @@ class Cache:
             needed = used.total() - capacity
             victims = self._victims(needed, used, entry.tenant, capacity // len(used))
             if sum(self._entries[key].size for key in victims) < needed:
+                if capacity < self.capacity_bytes:
+                    raise NotCacheable("the agent's disk has too little free space for the cache")
                 raise NotCacheable("the cache is full of files that are in use")
             for key in victims:
                 self._remove(key, self._entries[key])

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -118,6 +119,12 @@ async def test_fetcher_cache_entry_in_use_is_not_evicted(cache):
     lease.release()
     await got(cache, "b", 60)
     assert len(cache) == 1
+
+
+async def test_download_that_bypasses_the_cache_on_a_short_disk_names_the_disk(cache, monkeypatch):
+    monkeypatch.setattr("shutil.disk_usage", lambda _: Mock(free=100))
+    with pytest.raises(NotCacheable, match="disk has too little free space"):
+        await cache.get(key("a"), Filler(60))
 
 
 async def test_file_larger_than_the_cache_is_not_cacheable(cache):
