@@ -14,14 +14,14 @@ from mesos_py.v1.types_pb2 import ContainerInfo
 _SHOWN_CHARS: Final = len("sha256:") + 12
 
 
-def pin(container: ContainerInfo, digest: str, *, is_gang: bool) -> None:
+def pin(container: ContainerInfo, digest: str, *, has_peers: bool) -> None:
     """Make a container run `digest`, which is "" until a task of the run has reported one."""
     if not has_image(container) or "@" in image_name(container):
         return
     if digest:
         container.image_digest = digest
-    elif is_gang:
-        # The members start at once, so only the registry can make their agents agree.
+    elif has_peers:
+        # The peers' agents may have another version, or be unable to pull a stale one.
         container.refresh_image = True
 
 
@@ -34,6 +34,11 @@ def repository_of(name: str) -> str:
 def pinned_name(name: str, digest: str) -> str:
     """Return REPOSITORY@DIGEST, or the name itself if `digest` is empty."""
     return f"{repository_of(name)}@{digest}" if digest else name
+
+
+def explain_pin(name: str) -> str:
+    """Return the note for a failed pull of a digest that the user never named."""
+    return f"the run is pinned to this digest of {name!r} because its first task started with it"
 
 
 def short_digest(digest: str) -> str:

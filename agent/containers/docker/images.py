@@ -15,6 +15,7 @@ from agent.sharing.requester import NOBODY, Requester
 from agent.sharing.slots import FairSlots
 from mesos_py.errors import Refused, Unavailable
 from mesos_py.model.image_digests import (
+    explain_pin,
     pinned_name,
     repository_of,
 )
@@ -88,7 +89,13 @@ class ImagePuller:
                 return found
             progress = Progress()
             pull = partial(self._pull, name, requester, progress)
-            await self._retry(name, requester, pull, progress)
+            try:
+                await self._retry(name, requester, pull, progress)
+            except (Refused, Unavailable) as error:
+                if not info.image_digest:
+                    raise
+                kind = Refused if isinstance(error, Refused) else Unavailable
+                raise kind(f"{error}; {explain_pin(info.docker.image)}", image=name) from None
         return await self._find(name, requester) or LocalImage(name, info.image_digest)
 
     async def _find_copy(self, info: ContainerInfo, requester: Requester) -> LocalImage | None:

@@ -8,7 +8,7 @@ from functools import partial
 from agent.containers.images.store.manager import Image, ImageStore
 from agent.sharing.requester import Requester
 from mesos_py.errors import Refused, Unavailable
-from mesos_py.model.image_digests import pinned_name
+from mesos_py.model.image_digests import explain_pin, pinned_name
 from mesos_py.telemetry import logs
 from mesos_py.v1.types_pb2 import ContainerInfo
 
@@ -38,4 +38,9 @@ async def acquire_image(
             with contextlib.suppress(Refused):
                 return await acquire(name, cached=True, may_pull=False)
             raise
-    return await acquire(pinned_name(name, info.image_digest), cached=cached)
+    try:
+        return await acquire(pinned_name(name, info.image_digest), cached=cached)
+    except Unavailable as error:
+        if not info.image_digest:
+            raise
+        raise Unavailable(f"{error}; {explain_pin(name)}", image=name) from None

@@ -454,7 +454,8 @@ class Job:
         add_variables(task, self._variables(instance))
         if self.spec.container is not None:
             task.container.CopyFrom(self.spec.container)
-            pin(task.container, self.image_digest, is_gang=self.spec.is_gang)
+            has_peers = self.spec.is_gang or self.spec.instances > 1
+            pin(task.container, self.image_digest, has_peers=has_peers)
         self._add_limits(task, capacity)
         task.labels.labels.add(key=FOLLOWED_LABEL)
         if self.spec.piped:

@@ -67,7 +67,8 @@ def template_for(job: Job, want: Want) -> TaskInfo:
         labels = labels._replace(gang=f"{job.task_prefix}{run.number}.{run.restarts}")
     labels.add_to(info)
     if run is not None:
-        pin(info.container, run.image_digest, is_gang=want.version.spec.task.gang is not None)
+        has_peers = run.instances > 1 or want.version.spec.task.gang is not None
+        pin(info.container, run.image_digest, has_peers=has_peers)
     if spec.preemptible:
         info.revocation_cost = 0
     return info

@@ -36,6 +36,12 @@ def test_gang_restarts_if_only_its_last_update_shows_another_digest():
     assert run.update(1, FINISHED | NEW).again
 
 
+def test_array_asks_the_registry_until_it_has_a_digest():
+    run = Run("-n 2 --image app")
+    run.offer()
+    assert pins(run) == [("", True)] * 2
+
+
 def test_retry_of_a_single_task_is_pinned():
     run = Run("--retry 1 --image app")
     run.offer()

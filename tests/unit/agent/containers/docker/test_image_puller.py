@@ -1,6 +1,7 @@
 """Docker pulls: digests, refreshes and their division among tenants."""
 
 import asyncio
+from unittest.mock import Mock
 
 import pytest
 
@@ -9,6 +10,7 @@ from agent.containers.docker.images import MAX_PULLS, ImagePuller
 from agent.containers.docker.settings import DockerSettings
 from agent.sharing.requester import Requester
 from mesos_py.builders.containers import docker_container
+from mesos_py.errors import MesosPyError
 from mesos_py.model.image_digests import pin
 
 
@@ -47,8 +49,16 @@ BUILT = {"app:1": ()}
 )
 async def test_gang_member_gets_the_expected_image(local, remote, policy, digest, expected):
     puller = ImagePuller(FakeEngine(local, remote), DockerSettings(pull_policy=policy))
-    pin(container := docker_container("app:1"), digest, is_gang=True)
+    pin(container := docker_container("app:1"), digest, has_peers=True)
     assert await puller.ensure(container) == expected
+
+
+async def test_failed_docker_pull_of_a_pinned_digest_explains_the_pin():
+    engine = FakeEngine({}, {})
+    engine.pull = Mock(side_effect=EngineRejected(404, "manifest unknown"))
+    pin(container := docker_container("app:1"), "old", has_peers=False)
+    with pytest.raises(MesosPyError, match=r"manifest unknown.*pinned to this digest of 'app:1'"):
+        await ImagePuller(engine, DockerSettings()).ensure(container)
 
 
 async def test_stalled_pulls_of_a_greedy_tenant_do_not_delay_a_modest_tenant():

@@ -55,6 +55,13 @@ def test_retries_and_later_indices_keep_the_digest_but_a_new_run_does_not():
     assert [p.image_digest for p in world.launches()] == [OLD] * 3 + [NEW] * 2
 
 
+def test_array_asks_the_registry_until_it_has_a_digest():
+    world = world_with_digests(OLD)
+    world.apply(batch(image="app", instances=2, parallel=1))
+    world.finish_run()
+    assert [p.info.container.refresh_image for p in world.launches()] == [True, False]
+
+
 def test_array_with_mixed_digests_runs_on_and_logs_one_event():
     world = world_with_digests(OLD, NEW)
     world.apply(batch(image="app", instances=4, spread="hostname"))
