@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -43,7 +44,7 @@ def cache(tmp_path: Path) -> Cache:
 
 
 def files(cache: Cache) -> int:
-    return len(list(cache._directory.iterdir()))
+    return len(list(cache.directory.iterdir()))
 
 
 async def got(cache: Cache, name: str, size: int) -> None:
@@ -120,6 +121,12 @@ async def test_fetcher_cache_entry_in_use_is_not_evicted(cache):
     assert len(cache) == 1
 
 
+async def test_download_that_bypasses_the_cache_on_a_short_disk_names_the_disk(cache, monkeypatch):
+    monkeypatch.setattr("shutil.disk_usage", lambda _: Mock(free=100))
+    with pytest.raises(NotCacheable, match="disk has too little free space"):
+        await cache.get(key("a"), Filler(60))
+
+
 async def test_file_larger_than_the_cache_is_not_cacheable(cache):
     await got(cache, "small", 10)
     with pytest.raises(NotCacheable):
@@ -145,7 +152,7 @@ async def test_concurrent_downloads_do_not_overcommit_the_cache(cache):
 @pytest.mark.parametrize("change", ["written", "removed", "longer"])
 async def test_modified_or_removed_cache_file_is_fetched_again(cache, change):
     await got(cache, "a", 10)
-    (path,) = cache._directory.iterdir()
+    (path,) = cache.directory.iterdir()
     if change == "removed":
         path.unlink()
     else:
@@ -167,7 +174,7 @@ async def test_discarded_cache_entry_is_fetched_again(cache):
 
 
 async def test_unwritable_cache_directory_makes_files_not_cacheable(cache):
-    cache._directory.rmdir()
+    cache.directory.rmdir()
     with pytest.raises(NotCacheable, match="cannot be written"):
         await cache.get(key("a"), Filler(1))
 
