@@ -73,7 +73,8 @@ class PidRationing:
         for own in greedy:
             level = max(pool.free // (2 * len(own)), MIN_PIDS)
             # Small containers may still grow, and large ones can replace their threads.
-            limits |= {name: max(level, self._anchors[name] + level // 8) for name in own}
+            slack = max(level // (8 * len(greedy)), 2)
+            limits |= {name: max(level, self._anchors[name] + slack) for name in own}
         if (missing := pool.size / 16 - pool.free) <= 0:
             self._before = {name: own[name] for own in tenants.values() for name in own}
         return Restrictions(limits, self._victims(greedy, floor, missing))

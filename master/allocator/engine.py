@@ -482,7 +482,13 @@ class Engine(Allocator):
         """Run a pass on a copy of the accounts, to explain its verdicts."""
         rules = self._dry_run_rules(view)
         rules.now_s = now_s
-        policy = self.make_policy(view, rules, self.scheduler.current(rules, now_s), now_s)
+        # The waits date from the last cycle, and a framework may have left its role since.
+        waits = [
+            wait
+            for wait in self.scheduler.current(rules, now_s)
+            if self.roster.contender(wait.contender.framework_id, wait.contender.role) is not None
+        ]
+        policy = self.make_policy(view, rules, waits, now_s)
         return self.scheduler.run_pass(policy, rules, now_s, is_thorough=True)
 
     def _dry_run_rules(self, view: ClusterView) -> Headroom:

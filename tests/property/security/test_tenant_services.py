@@ -185,6 +185,12 @@ class ServiceRun:
     def lists(self, principal, user):
         return principal == MONITOR or self.oracle.sees(principal, user)
 
+    def as_owner(self, rule, principal, job):
+        """Return whether a request is open to a job's owner without any right to its user."""
+        is_open = rule in ("job list", "job status", "job stop", "job delete")
+        may_stop = self.oracle.may(principal, Action.TEARDOWN_FRAMEWORKS, job.owner)
+        return is_open and principal == job.owner and may_stop
+
     def identity(self, owner):
         """Choose a user and a role, usually from those that the owner may ever have."""
         source = owner if self.rng.random() < 0.8 else self.rng.choice(TENANTS)
@@ -256,6 +262,7 @@ class ServiceRun:
         allowed &= not launches or self.may_launch(principal, job, *job.versions[version])
         sees = self.lists if path.startswith("/v2") else self.oracle.sees
         expected = outcome(visible=sees(principal, job.user), allowed=allowed)
+        expected = ALLOWED if self.as_owner(rule, principal, job) else expected
         return rule, expected, principal, job, version, instances
 
     def control(self):
@@ -266,8 +273,12 @@ class ServiceRun:
         body = {"instances": instances} if "scale" in rule else body
         method, path, _ = CONTROLS[rule]
         request = method, path.format(job.name), body
-        if self.expect(rule, expected, principal, job.name, *request) is None:
+        if (text := self.expect(rule, expected, principal, job.name, *request)) is None:
             return
+        if rule == "job rollback":
+            # A rollback can also restore the count, and must then say so.
+            changes = {each["field"]: each["new"] for each in json.loads(text)["diff"]}
+            instances = changes.get("instances", instances)
         if rule.endswith("delete"):
             self.deleted.append(self.jobs.pop(job.name))
             assert self.cluster.send(ADMIN, "GET", f"{APPS}/{job.name}")[0] == 404
@@ -283,7 +294,7 @@ class ServiceRun:
         path, shows_command = READS[rule]
         reads = self.oracle.sees(principal, job.user)
         visible = self.lists(principal, job.user) if path.startswith("/v2") else reads
-        expected = ALLOWED if visible else HIDDEN
+        expected = ALLOWED if visible or self.as_owner(rule, principal, job) else HIDDEN
         text = self.expect(rule, expected, principal, job.name, "GET", path.format(job.name))
         if text and (shows_command or not reads):
             assert ("payload" in text) == reads, f"{rule} shows {principal}: {text}"
@@ -315,7 +326,7 @@ class ServiceRun:
         assert status == 200, text
         for job in (*self.jobs.values(), *self.deleted):
             if job.name in whole:
-                visible = sees(principal, job.user)
+                visible = sees(principal, job.user) or self.as_owner(rule, principal, job)
                 assert (job.name in text) == visible, f"{rule} of {principal}: {job.name}: {text}"
                 self.reached[rule, ALLOWED if visible else HIDDEN] += 1
         assert principal != MONITOR or "payload" not in text

@@ -25,32 +25,27 @@ def may_view(caller: Caller, user: str) -> bool:
     return caller.may(Action.VIEW_FRAMEWORKS, user) and caller.may(Action.VIEW_TASKS, user)
 
 
-def may_view_version(caller: Caller, version: Version) -> bool:
-    """Return whether the caller may see a job's version. Its owner needs no right to its user."""
-    return _owns(caller, version) or may_view(caller, version.user)
-
-
-def _owns(caller: Caller, version: Version) -> bool:
-    owner = version.owner
-    is_owner = owner is not None and owner == caller.principal
-    return is_owner and caller.may(Action.TEARDOWN_FRAMEWORKS, owner)
-
-
 def visible_jobs(s: State, caller: Caller) -> list[Job]:
     """Return the jobs that the caller may see, by name."""
     users = {job.current.user for job in s.jobs.values()}
     allowed = {user for user in users if may_view(caller, user)}
-    return [
-        job
-        for _, job in sorted(s.jobs.items())
-        if job.current.user in allowed or _owns(caller, job.current)
-    ]
+    return [job for _, job in sorted(s.jobs.items()) if job.current.user in allowed]
+
+
+def is_own(caller: Caller, job: Job) -> bool:
+    """Return whether the caller owns a job and may stop it.
+
+    Such a caller can see the job's status and end it, even after losing the right to its user.
+    """
+    owner = job.current.owner
+    is_owner = owner is not None and owner == caller.principal
+    return is_owner and caller.may(Action.TEARDOWN_FRAMEWORKS, owner)
 
 
 def find(s: State, caller: Caller, name: str) -> Job:
     """Return a job. One that the caller may not see does not exist."""
     job = s.jobs.get(name)
-    if job is None or not may_view_version(caller, job.current):
+    if job is None or not may_view(caller, job.current.user):
         if s.rewind.hold:
             raise NotFound("job", name, f"not found; {s.rewind.hold}")
         raise NotFound("job", name)
@@ -60,7 +55,7 @@ def find(s: State, caller: Caller, name: str) -> Job:
 def find_to_change(s: State, caller: Caller, name: str) -> Job:
     """Return a job that the caller may stop. A denial is audited even if the job is hidden."""
     if (job := s.jobs.get(name)) is not None:
-        with concealed(may_view_version(caller, job.current), NotFound("job", name)):
+        with concealed(may_view(caller, job.current.user), NotFound("job", name)):
             require_control(caller, job)
     return find(s, caller, name)
 

@@ -47,7 +47,7 @@ def job_for(s: State, caller: Caller, spec: JobSpec) -> Job:
 
 def require_editor(caller: Caller, job: Job) -> None:
     """Require the right to change a job's definition."""
-    if not access.may_view_version(caller, job.current):
+    if not access.may_view(caller, job.current.user):
         error = caller.denied("job_apply", job.name, "another owner uses this name")
         raise Forbidden(f"name: {job.name!r}: another owner uses this name", **error.fields)
     access.require_control(caller, job)

@@ -31,6 +31,7 @@ from mesos_py.security.caller import UNRESTRICTED, Caller
 MAX_REQUEST_IDS: Final = 8
 
 _Change: TypeAlias = Callable[[State, Caller, Job, Mapping[str, Any]], Outcome]
+_OPEN_TO_OWNER: Final = (("GET", ""), ("POST", "stop"), ("DELETE", ""))
 # The handler and its own input fields, by method and action.
 _CHANGES: Final[dict[tuple[str, str], tuple[_Change, tuple[str, ...]]]] = {
     ("POST", "scale"): (changes.scale, ("instances",)),
@@ -61,8 +62,10 @@ def handle(
         return _endpoints(s, caller, _query(query, "job", "port", "after", "format"))
     name, _, action = path.removeprefix("/jobs/").partition(":")
     is_job = path.startswith("/jobs/")
+    own = s.jobs.get(name) if (method, action) in _OPEN_TO_OWNER else None
+    own = own if own is not None and access.is_own(caller, own) else None
     if is_job and method == "GET" and action in ("", "history", "export"):
-        return _read(s, caller, access.find(s, caller, name), action, query)
+        return _read(s, caller, own or access.find(s, caller, name), action, query)
     _query(query)
     if (method, path) == ("GET", "/jobs"):
         return _list(s, caller)
@@ -71,7 +74,7 @@ def handle(
     if not is_job or (method, action) not in _CHANGES:
         raise NotFound("route", f"{method} /jobs/v1{path}")
     change, keys = _CHANGES[method, action]
-    given, job = _body(body, *keys), access.find_to_change(s, caller, name)
+    given, job = _body(body, *keys), own or access.find_to_change(s, caller, name)
     if repeated := _repeated(job, given):
         return repeated
     _check_state(job, given, allow_deleting=method == "DELETE" or action == "stop")
@@ -105,8 +108,10 @@ def _list(s: State, caller: Caller) -> Json:
         for name, orphans in s.rewind.orphans.items()
         for task_id, orphan in orphans.items()
     }
+    visible = set(access.visible_jobs(s, caller))
+    jobs = (j for _, j in sorted(s.jobs.items()) if j in visible or access.is_own(caller, j))
     return {
-        "jobs": [views.summary(s, job) for job in access.visible_jobs(s, caller)],
+        "jobs": [views.summary(s, job) for job in jobs],
         "orphans": [
             {"task_id": task_id, "framework_id": framework.id, "agent_id": agent_id}
             | hints.get(task_id, {})

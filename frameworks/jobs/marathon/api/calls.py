@@ -65,7 +65,7 @@ class Call:
 
     def may_read(self, job: Job) -> bool:
         """Return whether the caller may see an app's whole definition."""
-        return access.may_view_version(self.caller, job.current)
+        return access.may_view(self.caller, job.current.user)
 
     def may_list(self, user: str) -> bool:
         """Return whether the caller may see what a load balancer needs of a user's apps."""

@@ -144,7 +144,7 @@ def test_app_gets_the_first_role_and_user_that_no_earlier_rule_denies(world):
 def test_owner_who_lost_the_right_to_a_user_can_still_see_and_stop_its_job(world):
     act_without(world, *VIEW, Action.RUN_TASKS, principal="ann")
     assert [each["name"] for each in world.request("GET", "/jobs")["jobs"]] == ["web"]
-    with pytest.raises(Forbidden, match="run_tasks on 'first'"):
-        world.apply(service(user="first", command="other"))
+    with pytest.raises(Forbidden, match="name: 'web'"):
+        world.apply(service(user="second"))
     world.post("web", "stop")
     assert world.shell.core.state.jobs["web"].stopped

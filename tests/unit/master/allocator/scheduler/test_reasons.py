@@ -174,3 +174,12 @@ def test_reason_names_the_booking_that_keeps_a_priority_from_preempting():
     text = why(h, "urgent")
     assert "booked for framework 'F' (f)" in text
     assert "with a --time-limit under 49 min 59 s" in text
+
+
+def test_need_is_explained_right_after_the_last_framework_of_another_role_has_left():
+    h = waiting()
+    h.framework("late", "late", needs=(need("cpus:1", role="late"),))
+    h.round()
+    h.remove_framework("late")
+    (text,) = h.why("f")
+    assert "job" in text

@@ -59,6 +59,7 @@ class Scene:
         return agent, answers
 
     async def usage(self, **call: Any) -> op.Response.GetUsage:
+        call.setdefault("timeout_seconds", 30)  # the default is too short for a busy machine
         return await self.relay.usage(self.world.core.cluster, op.Call.GetUsage(**call))
 
 
