@@ -62,6 +62,29 @@ def until(done: Callable[[], object], limit_s: float = LIMIT_S) -> None:
         started = time.monotonic()
 
 
+def until_asleep(pid: int) -> None:
+    """Wait until a process and all its descendants are blocked at the same time.
+
+    One command of a script can report that it is ready while the shell still starts another.
+    """
+
+    def read() -> list[tuple[str, int, int]]:
+        root = psutil.Process(pid)
+        tree = [root, *root.children(recursive=True)]
+        return [(each.status(), each.pid, sum(each.num_ctx_switches())) for each in tree]
+
+    def is_asleep() -> bool:
+        resting = (psutil.STATUS_SLEEPING, psutil.STATUS_ZOMBIE)
+        try:
+            first = read()
+            # A reading is not atomic. An equal second one shows that nothing ran in between.
+            return all(status in resting for status, _, _ in first) and first == read()
+        except psutil.NoSuchProcess:
+            return False
+
+    until(is_asleep)
+
+
 def gone(pid: int) -> bool:
     """Whether no such process runs (one that nobody has reaped yet counts as gone)."""
     try:

@@ -11,7 +11,7 @@ import pytest
 from agent.os_level.processes import start_ticks
 from agent.os_level.signalling.ordered_stops import OrderedStops
 from agent.os_level.signalling.targets import Target, notify
-from tests.kit.waiting import until
+from tests.kit.waiting import until, until_asleep
 
 # Like PyTorch, it fails if its worker is signalled first. It notes every signal that it gets.
 PROGRAM = """
@@ -60,6 +60,7 @@ class Task:
         )
         self.target = Target("c1", self.process.pid, start_ticks(self.process.pid))
         until(lambda: "ready" in self.log())
+        until_asleep(self.process.pid)
 
     def log(self, name="log"):
         return (self.directory / name).read_text().splitlines()
