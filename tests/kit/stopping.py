@@ -19,8 +19,7 @@ RESOURCES = "cpus:2;mem:2048;disk:100"
 # Images have no Python, so the program and its worker are shell scripts that wait in `wait`.
 WORKER = """
 trap 'sleep 0.4; echo worker finished; exit' $SIGNAL
-echo ready
-sleep 1000 & wait
+{ echo ready; exec sleep 1000; } & wait
 """
 PROGRAM = """
 save() { echo saving; sleep 0.3; kill -0 $worker && echo saved with its worker; exit 0; }

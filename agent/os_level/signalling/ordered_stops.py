@@ -20,7 +20,7 @@ from typing import Final, TypeAlias
 
 from agent.os_level.relay import LINGER_SIGNAL
 from agent.os_level.signalling.process_facts import is_alive
-from agent.os_level.signalling.recipients import Pipes, Shell, recipients_of
+from agent.os_level.signalling.recipients import Pipes, Shell, is_busy_shell, recipients_of
 from agent.os_level.signalling.targets import Target, TaskProcesses, processes_of, send_quietly
 from agent.os_level.stopping import Process, ProcessTable, is_stopped
 
@@ -31,6 +31,8 @@ _MAX_POLL_S: Final = 0.1
 _RESCAN_S: Final = 1.0
 # How long a filter may take to write the rest of its input after the pipe has closed.
 _FLUSH_S: Final = 1.0
+# How long the first signal waits for busy shells. A shell that computes never becomes idle.
+_SETTLE_S: Final = 0.25
 
 # The pid and start time of a process. Unlike its parent, these never change.
 _Key: TypeAlias = tuple[int, int]
@@ -77,6 +79,8 @@ class _OrderedStop:
         if self._first is None:
             if found.main is None and table.get(self._target.pid, self._target.ticks):
                 return True  # The init or relay has yet to start the main process.
+            if now_s < self._began_s + _SETTLE_S and any(map(is_busy_shell, members)):
+                return True
             self._first = self._begin(table, found, pipes)
         self._members, self._known = members, dict(map(_key, members))
         self._first = [each for each in self._first if self._is_member(each)]

@@ -4,13 +4,18 @@ from __future__ import annotations
 
 import os
 
-from agent.os_level.processes import read_file, start_ticks
+from agent.os_level.processes import read_file, start_ticks, stat_fields
 from agent.os_level.stopping import Process
 
 
 def is_alive(process: Process) -> bool:
     """Return whether a process exists and is not a zombie."""
     return start_ticks(process.pid) == process.ticks
+
+
+def is_runnable(process: Process) -> bool:
+    """Return whether a process is on a CPU or waits for one."""
+    return stat_fields(process.pid)[:1] == [b"R"]
 
 
 def catches(process: Process, number: int) -> bool:

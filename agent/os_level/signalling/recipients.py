@@ -19,6 +19,7 @@ from agent.os_level.signalling.process_facts import (
     descriptor,
     ignores,
     is_alive,
+    is_runnable,
     program_name,
     read,
 )
@@ -80,6 +81,15 @@ class Pipes:
             # A `while read` loop has a handler for SIGINT even without a trap.
             return number == signal.SIGINT or not traps.has_trap(process, number)
         return name in _FILTERS or not catches(process, number)
+
+
+def is_busy_shell(process: Process) -> bool:
+    """Return whether a process is a shell that may be in the middle of starting a command.
+
+    Just after `fork`, a command still has the shell's name, handlers and descriptors. The command
+    cannot yet be recognized as a filter or a background command, and dash discards its signals.
+    """
+    return is_runnable(process) and program_name(process) in _SHELLS
 
 
 def recipients_of(table: ProcessTable, root: Process, number: int, pipes: Pipes) -> Recipients:

@@ -178,7 +178,7 @@ def test_killing_one_task_kills_its_group_after_the_grace_period(cluster, framew
 
 def test_group_task_with_a_stop_gets_its_signal_and_its_own_grace_on_a_teardown(cluster, tmp_path):
     # The executor alone would allow 60% of its shutdown grace period.
-    program = f"cd {tmp_path}; trap 'sleep 2; touch saved; exit' HUP; touch up; sleep 600 & wait"
+    program = f"cd {tmp_path}; trap 'sleep 2; touch saved; exit' HUP; sleep 600 >up & wait"
     options = {"env": {"PROGRAM": program}, "kill_grace_s": 600, "stop": ordered_stop("HUP")}
     with Framework(cluster.address) as framework:
         offer = framework.offer()

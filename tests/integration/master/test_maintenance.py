@@ -85,7 +85,7 @@ def test_restarted_master_resends_inverse_offers(cluster, framework):
 
 def test_maintenance_start_returns_only_after_the_tasks_have_exited(cluster, framework, tmp_path):
     cluster.start_agent("a")
-    script = f"cd {tmp_path}; trap 'sleep 1; touch saved; exit' TERM; touch up; sleep 600 & wait"
+    script = f"cd {tmp_path}; trap 'sleep 1; touch saved; exit' TERM; sleep 600 >up & wait"
     running = framework.run(script, kill_grace_s=600)
     cluster.wait_until((tmp_path / "up").exists)
     cluster.operator.update_maintenance_schedule(Schedule(windows=[window("a")]))

@@ -147,7 +147,7 @@ async def test_paused_docker_container_can_be_killed(here, dockerd):
 
 async def test_sigterm_reaches_the_program_behind_a_shell(here):
     """Cover a field case: the grace period had no effect on commands started by a shell."""
-    polite = "trap 'echo got; exit 0' TERM; echo on; sleep 1000 & wait"
+    polite = "trap 'echo got; exit 0' TERM; { echo on; exec sleep 1000; } & wait"
     here.launcher.launch(container_spec(f"sh -c {shlex.quote(polite)}; echo after"))
     await eventually(here.output)
     here.launcher.kill("c1", Signal.TERM)

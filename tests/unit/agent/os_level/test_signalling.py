@@ -9,6 +9,7 @@ import sys
 import pytest
 
 from agent.os_level.processes import start_ticks
+from agent.os_level.signalling import ordered_stops
 from agent.os_level.signalling.ordered_stops import OrderedStops
 from agent.os_level.signalling.targets import Target, notify
 from tests.kit.waiting import until, until_asleep
@@ -51,6 +52,10 @@ class Task:
         (directory / "log").touch()
 
     def start(self, *argv):
+        self.spawn(*argv)
+        until_asleep(self.process.pid)
+
+    def spawn(self, *argv):
         self.process = subprocess.Popen(
             ["env", "--default-signal", *argv],
             cwd=self.directory,
@@ -60,7 +65,6 @@ class Task:
         )
         self.target = Target("c1", self.process.pid, start_ticks(self.process.pid))
         until(lambda: "ready" in self.log())
-        until_asleep(self.process.pid)
 
     def log(self, name="log"):
         return (self.directory / name).read_text().splitlines()
@@ -174,6 +178,28 @@ def test_helper_in_the_background_is_signalled_only_after_the_program_has_exited
 
     assert task.stop()[:3] == stopped()[:3]
     assert sorted(task.log()[3:]) == ["helper", "worker SIGTERM"]
+
+
+def test_stop_waits_for_a_shell_that_is_still_starting_a_command(task, monkeypatch):
+    monkeypatch.setattr(ordered_stops, "_SETTLE_S", 1000)
+    # Like a child of dash just after `fork`, the subshell discards the signal.
+    starting = "trap : TERM; echo ready >&3; until [ -s go ]; do :; done; exec sleep 1000"
+    (task.directory / "go").touch()
+    task.spawn("sh", "-c", f"exec 3>> log; trap 'echo saved >&3; exit' TERM; ({starting}); exit")
+
+    task.stops.begin(task.target, signal.SIGTERM)
+    task.stops.advance()
+    (task.directory / "go").write_text("go")
+    until_asleep(task.process.pid)
+
+    assert task.stop() == ["ready", "saved"]
+
+
+def test_shell_that_stays_busy_still_gets_the_signal(task):
+    script = "trap 'echo saved >> log; exit' TERM; echo ready >> log; while :; do :; done"
+    task.spawn("sh", "-c", script)
+
+    assert task.stop() == ["ready", "saved"]
 
 
 def test_suspended_program_is_continued_so_that_it_can_handle_the_signal(task):
