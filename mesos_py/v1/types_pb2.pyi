@@ -2114,12 +2114,18 @@ class HealthCheck(_message.Message):
     COMMAND_FIELD_NUMBER: _builtins.int
     TYPE_FIELD_NUMBER: _builtins.int
     TCP_FIELD_NUMBER: _builtins.int
+    TRY_HOST_ADDRESS_FIELD_NUMBER: _builtins.int
+    ACCEPT_REDIRECTS_FIELD_NUMBER: _builtins.int
     delay_seconds: _builtins.float
     interval_seconds: _builtins.float
     timeout_seconds: _builtins.float
     consecutive_failures: _builtins.int
     grace_period_seconds: _builtins.float
     type: Global___HealthCheck.Type.ValueType
+    try_host_address: _builtins.bool
+    """Also try the address of the agent's host name, for a server that listens only there."""
+    accept_redirects: _builtins.bool
+    """Count an HTTP redirect as a success, and do not follow it."""
     @_builtins.property
     def http(self) -> Global___HealthCheck.HTTPCheckInfo: ...
     @_builtins.property
@@ -2138,11 +2144,15 @@ class HealthCheck(_message.Message):
         command: Global___CommandInfo | None = ...,
         type: Global___HealthCheck.Type.ValueType | None = ...,
         tcp: Global___HealthCheck.TCPCheckInfo | None = ...,
+        try_host_address: _builtins.bool | None = ...,
+        accept_redirects: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_consecutive_failures", b"_consecutive_failures", "_delay_seconds", b"_delay_seconds", "_grace_period_seconds", b"_grace_period_seconds", "_interval_seconds", b"_interval_seconds", "_timeout_seconds", b"_timeout_seconds", "_type", b"_type", "command", b"command", "consecutive_failures", b"consecutive_failures", "delay_seconds", b"delay_seconds", "grace_period_seconds", b"grace_period_seconds", "http", b"http", "interval_seconds", b"interval_seconds", "tcp", b"tcp", "timeout_seconds", b"timeout_seconds", "type", b"type"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_accept_redirects", b"_accept_redirects", "_consecutive_failures", b"_consecutive_failures", "_delay_seconds", b"_delay_seconds", "_grace_period_seconds", b"_grace_period_seconds", "_interval_seconds", b"_interval_seconds", "_timeout_seconds", b"_timeout_seconds", "_try_host_address", b"_try_host_address", "_type", b"_type", "accept_redirects", b"accept_redirects", "command", b"command", "consecutive_failures", b"consecutive_failures", "delay_seconds", b"delay_seconds", "grace_period_seconds", b"grace_period_seconds", "http", b"http", "interval_seconds", b"interval_seconds", "tcp", b"tcp", "timeout_seconds", b"timeout_seconds", "try_host_address", b"try_host_address", "type", b"type"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_consecutive_failures", b"_consecutive_failures", "_delay_seconds", b"_delay_seconds", "_grace_period_seconds", b"_grace_period_seconds", "_interval_seconds", b"_interval_seconds", "_timeout_seconds", b"_timeout_seconds", "_type", b"_type", "command", b"command", "consecutive_failures", b"consecutive_failures", "delay_seconds", b"delay_seconds", "grace_period_seconds", b"grace_period_seconds", "http", b"http", "interval_seconds", b"interval_seconds", "tcp", b"tcp", "timeout_seconds", b"timeout_seconds", "type", b"type"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_accept_redirects", b"_accept_redirects", "_consecutive_failures", b"_consecutive_failures", "_delay_seconds", b"_delay_seconds", "_grace_period_seconds", b"_grace_period_seconds", "_interval_seconds", b"_interval_seconds", "_timeout_seconds", b"_timeout_seconds", "_try_host_address", b"_try_host_address", "_type", b"_type", "accept_redirects", b"accept_redirects", "command", b"command", "consecutive_failures", b"consecutive_failures", "delay_seconds", b"delay_seconds", "grace_period_seconds", b"grace_period_seconds", "http", b"http", "interval_seconds", b"interval_seconds", "tcp", b"tcp", "timeout_seconds", b"timeout_seconds", "try_host_address", b"try_host_address", "type", b"type"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__accept_redirects: _TypeAlias = _typing.Literal["accept_redirects"]  # noqa: Y015
+    _WhichOneofArgType__accept_redirects: _TypeAlias = _typing.Literal["_accept_redirects", b"_accept_redirects"]  # noqa: Y015
     _WhichOneofReturnType__consecutive_failures: _TypeAlias = _typing.Literal["consecutive_failures"]  # noqa: Y015
     _WhichOneofArgType__consecutive_failures: _TypeAlias = _typing.Literal["_consecutive_failures", b"_consecutive_failures"]  # noqa: Y015
     _WhichOneofReturnType__delay_seconds: _TypeAlias = _typing.Literal["delay_seconds"]  # noqa: Y015
@@ -2153,8 +2163,12 @@ class HealthCheck(_message.Message):
     _WhichOneofArgType__interval_seconds: _TypeAlias = _typing.Literal["_interval_seconds", b"_interval_seconds"]  # noqa: Y015
     _WhichOneofReturnType__timeout_seconds: _TypeAlias = _typing.Literal["timeout_seconds"]  # noqa: Y015
     _WhichOneofArgType__timeout_seconds: _TypeAlias = _typing.Literal["_timeout_seconds", b"_timeout_seconds"]  # noqa: Y015
+    _WhichOneofReturnType__try_host_address: _TypeAlias = _typing.Literal["try_host_address"]  # noqa: Y015
+    _WhichOneofArgType__try_host_address: _TypeAlias = _typing.Literal["_try_host_address", b"_try_host_address"]  # noqa: Y015
     _WhichOneofReturnType__type: _TypeAlias = _typing.Literal["type"]  # noqa: Y015
     _WhichOneofArgType__type: _TypeAlias = _typing.Literal["_type", b"_type"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__accept_redirects) -> _WhichOneofReturnType__accept_redirects | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__consecutive_failures) -> _WhichOneofReturnType__consecutive_failures | None: ...
     @_typing.overload
@@ -2165,6 +2179,8 @@ class HealthCheck(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__interval_seconds) -> _WhichOneofReturnType__interval_seconds | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__timeout_seconds) -> _WhichOneofReturnType__timeout_seconds | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__try_host_address) -> _WhichOneofReturnType__try_host_address | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__type) -> _WhichOneofReturnType__type | None: ...
 
@@ -2434,6 +2450,7 @@ class TaskInfo(_message.Message):
     LIMITS_FIELD_NUMBER: _builtins.int
     SHORT_FIELD_NUMBER: _builtins.int
     REVOCATION_COST_FIELD_NUMBER: _builtins.int
+    TEMPLATES_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     data: _builtins.bytes
     short: _builtins.bool
@@ -2468,6 +2485,10 @@ class TaskInfo(_message.Message):
     def max_completion_time(self) -> Global___DurationInfo: ...
     @_builtins.property
     def limits(self) -> _containers.MessageMap[_builtins.str, Global___Value.Scalar]: ...
+    @_builtins.property
+    def templates(self) -> Global___TaskTemplates:
+        """Only for a command task."""
+
     def __init__(
         self,
         *,
@@ -2488,10 +2509,11 @@ class TaskInfo(_message.Message):
         limits: _abc.Mapping[_builtins.str, Global___Value.Scalar] | None = ...,
         short: _builtins.bool | None = ...,
         revocation_cost: _builtins.float | None = ...,
+        templates: Global___TaskTemplates | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_data", b"_data", "_revocation_cost", b"_revocation_cost", "_short", b"_short", "agent_id", b"agent_id", "check", b"check", "command", b"command", "container", b"container", "data", b"data", "discovery", b"discovery", "executor", b"executor", "health_check", b"health_check", "kill_policy", b"kill_policy", "labels", b"labels", "max_completion_time", b"max_completion_time", "revocation_cost", b"revocation_cost", "short", b"short", "task_id", b"task_id"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_data", b"_data", "_revocation_cost", b"_revocation_cost", "_short", b"_short", "agent_id", b"agent_id", "check", b"check", "command", b"command", "container", b"container", "data", b"data", "discovery", b"discovery", "executor", b"executor", "health_check", b"health_check", "kill_policy", b"kill_policy", "labels", b"labels", "max_completion_time", b"max_completion_time", "revocation_cost", b"revocation_cost", "short", b"short", "task_id", b"task_id", "templates", b"templates"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_data", b"_data", "_revocation_cost", b"_revocation_cost", "_short", b"_short", "agent_id", b"agent_id", "check", b"check", "command", b"command", "container", b"container", "data", b"data", "discovery", b"discovery", "executor", b"executor", "health_check", b"health_check", "kill_policy", b"kill_policy", "labels", b"labels", "limits", b"limits", "max_completion_time", b"max_completion_time", "name", b"name", "resources", b"resources", "revocation_cost", b"revocation_cost", "short", b"short", "task_id", b"task_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_data", b"_data", "_revocation_cost", b"_revocation_cost", "_short", b"_short", "agent_id", b"agent_id", "check", b"check", "command", b"command", "container", b"container", "data", b"data", "discovery", b"discovery", "executor", b"executor", "health_check", b"health_check", "kill_policy", b"kill_policy", "labels", b"labels", "limits", b"limits", "max_completion_time", b"max_completion_time", "name", b"name", "resources", b"resources", "revocation_cost", b"revocation_cost", "short", b"short", "task_id", b"task_id", "templates", b"templates"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__data: _TypeAlias = _typing.Literal["data"]  # noqa: Y015
     _WhichOneofArgType__data: _TypeAlias = _typing.Literal["_data", b"_data"]  # noqa: Y015
@@ -2507,6 +2529,64 @@ class TaskInfo(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__short) -> _WhichOneofReturnType__short | None: ...
 
 Global___TaskInfo: _TypeAlias = TaskInfo  # noqa: Y015
+
+@_typing.final
+class TaskTemplates(_message.Message):
+    """Files and variables that the agent renders from Jinja templates before it starts a task."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class Template(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        TEXT_FIELD_NUMBER: _builtins.int
+        PATH_FIELD_NUMBER: _builtins.int
+        VARIABLE_FIELD_NUMBER: _builtins.int
+        ON_CHANGE_FIELD_NUMBER: _builtins.int
+        text: _builtins.str
+        path: _builtins.str
+        """Either a file, named like the `container_path` of a secret volume, or a variable."""
+        variable: _builtins.str
+        on_change: _builtins.str
+        """What follows a change of the output: "restart", "none" or the name of a signal."""
+        def __init__(
+            self,
+            *,
+            text: _builtins.str = ...,
+            path: _builtins.str = ...,
+            variable: _builtins.str = ...,
+            on_change: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["on_change", b"on_change", "path", b"path", "text", b"text", "variable", b"variable"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    TEMPLATES_FIELD_NUMBER: _builtins.int
+    CONSTANTS_FIELD_NUMBER: _builtins.int
+    ENDPOINTS_FIELD_NUMBER: _builtins.int
+    constants: _builtins.str
+    """A JSON object with the values that never change, such as the task's ports."""
+    endpoints: _builtins.str
+    """A JSON object with the list of ready endpoints of each job that the templates name."""
+    @_builtins.property
+    def templates(self) -> _containers.RepeatedCompositeFieldContainer[Global___TaskTemplates.Template]: ...
+    def __init__(
+        self,
+        *,
+        templates: _abc.Iterable[Global___TaskTemplates.Template] | None = ...,
+        constants: _builtins.str = ...,
+        endpoints: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["constants", b"constants", "endpoints", b"endpoints", "templates", b"templates"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___TaskTemplates: _TypeAlias = TaskTemplates  # noqa: Y015
 
 @_typing.final
 class TaskGroupInfo(_message.Message):

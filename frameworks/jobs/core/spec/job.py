@@ -12,7 +12,8 @@ from frameworks.common import job_fields
 from frameworks.jobs.core.spec.gang import MAX_MEMBERS
 from frameworks.jobs.core.spec.rules import MAX_RULES
 from frameworks.jobs.core.spec.schedule import Schedule, parse_schedule
-from frameworks.jobs.core.spec.task import INDEX, TaskSpec, parse_task
+from frameworks.jobs.core.spec.task import TaskSpec, parse_task
+from frameworks.jobs.core.spec.volume import INDEX
 from mesos_py.base.ids import check_role
 from mesos_py.config import fields
 from mesos_py.errors import InvalidValue
@@ -42,6 +43,7 @@ FIELDS: Final = (
     *("uris", "image", "docker", "network", "mounts", "volume", "secret_env", "secret_files"),
     *("kill_grace", "after", "require", "avoid", "compat_env", "containerizer", "registry_config"),
     *("priority", "kill_signal", "rlimits", *_COUNTED_FIELDS, *_SERVICE_FIELDS, *_BATCH_FIELDS),
+    *("files", "templates", "expand_variables", "setup", "sidecars"),
 )
 _INAPPLICABLE: Final = {
     SERVICE: _BATCH_FIELDS,

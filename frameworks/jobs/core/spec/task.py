@@ -4,12 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from frameworks.common import job_fields
 from frameworks.jobs.core.spec.gang import Gang, parse_gang
 from frameworks.jobs.core.spec.network import Health, Port, parse_health, parse_ports
+from frameworks.jobs.core.spec.paths import task_path
 from frameworks.jobs.core.spec.rules import Rules, parse_rules
+from frameworks.jobs.core.spec.volume import Volume, parse_volume
 from mesos_py.base.ids import check_id
 from mesos_py.builders import containers, tasks
 from mesos_py.config import fields
@@ -19,22 +21,10 @@ from mesos_py.model.task_input import DIGEST, UPLOAD_PREFIX
 from mesos_py.resources import Resources
 from mesos_py.v1.types_pb2 import CommandInfo, ContainerInfo
 
-INDEX: Final = "{index}"
 _MAX_ENTRIES: Final = 100
 _URI_FLAGS: Final = ("extract", "executable", "cache")
 _RUNC_PARAMETERS: Final = ("workdir", "w", "entrypoint", "env", "e", "ulimit")
 _OWN_VARIABLES: Final = ("MESOS_PY_JOB", "MESOS_PY_RUN", "MESOS_PY_SCHEDULED_TIME")
-
-
-class Volume(NamedTuple):
-    """A persistent volume. An empty `path` means the one that it was created with."""
-
-    pattern: str
-    path: str
-
-    def id_for(self, index: int) -> str:
-        """Return the ID of an instance's volume."""
-        return self.pattern.replace(INDEX, str(index))
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,10 +76,10 @@ def parse_task(job: Mapping[str, Any]) -> TaskSpec:
         uris=fields.items("uris", job.get("uris", []), _MAX_ENTRIES, _uri),
         container=_container(job, network),
         bridged=network not in ("host", "none"),
-        volume=_volume(job) if "volume" in job else None,
+        volume=parse_volume(job) if "volume" in job else None,
         secret_env=_secret_env(job.get("secret_env", []), env, ports),
         secret_files=tuple(
-            _path("secret_files", path, job)
+            task_path("secret_files", path, job)
             for path in sorted(fields.texts("secret_files", job.get("secret_files", {})))
         ),
         has_registry_config="registry_config" in job,
@@ -220,26 +210,5 @@ def _uri(where: str, value: object) -> CommandInfo.URI:
     options: dict[str, Any] = {"cache": is_upload}
     options |= {k: fields.boolean(f"{where}.{k}", given[k]) for k in _URI_FLAGS if k in given}
     if "output_file" in given:
-        options["output_file"] = _path(f"{where}.output_file", given["output_file"], {})
+        options["output_file"] = task_path(f"{where}.output_file", given["output_file"], {})
     return tasks.uri(uri, **options)
-
-
-def _volume(job: Mapping[str, Any]) -> Volume:
-    value = job["volume"]
-    given = fields.table(
-        "volume", {"id": value} if isinstance(value, str) else value, ("id", "path")
-    )
-    pattern = check_id("volume", fields.name("volume.id", given.get("id")))
-    if set("{}") & set(pattern.replace(INDEX, "")):
-        raise InvalidValue("volume", pattern, f"the only placeholder is {INDEX}")
-    return Volume(pattern, _path("volume.path", given["path"], job) if "path" in given else "")
-
-
-def _path(where: str, value: object, job: Mapping[str, Any]) -> str:
-    path = fields.name(where, value)
-    parts = set(path.split("/"))
-    if ".." in parts or parts <= {"", "."} or len(path.encode()) > 255:
-        raise InvalidValue(where, path, "must name a file in at most 255 bytes, without '..'")
-    if path.startswith("/") and "image" not in job:
-        raise InvalidValue(where, path, "must be relative to the sandbox")
-    return path

@@ -19,7 +19,8 @@ _LOWEST_WRITTEN_FORMAT: Final = 3
 _JOB_FILE_FORMATS: Final = {
     **dict.fromkeys(("priority", "preemptible", "pausable", "gang.same", "gang.prefer_same"), 4),
     **dict.fromkeys(("kill_signal", "timeout_notice", "wait_for_dependents", "max_failures"), 5),
-    "rlimits": 5,
+    **dict.fromkeys(("rlimits", "files", "templates", "expand_variables", "setup", "sidecars"), 5),
+    **dict.fromkeys(("backoff", "volume.size", "health.follow_redirects"), 5),
 }
 FORMAT_KEY: Final = "jobs/format"
 JOB: Final = "jobs/job/"
