@@ -34,6 +34,7 @@ from agent.core.state.effects import (
     LinkVolumes,
     MasterShutdown,
     PauseContainer,
+    RefreshTemplates,
     ResumeContainer,
     SendExecutor,
     SendMaster,
@@ -52,6 +53,7 @@ from agent.core.tasks.executors import SubscriptionStatus
 from agent.core.tasks.returns import RESTARTED
 from agent.health.monitor import HealthMonitor
 from agent.isolation.base import Limitation
+from agent.templates.manager import Templates
 from agent.volumes.manager import VolumeManager
 from mesos_py.base.clock import Clock, Now
 from mesos_py.errors import MesosPyError, Unavailable
@@ -135,6 +137,7 @@ class Shell:
         self._nested: NestedContainers | None = None
         self._volumes: VolumeManager | None = None
         self._pauser: Pauser | None = None
+        self._templates: Templates | None = None
 
     def wire(
         self,
@@ -180,6 +183,12 @@ class Shell:
         if pauser is not None:
             self._handlers[PauseContainer] = self._handlers[ResumeContainer] = pauser.apply
             self._handlers[KillContainer] = self._handlers[SignalContainer] = pauser.kill
+
+    def use_templates(self, templates: Templates) -> None:
+        """Render the templates of tasks. Call this after `wire`."""
+        self._templates = templates
+        self._handlers[LaunchContainer] = lambda effect: templates.launch(effect.spec)
+        self._handlers[RefreshTemplates] = templates.refresh
 
     def start_pausing(self, *, supported: bool) -> None:
         """Apply the restored pauses, and offer new ones to the master if they are `supported`."""
@@ -473,6 +482,8 @@ class Shell:
     def _forget(self, effect: ForgetContainer) -> None:
         if self._pauser is not None:
             self._pauser.forget(effect.container_id)
+        if self._templates is not None:
+            self._templates.forget(effect.container_id)
         self._launcher.forget(effect.container_id)
 
     def _link(self, effect: LinkVolumes) -> None:
@@ -530,4 +541,4 @@ def _needs_checkpoint(effect: Effect) -> bool:
     if isinstance(effect, SendMaster):
         return effect.call.type == agent_pb2.Call.UPDATE_OPERATION
     urgent = Stop | MasterShutdown | KillContainer | SignalContainer | ResumeContainer
-    return not isinstance(effect, urgent | StopProbe | TaskEnded)
+    return not isinstance(effect, urgent | StopProbe | TaskEnded | RefreshTemplates)

@@ -323,6 +323,11 @@ class Launcher:
         else:
             self._send(["signal", container_id, number])
 
+    def signal_target(self, container_id: str) -> Target | None:
+        """Return the means to find the processes of a running container."""
+        container = self._containers.get(container_id)
+        return self._target(container) if container is not None and container.pid else None
+
     def update(self, container_id: str, resources: Resources) -> None:
         if container_id in self._containers:
             self.isolator_runner.update(container_id, resources)

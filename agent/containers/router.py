@@ -6,6 +6,7 @@ from collections.abc import Callable
 from typing import Protocol
 
 from agent.core.state.effects import ContainerSpec, KillContainer, Signal, SignalContainer
+from agent.os_level.signalling.targets import Target
 from mesos_py.resources import Resources
 from mesos_py.v1 import types_pb2 as pb
 
@@ -20,6 +21,8 @@ class Containerizer(Protocol):
     def stop(self, container_id: str, name: str) -> None: ...
 
     def notify(self, container_id: str, name: str) -> None: ...
+
+    def signal_target(self, container_id: str) -> Target | None: ...
 
     def update(self, container_id: str, resources: Resources) -> None: ...
 
@@ -76,6 +79,9 @@ class Router:
 
     def notify(self, container_id: str, name: str) -> None:
         self._owner(container_id).notify(container_id, name)
+
+    def signal_target(self, container_id: str) -> Target | None:
+        return self._owner(container_id).signal_target(container_id)
 
     def update(self, container_id: str, resources: Resources) -> None:
         self._owner(container_id).update(container_id, resources)

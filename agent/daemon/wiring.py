@@ -47,6 +47,7 @@ from agent.ids import RandomIds
 from agent.isolation.runner import IsolatorRunner
 from agent.os_level.users import Users
 from agent.sandboxes.manager import SandboxManager
+from agent.templates.manager import Templates
 from agent.usage.collector import UsageCollector
 from agent.volumes.eraser import Eraser
 from agent.volumes.links import VolumeLinks
@@ -120,10 +121,10 @@ async def wire(
     stack.push_async_callback(shutdown.close_launchers, launcher, docker)
     prober = create_prober(stack, core, shell, launcher, docker)
     nested = _nested_containers(flags, shell, launcher, docker)
-    credentials = ExecutorCredentials(base.work_dir, base.signer, base.guard.tls)
-    router = Router(launcher, docker, credentials.add_to)
+    router = _router(base, launcher, docker)
     pauser = _pauser(stack, base, shell, launcher, docker, router)
     shell.wire(link, router, executors, files, prober, nested, volumes, pauser=pauser)
+    shell.use_templates(_templates(stack, shell, router))
 
     docker_saved, others = containerizers.split(
         recovered.containers,
@@ -252,6 +253,11 @@ def _posix_launcher(
     return launcher
 
 
+def _router(base: Foundation, launcher: Launcher, docker: DockerLauncher | None) -> Router:
+    credentials = ExecutorCredentials(base.work_dir, base.signer, base.guard.tls)
+    return Router(launcher, docker, credentials.add_to)
+
+
 def _pauser(
     stack: contextlib.AsyncExitStack,
     base: Foundation,
@@ -264,6 +270,12 @@ def _pauser(
     pauser = Pauser(freezers.find, launcher.leases, router, shell, base.metrics)
     stack.push_async_callback(pauser.close)
     return pauser
+
+
+def _templates(stack: contextlib.AsyncExitStack, shell: Shell, router: Router) -> Templates:
+    templates = Templates(shell.core.state, router, shell)
+    stack.push_async_callback(templates.close)
+    return templates
 
 
 def _nested_containers(

@@ -42,10 +42,17 @@ def _process(pid: int) -> Process | None:
 class ProcessTable:
     """One reading of all processes of the host, which can be searched for many containers."""
 
-    def __init__(self) -> None:
-        with os.scandir("/proc") as entries:
-            pids = [int(each.name) for each in entries if each.name.isdigit()]
-        self._by_pid = {each.pid: each for each in map(_process, pids) if each is not None}
+    def __init__(self, root: int | None = None) -> None:
+        """Read all processes, or only the tree of the pid `root` as `children_of` finds it."""
+        if root is None:
+            with os.scandir("/proc") as entries:
+                pids = [int(each.name) for each in entries if each.name.isdigit()]
+            found = list(filter(None, map(_process, pids)))
+        else:
+            found = list(filter(None, [_process(root)]))
+            for each in found:
+                found.extend(children_of([each]))
+        self._by_pid = {each.pid: each for each in found}
         self._children: defaultdict[int, list[Process]] = defaultdict(list)
         for each in self._by_pid.values():
             self._children[each.parent].append(each)

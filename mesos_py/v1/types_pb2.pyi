@@ -2570,7 +2570,9 @@ class TaskTemplates(_message.Message):
     constants: _builtins.str
     """A JSON object with the values that never change, such as the task's ports."""
     endpoints: _builtins.str
-    """A JSON object with the list of ready endpoints of each job that the templates name."""
+    """A JSON object with the ready instances of each job that the templates name. An instance is a
+    list such as [0, "node1", {"http": 31000}], with its index, host and ports.
+    """
     @_builtins.property
     def templates(self) -> _containers.RepeatedCompositeFieldContainer[Global___TaskTemplates.Template]: ...
     def __init__(

@@ -49,6 +49,7 @@ from agent.core.tasks.returns import RESTARTED
 from agent.isolation.base import Limitation
 from agent.os_level.processes import start_ticks
 from agent.os_level.sandbox import STDOUT
+from agent.os_level.signalling.targets import Target
 from mesos_py.errors import MesosPyError, Unavailable
 from mesos_py.model.stopping import SIGNALS
 from mesos_py.resources import Resources
@@ -215,6 +216,11 @@ class DockerLauncher:
         container = self._containers.get(container_id)
         if container is not None and container.phase is Phase.RUNNING:
             self._spawn(self._control.notify(container, SIGNALS[name]))
+
+    def signal_target(self, container_id: str) -> Target | None:
+        """Return the means to find a container's processes, if the agent can see them."""
+        container = self._containers.get(container_id)
+        return None if container is None else container.target
 
     def freezer(self, container_id: str) -> DockerFreezer | None:
         """Return the means to pause a container, or None if it has exited."""

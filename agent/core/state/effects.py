@@ -10,6 +10,7 @@ from typing import TypeAlias
 from agent.core.state.device_edits import NO_EDITS, Edits
 from agent.core.state.volume_mounts import VolumeMount, without_volumes
 from mesos_py.model.check_specs import Probe
+from mesos_py.model.templates import Refresh
 from mesos_py.resources import Resources
 from mesos_py.v1 import agent_pb2, executor_pb2
 from mesos_py.v1 import types_pb2 as pb
@@ -141,6 +142,14 @@ class SignalContainer:
 
 
 @dataclass(slots=True)
+class RefreshTemplates:
+    """Effect that renders a running task's templates again, and answers its scheduler."""
+
+    container_id: str
+    refresh: Refresh
+
+
+@dataclass(slots=True)
 class PauseContainer:
     """Effect that freezes all processes of a container, or moves the end of its pause.
 
@@ -246,6 +255,7 @@ Effect: TypeAlias = (
     | LaunchContainer
     | KillContainer
     | SignalContainer
+    | RefreshTemplates
     | PauseContainer
     | ResumeContainer
     | ForgetContainer

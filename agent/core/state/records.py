@@ -287,6 +287,8 @@ class Executor:
     # The names of its devices by resource, and the variables that it got for them.
     devices: dict[str, tuple[str, ...]] = field(default_factory=dict)
     device_env: dict[str, str] = field(default_factory=dict)
+    # The variables from its templates. They are stored with the rendered files.
+    rendered_env: dict[str, str] = field(default_factory=dict, repr=False)
 
     def fill(
         self, status: pb.ContainerStatus, task: pb.TaskInfo, agent_ip: str, *, networks: bool

@@ -10,11 +10,12 @@ from agent.core.state.agent_state import AgentState
 from agent.core.state.effects import ExecutorKey, LinkVolumes, SendExecutor, UpdateContainer
 from agent.core.state.records import Cause, Executor, Exit, Task
 from agent.core.state.volume_mounts import mounts_in, without_volumes
-from agent.core.tasks import check_schedule, completion_deadline
+from agent.core.tasks import check_schedule, completion_deadline, templates
 from agent.core.tasks.environment import shutdown_grace_s
 from mesos_py.base.clock import Now
 from mesos_py.model.stopping import grace_of
 from mesos_py.model.task_states import TERMINAL, is_terminal
+from mesos_py.model.templates import EXECUTOR_ID as TEMPLATES_EXECUTOR_ID
 from mesos_py.v1 import agent_pb2, executor_pb2
 from mesos_py.v1 import types_pb2 as pb
 
@@ -349,6 +350,9 @@ def shut_down(s: AgentState, executor: Executor, now: Now) -> None:
 def message(s: AgentState, key: ExecutorKey, data: bytes) -> None:
     """Forward a framework message to the executor, or drop it if that is not connected."""
     executor = s.executors.get(key)
+    if executor is None and key[1] == TEMPLATES_EXECUTOR_ID:
+        templates.on_refresh(s, key[0], data)
+        return
     if executor is None or not executor.connected:
         s.counters.messages_dropped += 1
         s.drop("message for an executor that is not there", framework=key[0], executor=key[1])

@@ -6,7 +6,7 @@ from collections.abc import Set
 from typing import Final
 
 from agent.core.resources.sandbox_paths import is_secret, links_of, named_volumes_of, secrets_of
-from agent.core.tasks import images
+from agent.core.tasks import images, templates
 from mesos_py.errors import InvalidValue
 from mesos_py.model.images import has_image, image_name
 from mesos_py.v1 import types_pb2 as pb
@@ -28,6 +28,10 @@ def unsupported_feature(task: pb.TaskInfo, provided: Set[str]) -> str | None:
             return problem
     if task.executor.type == pb.ExecutorInfo.DEFAULT:
         return _missing_in_group(task)
+    try:
+        templates.validate(task)
+    except InvalidValue as error:
+        return error.message
     return None
 
 

@@ -18,9 +18,19 @@ def is_runnable(process: Process) -> bool:
     return stat_fields(process.pid)[:1] == [b"R"]
 
 
+def is_asleep(process: Process) -> bool:
+    """Return whether a process waits for an event, such as input or a signal."""
+    return stat_fields(process.pid)[:1] == [b"S"]
+
+
 def catches(process: Process, number: int) -> bool:
     """Return whether a process has a handler for a signal."""
     return _is_in_mask(process, b"SigCgt", number)
+
+
+def awaits(process: Process, number: int) -> bool:
+    """Return whether a process seems to take a signal through `signalfd` or `sigwait`."""
+    return _is_in_mask(process, b"SigBlk", number) or b"sigtimedwait" in read(process, "wchan")
 
 
 def ignores(process: Process, number: int) -> bool:

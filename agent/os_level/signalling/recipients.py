@@ -15,10 +15,12 @@ from typing import Final, NamedTuple
 
 from agent.os_level.signalling import traps
 from agent.os_level.signalling.process_facts import (
+    awaits,
     catches,
     descriptor,
     ignores,
     is_alive,
+    is_asleep,
     is_runnable,
     program_name,
     read,
@@ -135,6 +137,14 @@ def listeners_of(table: ProcessTable, root: Process, number: int, pipes: Pipes) 
         programs = (each for each in generation if program_name(each) not in _LAUNCHERS)
         listeners = [each for each in programs if catches(each, number)]
     return listeners or found.programs
+
+
+def handles(process: Process, number: int) -> bool:
+    """Return whether a signal would neither end a process nor be lost on it."""
+    if catches(process, number):
+        return True
+    # Shells and C libraries also block all signals for the moment of a fork.
+    return awaits(process, number) and program_name(process) not in _SHELLS and is_asleep(process)
 
 
 def _is_background(command: Process, shell: Process) -> bool:

@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import contextlib
 import os
-from collections.abc import Mapping
-from typing import NamedTuple
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+from typing import Final, NamedTuple
 
 from agent.os_level.signalling.process_facts import is_alive, is_init
-from agent.os_level.signalling.recipients import Pipes, listeners_of
+from agent.os_level.signalling.recipients import Pipes, handles, listeners_of
 from agent.os_level.stopping import Process, ProcessTable, is_relay, send
+
+_CHILDREN: Final = Path("/proc/thread-self/children")
 
 
 class Target(NamedTuple):
@@ -78,11 +81,24 @@ def send_quietly(process: Process, number: int) -> None:
 
 def notify(target: Target, number: int) -> None:
     """Send a signal to a task's program, without stopping the task. Blocks."""
-    table = ProcessTable()
+    for each in _listeners(ProcessTable(), target, number):
+        send_quietly(each, number)
+
+
+def notify_if_handled(target: Target, number: int) -> bool:
+    """Act like `notify` if the program handles the signal, and return whether it does. Blocks."""
+    # Reading only the task's own tree is much faster on a full host.
+    table = ProcessTable(target.pid if _CHILDREN.exists() else None)
+    ready = [each for each in _listeners(table, target, number) if handles(each, number)]
+    for each in ready:
+        send_quietly(each, number)
+    return bool(ready)
+
+
+def _listeners(table: ProcessTable, target: Target, number: int) -> Iterator[Process]:
     found = processes_of(table, target, {})
     pids, pipes = {each.pid for each in found.members}, Pipes(found.members)
     # While a task is being stopped, its other processes can outlive the main one.
     orphans = [each for each in found.members if each.parent not in pids]
     for root in [found.main] if found.main is not None and found.main.pid in pids else orphans:
-        for each in listeners_of(table, root, number, pipes):
-            send_quietly(each, number)
+        yield from listeners_of(table, root, number, pipes)

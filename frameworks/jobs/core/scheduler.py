@@ -24,6 +24,7 @@ from frameworks.jobs.core.state.records import Job
 from frameworks.jobs.core.state.room import Room
 from frameworks.jobs.core.state.state import SWEEP_S, State
 from frameworks.jobs.core.state.store import Write
+from frameworks.jobs.core.templates import inputs, refreshes
 from mesos_py.allocation import Outlook
 from mesos_py.base.clock import Clock
 from mesos_py.scheduler.outcomes import is_framework_removed
@@ -224,7 +225,10 @@ class JobScheduler:
             adoption.adopt(s, job)
             jobs.reconcile(s, job, has_room, find_blocker)
             repeats.withhold(s, job)
+            inputs.publish(s, job)
+            inputs.supply(s, job)
             claims.place(s, job)
+            refreshes.send(s, job)
         except Exception as error:
             self.on_error(job.name, error)
             job.wants = []
@@ -256,6 +260,8 @@ class JobScheduler:
             events.on_inverse_offers(s, framework, link, event)
         elif event.type == Event.RESCIND_INVERSE_OFFER:
             events.on_rescind(s, framework, event.rescind_inverse_offer.inverse_offer_id.value)
+        elif event.type == Event.MESSAGE:
+            refreshes.on_message(s, framework, event.message)
         elif event.type == Event.OFFERS:
             link.session.decline([offer.id.value for offer in event.offers.offers], None)
         elif event.type == Event.SUBSCRIBED:

@@ -10,6 +10,8 @@ from agent.core.state import effects
 from agent.core.state.agent_state import Settings
 from agent.core.state.check_state import Outcome
 from agent.core.state.records import Exit
+from agent.templates.rendering import render_all
+from mesos_py.model import templates
 from mesos_py.resources import Resources
 from mesos_py.v1 import types_pb2 as pb
 from mesos_py.v1.agent_pb2 import Event
@@ -54,6 +56,31 @@ class Process:
         # When the current pause began, and the length of the pauses that have ended.
         self.frozen_s, self.paused_s = None, 0.0
         self.sick = self.passed_check = self.failed = False
+        # The output of each template that the process has, and how often that was refreshed.
+        self.rendered = [output for output, _ in self.render(self.info.templates.endpoints)]
+        self.refreshes = 0
+
+    def render(self, endpoints):
+        given = self.info.templates
+        values = {
+            "constants": given.constants,
+            "env": self.env,
+            "secrets": {},
+            "endpoints": endpoints,
+        }
+        return render_all(values | {"texts": [each.text for each in given.templates]})
+
+    def refresh(self, refresh):
+        self.refreshes += 1
+        outdated, problem = False, ""
+        for position, (output, error) in enumerate(self.render(refresh.endpoints)):
+            if error:
+                problem = error
+            elif self.info.templates.templates[position].on_change == templates.RESTART:
+                outdated |= output != self.rendered[position]
+            else:
+                self.rendered[position] = output
+        return templates.Result(refresh.token, outdated, problem)
 
     def __repr__(self):
         return f"<{self.task_id} {self.command!r} on {self.host.name}>"
@@ -224,6 +251,8 @@ class Host:
                     self._set_frozen(process, isinstance(effect, effects.PauseContainer))
                     applied = self._core.on_pause_applied, effect.container_id, effect.number, ""
                     self._later(0, lambda _: self._input(*applied), process)
+            case effects.RefreshTemplates(container_id, refresh):
+                self._later(0, self._refresh, self._processes[container_id], refresh)
             case effects.StartProbe(container_id) if container_id in self._processes:
                 self._later(0, self._probe, self._processes[container_id], effect)
 
@@ -271,6 +300,11 @@ class Host:
         if process.started_s is not None:
             delay_s = process.program.stop_s if signal == effects.Signal.TERM else 0
             self._later(delay_s, self.end, process, int(signal))
+
+    def _refresh(self, process, refresh):
+        key = process.spec.framework_id, templates.EXECUTOR_ID
+        data = templates.encode({process.task_id: process.refresh(refresh)})
+        self._input(lambda _: self._core.on_executor_message(key, data))
 
     def _probe(self, process, probe):
         process.passed_check |= process.serving

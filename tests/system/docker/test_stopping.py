@@ -4,6 +4,7 @@ import pytest
 
 from tests.kit.agent.dockerd import IMAGE, NEEDS
 from tests.kit.stopping import STOPPED, StoppingContract, stopping_host
+from tests.kit.templates import TemplateContract
 from tests.kit.waiting import until
 
 pytestmark = pytest.mark.needs(*NEEDS)
@@ -28,3 +29,7 @@ class TestDocker(StoppingContract):
             task = host.start(name, handled, image="usr2:1", kill_signal=chosen)
             host.cli("job", "stop", name)
             assert host.output_at_end(task) == STOPPED
+
+
+class TestTemplateSignals(TemplateContract):
+    pass

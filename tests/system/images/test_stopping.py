@@ -5,6 +5,7 @@ import pytest
 from tests.kit.images import FLAGS, NEEDS
 from tests.kit.registry import Registry
 from tests.kit.stopping import STOPPED, StoppingContract, stopping_host
+from tests.kit.templates import TemplateContract
 
 pytestmark = pytest.mark.needs(*NEEDS)
 
@@ -28,3 +29,7 @@ class TestRunc(StoppingContract):
             task = host.start(name, handled, image=image, kill_signal=chosen)
             host.cli("job", "stop", name)
             assert host.output_at_end(task) == STOPPED
+
+
+class TestTemplateSignals(TemplateContract):
+    pass

@@ -13,6 +13,7 @@ from frameworks.jobs.core.scheduler import JobScheduler
 from frameworks.jobs.core.spec import JobSpec
 from frameworks.jobs.core.state.records import Job, Version
 from frameworks.jobs.core.state.state import State
+from frameworks.jobs.core.templates import checks as template_checks
 from mesos_py.errors import Forbidden, InvalidValue
 from mesos_py.model.stopping import grace_warning
 from mesos_py.security.authorization.actions import Action
@@ -78,6 +79,7 @@ def check(
     warnings += service_ports.collisions(s, job, version) + [NOT_DURABLE] * (not scheduler.durable)
     if changes.is_current(job, version):
         return Proposal(job, version, warnings, 0)
+    warnings += template_checks.check(s, version)
     if (limits := scheduler.grace_limits) is not None and "kill_grace" in version.document:
         warnings += filter(None, [grace_warning("kill_grace", spec.kill_grace_s, limits)])
     access.require_space(s, job, version, pending)

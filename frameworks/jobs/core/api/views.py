@@ -12,6 +12,7 @@ from frameworks.jobs.core.placement import adoption, repeats
 from frameworks.jobs.core.spec.job import BATCH
 from frameworks.jobs.core.state.records import Attempt, Job, Run, Update, Version
 from frameworks.jobs.core.state.state import State
+from frameworks.jobs.core.templates import refreshes
 
 Json: TypeAlias = dict[str, Any]
 
@@ -49,12 +50,15 @@ def summary(s: State, job: Job) -> Json:
         "last_success_time": job.last_success_s,
         "failures": job.totals.get("failures", 0),
         **{f"{each}_runs": job.totals.get(each, 0) for each in ("failed", "missed", "skipped")},
-        **({"warning": text} if s.rewind.id and (text := _warning(s, job)) else {}),
+        **({"warning": text} if (text := _warning(s, job)) else {}),
     }
 
 
 def _warning(s: State, job: Job) -> str:
-    return repeats.describe(s, job) if job.type == BATCH else adoption.describe(job)
+    found = [refreshes.describe_problems(job)]
+    if s.rewind.id:
+        found.append(repeats.describe(s, job) if job.type == BATCH else adoption.describe(job))
+    return "; ".join(filter(None, found))
 
 
 def status(s: State, job: Job, limit: int) -> Json:

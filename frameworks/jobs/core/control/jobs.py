@@ -19,6 +19,7 @@ from frameworks.jobs.core.spec.job import BATCH
 from frameworks.jobs.core.state.records import Job
 from frameworks.jobs.core.state.state import State
 from frameworks.jobs.core.state.store import Part
+from frameworks.jobs.core.templates import inputs
 
 
 def reconcile(s: State, job: Job, has_room: HasRoom, find_blocker: FindBlocker) -> None:
@@ -83,6 +84,7 @@ def _delete(s: State, job: Job) -> None:
     del s.jobs[job.name]
     s.sweep_frameworks_of(job)
     s.dirty.pop(job, None)
+    inputs.forget(s, job)
     s.timers.cancel(("job", job.name))
     for name in [name for name, waiting in s.dependents.items() if job in waiting]:
         s.dirty.update({each: None for each in s.dependents.pop(name) if each is not job})

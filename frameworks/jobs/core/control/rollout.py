@@ -17,6 +17,7 @@ from frameworks.jobs.core.spec.job import SERVICE
 from frameworks.jobs.core.state.records import Attempt, Job, Slot, Version, Wait, Want
 from frameworks.jobs.core.state.room import Room, down_s, drain_deadline_s
 from frameworks.jobs.core.state.state import State
+from frameworks.jobs.core.templates import inputs
 from mesos_py.base.local_hosts import agent_name
 from mesos_py.resources.usable import usable
 
@@ -63,6 +64,7 @@ class Rollout:
             if index not in groups:
                 self._want(version, self._slot(index), limit)
         outdated = replace and any(g[0].revision != version.revision for g in groups.values())
+        outdated |= any(each.outdated for each in self._live)
         if not (outdated or job.vacating or any(len(group) > 1 for group in groups.values())):
             return
         # Nothing is stopped unless the framework is in a position to launch.
@@ -74,9 +76,17 @@ class Rollout:
         if self._late and job.stable is not None and job.stable.revision != version.revision:
             known = self._move_without_update(job.stable, known, limit)
         sole = [last for group in known if (last := self._thin(group, version)) is not None]
-        old = [each for each in sole if replace and each.revision != version.revision]
-        moving = [each for each in sole if not replace or each.revision == version.revision]
+
+        def is_old(each: Attempt) -> bool:
+            return each.outdated if each.revision == version.revision else replace
+
+        old = [each for each in sole if is_old(each)]
+        moving = [each for each in sole if not is_old(each)]
         moving = [each for each in moving if self._down_s(each) < math.inf]
+        if reason := inputs.obstacle(self._s, job, version):
+            for each in (*old, *moving):
+                self._wait(each.index, reason)
+            return
         # A drain or revocation has a deadline, so its moves go before an update.
         urgent = [each for each in moving if self._down_s(each) == -math.inf]
         self._move(version, urgent, limit)
@@ -97,24 +107,27 @@ class Rollout:
         return others
 
     def _release_canaries(self, revision: int | None) -> None:
-        """Stop canaries on drained agents unless they serve alone. `canaries` replaces them."""
+        """Stop drained or outdated canaries unless they serve alone. `canaries` replaces them."""
         covered = {a.index for a in self._live if a.revision != revision and a.counts}
         for each in self._live:
-            if each.revision == revision and each.index in covered and self._is_drained(each):
-                attempts.stop(self._s, self._job, each, evictions.DRAINED)
+            must_go = each.outdated or self._is_drained(each)
+            if each.revision == revision and each.index in covered and must_go:
+                self._stop(each, self._job.current)
 
     def _thin(self, group: list[Attempt], version: Version) -> Attempt | None:
         """Stop an index's redundant attempts. Return the last one, unless it has a successor."""
         if len(group) == 1:
             return group[0]
 
-        def merit(each: Attempt) -> tuple[bool, bool, float, bool, bool, float]:
+        def merit(each: Attempt) -> tuple[bool, bool, float, float, bool, bool, float]:
             fit = not each.lost_s, each.revision == version.revision
-            return *fit, self._down_s(each), each.counts, each.ready, -each.start_s
+            # If endpoints keep changing, an outdated successor is still better than none.
+            rendered_s = each.start_s if each.outdated else math.inf
+            return *fit, self._down_s(each), rendered_s, each.counts, each.ready, -each.start_s
 
         best = max(group, key=merit)
         serving = max(group, key=lambda each: (each.counts, each.ready, each is not best))
-        if best.counts or not serving.ready or merit(serving)[:3] == merit(best)[:3]:
+        if best.counts or not serving.ready or merit(serving)[:4] == merit(best)[:4]:
             serving = best
         for each in group:
             if each not in (best, serving):
@@ -198,6 +211,8 @@ class Rollout:
             reason = f"replaced by version {version.number}"
         elif self._is_drained(attempt):
             reason = evictions.DRAINED
+        elif attempt.outdated:
+            reason = "restarted because the output of a template changed"
         elif attempt.revocation is not None:
             reason = f"moved before a revocation: {attempt.revocation.reason}"
         else:

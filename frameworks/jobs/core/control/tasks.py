@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from base64 import b64decode
 from datetime import UTC, datetime
 
@@ -42,6 +43,10 @@ def template_of(version: Version) -> TaskInfo:
         max_completion_s=spec.hard_limit_s,
         stop=ordered_stop(spec.kill_signal, after_s=spec.timeout_s, notice=spec.timeout_notice),
     )
+    for each in task.templates:
+        info.templates.templates.add(
+            text=each.text, path=each.path, variable=each.variable, on_change=each.on_change
+        )
     if version.registry_config:
         secret = info.container.mesos.image.docker.config
         secret.type, secret.value.data = Secret.VALUE, version.registry_config.encode()
@@ -66,6 +71,8 @@ def template_for(job: Job, want: Want) -> TaskInfo:
     elif run is not None and want.version.spec.task.gang:
         labels = labels._replace(gang=f"{job.task_prefix}{run.number}.{run.restarts}")
     labels.add_to(info)
+    if want.endpoints:
+        info.templates.endpoints = want.endpoints
     if run is not None:
         has_peers = run.instances > 1 or want.version.spec.task.gang is not None
         pin(info.container, run.image_digest, has_peers=has_peers)
@@ -85,11 +92,20 @@ def fill_in(
         if name not in version.secret_env:
             info.command.environment.variables.add(name=name, value=value)
     _add_ports(info, version.spec.task, attempt.ports)
+    if version.spec.task.templates:
+        info.templates.constants = _template_constants(version, attempt)
     if run is None:
         info.labels.labels.add(key=REVISION_LABEL, value=str(version.revision))
     if len(ports := version.spec.task.ports) > 1:
         pairs = (f"{port.name}={n}" for port, n in zip(ports, attempt.ports, strict=True))
         info.labels.labels.add(key=PORTS_LABEL, value=",".join(pairs))
+
+
+def _template_constants(version: Version, attempt: Attempt) -> str:
+    ports = {port.name: n for port, n in zip(version.spec.task.ports, attempt.ports, strict=True)}
+    return json.dumps(
+        {"job": version.spec.name, "index": attempt.index, "host": attempt.host, "ports": ports}
+    )
 
 
 def _variables(version: Version, run: Run | None, attempt: Attempt) -> dict[str, str]:

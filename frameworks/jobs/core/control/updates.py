@@ -9,6 +9,7 @@ from frameworks.jobs.core.control.rollout import NO_AGENT
 from frameworks.jobs.core.spec.job import SYSTEM
 from frameworks.jobs.core.state.records import Job, Update
 from frameworks.jobs.core.state.state import State
+from frameworks.jobs.core.templates import inputs
 from mesos_py.config.types import duration_text
 
 
@@ -101,7 +102,7 @@ def _check_deadline(s: State, job: Job, update: Update, progress: str) -> None:
         cause = job.pace.limit or "an instance found no room"
     if any(each.reason == NO_AGENT for each in job.waits):
         cause = NO_AGENT
-    cause = job.current.denial or cause
+    cause = job.current.denial or inputs.obstacle(s, job, job.current) or cause
     _fail(s, job, f"no progress for {duration_text(deadline_s)}: {progress}; {cause}")
 
 

@@ -101,12 +101,10 @@ def withhold(s: State, job: Job) -> None:
             )
             s.wake(job, s.now_s + _POLL_S)
         job.wants.remove(want)
-        indices = [(slot.instance, slot.instance) for slot in want.slots]
-        more = [(want.more[0], want.more[-1])] if want.more else []
         # The run's other indices wait for the same reason, and not for `parallel`.
         number = want.run.number
         job.waits = [w._replace(reason=reason) if w.run == number else w for w in job.waits]
-        job.waits.append(Wait(number, indices + more, reason))
+        job.waits.append(Wait(number, want.indices, reason))
 
 
 def describe(s: State, job: Job) -> str:

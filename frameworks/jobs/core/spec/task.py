@@ -11,6 +11,7 @@ from frameworks.jobs.core.spec.gang import Gang, parse_gang
 from frameworks.jobs.core.spec.network import Health, Port, parse_health, parse_ports
 from frameworks.jobs.core.spec.paths import task_path
 from frameworks.jobs.core.spec.rules import Rules, parse_rules
+from frameworks.jobs.core.spec.templates import Template, parse_templates
 from frameworks.jobs.core.spec.volume import Volume, parse_volume
 from mesos_py.base.ids import check_id
 from mesos_py.builders import containers, tasks
@@ -42,6 +43,8 @@ class TaskSpec:
     secret_env: tuple[str, ...]
     secret_files: tuple[str, ...]
     has_registry_config: bool
+    templates: tuple[Template, ...]
+    expands_variables: bool
     ports: tuple[Port, ...]
     health: Health | None
     rules: Rules
@@ -83,6 +86,8 @@ def parse_task(job: Mapping[str, Any]) -> TaskSpec:
             for path in sorted(fields.texts("secret_files", job.get("secret_files", {})))
         ),
         has_registry_config="registry_config" in job,
+        templates=_templates(job, ports),
+        expands_variables=fields.boolean("expand_variables", job.get("expand_variables", False)),
         ports=ports,
         health=parse_health(job["health"], ports) if "health" in job else None,
         rules=parse_rules(job),
@@ -98,6 +103,12 @@ def parse_variables(where: str, value: object, ports: Sequence[Port] = ()) -> di
         if name in env:
             raise InvalidValue(where, name, "is set by the scheduler")
     return env
+
+
+def _templates(job: Mapping[str, Any], ports: Sequence[Port]) -> tuple[Template, ...]:
+    found = parse_templates(job, [*job.get("env", ()), *job.get("secret_env", ())])
+    parse_variables("templates.env", {each.variable: "" for each in found if each.variable}, ports)
+    return found
 
 
 def _compat_env(value: object) -> str:

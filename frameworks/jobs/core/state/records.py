@@ -92,6 +92,18 @@ class Revocation:
     called_off_s: float = math.inf
 
 
+@dataclass(slots=True)
+class Rendering:
+    """The progress of an attempt's templates towards the endpoints with this digest."""
+
+    digest: str
+    token: str
+    problem: str
+    # When to send the endpoints again, and the pause that led to that time.
+    due_s: float = -math.inf
+    pause_s: float = 0.0
+
+
 class Drain(NamedTuple):
     """The Unix times of a drain's deadline, and of the point halfway to that deadline."""
 
@@ -135,6 +147,9 @@ class Attempt:
     evicted: str = ""
     # When its `timeout` would end without pauses.
     deadline_s: float | None = None
+    # Whether it must be replaced because the output of a template has changed.
+    outdated: bool = field(default=False, metadata=FORMAT_5)
+    rendering: Rendering | None = field(default=None, init=False)
     # Whether the master has paused it, the length of its pauses, and when that length was
     # reported. Reconciliation restores these fields.
     paused: bool = field(default=False, init=False)
@@ -306,6 +321,14 @@ class Want:
     run: Run | None
     slots: list[Slot]
     more: range = range(0)
+    # What their templates read, as in `TaskTemplates.endpoints`.
+    endpoints: str = ""
+
+    @property
+    def indices(self) -> list[tuple[int, int]]:
+        """All indices, as inclusive ranges."""
+        more = [(self.more[0], self.more[-1])] if self.more else []
+        return [(slot.instance, slot.instance) for slot in self.slots] + more
 
     def __len__(self) -> int:
         return len(self.slots) + len(self.more)

@@ -33,6 +33,7 @@ class State:
         dirty: The jobs to look at in the next rounds, in order. One with a framework was woken
             only because that framework saw free room.
         dependents: The jobs that wait for a change of each job, by its name.
+        readers: The endpoints that templates have read of each job, and the jobs that read them.
         round: The number of completed rounds, whose writes are all durable.
         clock_set_s: The earliest monotonic time at which the wall clock's last jump can have been.
         resumed: Whether it started with stored jobs.
@@ -50,6 +51,7 @@ class State:
         self.timers: Timers[tuple[str, str]] = Timers()
         self.dirty: dict[Job, Framework | None] = dict.fromkeys(self.jobs.values())
         self.dependents: dict[str, dict[Job, None]] = {}
+        self.readers: dict[str, tuple[str, dict[Job, None]]] = {}
         self.round = 0
         self.on_change: Callable[[Job, store.Part | None], None] = lambda job, part: None
         self.started_s, self.resumed = now.monotonic_s, bool(self.jobs)

@@ -148,3 +148,20 @@ def test_owner_who_lost_the_right_to_a_user_can_still_see_and_stop_its_job(world
         world.apply(service(user="second"))
     world.post("web", "stop")
     assert world.shell.core.state.jobs["web"].stopped
+
+
+@pytest.mark.parametrize("action", VIEW)
+def test_template_gets_no_endpoint_of_a_job_that_its_owner_may_not_see(world, action):
+    world.deploy(service(user="first", ports=[{"name": "http"}]))
+    world.principal = "eve"
+    count = {"path": "n", "text": '{{ endpoints("web") | length }}', "on_change": "none"}
+    world.deploy(service("lb", user="second", templates=[count]))
+    assert world.alive("lb")[0].rendered == ["1"]
+
+    act_without(world, action)
+    reply = world.apply(service("late", user="second", templates=[count]))
+    world.run_for(61)
+
+    assert reply["warnings"] == ["templates[0]: job 'web' does not exist, so it has no endpoints"]
+    assert world.alive("late")[0].info.templates.endpoints == '{"web":[]}'
+    assert world.alive("lb")[0].rendered == ["0"]

@@ -1,0 +1,74 @@
+"""The validation of a task's templates, the values that they may read, and their refreshes."""
+
+from __future__ import annotations
+
+from agent.core.resources.sandbox_paths import secrets_of
+from agent.core.state.agent_state import AgentState
+from agent.core.state.effects import RefreshTemplates
+from agent.core.state.records import Executor, Task
+from agent.core.tasks import environment
+from agent.core.tasks.images import SANDBOX
+from mesos_py.errors import InvalidValue
+from mesos_py.model import templates
+from mesos_py.model.images import has_image
+from mesos_py.v1 import types_pb2 as pb
+
+
+def validate(info: pb.TaskInfo) -> None:
+    """Raise InvalidValue for templates that the agent could not apply."""
+    listed = info.templates.templates
+    if len(listed) > templates.MAX_TEMPLATES:
+        reason = f"may have at most {templates.MAX_TEMPLATES} entries"
+        raise InvalidValue("templates", len(listed), reason)
+    for position, each in enumerate(listed):
+        where = f"templates[{position}]"
+        if bool(each.path) == bool(each.variable) or set("=\0") & set(each.variable):
+            raise InvalidValue(where, each.variable, "needs either a path or a valid variable name")
+        if (
+            meant := templates.parse_on_change(f"{where}.on_change", each.on_change)
+        ) != each.on_change:
+            raise InvalidValue(f"{where}.on_change", each.on_change, f"must be spelled {meant!r}")
+        if each.variable and meant not in (templates.RESTART, templates.NONE):
+            raise InvalidValue(f"{where}.on_change", meant, "a signal cannot change a variable")
+
+
+def task_of(executor: Executor) -> Task | None:
+    """Return a container's command task if that has templates."""
+    tasks = () if executor.custom else executor.tasks.values()
+    return next((each for each in tasks if each.info.templates.templates), None)
+
+
+def values_of(s: AgentState, task: Task) -> dict[str, object]:
+    """Return what a task's templates may read besides endpoints. The task can read all of it."""
+    info = task.info
+    env = environment.for_command(s, task.executor, info)
+    if has_image(info.container):
+        env["MESOS_SANDBOX"] = SANDBOX
+        del env["PATH"]
+    env |= environment.command_variables(info.command)
+    secrets = {
+        each.container_path: each.data.decode(errors="surrogateescape")
+        for each in secrets_of("container", info.container)
+    }
+    variables = info.command.environment.variables
+    secrets |= {each.name: env[each.name] for each in variables if each.type == each.SECRET}
+    return {"constants": info.templates.constants, "env": env, "secrets": secrets}
+
+
+def on_refresh(s: AgentState, framework_id: str, data: bytes) -> None:
+    """Pass a scheduler's new endpoints to those of its tasks that are running."""
+    try:
+        refresh = templates.decode_refresh(data)
+    except InvalidValue:
+        s.drop("invalid template refresh", framework=framework_id)
+        return
+    for task_id in refresh.task_ids:
+        task = s.tasks.get((framework_id, task_id))
+        if task is None or task.executor.pid is None or task_of(task.executor) is None:
+            continue
+        # A framework ID can return with another owner.
+        if (
+            task.executor.framework is s.frameworks.get(framework_id)
+            and not task.executor.abandoned
+        ):
+            s.effects.append(RefreshTemplates(task.executor.container_id, refresh))

@@ -1,0 +1,66 @@
+"""Replace the content of a file that a running task has mounted."""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import signal
+import stat
+import time
+from pathlib import Path
+from typing import Final
+
+_LEASE_TRIES: Final = 20
+_LEASE_PAUSE_S: Final = 0.002
+
+
+def rewrite(path: Path, data: bytes) -> bool:
+    """Give an existing file new content, and return whether that changed it. Raises OSError.
+
+    A rename would not reach a bind mount, so the file is written in place. A lease makes programs
+    wait in `open` meanwhile. On a full disk, the file keeps its old content.
+    """
+    with os.fdopen(_open(path), "r+b") as file:
+        fd = file.fileno()
+        if os.pread(fd, len(data) + 1, 0) == data:
+            return False
+        _take_lease(fd)
+        if (size := os.fstat(fd).st_size) < len(data):
+            try:
+                os.posix_fallocate(fd, 0, len(data))
+            except OSError:
+                file.truncate(size)
+                raise
+        file.write(data)
+        file.truncate()
+    return True
+
+
+def _open(path: Path) -> int:
+    # Without O_NONBLOCK, a task could block the agent with a lease of its own.
+    flags = os.O_RDWR | os.O_NONBLOCK | os.O_CLOEXEC
+    try:
+        return os.open(path, flags)
+    except PermissionError:
+        # An agent that is not root owns the file, which is read-only.
+        mode = path.stat().st_mode
+        path.chmod(mode | stat.S_IWUSR)
+        try:
+            return os.open(path, flags)
+        finally:
+            path.chmod(mode)
+
+
+def _take_lease(fd: int) -> None:
+    """Wait briefly until no program has the file open. One that keeps it open is not protected."""
+    # The holder of a lease hears of a waiting reader by a signal. SIGIO would end the agent.
+    fcntl.fcntl(fd, fcntl.F_SETSIG, signal.SIGURG)
+    for _ in range(_LEASE_TRIES):
+        try:
+            fcntl.fcntl(fd, fcntl.F_SETLEASE, fcntl.F_WRLCK)
+        except BlockingIOError:
+            time.sleep(_LEASE_PAUSE_S)
+            continue
+        except OSError:
+            pass  # The file system has no leases.
+        return

@@ -1,0 +1,212 @@
+"""Render a task's templates before its launch, and again when its scheduler sends endpoints."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import defaultdict
+from collections.abc import Callable, Coroutine
+from dataclasses import dataclass
+from functools import partial
+from typing import Final, Protocol, TypeVar
+
+from agent.containers.events import ContainerEvents
+from agent.containers.launcher import STOPPED
+from agent.core.state.agent_state import AgentState
+from agent.core.state.effects import ContainerSpec, ExecutorKey, RefreshTemplates
+from agent.core.state.records import Task
+from agent.core.tasks import templates
+from agent.os_level.signalling.targets import Target, notify_if_handled
+from agent.sharing.threads import TenantThreads
+from agent.templates.outputs import Outputs
+from agent.templates.workers import Rendered, Workers
+from agent.volumes.secrets import SecretStore
+from mesos_py.errors import MesosPyError
+from mesos_py.model.stopping import SIGNALS
+from mesos_py.model.templates import EXECUTOR_ID, Refresh, Result, encode
+from mesos_py.telemetry import logs
+
+T = TypeVar("T")
+log = logs.get("agent.templates")
+
+# A program that is starting or reloading may need a moment to install its signal handler.
+_SIGNAL_PAUSES_S: Final = (0.05, 0.1, 0.2, 0.4, 0.8, 1.6)
+_REPORT_AFTER_S: Final = 0.05
+_WORKER_LINGER_S: Final = 60.0
+
+
+class Events(ContainerEvents, Protocol):
+    """The part of the shell that templates use."""
+
+    def executor_message(self, key: ExecutorKey, data: bytes) -> None: ...
+
+
+class Containers(Protocol):
+    """The part of the router that templates use."""
+
+    def launch(self, spec: ContainerSpec) -> None: ...
+
+    def notify(self, container_id: str, name: str) -> None: ...
+
+    def signal_target(self, container_id: str) -> Target | None: ...
+
+
+@dataclass(eq=False)
+class _Instance:
+    task: Task
+    outputs: Outputs
+    # The newest refresh that has not been started. It replaces any older one.
+    pending: Refresh | None = None
+    is_refreshing: bool = False
+
+
+class Templates:
+    """The templates of an agent's tasks. Use it on the event loop."""
+
+    def __init__(self, state: AgentState, containers: Containers, events: Events) -> None:
+        """Take over the tasks of a restored `state`."""
+        self._s, self._containers, self._events = state, containers, events
+        self._store = SecretStore(state.settings.work_dir)
+        self._workers, self._threads = Workers(), TenantThreads("templates")
+        self._instances: dict[str, _Instance] = {}
+        # The user of each piece of work in progress.
+        self._running: dict[asyncio.Task[None], str] = {}
+        self._results: defaultdict[str, dict[str, Result]] = defaultdict(dict)
+        self._sweep: asyncio.Task[None] | None = None
+        for executor in state.containers.values():
+            if (task := templates.task_of(executor)) is not None:
+                self._recover(self._add(task))
+
+    def launch(self, spec: ContainerSpec) -> None:
+        """Launch a container, after rendering its templates if it has any."""
+        executor = self._s.containers.get(spec.container_id)
+        if executor is None or (task := templates.task_of(executor)) is None:
+            self._containers.launch(spec)
+        else:
+            self._spawn(self._launch(self._add(task), spec), task.user)
+
+    def refresh(self, effect: RefreshTemplates) -> None:
+        """Render a running task's templates again, and answer its scheduler."""
+        if (instance := self._instances.get(effect.container_id)) is None:
+            return
+        instance.pending = effect.refresh
+        if not instance.is_refreshing:
+            instance.is_refreshing = True
+            self._spawn(self._refresh(instance), instance.task.user)
+
+    def forget(self, container_id: str) -> None:
+        """Forget a container that has ended."""
+        if self._instances.pop(container_id, None) is not None and self._sweep is None:
+            self._sweep = self._spawn(self._end_unused_workers())
+
+    async def close(self) -> None:
+        """Cancel all work and end the workers."""
+        for each in self._running:
+            each.cancel()
+        await asyncio.gather(*self._running, return_exceptions=True)
+        await self._workers.close()
+
+    def _add(self, task: Task) -> _Instance:
+        container_id = task.executor.container_id
+        instance = _Instance(task, Outputs(self._store, container_id, task.info))
+        self._instances[container_id] = instance
+        return instance
+
+    def _recover(self, instance: _Instance) -> None:
+        try:
+            instance.outputs.load()
+        except (OSError, ValueError) as error:
+            log.warning("template record is unreadable", task=instance.task.key[1], error=error)
+        instance.task.executor.rendered_env = instance.outputs.variables
+
+    async def _launch(self, instance: _Instance, spec: ContainerSpec) -> None:
+        task, failure = instance.task, ""
+        self._events.container_waiting(spec.container_id, "rendering its templates")
+        try:
+            results = await self._render(task, task.info.templates.endpoints)
+            spec = await self._in_thread(task, partial(instance.outputs.add_to, spec, results))
+        except MesosPyError as error:
+            failure = error.message
+        except OSError as error:
+            failure = f"cannot store the rendered templates: {error.strerror}"
+        # The launchers did not know the container yet, so they have ignored any kill.
+        if failure or task.executor.terminating:
+            self._events.container_failed(spec.container_id, failure or STOPPED, never_ran=True)
+        else:
+            task.executor.rendered_env = instance.outputs.variables
+            self._events.container_waiting(spec.container_id, "")
+            self._containers.launch(spec)
+        self._events.flush_container_events()
+
+    async def _refresh(self, instance: _Instance) -> None:
+        task, outputs = instance.task, instance.outputs
+        try:
+            while (refresh := instance.pending) is not None and task.executor.tasks:
+                instance.pending = None
+                results = await self._render(task, refresh.endpoints)
+                try:
+                    problem = await self._in_thread(task, partial(outputs.update, results))
+                    problem = await self._signal(instance) or problem
+                except (OSError, ValueError) as error:
+                    problem = (
+                        f"cannot store the rendered templates: {getattr(error, 'strerror', error)}"
+                    )
+                # Output that differs for the same input must not cause endless restarts.
+                outdated = outputs.outdated and refresh.endpoints != task.info.templates.endpoints
+                self._report(task, Result(refresh.token, outdated, problem))
+        finally:
+            instance.is_refreshing = False
+
+    async def _render(self, task: Task, endpoints: str) -> list[Rendered]:
+        texts = [each.text for each in task.info.templates.templates]
+        values = templates.values_of(self._s, task) | {"endpoints": endpoints}
+        return await self._workers.render(task.user, texts, values)
+
+    async def _signal(self, instance: _Instance) -> str:
+        """Send the owed signals, and return a problem if the program has no handler."""
+        executor, loop = instance.task.executor, asyncio.get_running_loop()
+        target = self._containers.signal_target(executor.container_id)
+
+        def send(name: str) -> bool:
+            if target is not None:
+                return notify_if_handled(target, SIGNALS[name])
+            # Only dockerd can see this container's processes.
+            loop.call_soon_threadsafe(self._containers.notify, executor.container_id, name)
+            return True
+
+        problem = ""
+        for pause_s in (*_SIGNAL_PAUSES_S, 0):
+            if not instance.outputs.owed or executor.terminating:
+                return ""
+            work = partial(instance.outputs.send_signals, send)
+            if not (problem := await self._in_thread(instance.task, work)) or instance.pending:
+                break
+            await asyncio.sleep(pause_s)
+        return problem
+
+    def _report(self, task: Task, result: Result) -> None:
+        if not self._results:
+            self._spawn(self._send_results())
+        framework_id, task_id = task.key
+        self._results[framework_id][task_id] = result
+
+    async def _send_results(self) -> None:
+        await asyncio.sleep(_REPORT_AFTER_S)
+        while self._results:
+            framework_id, results = self._results.popitem()
+            self._events.executor_message((framework_id, EXECUTOR_ID), encode(results))
+        self._events.flush_container_events()
+
+    async def _end_unused_workers(self) -> None:
+        await asyncio.sleep(_WORKER_LINGER_S)
+        self._sweep = None
+        users = {each.task.user for each in self._instances.values()}
+        await self._workers.close(keep=users.union(self._running.values()))
+
+    def _in_thread(self, task: Task, work: Callable[[], T]) -> asyncio.Future[T]:
+        return asyncio.shield(asyncio.wrap_future(self._threads.submit(hash(task.user), work)))
+
+    def _spawn(self, work: Coroutine[None, None, None], user: str = "") -> asyncio.Task[None]:
+        running = asyncio.create_task(work)
+        self._running[running] = user
+        running.add_done_callback(self._running.pop)
+        return running

@@ -1,0 +1,141 @@
+"""The rendered files and variables of one task.
+
+Output may contain secrets, so the files are secret volumes. Beside them, a record holds the
+variables and a digest of each output that the program knows of. The record lets a restarted agent
+tell a change from a repetition.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import Any, Final
+
+from agent.core.resources.sandbox_paths import SecretFile
+from agent.core.state.effects import ContainerSpec
+from agent.templates.files import rewrite
+from agent.templates.workers import Rendered
+from agent.volumes.secrets import SecretStore
+from mesos_py.builders.secrets import secret_volume
+from mesos_py.errors import Refused
+from mesos_py.model.templates import NONE, RESTART
+from mesos_py.v1 import types_pb2 as pb
+
+FORMAT: Final = 1
+MAX_VARIABLE_BYTES: Final = 64 * 1024
+_RECORD: Final = SecretFile("templates", 0, "", b"")
+
+
+class Outputs:
+    """What one container has got from its templates. Methods block, and raise OSError.
+
+    Attributes:
+        owed: The positions of the templates whose signal is still to be sent.
+    """
+
+    def __init__(self, store: SecretStore, container_id: str, info: pb.TaskInfo) -> None:
+        self._store, self._container_id, self._info = store, container_id, info
+        self._templates = info.templates.templates
+        self._owner = container_id, "templates"
+        self._known: list[str] = []
+        self._latest: list[str] = []
+        self.variables: dict[str, str] = {}
+        self.owed: set[int] = set()
+
+    @property
+    def outdated(self) -> bool:
+        """Whether a template asks for a restart."""
+        states = zip(self._templates, self._known, self._latest, strict=False)
+        return any(each.on_change == RESTART and old != new for each, old, new in states)
+
+    def add_to(self, spec: ContainerSpec, results: Sequence[Rendered]) -> ContainerSpec:
+        """Return a launch with the first rendering. Raises Refused if a template has failed."""
+        container = pb.ContainerInfo(type=pb.ContainerInfo.MESOS)
+        if spec.container is not None:
+            container.CopyFrom(spec.container)
+        for template, result in zip(self._templates, results, strict=True):
+            data = _content(template, result)
+            self._known.append(_digest(data))
+            if template.path:
+                container.volumes.append(secret_volume(template.path, data))
+            else:
+                self.variables[template.variable] = data.decode()
+        self._latest = list(self._known)
+        self._store.write(self._owner, replace(_RECORD, data=self._record()), -1, -1)
+        environment = spec.command_environment | self.variables
+        return replace(spec, container=container, command_environment=environment)
+
+    def load(self) -> None:
+        """Read the record that an earlier run of the agent wrote."""
+        record: dict[str, Any] = json.loads(self._store.path_of(self._owner, _RECORD).read_bytes())
+        self.variables, self._known = record["variables"], record["digests"]
+        self._latest = list(self._known)
+
+    def update(self, results: Sequence[Rendered]) -> str:
+        """Apply a later rendering, and return its first error. Failed templates are skipped."""
+        if not self._known:
+            self.load()
+        problem = ""
+        for position, (template, result) in enumerate(zip(self._templates, results, strict=True)):
+            if template.variable and template.on_change == NONE:
+                continue
+            try:
+                data = _content(template, result)
+            except Refused as error:
+                problem = problem or f"{error.message}; the last rendering stays"
+                continue
+            is_new = template.on_change != RESTART and rewrite(self._path(position), data)
+            self._latest[position] = _digest(data)
+            is_new |= self._latest[position] != self._known[position]
+            if is_new and template.on_change not in (RESTART, NONE):
+                self.owed.add(position)
+        return problem
+
+    def send_signals(self, send: Callable[[str], bool]) -> str:
+        """Send each owed signal once. Return a problem if `send` has refused one."""
+        problem, sent = "", dict[str, bool]()
+        for position in sorted(self.owed):
+            template = self._templates[position]
+            if (name := template.on_change) not in sent:
+                sent[name] = send(name)
+            if sent[name]:
+                self.owed.remove(position)
+                self._known[position] = self._latest[position]
+            else:
+                problem = f"{_name(template)} has changed, but the program does not handle {name}"
+        if any(sent.values()):
+            rewrite(self._store.path_of(self._owner, _RECORD), self._record())
+        return problem
+
+    def _path(self, position: int) -> Path:
+        earlier = sum(bool(each.path) for each in self._templates[:position])
+        file = replace(_RECORD, number=len(self._info.container.volumes) + earlier)
+        return self._store.path_of([self._container_id], file)
+
+    def _record(self) -> bytes:
+        record = {"format": FORMAT, "digests": self._known, "variables": self.variables}
+        return json.dumps(record).encode()
+
+
+def _name(template: pb.TaskTemplates.Template) -> str:
+    return f"template {template.path or template.variable!r}"
+
+
+def _digest(data: bytes) -> str:
+    return hashlib.sha256(data).hexdigest()
+
+
+def _content(template: pb.TaskTemplates.Template, result: Rendered) -> bytes:
+    if result.error:
+        raise Refused(f"{_name(template)}: {result.error}")
+    data = result.output.encode(errors="surrogateescape")
+    if template.path:
+        return data
+    is_text = b"\0" not in data and data.decode(errors="replace") == result.output
+    if len(data) > MAX_VARIABLE_BYTES or not is_text:
+        limit = f"at most {MAX_VARIABLE_BYTES} bytes of UTF-8 without NUL"
+        raise Refused(f"{_name(template)}: a variable must be {limit}")
+    return data.removesuffix(b"\n")

@@ -1,0 +1,113 @@
+"""The `templates` of a job."""
+
+from __future__ import annotations
+
+import posixpath
+from collections.abc import Collection, Mapping
+from functools import lru_cache, partial
+from typing import Any, Final, NamedTuple
+
+from frameworks.jobs.core.spec.paths import task_path
+from mesos_py.config import fields
+from mesos_py.errors import InvalidValue, shortened
+from mesos_py.model.templates import MAX_TEMPLATES, MAX_TEXT_BYTES, NONE, RESTART, parse_on_change
+
+MAX_JOBS: Final = 100
+_FIELDS: Final = ("text", "source", "path", "env", "on_change")
+
+
+class Template(NamedTuple):
+    """A template for the file `path` or the `variable`.
+
+    Attributes:
+        jobs: The jobs whose endpoints the template reads.
+        required: The jobs among them without which the template cannot be rendered.
+    """
+
+    text: str
+    path: str
+    variable: str
+    on_change: str
+    jobs: frozenset[str]
+    required: frozenset[str]
+
+    @property
+    def name(self) -> str:
+        """What messages call the template."""
+        return self.path or self.variable
+
+    @property
+    def follows_changes(self) -> bool:
+        """Whether a running task can be affected by a change of endpoints."""
+        return bool(self.jobs) and not (self.variable and self.on_change == NONE)
+
+
+def parse_templates(job: Mapping[str, Any], variables: Collection[str]) -> tuple[Template, ...]:
+    """Read the templates from a job's table. `variables` are those that other fields set."""
+    listed = fields.array("templates", job.get("templates", []), MAX_TEMPLATES)
+    size = sum(len(str(each.get("text", ""))) for each in listed if isinstance(each, dict))
+    if size > MAX_TEXT_BYTES:
+        raise InvalidValue(
+            "templates", f"{size} bytes", f"may have at most {MAX_TEXT_BYTES} in all"
+        )
+    found = fields.items("templates", listed, MAX_TEMPLATES, partial(_template, job))
+    paths = map(posixpath.normpath, fields.texts("secret_files", job.get("secret_files", {})))
+    taken = {"env": set(variables), "path": set(paths)}
+    for position, each in enumerate(found):
+        key = "path" if each.path else "env"
+        if each.name in taken[key]:
+            raise InvalidValue(
+                f"templates[{position}].{key}", each.name, "is already set by this job"
+            )
+        taken[key].add(each.name)
+    if (count := len({name for each in found for name in each.jobs})) > MAX_JOBS:
+        raise InvalidValue("templates", f"{count} jobs", f"may name at most {MAX_JOBS}")
+    return found
+
+
+def _template(job: Mapping[str, Any], where: str, value: object) -> Template:
+    given = fields.table(where, value, _FIELDS)
+    fields.refuse(
+        given, ["source"], "is read by `job apply`; send its content as text", f"{where}."
+    )
+    if "text" not in given:
+        raise InvalidValue(f"{where}.text", None, "is required, unless source names a local file")
+    if ("path" in given) == ("env" in given):
+        raise InvalidValue(
+            f"{where}.path", given.get("path"), "give either a path, or a variable as env"
+        )
+    path = variable = ""
+    if "path" in given:
+        path = posixpath.normpath(task_path(f"{where}.path", given["path"], job))
+    else:
+        variable = fields.name(f"{where}.env", given["env"])
+    text = fields.text(f"{where}.text", given["text"])
+    on_change = _on_change(f"{where}.on_change", given, is_batch=job.get("type") == "batch")
+    return Template(text, path, variable, on_change, *_references(where, path or variable, text))
+
+
+def _on_change(where: str, given: Mapping[str, Any], *, is_batch: bool) -> str:
+    action = parse_on_change(where, given.get("on_change", NONE if is_batch else RESTART))
+    if is_batch and action == RESTART:
+        raise InvalidValue(
+            where, action, "does not apply to a batch job, which would lose its work"
+        )
+    if "env" in given and action not in (RESTART, NONE):
+        raise InvalidValue(
+            where, action, "a signal cannot change a variable; render a file instead"
+        )
+    return action
+
+
+@lru_cache(maxsize=256)
+def _references(where: str, name: str, text: str) -> tuple[frozenset[str], frozenset[str]]:
+    # Importing Jinja takes time that commands without templates should not spend.
+    from jinja2 import TemplateSyntaxError
+
+    from mesos_py.model.template_language import references_of
+
+    try:
+        return references_of(text)
+    except TemplateSyntaxError as error:
+        reason = f"line {error.lineno}: {shortened(str(error.message), 300)}"
+        raise InvalidValue(where, name, reason) from None

@@ -1,0 +1,86 @@
+"""The endpoints that a job's templates read, and the instances that must wait for them."""
+
+from __future__ import annotations
+
+import json
+from typing import Final
+
+from frameworks.jobs.core.state.records import Job, Version, Wait
+from frameworks.jobs.core.state.state import State
+from mesos_py.base.human_units import format_size
+from mesos_py.model.templates import MAX_ENDPOINT_BYTES
+from mesos_py.security.authorization.actions import Action
+
+# A change of the ACLs can hide or reveal a job.
+_RECHECK_S: Final = 60.0
+_EMPTY: Final = "[]"
+TOO_LARGE: Final = f"templates: their endpoints exceed {format_size(MAX_ENDPOINT_BYTES)}"
+
+
+def visible(s: State, version: Version, name: str) -> Job | None:
+    """Return a job whose endpoints the version's owner may see."""
+    job, owner = s.jobs.get(name), s.owner_of(version)
+    needed = Action.VIEW_FRAMEWORKS, Action.VIEW_TASKS
+    return job if job and all(owner.may(each, job.current.user) for each in needed) else None
+
+
+def endpoints_for(s: State, job: Job, version: Version) -> str:
+    """Return `TaskTemplates.endpoints` for a version, and wake the job when that changes."""
+    names = sorted({name for each in version.spec.task.templates for name in each.jobs})
+    pairs = (f"{json.dumps(name)}:{_read(s, job, version, name)}" for name in names)
+    return "{" + ",".join(pairs) + "}"
+
+
+def publish(s: State, job: Job) -> None:
+    """Wake the jobs that have read this job's endpoints, if those have changed since."""
+    if (read := s.readers.get(job.name)) is not None and read[0] != _instances(job):
+        del s.readers[job.name]
+        s.dirty.update(read[1])
+
+
+def forget(s: State, job: Job) -> None:
+    """Remove a deleted job from the readers."""
+    for name, (_, readers) in list(s.readers.items()):
+        readers.pop(job, None)
+        if not readers:
+            del s.readers[name]
+
+
+def obstacle(s: State, job: Job, version: Version) -> str:
+    """Return why a version's templates cannot be rendered now, or an empty string."""
+    for template in version.spec.task.templates:
+        for name in sorted(template.required):
+            if _read(s, job, version, name) == _EMPTY:
+                state = "has no ready endpoint" if visible(s, version, name) else "does not exist"
+                return f"template {template.name!r}: job {name!r} {state}"
+    return TOO_LARGE if len(endpoints_for(s, job, version)) > MAX_ENDPOINT_BYTES else ""
+
+
+def supply(s: State, job: Job) -> None:
+    """Give the job's wants their endpoints, and turn those that lack one into waits."""
+    for want in [each for each in job.wants if each.version.spec.task.templates]:
+        if reason := obstacle(s, job, want.version):
+            job.wants.remove(want)
+            job.waits.append(Wait(want.run.number if want.run else 0, want.indices, reason))
+        else:
+            want.endpoints = endpoints_for(s, job, want.version)
+
+
+def _read(s: State, reader: Job, version: Version, name: str) -> str:
+    if name not in s.readers:
+        s.readers[name] = _instances(s.jobs[name]) if name in s.jobs else _EMPTY, {}
+    text, readers = s.readers[name]
+    readers[reader] = None
+    s.wake(reader, s.now_s + _RECHECK_S)
+    return text if visible(s, version, name) else _EMPTY
+
+
+def _instances(job: Job) -> str:
+    """List the index, host and ports of each ready instance, as JSON."""
+    listed = []
+    ready = (each for each in job.attempts.values() if each.ready and any(each.ports))
+    # During an update, `endpoint` should choose the successor, which is going to stay.
+    for each in sorted(ready, key=lambda each: (each.index, -each.start_s, each.task_id)):
+        ports = zip(job.version_of(each).spec.task.ports, each.ports, strict=True)
+        listed.append((each.index, each.host, {port.name: n for port, n in ports if n}))
+    return json.dumps(listed, separators=(",", ":"))

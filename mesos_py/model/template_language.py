@@ -1,0 +1,138 @@
+"""The dialect of Jinja in which templates are written, and its checks before any rendering."""
+
+from __future__ import annotations
+
+import base64
+import shlex
+from collections.abc import Iterator
+from typing import Any, Final, NamedTuple
+from urllib.parse import quote
+
+from jinja2 import StrictUndefined, TemplateSyntaxError, Undefined, nodes, pass_context
+from jinja2.runtime import Context
+from jinja2.sandbox import SandboxedEnvironment
+
+from mesos_py.base.spelling import did_you_mean
+
+MAX_BRACKETS: Final = 20
+MAX_DEPTH: Final = 60
+_LOOKUPS: Final = ("endpoint", "endpoints")
+_VALUES: Final = ("job", "index", "host", "ports", "env", "secrets")
+# Jinja defines these names inside loops, macros and blocks.
+_IMPLICIT: Final = ("loop", "caller", "varargs", "kwargs", "self")
+
+
+class References(NamedTuple):
+    """The jobs that a template names, and those among them that must have a ready endpoint."""
+
+    jobs: frozenset[str]
+    required: frozenset[str]
+
+
+class _Environment(SandboxedEnvironment):
+    def getattr(self, obj: Any, attribute: str) -> Any:
+        # `ports.update` must mean the port of that name, and not the method of a dict.
+        if isinstance(obj, dict):
+            if attribute in obj:
+                return obj[attribute]
+            if not hasattr(obj, attribute):
+                hint = did_you_mean(attribute, [each for each in obj if isinstance(each, str)])
+                return self.undefined(f"{attribute!r} is undefined{hint}")
+        return super().getattr(obj, attribute)
+
+
+# Taking the context also keeps Jinja from evaluating output while it compiles, where an error
+# would have no line.
+@pass_context
+def _printable(_: Context, value: object) -> object:
+    """Refuse a value that would print as a memory address, which differs in each rendering."""
+    if not isinstance(value, Undefined) and (callable(value) or isinstance(value, Iterator)):
+        raise TypeError(
+            "cannot print a function or a sequence; call it, or add `| join` or `| list`"
+        )
+    return value
+
+
+ENVIRONMENT: Final = _Environment(
+    undefined=StrictUndefined,
+    keep_trailing_newline=True,
+    optimized=False,
+    finalize=_printable,
+    extensions=["jinja2.ext.loopcontrols"],
+)
+# Random output would restart or signal a task at every refresh.
+del ENVIRONMENT.filters["random"], ENVIRONMENT.globals["lipsum"]
+ENVIRONMENT.filters.update(
+    b64encode=lambda value: base64.b64encode(str(value).encode(errors="surrogateescape")).decode(),
+    shellquote=lambda value: shlex.quote(str(value)),
+    urlquote=lambda value: quote(str(value), safe=""),
+)
+
+
+def references_of(text: str) -> References:
+    """Check a template without evaluating any of it. Raises TemplateSyntaxError."""
+    found = _nodes_of(text)
+    _check_names(found)
+    lookups = {id(n): n for n in found if isinstance(n, nodes.Name) and n.name in _LOOKUPS}
+    named: dict[str, set[str]] = {each: set() for each in _LOOKUPS}
+    # A template may use `endpoint` for a loop variable.
+    assigned = {each.name for each in lookups.values() if each.ctx != "load"}
+    for call in (each for each in found if isinstance(each, nodes.Call)):
+        if (function := lookups.pop(id(call.node), None)) is not None:
+            match call.args:
+                case [nodes.Const(value=str(job)), *_]:
+                    named[function.name].add(job)
+                case _:
+                    raise _needs_literal(function)
+    if stray := [each for each in lookups.values() if each.name not in assigned]:
+        raise _needs_literal(stray[0])
+    return References(frozenset().union(*named.values()), frozenset(named["endpoint"]))
+
+
+def _needs_literal(function: nodes.Name) -> TemplateSyntaxError:
+    text = f'write the name of the job in quotes, as in {function.name}("shop/db")'
+    return TemplateSyntaxError(text, function.lineno)
+
+
+def _nodes_of(text: str) -> list[nodes.Node]:
+    """Parse a template. Fixed limits keep the result independent of the caller's stack depth."""
+    brackets = 0
+    for line, kind, token in ENVIRONMENT.lex(text):
+        if kind == "operator":
+            brackets += (token in "([{") - (token in ")]}")
+        if brackets > MAX_BRACKETS:
+            raise TemplateSyntaxError(f"more than {MAX_BRACKETS} brackets are open", line)
+    too_deep = f"is nested more than {MAX_DEPTH} levels deep"
+    found: list[nodes.Node] = []
+    try:
+        level = list(ENVIRONMENT.parse(text).body)
+    except RecursionError:
+        raise TemplateSyntaxError(too_deep, 1) from None
+    except ValueError:
+        raise TemplateSyntaxError("has a number with too many digits", 1) from None
+    for _ in range(MAX_DEPTH):
+        found += level
+        level = [child for each in level for child in each.iter_child_nodes()]
+    if level:
+        raise TemplateSyntaxError(too_deep, level[0].lineno or 1)
+    return found
+
+
+def _check_names(found: list[nodes.Node]) -> None:
+    known = {*_LOOKUPS, *_VALUES, *_IMPLICIT, *ENVIRONMENT.globals}
+    known.update(each.name for each in found if isinstance(each, nodes.Macro))
+    known.update(n.name for n in found if isinstance(n, nodes.Name) and n.ctx != "load")
+    for node in found:
+        match node:
+            case nodes.Include() | nodes.Extends() | nodes.Import() | nodes.FromImport():
+                problem = "a template cannot read other files"
+            case nodes.Filter(name=name) if name not in ENVIRONMENT.filters:
+                problem = f"no filter is named {name!r}{did_you_mean(name, ENVIRONMENT.filters)}"
+            case nodes.Test(name=name) if name not in ENVIRONMENT.tests:
+                problem = f"no test is named {name!r}{did_you_mean(name, ENVIRONMENT.tests)}"
+            case nodes.Name(name=name) if name not in known:
+                hint = f"; for a variable, write env.{name}" if name.isupper() else ""
+                problem = f"{name!r} is undefined{hint or did_you_mean(name, known)}"
+            case _:
+                continue
+        raise TemplateSyntaxError(problem, node.lineno)

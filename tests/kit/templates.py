@@ -1,0 +1,65 @@
+"""The behaviour of templates, to be tested on each runtime."""
+
+import base64
+
+from tests.kit.waiting import until
+
+# The handler is installed only once the file lists a second address, so a signal must wait for it.
+READER = """
+echo "$GREETING"; cat "$FILE"
+until grep -q , "$FILE"; do sleep 0.05; done
+trap 'cat "$FILE"' HUP
+sleep 1000 &
+while :; do wait; done
+"""
+SMALL = {"type": "service", "cpus": 0.1, "mem": 64, "kill_grace": "1s"}
+
+
+def apply(host, name, secrets=None, **fields):
+    job = {"name": name, "command": "exec sleep 1000", **SMALL, **fields}
+    host.client.request("POST", "/jobs", body={"job": job, "secrets": secrets or {}})
+
+
+def scale_backend(host, count):
+    """Return the ports of the backend's instances, separated by commas."""
+    apply(host, "backend", instances=count, ports=[{"name": "http"}], drain="0s")
+    until(lambda: host.status("backend")["ready"] == count)
+    return ",".join(str(t["ports"]["http"]) for t in host.status("backend")["tasks"] if t["ready"])
+
+
+class TemplateContract:
+    """The tests that every runtime passes. A subclass provides the `stopping_host` as `host`."""
+
+    def test_file_follows_the_endpoints_with_a_signal_also_after_an_agent_restart(self, host):
+        path = "/etc/lb/ports" if "image" in host.fields else "lb/ports"
+        ports = '{{ endpoints("backend") | map(attribute="port") | join(",") }}\n'
+        expected = ["reader 0: hello world", scale_backend(host, 1)]
+        apply(
+            host,
+            "reader",
+            {"env": {"WORD": "hello"}, "files": {"key": base64.b64encode(b"world").decode()}},
+            command=READER,
+            env={"FILE": path},
+            secret_env=["WORD"],
+            secret_files={"key": "key"},
+            templates=[
+                {
+                    "env": "GREETING",
+                    "text": "{{ job }} {{ index }}: {{ secrets.WORD }} {{ secrets.key }}",
+                },
+                {"path": path, "text": ports, "on_change": "SIGHUP"},
+            ],
+            **host.fields,
+        )
+        until(lambda: host.status("reader")["ready"])
+        [task] = host.status("reader")["tasks"]
+        until(lambda: host.output(task) == expected)
+
+        expected.append(scale_backend(host, 2))
+        until(lambda: host.output(task) == expected)
+
+        host.cluster.agents[0].kill()
+        host.cluster.agents[0].start()
+        shorter = scale_backend(host, 1)
+        until(lambda: host.output(task)[len(expected) :][-1:] == [shorter])
+        assert host.status("reader")["ended"] == []
