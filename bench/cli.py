@@ -47,6 +47,7 @@ BENCHES: Final = {
     "image_rebuild": "bench.isolation.rebuild",
     "jobs": "bench.jobs",
     "marathon": "bench.jobs.marathon",
+    "templates": "bench.jobs.templates",
     "mapreduce": "bench.mapreduce",
     "opportunism": "bench.opportunism",
     "torque": "bench.torque",
