@@ -20,7 +20,8 @@ def check(s: State, version: Version) -> list[str]:
         where = f"templates[{position}]"
         for name in sorted(template.jobs):
             other = visible(s, version, check_name(where, name))
-            if (spec := version.spec if name == own else other and other.spec) is None:
+            spec = version.spec if name == own else other.spec if other else None
+            if spec is None:
                 warnings.append(f"{where}: job {name!r} does not exist, so it has no endpoints")
             elif not spec.task.ports:
                 warnings.append(f"{where}: job {name!r} has no ports, so it has no endpoints")
