@@ -50,7 +50,12 @@ from mesos_py.v1 import (
 )
 from mesos_py.v1 import operator_pb2 as pb
 from mesos_py.v1.operator_pb2_grpc import OperatorServiceStub
-from mesos_py.v1.transfer_pb2 import PutUploadRequest, PutUploadResponse
+from mesos_py.v1.transfer_pb2 import (
+    GetUploadRequest,
+    PutUploadRequest,
+    PutUploadResponse,
+    UploadChunk,
+)
 
 T = TypeVar("T")
 
@@ -597,6 +602,14 @@ class OperatorClient:
         """Make a raw PutUpload call. Use `mesos_py.uploads.Upload` to send files."""
         return self._call_leader(
             lambda stub, timeout_s: stub.PutUpload(
+                request, timeout=timeout_s, metadata=self.identity.metadata()
+            )
+        )
+
+    def read_upload(self, request: GetUploadRequest) -> UploadChunk:
+        """Read one chunk of an upload. The chunk at the upload's end has no data."""
+        return self._call_leader(
+            lambda stub, timeout_s: stub.ReadUpload(
                 request, timeout=timeout_s, metadata=self.identity.metadata()
             )
         )

@@ -202,6 +202,12 @@ class OperatorRouter(operator_pb2_grpc.OperatorServiceServicer):
             async for chunk in chunks:
                 yield chunk
 
+    async def ReadUpload(
+        self, request: transfer_pb2.GetUploadRequest, context: Context
+    ) -> transfer_pb2.UploadChunk:
+        async with self._leading(context, Realm.FRAMEWORKS) as (_, caller):
+            return await self._uploads.read_chunk(request, caller)
+
     async def CallJobs(self, request: jobs_pb2.Request, context: Context) -> jobs_pb2.Response:
         async with self._leading(context, realm_for(self._guard, request.method)) as (_, caller):
             assert self._leader_state.jobs is not None
@@ -252,7 +258,7 @@ _LOCAL: Final[dict[int, Callable[[OperatorRouter], op.Response]]] = {
 }
 
 
-def _raise_open_file_limit() -> None:
+def raise_open_file_limit() -> None:
     """Raise the soft limit to the hard one. Each agent needs a descriptor, and 1024 is common."""
     _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     # This fails if the hard limit exceeds fs.nr_open; the soft limit then stays.
@@ -264,7 +270,7 @@ class GrpcServer:
     """The gRPC server: the built-in HTTP/2 server, or grpc.aio for `--front grpc`."""
 
     def __init__(self, kind: str, guard: Guard) -> None:
-        _raise_open_file_limit()
+        raise_open_file_limit()
         self._guard = guard
         self.server: Any
         self.fair_queue = FairQueue()

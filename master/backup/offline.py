@@ -9,6 +9,7 @@ import sys
 from pathlib import Path
 from typing import IO, NamedTuple
 
+from master.api.server import raise_open_file_limit
 from master.backup import file
 from master.core.state.registry import SECURITY_POLICY
 from master.registry import location, restoring, sqlite
@@ -36,6 +37,8 @@ def backup(place: Place, path: Path) -> file.Backup:
     if not snapshot.epoch:
         name = place.zk.servers + place.zk.path if place.zk else str(place.work_dir)
         raise NotFound("registry", name, "no master has stored one there")
+    # The encoder holds every upload open.
+    raise_open_file_limit()
     files: dict[tuple[str, str], IO[bytes]] = {}
     with contextlib.closing(file.Encoder(snapshot, files)) as encoder:
         if place.work_dir is not None:

@@ -1,7 +1,8 @@
 """The file of one upload.
 
 It has no name unless it is durable, so that a crash leaves nothing behind. A durable upload is
-written as NAME.part, and renamed once it is verified and synced.
+written as NAME.part, and renamed once it is verified and synced. It is then closed, because the
+versions of all jobs can have more uploads than the master has file descriptors to spare.
 """
 
 from __future__ import annotations
@@ -37,9 +38,16 @@ class UploadFile:
 
     @classmethod
     def load(cls, path: Path) -> UploadFile:
-        """Open a durable upload, which counts as pinned until the registry has been read."""
+        """Find a durable upload, which counts as pinned until the registry has been read."""
         size = path.stat().st_size
-        return cls(path.open("rb", buffering=0), size, size, path, pinned_until_s=0.0)
+        with path.open("rb", buffering=0) as file:
+            return cls(file, size, size, path, pinned_until_s=0.0)
+
+    def open(self) -> IO[bytes]:
+        """Return a new descriptor, for `os.pread`, that survives the upload's deletion."""
+        if self.path is not None:
+            return self.path.open("rb", buffering=0)
+        return os.fdopen(os.dup(self.file.fileno()), "rb", buffering=0)
 
     def append(self, data: bytes) -> None:
         written = self.file.write(data)
@@ -69,6 +77,7 @@ class UploadFile:
                 os.fsync(fd)
             finally:
                 os.close(fd)
+        self.file.close()
 
     def delete(self) -> None:
         self.file.close()

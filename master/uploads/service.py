@@ -29,7 +29,7 @@ _MAX_USER: Final = 255
 
 
 class UploadService:
-    """The handler of PutUpload and GetUpload. Use from one event loop, then `close`."""
+    """The handler of the calls for uploads. Use from one event loop, then `close`."""
 
     def __init__(self, store: UploadStore) -> None:
         self._store = store
@@ -97,6 +97,12 @@ class UploadService:
         async with contextlib.aclosing(self.read(request)) as chunks:
             async for chunk in chunks:
                 yield chunk
+
+    async def read_chunk(self, request: pb.GetUploadRequest, caller: Caller) -> pb.UploadChunk:
+        """Return one chunk to a client, whose tasks could fetch it too. Raises MesosPyError."""
+        caller.require(Action.RUN_TASKS, check_user("user", request.user))
+        async with contextlib.aclosing(self.read(request)) as chunks:
+            return await anext(chunks)
 
     async def read(self, request: pb.GetUploadRequest) -> AsyncGenerator[pb.UploadChunk, None]:
         """Stream an upload to a caller that is already authorized. Raises MesosPyError."""

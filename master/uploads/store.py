@@ -6,13 +6,14 @@ stay pinned for as long as the registry refers to them.
 
 from __future__ import annotations
 
+import contextlib
 import hashlib
 import math
 import os
 import re
 import shutil
 import tempfile
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from pathlib import Path
 from typing import IO, Final, TypeAlias
 
@@ -29,9 +30,12 @@ LEASE_S: Final = 60.0
 KEEP_S: Final = 3600.0
 # How long a client has to submit the job of a durable upload. It exceeds a leader election.
 PIN_S: Final = 180.0
-# Each upload holds a file descriptor.
+# The limits for uploads that hold a file descriptor, which are all but complete, durable ones.
 MAX_PER_USER: Final = 256
 MAX_UPLOADS: Final = 2048
+# The limits for all uploads. A backup opens every upload of a job.
+MAX_STORED_PER_USER: Final = 4096
+MAX_STORED: Final = 16384
 # Disk space that is left to the registry and the history.
 MIN_FREE_BYTES: Final = 512 << 20
 
@@ -88,7 +92,7 @@ class UploadStore:
         """
         self._validate(request)
         key = _key(request.user, request.digest)
-        upload = self._uploads.get(key)
+        upload = self._find(key)
         if upload is not None and upload.size != request.size:
             raise InvalidValue("size", request.size, f"was {upload.size} in earlier requests")
         if request.release:
@@ -134,36 +138,45 @@ class UploadStore:
 
     def read(self, user: str, digest: str, offset: int, length: int) -> UploadChunk:
         """Read part of an upload, or nothing until it is verified. Raises NotFound or OSError."""
-        upload = self._uploads.get(_key(user, digest))
+        upload = self._find(_key(user, digest))
         if upload is None:
             raise NotFound("upload", digest, f"the master does not have it for user {shown(user)}")
         chunk = UploadChunk(size=upload.size, received=upload.received)
         if offset < upload.size == upload.received:
-            chunk.data = os.pread(upload.file.fileno(), length, offset)
+            with upload.open() as file:
+                chunk.data = os.pread(file.fileno(), length, offset)
         return chunk
 
     def received(self, user: str, digest: str) -> int:
-        upload = self._uploads.get(_key(user, digest))
+        upload = self._find(_key(user, digest))
         return 0 if upload is None else upload.received
 
     def has(self, user: str, digest: str) -> bool:
         """Return whether an upload is complete."""
-        upload = self._uploads.get(_key(user, digest))
+        upload = self._find(_key(user, digest))
         return upload is not None and upload.received == upload.size
 
     def open(self, wanted: Iterable[tuple[str, str]]) -> dict[tuple[str, str], IO[bytes]]:
         """Open the complete uploads among the (user, digest) pairs. The files survive eviction."""
-        return {
-            each: os.fdopen(os.dup(self._uploads[_key(*each)].file.fileno()), "rb", buffering=0)
-            for each in wanted
-            if self.has(*each)
-        }
+        with contextlib.ExitStack() as stack:
+            complete = (each for each in wanted if self.has(*each))
+            files = {e: stack.enter_context(self._uploads[_key(*e)].open()) for e in complete}
+            stack.pop_all()
+        return files
 
     def expire(self, now_s: float) -> None:
         """Delete the unpinned uploads whose lease ended KEEP_S ago."""
         for key, upload in list(self._uploads.items()):
             if _needed_until_s(upload) + KEEP_S <= now_s:
                 self._remove(key)
+
+    def _find(self, key: _Key) -> UploadFile | None:
+        upload = self._uploads.get(key)
+        if upload is not None and upload.path is not None and not upload.path.exists():
+            # Forgetting a deleted file lets a client or another master send it again.
+            self._remove(key)
+            return None
+        return upload
 
     def _validate(self, request: PutUploadRequest) -> None:
         if not DIGEST.fullmatch(request.digest):
@@ -178,20 +191,32 @@ class UploadStore:
         """Evict unleased uploads until a new one fits. Raises Refused or OSError."""
         per_user, total = self.limits.upload_user_size_bytes, self.limits.upload_store_size_bytes
         owner, _ = _key(user, "")
-        if not self._evict(lambda key: key[0] == owner, per_user - size, MAX_PER_USER, now_s):
-            limit = f"{format_size(per_user)} (--upload-user-size) or {MAX_PER_USER} uploads"
-            raise Refused(f"the running jobs of user {shown(user)} would exceed {limit}")
-        if not self._evict(bool, total - size, MAX_UPLOADS, now_s):
-            limit = f"{format_size(total)} (--upload-store-size) or {MAX_UPLOADS} uploads"
+        own = [key for key in self._uploads if key[0] == owner]
+        if count := self._exceeded(own, per_user - size, MAX_PER_USER, MAX_STORED_PER_USER, now_s):
+            limit = f"{format_size(per_user)} (--upload-user-size) or {count} uploads"
+            raise Refused(f"the stored and running jobs of user {shown(user)} would exceed {limit}")
+        if count := self._exceeded(
+            list(self._uploads), total - size, MAX_UPLOADS, MAX_STORED, now_s
+        ):
+            limit = f"{format_size(total)} (--upload-store-size) or {count} uploads"
             raise Refused(f"the master would hold more than {limit}; try again later")
         free = shutil.disk_usage(self._directory or tempfile.gettempdir()).free - MIN_FREE_BYTES
         stored = sum(each.received for each in self._uploads.values())
-        if not self._evict(bool, free + stored - size, MAX_UPLOADS, now_s):
+        if not self._evict(self._uploads, free + stored - size, MAX_STORED, now_s):
             raise Refused(f"the master's disk has no room for an upload of {format_size(size)}")
 
-    def _evict(self, among: Callable[[_Key], bool], size: int, count: int, now_s: float) -> bool:
+    def _exceeded(
+        self, keys: list[_Key], size: int, max_open: int, max_stored: int, now_s: float
+    ) -> int:
+        """Make room among some uploads. Return 0, or the count of the limit that prevents it."""
+        opened = [key for key in keys if not self._uploads[key].file.closed]
+        if not self._evict(opened, size, max_open, now_s):
+            return max_open
+        return 0 if self._evict(keys, size, max_stored, now_s) else max_stored
+
+    def _evict(self, keys: Iterable[_Key], size: int, count: int, now_s: float) -> bool:
         """Reduce some uploads to `size` bytes and fewer than `count`, if their leases allow it."""
-        chosen = [(key, each) for key, each in self._uploads.items() if among(key)]
+        chosen = [(key, self._uploads[key]) for key in keys if key in self._uploads]
         chosen.sort(key=lambda pair: -_needed_until_s(pair[1]))
         used = sum(each.size for _, each in chosen)
         while used > size or len(chosen) >= count:

@@ -70,7 +70,7 @@ def uploaded(
     began_s = time.monotonic()
     try:
         upload = Upload(paths, master, user=user, exclude=exclude, warn=say, durable=durable)
-        with contextlib.nullcontext() if quiet else _display(say) as progress:
+        with contextlib.nullcontext() if quiet else progress_display(say) as progress:
             upload.open(progress)
     except InvalidValue as error:
         if not error.field.startswith(packing.FIELD):
@@ -89,7 +89,8 @@ def uploaded(
 
 
 @contextlib.contextmanager
-def _display(say: Callable[[str], None]) -> Iterator[Progress]:
+def progress_display(say: Callable[[str], None]) -> Iterator[Progress]:
+    """Yield a callback that shows a progress bar, or occasional lines without a terminal."""
     said_s = time.monotonic()
 
     def line(step: str, done: int, total: int) -> None:

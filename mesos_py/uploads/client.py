@@ -4,20 +4,19 @@ from __future__ import annotations
 
 import contextlib
 import os
-import tempfile
 import threading
 import time
 from collections.abc import Callable, Iterable
 from typing import IO, Final, TypeAlias
 
 from mesos_py.election import ELECTION_TIMEOUT_S
-from mesos_py.errors import InvalidValue, MesosPyError, Refused, Unavailable, UnsupportedProtocol
+from mesos_py.errors import InvalidValue, MesosPyError, Unavailable, UnsupportedProtocol
 from mesos_py.model.task_input import MAX_CHUNK_BYTES, UPLOAD_PREFIX
 from mesos_py.operator import OperatorClient
 from mesos_py.scheduler.aio import default_user
 from mesos_py.security.identity import Identity
 from mesos_py.telemetry import logs
-from mesos_py.uploads import packing
+from mesos_py.uploads import archives, packing
 from mesos_py.v1.transfer_pb2 import PutUploadRequest
 
 log = logs.get("uploads")
@@ -134,15 +133,9 @@ class Upload:
             raise UnsupportedProtocol("this master is too old for uploads; upgrade it") from None
         self._client.election_timeout_s = 0.0
         entries, size = packing.scan(self._sources, self._exclude, limit)
-        try:
-            archive = stack.enter_context(tempfile.TemporaryFile())  # noqa: SIM115
-            stack.callback(archive.raw.close)  # a failed write must not be flushed again
-            digest = packing.pack(entries, archive, lambda done: report("packing", done, size))
-        except OSError as error:
-            where = "the temporary directory (TMPDIR)"
-            raise Refused(f"cannot pack the upload in {where}: {error.strerror}") from None
-        self._digest, self.size = digest, size
-        return archive
+        archive = archives.pack(stack, entries, lambda done: report("packing", done, size))
+        self._digest, self.size = archive.digest, size
+        return archive.file
 
     def _request(self) -> PutUploadRequest:
         return PutUploadRequest(
@@ -194,10 +187,9 @@ class Upload:
             length = 2 * length if time.monotonic() - answered_s < _QUICK_S else length // 4
             length = min(max(length, _MIN_CHUNK_BYTES), MAX_CHUNK_BYTES)
             answered_s = time.monotonic()
-            archive.seek(offset)
             # A reused message would keep every earlier chunk in its arena.
             request = self._request()
-            request.offset, request.data = offset, archive.read(length)
+            request.offset, request.data = offset, os.pread(archive.fileno(), length, offset)
 
     def _keep(self, archive: IO[bytes], clean_up: contextlib.ExitStack) -> None:
         warned = False
@@ -218,6 +210,27 @@ class Upload:
                 request = self._request()
                 request.release, self._client.timeout_s = True, _RELEASE_S
                 self._client.put_upload(request)
+
+
+class PackedUpload(Upload):
+    """A durable upload of an existing archive, which the caller keeps open."""
+
+    def __init__(
+        self,
+        archive: archives.Archive,
+        master: str | None,
+        *,
+        user: str,
+        warn: Callable[[str], None],
+    ) -> None:
+        super().__init__((), master, user=user, warn=warn, durable=True)
+        self._archive = archive
+
+    def _pack(self, stack: contextlib.ExitStack, report: Progress) -> IO[bytes]:
+        self._client.election_timeout_s = 0.0
+        self._digest, self.size = self._archive.digest, self._archive.size
+        # The thread that renews the lease may outlive the caller's file.
+        return stack.enter_context(os.fdopen(os.dup(self._archive.file.fileno()), "rb"))
 
 
 def _ignore(*_: object) -> None:

@@ -72,18 +72,24 @@ def pattern_of(text: str) -> str:
 
 
 def scan(
-    sources: Iterable[Source], exclude: Sequence[str], max_bytes: int
+    sources: Iterable[Source],
+    exclude: Sequence[str],
+    max_bytes: int,
+    skip: Callable[[Path], bool] = lambda _: False,
 ) -> tuple[list[Entry], int]:
-    """Return the entries and size of the archive without reading any file. Raises InvalidValue."""
+    """Return the entries and size of the archive without reading any file. Raises InvalidValue.
+
+    `skip` selects further local paths to leave out of directories.
+    """
     entries: dict[str, Entry] = {}
     size = len(_END)
     for source in sources:
-        for entry in _walk(source.path, source.name, exclude, follow=True):
+        for entry in _walk(source.path, source.name, exclude, skip, follow=True):
             other = entries.setdefault(entry.info.name, entry)
             if other is not entry:
-                _require_mergeable(entry, other)
+                require_mergeable(entry, other)
                 continue
-            size += len(entry.header()) + entry.info.size + _padding(entry)
+            size += _packed_size(entry)
             if size > max_bytes:
                 limit = f"{format_size(max_bytes)}, the master's --upload-max-size"
                 raise InvalidValue(FIELD, source.path, f"makes the upload larger than {limit}")
@@ -91,6 +97,11 @@ def scan(
                 reason = f"exceeds the limit of {MAX_ENTRIES:,} files in one upload"
                 raise InvalidValue(FIELD, source.path, reason)
     return list(entries.values()), size
+
+
+def size_of(entries: Iterable[Entry]) -> int:
+    """Return the size of the archive."""
+    return sum(map(_packed_size, entries)) + len(_END)
 
 
 def pack(entries: Iterable[Entry], target: IO[bytes], progress: Callable[[int], None]) -> str:
@@ -105,7 +116,12 @@ def pack(entries: Iterable[Entry], target: IO[bytes], progress: Callable[[int], 
 
 
 def _walk(
-    path: str, name: PurePosixPath, exclude: Sequence[str], *, follow: bool = False
+    path: str,
+    name: PurePosixPath,
+    exclude: Sequence[str],
+    skip: Callable[[Path], bool],
+    *,
+    follow: bool = False,
 ) -> Iterator[Entry]:
     try:
         info = _describe(path, name, Path(path).stat(follow_symlinks=follow))
@@ -119,11 +135,11 @@ def _walk(
     for child in children:
         below = name / child.name
         # The local path is compared literally, or a wildcard could match a parent of the upload.
-        if child.as_posix() in exclude:
+        if child.as_posix() in exclude or skip(child):
             continue
         texts = child.name, str(below)
         if not any(fnmatchcase(text, each) for each in exclude for text in texts):
-            yield from _walk(str(child), below, exclude)
+            yield from _walk(str(child), below, exclude, skip)
 
 
 def _describe(path: str, name: PurePosixPath, found: os.stat_result) -> tarfile.TarInfo:
@@ -153,7 +169,10 @@ def _may_escape(link: PurePosixPath, target: PurePosixPath) -> bool:
     return target.is_absolute() or ".." in down or len(target.parts) - len(down) >= len(link.parts)
 
 
-def _require_mergeable(entry: Entry, other: Entry) -> None:
+def require_mergeable(entry: Entry, other: Entry) -> None:
+    """Raise InvalidValue unless two entries of one name are directories or the same file."""
+    if entry is other:
+        return
     directories = entry.info.isdir() and other.info.isdir()
     if not directories and os.path.realpath(entry.path) != os.path.realpath(other.path):
         reason = f"has the same name in the sandbox as {other.path!r}"
@@ -180,6 +199,10 @@ def _content(entry: Entry) -> Iterator[bytes]:
                 raise InvalidValue(FIELD, entry.path, "changed its size while it was read")
     except OSError as error:
         raise _unreadable(entry.path, error) from None
+
+
+def _packed_size(entry: Entry) -> int:
+    return len(entry.header()) + entry.info.size + _padding(entry)
 
 
 def _padding(entry: Entry) -> int:

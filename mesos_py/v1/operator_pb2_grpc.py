@@ -67,6 +67,11 @@ class OperatorServiceStub(object):
                 request_serializer=mesos__py_dot_v1_dot_transfer__pb2.GetUploadRequest.SerializeToString,
                 response_deserializer=mesos__py_dot_v1_dot_transfer__pb2.UploadChunk.FromString,
                 _registered_method=True)
+        self.ReadUpload = channel.unary_unary(
+                '/mesos_py.v1.operator.OperatorService/ReadUpload',
+                request_serializer=mesos__py_dot_v1_dot_transfer__pb2.GetUploadRequest.SerializeToString,
+                response_deserializer=mesos__py_dot_v1_dot_transfer__pb2.UploadChunk.FromString,
+                _registered_method=True)
         self.CallJobs = channel.unary_unary(
                 '/mesos_py.v1.operator.OperatorService/CallJobs',
                 request_serializer=mesos__py_dot_v1_dot_jobs__pb2.Request.SerializeToString,
@@ -117,6 +122,13 @@ class OperatorServiceServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ReadUpload(self, request, context):
+        """Returns one chunk, which has no data at the end of the upload.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def CallJobs(self, request, context):
         """Serves the jobs API. An error of the job scheduler is a response, not a gRPC status.
         """
@@ -154,6 +166,11 @@ def add_OperatorServiceServicer_to_server(servicer, server):
             ),
             'GetUpload': grpc.unary_stream_rpc_method_handler(
                     servicer.GetUpload,
+                    request_deserializer=mesos__py_dot_v1_dot_transfer__pb2.GetUploadRequest.FromString,
+                    response_serializer=mesos__py_dot_v1_dot_transfer__pb2.UploadChunk.SerializeToString,
+            ),
+            'ReadUpload': grpc.unary_unary_rpc_method_handler(
+                    servicer.ReadUpload,
                     request_deserializer=mesos__py_dot_v1_dot_transfer__pb2.GetUploadRequest.FromString,
                     response_serializer=mesos__py_dot_v1_dot_transfer__pb2.UploadChunk.SerializeToString,
             ),
@@ -323,6 +340,33 @@ class OperatorService(object):
             request,
             target,
             '/mesos_py.v1.operator.OperatorService/GetUpload',
+            mesos__py_dot_v1_dot_transfer__pb2.GetUploadRequest.SerializeToString,
+            mesos__py_dot_v1_dot_transfer__pb2.UploadChunk.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ReadUpload(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/mesos_py.v1.operator.OperatorService/ReadUpload',
             mesos__py_dot_v1_dot_transfer__pb2.GetUploadRequest.SerializeToString,
             mesos__py_dot_v1_dot_transfer__pb2.UploadChunk.FromString,
             options,

@@ -47,6 +47,8 @@ class OperatorServiceStub:
     """Is routed, and fails, like ReadOutput."""
     PutUpload: _grpc.UnaryUnaryMultiCallable[_transfer_pb2.PutUploadRequest, _transfer_pb2.PutUploadResponse]
     GetUpload: _grpc.UnaryStreamMultiCallable[_transfer_pb2.GetUploadRequest, _transfer_pb2.UploadChunk]
+    ReadUpload: _grpc.UnaryUnaryMultiCallable[_transfer_pb2.GetUploadRequest, _transfer_pb2.UploadChunk]
+    """Returns one chunk, which has no data at the end of the upload."""
     CallJobs: _grpc.UnaryUnaryMultiCallable[_jobs_pb2.Request, _jobs_pb2.Response]
     """Serves the jobs API. An error of the job scheduler is a response, not a gRPC status."""
 
@@ -64,6 +66,8 @@ class OperatorServiceAsyncStub(OperatorServiceStub):
     """Is routed, and fails, like ReadOutput."""
     PutUpload: _aio.UnaryUnaryMultiCallable[_transfer_pb2.PutUploadRequest, _transfer_pb2.PutUploadResponse]  # type: ignore[assignment]
     GetUpload: _aio.UnaryStreamMultiCallable[_transfer_pb2.GetUploadRequest, _transfer_pb2.UploadChunk]  # type: ignore[assignment]
+    ReadUpload: _aio.UnaryUnaryMultiCallable[_transfer_pb2.GetUploadRequest, _transfer_pb2.UploadChunk]  # type: ignore[assignment]
+    """Returns one chunk, which has no data at the end of the upload."""
     CallJobs: _aio.UnaryUnaryMultiCallable[_jobs_pb2.Request, _jobs_pb2.Response]  # type: ignore[assignment]
     """Serves the jobs API. An error of the job scheduler is a response, not a gRPC status."""
 
@@ -114,6 +118,14 @@ class OperatorServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _transfer_pb2.GetUploadRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_abc.Iterator[_transfer_pb2.UploadChunk], _abc.AsyncIterator[_transfer_pb2.UploadChunk]]: ...
+
+    @_abc_1.abstractmethod
+    def ReadUpload(
+        self,
+        request: _transfer_pb2.GetUploadRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_transfer_pb2.UploadChunk, _abc.Awaitable[_transfer_pb2.UploadChunk]]:
+        """Returns one chunk, which has no data at the end of the upload."""
 
     @_abc_1.abstractmethod
     def CallJobs(

@@ -101,7 +101,7 @@ Global___PutUploadResponse: _TypeAlias = PutUploadResponse  # noqa: Y015
 
 @_typing.final
 class GetUploadRequest(_message.Message):
-    """The caller needs register_agents."""
+    """The caller needs register_agents for GetUpload, and run_tasks for the user for ReadUpload."""
 
     DESCRIPTOR: _descriptor.Descriptor
 

@@ -422,6 +422,7 @@ def test_every_master_rpc_enforces_its_access_rule(scene, running):
         "OperatorService/WriteInput": (UNKNOWN, stdin),
         "OperatorService/PutUpload": (DENIED, transfer_pb2.PutUploadRequest(size=1, **upload)),
         "OperatorService/GetUpload": (DENIED, transfer_pb2.GetUploadRequest(**upload)),
+        "OperatorService/ReadUpload": (DENIED, transfer_pb2.GetUploadRequest(**upload)),
         "RegistryService/Backup": (DENIED, backup_pb2.BackupRequest()),
         "RegistryService/Restore": (DENIED, restore),
         "RegistryService/RestoreUpload": (DENIED, transfer_pb2.PutUploadRequest(size=1, **upload)),

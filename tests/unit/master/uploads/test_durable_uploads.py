@@ -7,6 +7,7 @@ import hashlib
 import os
 from unittest import mock
 
+import psutil
 import pytest
 
 from master.uploads import pins
@@ -104,3 +105,22 @@ async def test_only_a_registry_without_its_record_unpins_an_upload(start, monkey
             )
         store.expire(asyncio.get_running_loop().time() + LATER_S)
         assert store.is_empty() != kept
+
+
+def test_stored_uploads_have_their_own_limit_and_hold_no_descriptor(tmp_path, monkeypatch):
+    for name, value in (("MIN_FREE_BYTES", 0), ("MAX_PER_USER", 1), ("MAX_STORED_PER_USER", 3)):
+        monkeypatch.setattr(store_module, name, value)
+    with contextlib.closing(UploadStore(tmp_path, UploadFlags())) as store:
+        for letter in (b"a", b"b", b"c"):
+            store.put(request(letter * 100), 0)
+        assert not [each for each in psutil.Process().open_files() if str(tmp_path) in each.path]
+        assert store.read("ann", DIGEST, 0, 100).data == A
+        with pytest.raises(Refused, match="or 3 uploads"):
+            store.put(request(b"d" * 100), 0)
+
+
+def test_upload_whose_file_was_deleted_can_be_sent_again(start, tmp_path):
+    store = start()
+    store.put(request(A), 0)
+    store_module.path_of(tmp_path, "ann", DIGEST).unlink()
+    assert store.put(request(A), 0) == (100, True)
