@@ -166,7 +166,8 @@ class _Writer:
                 write_all(fd, data)
                 self.bytes += len(data)
                 self._progress(self.entries, self.bytes)
-            if self._exact:
+            # A job's files have no time. A constant one would make HTTP caches miss their changes.
+            if self._exact and mtime:
                 os.utime(fd, (mtime, mtime))
         finally:
             os.close(fd)

@@ -82,7 +82,7 @@ class ContainerStarter:
         """
         if spec.command.uris:
             await unless_killed(container, self._fetcher.run(spec, self._users.find, requester))
-        # Create volume directories after fetching, to detect fetched files in their place.
+        # Create volume directories after fetching, because a source may be a fetched file.
         user = await asyncio.to_thread(self._make_sandbox, spec)
         groups = tuple(user.switch[2]) if user.switch is not None else ()
         host = translate.HostContext(
@@ -179,7 +179,7 @@ class ContainerStarter:
                 for name in (sandbox.STDOUT, sandbox.STDERR):
                     os.close(sandbox.open_output(here, name, user.uid, user.gid))
                 for parts in directories:
-                    os.close(sandbox.make_directory(here, parts, user.uid, user.gid))
+                    _make_source(here, parts, user)
         for secret in secrets_of("container", info):
             SecretStore(self._work_dir).write([spec.container_id], secret, user.uid, user.gid)
         for use in spec.volumes:
@@ -187,6 +187,15 @@ class ContainerStarter:
         if ENDPOINT in spec.environment:
             self.link_socket()
         return user
+
+
+def _make_source(root: int, parts: tuple[str, ...], user: User) -> None:
+    """Create the directory for a volume in the sandbox, unless the source is a fetched file."""
+    try:
+        # Both calls refuse links, which dockerd would follow.
+        os.close(sandbox.open_file(root, list(parts)))
+    except OSError:
+        os.close(sandbox.make_directory(root, parts, user.uid, user.gid))
 
 
 async def unless_killed(container: Container, work: Coroutine[Any, Any, T]) -> T:
