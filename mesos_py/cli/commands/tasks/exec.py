@@ -8,8 +8,8 @@ import os
 import signal
 import sys
 import uuid
-from collections.abc import Iterator, Sequence
-from typing import TYPE_CHECKING, Final
+from collections.abc import Callable, Iterator, Sequence
+from typing import TYPE_CHECKING, Any, Final
 
 import click
 
@@ -32,32 +32,45 @@ if TYPE_CHECKING:
 
 _STDIN: Final = 0
 _STDOUT: Final = 1
+_OPTIONS: Final = (
+    click.option(
+        "--index", type=click.IntRange(0), metavar="N", help="Instance of a job that has several."
+    ),
+    click.option("-i", "--interactive", is_flag=True, help="Forward stdin to the command."),
+    click.option("-t", "--tty", "terminal", is_flag=True, help="Allocate a pseudo-terminal."),
+    click.option(
+        "--user",
+        metavar="NAME",
+        help="User to run as, if the agent allows it.  [default: the task's]",
+    ),
+    click.option(
+        "-e",
+        "--env",
+        multiple=True,
+        metavar="NAME[=VALUE]",
+        help=VARIABLES_HELP,
+    ),
+    click.option(
+        "-w",
+        "--workdir",
+        metavar="DIR",
+        help="Working directory, absolute or relative to the task's.  [default: the task's]",
+    ),
+)
+
+
+def session_options(function: Callable[..., int]) -> Callable[..., int]:
+    """Add `--index` and the options that `execute` takes."""
+    for option in reversed(_OPTIONS):
+        function = option(function)
+    return function
 
 
 @click.command(
     short_help=SUMMARIES["exec"],
     context_settings={"allow_interspersed_args": False},
 )
-@click.option("-i", "--interactive", is_flag=True, help="Forward stdin to the command.")
-@click.option("-t", "--tty", "terminal", is_flag=True, help="Allocate a pseudo-terminal.")
-@click.option(
-    "--user",
-    metavar="NAME",
-    help="User to run as, if the agent allows it.  [default: the task's]",
-)
-@click.option(
-    "-e",
-    "--env",
-    multiple=True,
-    metavar="NAME[=VALUE]",
-    help=VARIABLES_HELP,
-)
-@click.option(
-    "-w",
-    "--workdir",
-    metavar="DIR",
-    help="Working directory, absolute or relative to the task's.  [default: the task's]",
-)
+@session_options
 @click.option(
     "--framework",
     metavar="NAME|ID",
@@ -69,15 +82,12 @@ _STDOUT: Final = 1
 @with_master
 def command(
     client: OperatorClient,
+    /,
     *,
-    interactive: bool,
-    terminal: bool,
-    user: str | None,
-    env: tuple[str, ...],
-    workdir: str | None,
     framework: str | None,
+    index: int | None,
     task: str,
-    command: tuple[str, ...],
+    **options: Any,
 ) -> int:
     """Run COMMAND in the container of TASK (a name, id or id prefix).
 
@@ -86,10 +96,30 @@ def command(
 
         mesos-py exec -it web -- sh
 
+    TASK may also be the name of a job, with --index if the job has several instances.
+
     Exits with the command's exit code, or 128+N if signal N terminated it. Ctrl-C terminates the
     command, except with -it, which forwards it like any other key.
     """
-    from mesos_py.cli import find
+    from mesos_py.cli.instances import task_or_instance
+
+    if framework is not None and index is not None:
+        raise InvalidValue("--framework", framework, "cannot be used with --index")
+    return execute(client, lambda: task_or_instance(client, task, framework, index), **options)
+
+
+def execute(
+    client: OperatorClient,
+    find_task: Callable[[], Task],
+    *,
+    interactive: bool,
+    terminal: bool,
+    user: str | None,
+    env: tuple[str, ...],
+    workdir: str | None,
+    command: tuple[str, ...],
+) -> int:
+    """Validate the options, run the command in a task and return the exit code."""
     from mesos_py.cli.commands.tasks.exec_session import Asked
     from mesos_py.v1.types_pb2 import ContainerID
 
@@ -103,7 +133,7 @@ def command(
         env=env,
         directory=workdir,
     )
-    found = find.task(client, task, framework, prefer_live=True)
+    found = find_task()
     container_id = ContainerID(value=str(uuid.uuid4()), parent=container_of(found))
     where = address_of(client.agents(), found)
     # The session may be long and needs only the agent.
