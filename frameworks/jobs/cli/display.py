@@ -9,8 +9,8 @@ from typing import Final
 
 import click
 
+from frameworks.jobs.cli import diffs
 from frameworks.jobs.cli.connection import Json
-from frameworks.jobs.cli.job_file import toml_value
 from mesos_py.base.human_units import format_duration
 from mesos_py.cli import output
 from mesos_py.cli.output import Column, Row, amount, printable
@@ -138,6 +138,11 @@ def _image_digests(job: Json) -> list[str]:
     return [f"{run['image_digest']} (run {run['run']})" for run in runs if run.get("image_digest")]
 
 
+def _changed_fields(version: Row) -> str:
+    names = (each["field"] for each in version["diff"] or ())
+    return ", ".join(dict.fromkeys("files" if name == "files_digest" else name for name in names))
+
+
 def _address(row: Row) -> str:
     return (
         f"[{row['host']}]:{row['port']}" if ":" in row["host"] else f"{row['host']}:{row['port']}"
@@ -189,7 +194,7 @@ _VERSIONS: Final = (
     _TIME,
     *map(_column, ("author", "cause")),
     Column("STABLE", lambda row: "yes" if row["stable"] else ""),
-    Column("CHANGED", lambda row: ", ".join(each["field"] for each in row["diff"] or ())),
+    Column("CHANGED", _changed_fields),
 )
 _ENDPOINTS: Final = (
     _column("job"),
@@ -304,6 +309,8 @@ def show_applied(change: Json, *, dry_run: bool) -> None:
     show_change(change, f"would {verb}" if dry_run else f"{verb}d")
     if not change["created"]:
         _show_diff(change["diff"])
+    elif dry_run:
+        _show_diff([each for each in change["diff"] if "files" in each])
     if count := change["restarts"]:
         echo(f"{counted(count, 'instance')} {'would' if dry_run else 'will'} restart")
     if count := change.get("unplaced"):
@@ -329,7 +336,5 @@ def show_change(change: Json, action: str) -> None:
 
 
 def _show_diff(diff: Sequence[Row]) -> None:
-    for each in diff:
-        for sign, value in (("-", each["old"]), ("+", each["new"])):
-            if value is not None:
-                echo(f"  {sign} {each['field']} = {toml_value(value)}")
+    for line in diffs.lines(diff):
+        echo(f"  {line}")

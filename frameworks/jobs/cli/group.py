@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
 import click
 
-from frameworks.jobs.cli import display, job_file, waiting
+from frameworks.jobs.cli import display, executing, job_file, waiting
 from frameworks.jobs.cli.connection import Json, complete_name, connect, job_path
 from frameworks.jobs.cli.explaining import Explainer
 from mesos_py.base.exit_codes import Exit
@@ -21,6 +22,7 @@ from mesos_py.cli.summaries import SUMMARIES
 from mesos_py.errors import Conflict, InvalidValue, MesosPyError, NotFound
 
 if TYPE_CHECKING:
+    from frameworks.jobs.cli.files.shipping import Shipper
     from frameworks.jobs.client import JobClient
 
 _Command = Callable[..., int | None]
@@ -46,6 +48,20 @@ class _Session:
     wait: bool
     wait_timeout_s: float | None
     if_version: int | None
+    master: str | None
+    timeout_s: float
+
+    @contextlib.contextmanager
+    def shipper(self) -> Iterator[Shipper]:
+        from frameworks.jobs.cli.files.shipping import Shipper
+
+        with open_master(self.master, self.timeout_s) as operator, contextlib.ExitStack() as stack:
+            yield Shipper(self.master, operator, stack)
+
+    def compare_files(self, *changes: Json) -> bool:
+        """Add the changed files to the diffs, and return whether all could be compared."""
+        with self.shipper() as shipper:
+            return shipper.describe(*changes)
 
     def post(self, path: str, **body: object) -> Json:
         body["if_version"] = self.if_version
@@ -98,7 +114,8 @@ def with_session(function: _Command) -> _Command:
         limit_s, if_version = options.pop("wait_timeout_s", None), options.pop("if_version", None)
         wait = options.pop("wait", False) or limit_s is not None
         with connect(master, timeout_s) as client, connect(master, timeout_s, polls=True) as poller:
-            return function(_Session(client, poller, as_json, wait, limit_s, if_version), **options)
+            shared = as_json, wait, limit_s, if_version, master, timeout_s
+            return function(_Session(client, poller, *shared), **options)
 
     return run
 
@@ -128,6 +145,9 @@ def command() -> None:
     """
 
 
+command.add_command(executing.command)
+
+
 @command.command()
 @click.argument("file", type=click.Path(readable=False, allow_dash=True))
 @click.option("--dry-run", is_flag=True, help="Only show what would change, restart or not fit.")
@@ -139,7 +159,7 @@ def apply(session: _Session, file: str, dry_run: bool) -> int:
 
     FILE holds one job or a [[job]] list. It may also be a directory of .toml files, or - for stdin.
     Secrets are read from the local environment and files. One that is missing here keeps its stored
-    value, with a warning, unless its path has changed.
+    value, with a warning, unless its path has changed. The paths in `files` are relative to FILE.
 
     \b
     name = "web"
@@ -151,18 +171,18 @@ def apply(session: _Session, file: str, dry_run: bool) -> int:
     if dry_run and session.wait:
         raise InvalidValue("--dry-run", True, "cannot be used with --wait")
     requests = job_file.read_requests(file)
-    for request, _ in requests:
-        if unread := job_file.unread_sources(request):
-            job_file.check_sources(unread, _stored_job(session, request["job"]["name"]))
+    for body, _, _ in requests:
+        if unread := job_file.unread_sources(body):
+            job_file.check_sources(unread, _stored_job(session, body["job"]["name"]))
     if len(requests) == 1:
-        return session.finish(_apply(session, *requests[0], dry_run))
+        return session.finish(_apply(session, requests[0], dry_run))
     if session.if_version:
         raise InvalidValue("--if-version", session.if_version, "must be 0 with several jobs")
     changes: list[Json] = []
-    for request, warnings in requests:
-        name = request["job"]["name"]
+    for request in requests:
+        name = request.body["job"]["name"]
         try:
-            changes.append(_apply(session, request, warnings, dry_run))
+            changes.append(_apply(session, request, dry_run))
         except MesosPyError:
             display.say(f"stopped at job {name}, after {len(changes)} of {len(requests)} jobs")
             raise
@@ -178,10 +198,13 @@ def _stored_job(session: _Session, name: str) -> Json:
         return {}
 
 
-def _apply(session: _Session, request: Json, warnings: list[str], dry_run: bool) -> Json:
-    for text in warnings:
+def _apply(session: _Session, request: job_file.Request, dry_run: bool) -> Json:
+    for text in request.warnings:
         display.say(f"warning: {text}")
-    change = session.post("/jobs", **request, dry_run=dry_run)
+    post = functools.partial(session.post, "/jobs")
+    with session.shipper() as shipper:
+        change = shipper.apply(post, request.body, request.file, dry_run=dry_run)
+        shipper.describe(change)
     if not session.as_json:
         display.show_applied(change, dry_run=dry_run)
     return change
@@ -267,9 +290,10 @@ def status(session: _Session, name: str | None, limit: int | None) -> int:
 )
 @click.option("-a", "--all", "earlier", is_flag=True, help="Include each instance's earlier tasks.")
 @click.option("-f", "--follow", is_flag=True, help="Stream until the run ends or the job stops.")
-@click.option("--stderr", "from_stderr", is_flag=True, help="Show stderr instead of stdout.")
+@click.option("--stdout", "from_stdout", is_flag=True, help="Show only stdout.")
+@click.option("--stderr", "from_stderr", is_flag=True, help="Show only stderr, on stdout.")
 @click.option(
-    "--tail", "lines", type=click.IntRange(0), metavar="N", help="Only each task's last N lines."
+    "--tail", "lines", type=click.IntRange(0), metavar="N", help="Only each stream's last N lines."
 )
 @click.option(
     "--prefix/--no-prefix",
@@ -281,8 +305,9 @@ def status(session: _Session, name: str | None, limit: int | None) -> int:
 def logs(master: str | None, timeout_s: float, **options: Any) -> int:
     """Print the output of a job's instances.
 
-    Shows each instance's current or last task. The output of an ended task is available until its
-    agent removes the sandbox. Exits with code 5 if some output is missing.
+    Shows each instance's current or last task, with its stdout on stdout and its stderr on stderr.
+    The output of an ended task is available until its agent removes the sandbox. Exits with code 5
+    if some output is missing.
     """
     from frameworks.jobs.cli.log_tasks import MAX_TASKS
     from frameworks.jobs.cli.logs import JobLogs, Options
@@ -314,12 +339,14 @@ def endpoints(session: _Session, name: str | None, port: str | None) -> None:
 
 @command.command()
 @name_argument
-@click.option("--diff", is_flag=True, help="Also show the values that each version changed.")
+@click.option("--diff", is_flag=True, help="Also show each version's changed values and files.")
 @with_session
-def history(session: _Session, name: str, diff: bool) -> None:
+def history(session: _Session, name: str, diff: bool) -> int:
     """List a job's versions, runs and events."""
     reply = session.client.request("GET", job_path(name, "history"))
+    is_complete = not diff or session.compare_files(*reply["versions"])
     session.show(reply, functools.partial(display.show_history, diff=diff))
+    return Exit.OK if is_complete else Exit.INCOMPLETE
 
 
 @command.command()
@@ -383,7 +410,9 @@ def promote(session: _Session, name: str) -> int:
 @with_session
 def rollback(session: _Session, name: str, version: int | None) -> int:
     """Return to an earlier version."""
-    return session.finish(session.post(job_path(name, "rollback"), version=version), "rolling back")
+    change = session.post(job_path(name, "rollback"), version=version)
+    session.compare_files(change)
+    return session.finish(change, "rolling back")
 
 
 @command.command()

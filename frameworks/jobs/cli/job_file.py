@@ -3,16 +3,19 @@
 from __future__ import annotations
 
 import base64
+import contextlib
 import json
 import os
 import re
 import sys
+from collections.abc import Callable
 from graphlib import CycleError, TopologicalSorter
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 from frameworks.jobs.cli import toml_text
 from frameworks.jobs.cli.connection import Json
+from frameworks.jobs.cli.files.sources import local_path, secret_sources
 from mesos_py.config import textfiles
 from mesos_py.errors import InvalidValue
 from mesos_py.security.defaults import Defaults, default_role
@@ -21,17 +24,27 @@ MAX_FILE_BYTES: Final = 32 << 20
 MAX_SECRET_BYTES: Final = 64 << 10
 _BARE_KEY: Final = re.compile(r"[A-Za-z0-9_-]+")
 _LINE_WIDTH: Final = 100
+_ALWAYS_SECTIONS: Final = ("templates", "setup", "sidecars")
 
 
-def read_requests(file: str) -> list[tuple[Json, list[str]]]:
+class Request(NamedTuple):
+    """The body of an apply, warnings about the job, and the job file that it comes from."""
+
+    body: Json
+    warnings: list[str]
+    file: str
+
+
+def read_requests(file: str) -> list[Request]:
     """Build the apply requests for a file, a directory, or stdin for "-". Raises InvalidValue.
 
     A job follows those that it depends on. Each request comes with warnings, such as about the
     secrets that are not available locally.
     """
     files = [file]
+    notes: list[str] = []
     if file != "-" and os.path.isdir(file):  # noqa: PTH112
-        files = sorted(map(str, Path(file).glob("[!.]*.toml")))
+        files, notes = _job_files(Path(file))
     requests = {}
     for each in files:
         text = toml_text.decode(_read_bytes(each, MAX_FILE_BYTES), each)
@@ -46,11 +59,47 @@ def read_requests(file: str) -> list[tuple[Json, list[str]]]:
                 raise InvalidValue(where + error.field, error.value, error.reason) from None
             if job["name"] in requests:
                 raise InvalidValue(f"{where}name", job["name"], "is used twice")
-            requests[job["name"]] = request, [where + line for line in warnings]
+            requests[job["name"]] = Request(request, notes + [where + w for w in warnings], each)
+            notes = []
     if not requests:
         raise InvalidValue("FILE", file, "has no jobs")
-    order = _parents_first([request["job"] for request, _ in requests.values()])
+    order = _parents_first([request.body["job"] for request in requests.values()])
     return [requests[name] for name in order if name in requests]
+
+
+def _job_files(directory: Path) -> tuple[list[str], list[str]]:
+    """Return the TOML files that are not the data of a job, and warnings about doubtful cases."""
+    files = sorted(map(str, directory.glob("[!.]*.toml")))
+    is_job: dict[str, bool] = {}
+    shipped: set[str] = set()
+    for file in files:
+        # The caller reports the errors of the files that turn out to be jobs.
+        with contextlib.suppress(InvalidValue):
+            content = toml_text.parse(
+                toml_text.decode(_read_bytes(file, MAX_FILE_BYTES), file), file
+            )
+            is_job[file] = bool(content.keys() & {"job", "type", "command", "image"})
+            for _, job in _jobs_in(content):
+                paths = {os.path.realpath(local_path(file, each)) for each in _shipped_by(job)}
+                shipped |= paths - {os.path.realpath(file)}
+    ships_all = any(map(directory.resolve().is_relative_to, shipped))
+    jobs, warnings = [], []
+    for file in files:
+        is_named = os.path.realpath(file) in shipped
+        if not is_named and (not ships_all or is_job.get(file, True)):
+            jobs.append(file)
+        elif not is_named or is_job.get(file):
+            warnings.append(f"{file} is among the files of a job, so it is not applied as a job")
+    # A job with a mistake ships nothing, and its error must precede any about its data.
+    return sorted(jobs, key=lambda file: not is_job.get(file, True)), warnings
+
+
+def _shipped_by(job: object) -> list[str]:
+    from frameworks.jobs.core.spec import files, submissions
+
+    document = submissions.read(job).document
+    entries = files.parse_entries(document)
+    return [*(each.source for each in entries), *secret_sources(document).values()]
 
 
 def _jobs_in(content: Json) -> list[tuple[str, Json]]:
@@ -82,6 +131,11 @@ def _request(given: Json, file: str, strays: list[str]) -> tuple[Json, list[str]
         reason = ". ".join([error.reason, *others])
         raise InvalidValue(error.field, error.value, reason) from None
     task, warnings = spec.task, strays + conversions
+    if job.get("files") and "files_digest" not in job:
+        from frameworks.jobs.cli.files import local
+
+        # Report a missing file before any job is applied.
+        local.scan(job, file)
     env, files, missing = {}, {}, []
     for name in task.secret_env:
         if name not in os.environ:
@@ -92,15 +146,14 @@ def _request(given: Json, file: str, strays: list[str]) -> tuple[Json, list[str]
         except UnicodeDecodeError:
             raise InvalidValue("secret_env", name, "must have a UTF-8 value") from None
     for target, source in job.get("secret_files", {}).items():
-        # Unlike Path.expanduser, this accepts an unknown user.
-        path = Path(file).parent / os.path.expanduser(source)  # noqa: PTH111
+        path = local_path(file, source)
         if (content := _read_secret(f"secret_files.{target}", path)) is None:
             missing.append(f"secret_files.{target}: {path} does not exist")
         else:
             files[target] = base64.b64encode(content).decode()
     secrets: Json = {"env": env, "files": files}
     if task.has_registry_config:
-        path = Path(file).parent / os.path.expanduser(job["registry_config"])  # noqa: PTH111
+        path = local_path(file, job["registry_config"])
         if (content := _read_secret("registry_config", path)) is None:
             missing.append(f"registry_config: {path} does not exist")
         else:
@@ -114,23 +167,19 @@ def unread_sources(request: Json) -> dict[str, str]:
     """Return the paths of the secret files that do not exist locally, by field."""
     secrets = request["secrets"]
     found = {f"secret_files.{target}" for target in secrets["files"]} | secrets.keys()
-    return {field: path for field, path in _sources(request["job"]).items() if field not in found}
+    sources = secret_sources(request["job"])
+    return {field: path for field, path in sources.items() if field not in found}
 
 
 def check_sources(unread: dict[str, str], stored: Json) -> None:
     """Refuse a missing file unless the stored job has its value from that same path."""
-    known = _sources(stored)
+    known = secret_sources(stored)
     for field, path in unread.items():
         if field not in known:
             raise InvalidValue(field, path, "does not exist, and the job has no stored value")
         if os.path.normpath(known[field]) != os.path.normpath(path):
             reason = f"does not exist, and the stored value is from {known[field]!r}"
             raise InvalidValue(field, path, f"{reason}; restore that path to keep the value")
-
-
-def _sources(job: Json) -> dict[str, str]:
-    sources = {f"secret_files.{key}": path for key, path in job.get("secret_files", {}).items()}
-    return sources | {key: job[key] for key in ("registry_config",) if key in job}
 
 
 def defaults() -> Json:
@@ -172,11 +221,21 @@ def as_toml(job: Json, *, listed: bool = False) -> str:
     """Format a definition as a job file, or as one of several. Long tables become sections."""
     lines, sections = ["[[job]]"] if listed else [], []
     for key, value in ({"name": job["name"], "type": job["type"]} | job).items():
+        header = f"job.{key}" if listed else key
         for line in _pairs({key: value}):
-            if isinstance(value, dict) and len(line) > _LINE_WIDTH:
-                sections += ["", f"[job.{key}]" if listed else f"[{key}]", *_pairs(value)]
+            is_long = len(line) > _LINE_WIDTH or has_lines(value)
+            if is_long and isinstance(value, dict):
+                sections += ["", f"[{header}]", *_pairs(value, _long_value)]
+            elif _is_tables(value) and (is_long or key in _ALWAYS_SECTIONS):
+                for table in value:
+                    sections += ["", f"[[{header}]]", *_pairs(table, _long_value)]
+            elif key == "files_digest":
+                lines += [
+                    "# Remove the next line to send local files instead of stored ones.",
+                    line,
+                ]
             else:
-                lines.append(line)
+                lines += _pairs({key: value}, _long_value)
     return "\n".join([*lines, *sections, ""])
 
 
@@ -186,13 +245,39 @@ def toml_value(value: object) -> str:
         return f"{{ {', '.join(_pairs(value))} }}" if value else "{}"
     if isinstance(value, list):
         return f"[{', '.join(map(toml_value, value))}]"
-    text = json.dumps(value, ensure_ascii=False)
+    return escaped(json.dumps(value, ensure_ascii=False))
+
+
+def escaped(text: str) -> str:
+    """Replace unprintable characters with TOML escapes."""
     return "".join(char if char.isprintable() else f"\\U{ord(char):08x}" for char in text)
 
 
-def _pairs(table: Json) -> list[str]:
+def has_lines(value: object) -> bool:
+    """Return whether a value is, or contains, text with a line break."""
+    if isinstance(value, dict | list):
+        return any(map(has_lines, value.values() if isinstance(value, dict) else value))
+    return isinstance(value, str) and "\n" in value
+
+
+def _is_tables(value: object) -> bool:
+    return isinstance(value, list) and bool(value) and all(isinstance(e, dict) for e in value)
+
+
+def _long_value(value: object) -> str:
+    """Format a value, with several lines for a long list or for text that has line breaks."""
+    if isinstance(value, list) and (has_lines(value) or len(toml_value(value)) > _LINE_WIDTH):
+        return "[\n" + "".join(f"  {_long_value(each)},\n" for each in value) + "]"
+    if not isinstance(value, str) or "\n" not in value:
+        return toml_value(value)
+    if "'''" not in value and value.replace("\n", "").isprintable():
+        return f"'''\n{value}'''"
+    return '"""\n' + "\n".join(toml_value(line)[1:-1] for line in value.split("\n")) + '"""'
+
+
+def _pairs(table: Json, as_text: Callable[[object], str] = toml_value) -> list[str]:
     return [
-        f"{key if _BARE_KEY.fullmatch(key) else toml_value(key)} = {toml_value(value)}"
+        f"{key if _BARE_KEY.fullmatch(key) else toml_value(key)} = {as_text(value)}"
         for key, value in table.items()
         if value is not None
     ]

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from itertools import groupby
 from operator import attrgetter
 from tempfile import SpooledTemporaryFile
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
 
 from frameworks.jobs.cli import display, waiting
 from frameworks.jobs.cli.connection import Json
@@ -38,7 +38,7 @@ if TYPE_CHECKING:
     from mesos_py.operator import OperatorClient
 
 MIN_BULK: Final = 20
-_BULK_TASKS: Final = 200
+_BULK_LOGS: Final = 400
 _SPOOL_BYTES: Final = 256 * 1024
 
 _Sink: TypeAlias = Callable[[bytes], object]
@@ -57,6 +57,15 @@ class Options:
     from_stderr: bool
     lines: int | None
     prefix: bool | None
+    from_stdout: bool = False
+
+
+class _Log(NamedTuple):
+    """One stream of a task, and the function that prints it."""
+
+    task: LogTask
+    file: str
+    sink: _Sink
 
 
 class JobLogs:
@@ -67,7 +76,10 @@ class JobLogs:
     ) -> None:
         """Choose a run from the status `job`. Raises MesosPyError."""
         self._client, self._operator, self._options = client, operator, options
-        self._file = "stderr" if options.from_stderr else "stdout"
+        self._sinks: dict[str, _Sink] = {"stdout": _write, "stderr": _write_error}
+        if options.from_stdout != options.from_stderr:
+            self._sinks = {"stderr" if options.from_stderr else "stdout": _write}
+        self._reported: set[str] = set()
         self._job = job
         self._run = _choose_run(job, options.run)
         self._finder = TaskFinder(operator, f"{job['task_prefix']}{self._run}.", options.index)
@@ -98,12 +110,13 @@ class JobLogs:
         if follows:
             for each in job["waits"][:1] if not tasks else ():
                 display.say(f"waiting: {display.wait_reason(each)}")
-            offsets = {e.task_id: self._offset(e) for e in started if e.state != "ended"}
+            live = self._logs([each for each in started if each.state != "ended"])
+            offsets = {(log.task.task_id, log.file): self._offset(log) for log in live}
             asyncio.run(self._follow(offsets))
         self._check_coverage()
         if (run := self._stored_run()) and run["state"] in ("failed", "stopped"):
             display.say(display.with_message(f"note: run {self._run} {run['state']}", run))
-            if run["failed"] and not options.from_stderr:
+            if run["failed"] and "stderr" not in self._sinks:
                 display.say("note: --stderr shows the error output")
         return self._code
 
@@ -136,20 +149,27 @@ class JobLogs:
             if (count := run["succeeded"] + run["failed"] - len(found)) > 0:
                 missing = f"the task history lacks {display.counted(count, 'instance')}"
                 gaps = [missing, *self._finder.gaps]
-        for text in dict.fromkeys(gaps):
+        for text in gaps:
             self._report(text)
 
     def _report(self, text: str) -> None:
         self._code = Exit.INCOMPLETE
-        display.say(f"incomplete: {text}")
+        # Both streams of a task usually fail for the same reason.
+        if text not in self._reported:
+            self._reported.add(text)
+            display.say(f"incomplete: {text}")
 
-    def _offset(self, task: LogTask) -> int:
+    def _logs(self, tasks: list[LogTask]) -> list[_Log]:
+        return [_Log(task, file, sink) for task in tasks for file, sink in self._sinks.items()]
+
+    def _offset(self, log: _Log) -> int:
+        task = log.task
         if (lines := self._options.lines) is not None:
             framework_id = FrameworkID(value=task.framework_id)
             ids = Task(task_id=TaskID(value=task.task_id), framework_id=framework_id)
             # The read that follows reports the error.
             with contextlib.suppress(NotFound, Unavailable):
-                return offset_of_last_lines(self._operator, ids, self._file, lines)
+                return offset_of_last_lines(self._operator, ids, log.file, lines)
         return 0
 
     @contextlib.contextmanager
@@ -177,42 +197,45 @@ class JobLogs:
         for (_, state), group in groupby(tasks, attrgetter("framework_id", "state")):
             alike = list(group)
             if state == "ended" and len(alike) >= MIN_BULK and self._options.lines is None:
-                asyncio.run(self._copy_ended(alike))
+                asyncio.run(self._copy_ended(self._logs(alike)))
             else:
-                for task in alike:
-                    self._copy(task)
+                for log in self._logs(alike):
+                    self._copy(log)
 
-    async def _copy_ended(self, tasks: list[LogTask]) -> None:
+    async def _copy_ended(self, logs: list[_Log]) -> None:
         relay = Relay(self._options.master or default_master())
         reader = Multiplexer(relay, self, display.say)
         try:
-            for start in range(0, len(tasks), _BULK_TASKS):
+            for start in range(0, len(logs), _BULK_LOGS):
                 with contextlib.ExitStack() as stack:
-                    part = tasks[start : start + _BULK_TASKS]
+                    part = logs[start : start + _BULK_LOGS]
                     spools = [stack.enter_context(SpooledTemporaryFile(_SPOOL_BYTES)) for _ in part]
-                    pairs = zip(part, spools, strict=True)
-                    await asyncio.gather(*(self._stream(reader, t, 0, to.write) for t, to in pairs))
-                    for spool in spools:
+                    pairs = list(zip(part, spools, strict=True))
+                    spooled = (log._replace(sink=spool.write) for log, spool in pairs)
+                    await asyncio.gather(*(self._stream(reader, log, 0) for log in spooled))
+                    for log, spool in pairs:
                         spool.seek(0)
                         while data := spool.read(_SPOOL_BYTES):
-                            _write(data)
+                            log.sink(data)
         finally:
             await reader.close()
             await relay.close()
 
-    def _copy(self, task: LogTask) -> None:
-        with self._writer(task, _write) as write:
-            ids, offset = (task.framework_id, task.task_id), self._offset(task)
-            for part in self._operator.read_log(*ids, self._file, offset=offset):
+    def _copy(self, log: _Log) -> None:
+        task, file, sink = log
+        with self._writer(task, sink) as write:
+            ids, offset = (task.framework_id, task.task_id), self._offset(log)
+            for part in self._operator.read_log(*ids, file, offset=offset):
                 if part.offset != offset:
                     write(Gap(describe_gap(offset, part.offset)))
                 offset = part.offset + len(part.data)
                 write(part.data)
 
-    async def _stream(self, reader: Multiplexer, task: LogTask, offset: int, sink: _Sink) -> None:
+    async def _stream(self, reader: Multiplexer, log: _Log, offset: int) -> None:
+        task, file, sink = log
         with self._writer(task, sink) as write:
             ids, known = (task.framework_id, task.task_id), task.state == "running"
-            async for data in reader.read(*ids, self._file, known=known, offset=offset):
+            async for data in reader.read(*ids, file, known=known, offset=offset):
                 write(data)
 
     def _new_tasks(self) -> Iterator[list[LogTask]]:
@@ -232,18 +255,19 @@ class JobLogs:
                 break
         self._live = set()
 
-    async def _follow(self, offsets: dict[str, int]) -> None:
+    async def _follow(self, offsets: dict[tuple[str, str], int]) -> None:
         relay = Relay(self._options.master or default_master())
         readers: dict[str, Multiplexer] = {}
         batches = self._new_tasks()
         try:
             async with asyncio.TaskGroup() as group:
                 while (tasks := await asyncio.to_thread(next, batches, None)) is not None:
-                    for task in tasks:
+                    for log in self._logs(tasks):
+                        task = log.task
                         if task.framework_id not in readers:
                             readers[task.framework_id] = Multiplexer(relay, self, display.say)
-                        reader, offset = readers[task.framework_id], offsets.get(task.task_id, 0)
-                        group.create_task(self._stream(reader, task, offset, _write))
+                        offset = offsets.get((task.task_id, log.file), 0)
+                        group.create_task(self._stream(readers[task.framework_id], log, offset))
         except ExceptionGroup as errors:
             raise errors.exceptions[0] from None
         finally:
@@ -267,3 +291,7 @@ def _choose_run(job: Json, run: int | None) -> int:
 
 def _write(data: bytes) -> None:
     write_all(sys.stdout.buffer, data)
+
+
+def _write_error(data: bytes) -> None:
+    write_all(sys.stderr.buffer, data)

@@ -125,3 +125,10 @@ def test_schedule_starts_runs_by_itself_and_repeats_no_time(cluster):
     # A busy machine may skip a time, so the gaps are multiples of the interval.
     gaps = [round(later - earlier) for earlier, later in pairwise(seconds)]
     assert all(gap > 0 and gap % 2 == 0 for gap in gaps), gaps
+
+
+def test_logs_keep_both_streams_apart_when_followed_and_when_read_in_bulk(cluster):
+    name = output(cluster, "run", "-d", "-n", "20", "--cpus", "0.2", "echo OUT; echo ERR >&2")
+    for flags in (["-f"], []):
+        logs = cluster.cli("job", "logs", "--no-prefix", *flags, name)
+        assert (logs.code, logs.out, logs.err.count("ERR\n")) == (0, b"OUT\n" * 20, 20)

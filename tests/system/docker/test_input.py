@@ -9,6 +9,7 @@ import pytest
 
 from tests.kit.agent.dockerd import IMAGE, NEEDS
 from tests.kit.cluster import Cluster
+from tests.kit.job_files import assert_files_reach_image
 from tests.kit.local import LIMIT_S, MESOS_PY, environment
 from tests.kit.terminal import assert_interactive_shell
 
@@ -56,3 +57,7 @@ def test_docker_task_fails_if_an_agent_restart_cuts_its_stdin(cluster):
         _, err = process.communicate(b"two\n", LIMIT_S)
     assert process.returncode != 0
     assert b"stdin was cut off" in err
+
+
+def test_job_files_appear_in_the_sandbox_and_at_absolute_paths(cluster):
+    assert_files_reach_image(cluster, IMAGE)

@@ -13,6 +13,7 @@ from tests.kit.agent import cgroup_host
 from tests.kit.dask_clusters import dask_cluster, names, unrepeatable
 from tests.kit.devices import FakeDevices, parse_probe, parse_probes
 from tests.kit.images import NEEDS, image_host
+from tests.kit.job_files import assert_files_reach_image
 from tests.kit.registry import Registry
 from tests.kit.spark.commands import LIMIT_S, QUICK, spark
 from tests.kit.waiting import until
@@ -176,3 +177,9 @@ def test_spark_tasks_get_the_addresses_of_their_workers_devices(host, image, gpu
     assert sorted(parse_probe(each["output"]).usable for each in reports) == [(0,), (1,)]
     assert sorted(each["gpu"] + each["fpgas"] for each in reports) == [["0", "4"], ["0", "5"]]
     assert {"in the image" in each["output"] for each in reports} == {bool(image)}
+
+
+def test_job_files_appear_in_the_sandbox_and_at_absolute_paths(tmp_path):
+    with image_host(tmp_path) as host:
+        image = host.registry.push("files", config={"WorkingDir": "/tmp", "User": "nobody"})
+        assert_files_reach_image(host.cluster, image)

@@ -9,6 +9,7 @@ from typing import Any, Final
 
 from frameworks.jobs.core.control.dependencies import find_parent
 from frameworks.jobs.core.spec import JobSpec
+from frameworks.jobs.core.spec.files import DIGEST_FIELD
 from frameworks.jobs.core.spec.job import BATCH, parse_role
 from frameworks.jobs.core.state.records import Job, Version
 from frameworks.jobs.core.state.state import State
@@ -42,6 +43,7 @@ def version_from(
     unchanged = old.annotations if old is not None and old.document == version.document else {}
     version.annotations = body.get("annotations", unchanged)
     _check_contents(version)
+    _check_files(body, version, job)
     if job is not None:
         same = (each for each in reversed(job.versions.values()) if each.runs_like(version))
         version.revision = next((each.revision for each in same), 0)
@@ -102,6 +104,21 @@ def _registry_config(secrets: Mapping[str, object], spec: JobSpec, stored: str) 
     return json.dumps({"auths": auths}, sort_keys=True)
 
 
+def _check_files(body: Mapping[str, Any], version: Version, job: Job | None) -> None:
+    """Refuse files that the tasks could not fetch, because an upload belongs to one Unix user."""
+    if not version.document.get("files"):
+        fields.refuse(body, ("files_user",), "applies only to a job with files")
+        return
+    if (digest := version.document.get(DIGEST_FIELD)) is None:
+        reason = f"needs {DIGEST_FIELD}; `mesos-py job apply` sends the files and sets that field"
+        raise InvalidValue("files", version.document["files"], reason)
+    stored = job.versions.values() if job is not None else ()
+    users = [body.get("files_user"), *(each.user for each in stored if digest in each.uploads)]
+    if version.user not in users and not body.get("dry_run"):
+        reason = f"the files were not sent for user {version.user!r}; use `mesos-py job apply`"
+        raise InvalidValue(DIGEST_FIELD, digest, reason)
+
+
 def _check_contents(version: Version) -> None:
     for name, value in version.secret_env.items():
         secret_variable(name, value)
@@ -148,6 +165,10 @@ def diff(old: Version | None, new: Version) -> list[dict[str, object]]:
         for key in after | before
         if before.get(key) != after.get(key)
     ]
+    for change in changes:
+        if change["field"] == DIGEST_FIELD:
+            # A client needs the users to read and compare the two uploads.
+            change.update(old_user=before.get("user"), new_user=new.user)
     for kind in ("secret_env", "secret_files") if old is not None else ():
         for name, value in getattr(new, kind).items():
             if getattr(old, kind).get(name, value) != value:

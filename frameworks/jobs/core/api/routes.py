@@ -70,7 +70,8 @@ def handle(
     if (method, path) == ("GET", "/jobs"):
         return _list(s, caller)
     if (method, path) == ("POST", "/jobs"):
-        return _apply(scheduler, caller, _body(body, "job", "secrets", "defaults", "dry_run"))
+        given = _body(body, "job", "secrets", "defaults", "dry_run", "files_user")
+        return _apply(scheduler, caller, given)
     if not is_job or (method, action) not in _CHANGES:
         raise NotFound("route", f"{method} /jobs/v1{path}")
     change, keys = _CHANGES[method, action]
@@ -174,7 +175,9 @@ def _apply(scheduler: JobScheduler, caller: Caller, body: Json) -> Json:
         run = max(job.runs, default=0) + 1 if changes.starts_run(job, version) else None
         outcome = Outcome(is_new or job.stopped or run is not None, run, warnings)
         reply = _reply(job, max(job.versions, default=0) + is_new, outcome)
-        return reply | details | {"unplaced": count, "unplaced_reason": reason}
+        return (
+            reply | details | {"unplaced": count, "unplaced_reason": reason, "user": version.user}
+        )
     reply = _finish(s, caller, job, "apply", body, proposals.install(s, caller, proposal))
     # This takes a write per instance, so it follows the atomic write of the apply.
     reply["warnings"] += adoption.confirm(s, job)

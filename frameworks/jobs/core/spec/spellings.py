@@ -198,19 +198,21 @@ _SCHEDULE: Final = _table(
 _PORT: Final = _table(
     _all(_number, "host container service") | {"protocol": _protocol, "labels": _entries(_text)}
 )
+_PROCESS: Final = {"command": _each(_text), "env": _entries(_text, dotted=False)}
 _JOB: Final = _table(
     {
         **_all(_lower, "type containerizer compat_env"),
         **_all(_number, "instances gpus parallel retries max_failures priority"),
-        **_all(_boolean, "paused preemptible pausable wait_for_dependents"),
+        **_all(_boolean, "paused preemptible pausable wait_for_dependents expand_variables"),
         **_all(_duration, "kill_grace drain timeout delete_after"),
         **_all(_listed(), "mounts secret_env"),
         **_all(_entries(_pattern), "require avoid"),
         **_all(_entries(_number), "max_per resources"),
         "cpus": _cpus,
         "timeout_notice": _notice,
-        "command": _each(_text),
-        "env": _entries(_text, dotted=False),
+        **_PROCESS,
+        **_all(_listed(_table(_PROCESS)), "templates setup sidecars"),
+        "files": _listed(_table({"exclude": _listed()})),
         "labels": _entries(_text),
         "rlimits": _entries(lambda limit: _unlimited(_number(limit))),
         "secret_files": _entries(lambda path: path),

@@ -64,9 +64,28 @@ def test_missing_output_exits_with_5_after_the_rest_is_printed(capfdbinary, coun
     job = {"type": "batch", "task_prefix": "a.", "runs": [run], "tasks": [], "framework_ids": []}
     job["ended"] = [row("a.1.0.x"), row("a.1.1.y", 1)]
     client = operator()
-    client.read_log.side_effect = [first, [LogPart(0, b"rest")]]
+    client.read_log.side_effect = [first, [], [LogPart(0, b"rest")], []]
     options = Options(None, "a", None, None, False, False, False, None, None)
     assert JobLogs(job, None, client, options).show() == 5
     captured = capfdbinary.readouterr()
     assert captured.out == b"1.y | rest\n"
     assert message in captured.err
+
+
+@pytest.mark.parametrize(
+    ("stdout", "stderr", "wanted"),
+    [
+        (False, False, (b"stdout", b"stderr")),
+        (True, True, (b"stdout", b"stderr")),
+        (True, False, (b"stdout", b"")),
+        (False, True, (b"stderr", b"")),
+    ],
+)
+def test_streams_stay_apart_unless_only_one_is_selected(capfdbinary, stdout, stderr, wanted):
+    job = {"type": "service", "task_prefix": "a.", "runs": [], "ended": [], "instances": 1}
+    job["tasks"] = [row("a.0.0.x", state="running")]
+    client = operator()
+    client.read_log = lambda *ids, offset: [LogPart(0, ids[-1].encode())]
+    options = Options(None, "a", None, None, False, False, stderr, None, None, stdout)
+    assert JobLogs(job, None, client, options).show() == 0
+    assert tuple(capfdbinary.readouterr()) == wanted

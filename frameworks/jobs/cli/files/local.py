@@ -1,0 +1,102 @@
+"""Select the local files of a job, so that equal contents always give the same archive."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import stat
+import sys
+from collections.abc import Iterator
+from fnmatch import fnmatchcase
+from pathlib import Path, PurePosixPath
+from typing import Final
+
+from frameworks.jobs.cli.connection import Json
+from frameworks.jobs.cli.files.sources import local_path, secret_sources
+from frameworks.jobs.core.spec.files import FileEntry, member_of, parse_entries, path_of
+from mesos_py.errors import InvalidValue
+from mesos_py.uploads import packing
+
+# These differ between two checkouts of the same commit.
+_ALWAYS_EXCLUDED: Final = (".git", ".hg", ".svn", "__pycache__", ".DS_Store")
+
+
+def scan(job: Json, file: str) -> list[packing.Entry]:
+    """List the archive for a job from `file`, without reading any content. Raises InvalidValue."""
+    secrets = {
+        inode: field
+        for field, source in secret_sources(job).items()
+        if (inode := _inode(local_path(file, source)))
+    }
+    # With the job file among the files, even a change of `instances` would restart every task.
+    left_out = {*secrets, _inode(0 if file == "-" else Path(file))} - {None}
+    members: dict[str, packing.Entry] = {}
+    for entry in parse_entries(job):
+        root = local_path(file, entry.source)
+        if (inode := _inode(root)) in secrets:
+            reason = f"is also the source of {secrets[inode]}, and diffs would show its content"
+            raise InvalidValue(entry.field, entry.source, reason)
+        try:
+            for each in _walk(entry, root, left_out):
+                packing.require_mergeable(each, members.setdefault(each.info.name, each))
+        except InvalidValue as error:
+            raise InvalidValue(entry.field, error.value, error.reason) from None
+    _check_paths(job, members)
+    return [members[name] for name in sorted(members)]
+
+
+def is_excluded(entry: FileEntry, below: PurePosixPath) -> bool:
+    """Return whether a pattern matches a path, which is relative to the entry's folder."""
+    patterns = (*entry.exclude, *_ALWAYS_EXCLUDED)
+    if any(fnmatchcase(text, each) for each in patterns for text in (below.name, str(below))):
+        return True
+    # A pattern may also start with the source. A wildcard must not match the source itself.
+    prefix = f"{PurePosixPath(entry.source)}/"
+    return any(fnmatchcase(str(below), each.removeprefix(prefix)) for each in entry.exclude)
+
+
+def _walk(
+    entry: FileEntry, root: Path, left_out: set[tuple[int, int] | None]
+) -> Iterator[packing.Entry]:
+    def skip(path: Path) -> bool:
+        return is_excluded(entry, PurePosixPath(path.relative_to(root))) or _inode(path) in left_out
+
+    if _inode(root) is None:
+        if set("*?") & set(entry.source):
+            reason = "does not exist; instead of a pattern, name a folder and use exclude"
+            raise InvalidValue(entry.field, str(root), reason)
+    elif root.is_file() and entry.needs_folder:
+        raise InvalidValue(entry.field, str(root), "is a file, so path must end with a file name")
+    elif root.is_file() and entry.exclude:
+        raise InvalidValue(entry.field, str(root), "is a file, but exclude applies to folders")
+    source = packing.Source(str(root), member_of(entry.path))
+    for each in packing.scan([source], (), sys.maxsize, skip)[0]:
+        # Like Git, keep only whether a file is executable.
+        is_plain = each.info.isfile() and not each.info.mode & stat.S_IXUSR
+        each.info.mode, each.info.mtime = 0o644 if is_plain else 0o755, 0
+        yield each
+
+
+def _check_paths(job: Json, members: dict[str, packing.Entry]) -> None:
+    """Refuse files that an agent could not unpack, or that something else would hide."""
+    if len(members) > packing.MAX_ENTRIES:
+        reason = f"exceeds the limit of {packing.MAX_ENTRIES:,} files in one upload"
+        raise InvalidValue("files", len(members), reason)
+    parents = {str(each) for entry in parse_entries(job) for each in member_of(entry.path).parents}
+    for name in sorted(parents & members.keys()):
+        if not members[name].info.isdir():
+            raise InvalidValue("files", path_of(name), "is both a file and another entry's folder")
+    taken = dict.fromkeys(job.get("secret_files", ()), "secret_files")
+    taken |= {each["path"]: "templates" for each in job.get("templates", ()) if "path" in each}
+    if isinstance(volume := job.get("volume"), dict) and "path" in volume:
+        taken[volume["path"]] = "volume"
+    for path, field in taken.items():
+        if (name := str(member_of(path))) in members or (name in parents and path[0] != "/"):
+            raise InvalidValue("files", path, f"is also a path in {field}; exclude or move it")
+
+
+def _inode(path: Path | int) -> tuple[int, int] | None:
+    with contextlib.suppress(OSError):
+        found = os.stat(path)  # noqa: PTH116
+        return found.st_dev, found.st_ino
+    return None

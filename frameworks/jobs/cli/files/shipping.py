@@ -1,0 +1,133 @@
+"""Send the files of a job to the masters, and fetch stored files for a diff."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable
+from pathlib import PurePosixPath
+from typing import TYPE_CHECKING, Final
+
+from frameworks.jobs.cli import display
+from frameworks.jobs.cli.connection import Json
+from frameworks.jobs.cli.files import contents, local
+from frameworks.jobs.core.spec.files import (
+    DIGEST_FIELD,
+    FileEntry,
+    member_of,
+    parse_entries,
+    path_of,
+)
+from mesos_py.base.human_units import format_size
+from mesos_py.cli.upload_option import progress_display
+from mesos_py.errors import InvalidValue, MesosPyError, NotFound
+from mesos_py.uploads import archives, packing
+from mesos_py.uploads.archives import Archive
+from mesos_py.uploads.client import PackedUpload
+from mesos_py.v1.transfer_pb2 import PutUploadRequest
+
+if TYPE_CHECKING:
+    from mesos_py.operator import OperatorClient
+
+_UNPIN: Final = f"remove {DIGEST_FIELD} to send the local files"
+
+
+class Shipper:
+    """The archives that one change needs. They are temporary files, which `stack` closes."""
+
+    def __init__(
+        self, master: str | None, operator: OperatorClient, stack: contextlib.ExitStack
+    ) -> None:
+        self._master, self._operator, self._stack = master or None, operator, stack
+        self._archives: dict[str, Archive] = {}
+
+    def apply(self, post: Callable[..., Json], request: Json, file: str, *, dry_run: bool) -> Json:
+        """Apply a job with its files, which are relative to `file`. Raises MesosPyError."""
+        job = request["job"]
+        if not job.get("files"):
+            return post(**request, dry_run=dry_run)
+        # Only the master knows the job's user. This also finds a refusal before a long upload.
+        plan = post(**request | {"job": {DIGEST_FIELD: "0" * 64} | job}, dry_run=True)
+        user = plan["user"]
+        archive = (
+            self._pinned(job, file, plan) if DIGEST_FIELD in job else self._pack(job, file, user)
+        )
+        request = request | {"job": job | {DIGEST_FIELD: archive.digest}, "files_user": user}
+        if dry_run:
+            return post(**request, dry_run=True)
+        # An unchanged job is sent too, which repairs a master that has lost the upload.
+        upload = PackedUpload(archive, self._master, user=user, warn=display.say)
+        with progress_display(display.say) as progress:
+            upload.open(progress)
+        with upload:
+            return post(**request, dry_run=False)
+
+    def describe(self, *changes: Json) -> bool:
+        """Add `files` or `files_error` to each changed digest. Return whether all got `files`."""
+        diffs = (entry for change in changes for entry in change.get("diff") or ())
+        entries = [entry for entry in diffs if entry["field"] == DIGEST_FIELD]
+        for entry in entries:
+            self._compare(entry)
+        return all("files" in entry for entry in entries)
+
+    def _compare(self, entry: Json) -> None:
+        try:
+            old, new = (
+                contents.read(self._fetch(entry[f"{side}_user"], entry[side]).file)
+                if entry[side]
+                else {}
+                for side in ("old", "new")
+            )
+            entry["files"] = contents.compare(old, new)
+        except MesosPyError as error:
+            entry["files_error"] = error.message
+        # A history goes back in time, so only the older archive is needed again.
+        if (done := self._archives.pop(entry["new"], None)) is not None:
+            done.file.close()
+
+    def _pack(self, job: Json, file: str, user: str) -> Archive:
+        limit = self._operator.put_upload(PutUploadRequest(user=user)).max_bytes
+        entries = local.scan(job, file)
+        if (size := packing.size_of(entries)) > limit:
+            reason = f"is more than {format_size(limit)}, the master's --upload-max-size"
+            raise InvalidValue("files", format_size(size), reason)
+        archive = archives.pack(self._stack, entries, lambda _: None)
+        return self._archives.setdefault(archive.digest, archive)
+
+    def _fetch(self, user: str, digest: str) -> Archive:
+        if digest not in self._archives:
+            self._archives[digest] = archives.download(self._stack, self._operator, user, digest)
+        return self._archives[digest]
+
+    def _pinned(self, job: Json, file: str, plan: Json) -> Archive:
+        """Return the archive that an exported job names, from local files or from the master."""
+        digest = job[DIGEST_FIELD]
+        with contextlib.suppress(InvalidValue):
+            if (archive := self._pack(job, file, plan["user"])).digest == digest:
+                return archive
+        former = (each["old"] for each in plan["diff"] if each["field"] == "user" and each["old"])
+        for user in (plan["user"], *former):
+            with contextlib.suppress(NotFound):
+                archive = self._fetch(user, digest)
+                _require_same_entries(job, contents.read(archive.file))
+                display.say(f"warning: job {job['name']} uses its stored files; {_UNPIN}")
+                return archive
+        reason = f"matches neither the local files nor an upload of user {plan['user']!r}"
+        raise InvalidValue(DIGEST_FIELD, digest, f"{reason}; {_UNPIN}")
+
+
+def _require_same_entries(job: Json, stored: contents.Contents) -> None:
+    """Refuse an edit of `files` that the stored archive does not reflect."""
+    entries = parse_entries(job)
+    for entry in entries:
+        if entry.path != "." and str(member_of(entry.path)) not in stored:
+            raise InvalidValue(entry.field, entry.path, f"is not among the stored files; {_UNPIN}")
+    for name in stored:
+        if not any(_includes(entry, PurePosixPath(name)) for entry in entries):
+            raise InvalidValue("files", path_of(name), f"is stored, but no longer listed; {_UNPIN}")
+
+
+def _includes(entry: FileEntry, name: PurePosixPath) -> bool:
+    root = member_of(entry.path)
+    return name == root or (
+        name.is_relative_to(root) and not local.is_excluded(entry, name.relative_to(root))
+    )

@@ -1,0 +1,123 @@
+"""The `files` of a job.
+
+The definition holds only the list as it was typed, and `files_digest`, the SHA-256 of one upload
+with all the contents. `job apply` packs that upload and adds the digest.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from functools import partial
+from pathlib import PurePosixPath
+from typing import Any, Final, NamedTuple
+
+from frameworks.jobs.core.spec.paths import task_path
+from mesos_py.builders import containers, tasks
+from mesos_py.config import fields
+from mesos_py.errors import InvalidValue
+from mesos_py.model.images import normalize_path
+from mesos_py.model.task_input import DIGEST, UPLOAD_PREFIX
+from mesos_py.v1.types_pb2 import TaskInfo, Volume
+
+DIGEST_FIELD: Final = "files_digest"
+# A file with an absolute path is unpacked below this folder of the sandbox, and mounted from there.
+MOUNTED: Final = ".mesos-py-files"
+_SANDBOX_IN_IMAGE: Final = "/mnt/mesos/sandbox"
+_MAX_ENTRIES: Final = 100
+
+
+class FileEntry(NamedTuple):
+    """One entry of `files`. `path` is normalized, and is "." for the sandbox itself."""
+
+    field: str
+    source: str
+    path: str
+    exclude: tuple[str, ...]
+    needs_folder: bool
+
+
+class Files(NamedTuple):
+    """What `files` means for a task. Local paths are left out, so moving them restarts nothing."""
+
+    digest: str
+    mounts: tuple[str, ...]
+    starts_in_sandbox: bool
+
+    def add_to(self, info: TaskInfo) -> None:
+        """Make a task fetch and mount the files. They replace fetched files of the same name."""
+        info.command.uris.append(tasks.uri(UPLOAD_PREFIX + self.digest, cache=True))
+        for path in self.mounts:
+            source = str(member_of(path))
+            info.container.volumes.add(host_path=source, container_path=path, mode=Volume.RW)
+        if self.starts_in_sandbox:
+            parameters = info.container.docker.parameters
+            if all(each.key not in ("workdir", "w") for each in parameters):
+                parameters.add(key="workdir", value=_SANDBOX_IN_IMAGE)
+
+
+def member_of(path: str) -> PurePosixPath:
+    """Return the name in the archive for a path in the task."""
+    return PurePosixPath(MOUNTED + path if path.startswith("/") else path)
+
+
+def path_of(member: str) -> str:
+    """Return the path in the task for a name in the archive."""
+    return member.removeprefix(MOUNTED) if member.startswith(f"{MOUNTED}/") else member
+
+
+def parse_files(job: Mapping[str, Any]) -> Files | None:
+    """Read the files of a job with valid `mounts`. The digest is empty until they are packed."""
+    if not (entries := parse_entries(job)):
+        fields.refuse(job, (DIGEST_FIELD,), "applies only with files")
+        return None
+    digest = fields.text(DIGEST_FIELD, job.get(DIGEST_FIELD, ""))
+    if DIGEST_FIELD in job and not DIGEST.fullmatch(digest):
+        raise InvalidValue(DIGEST_FIELD, digest, "must be 64 lower-case hexadecimal digits")
+    taken = {_normalized(containers.volume(each).container_path) for each in job.get("mounts", ())}
+    for entry in entries:
+        if entry.path in taken:
+            raise InvalidValue(entry.field, entry.path, "is also a target in mounts")
+    paths = {entry.path for entry in entries}
+    mounts = {path for path in paths if path.startswith("/")}
+    # The image's own command may rely on the image's WORKDIR.
+    starts_in_sandbox = "image" in job and "command" in job and paths != mounts
+    return Files(digest, tuple(sorted(mounts)), starts_in_sandbox)
+
+
+def parse_entries(job: Mapping[str, Any]) -> tuple[FileEntry, ...]:
+    """Read the entries of `files` from a job's table."""
+    return fields.items("files", job.get("files", []), _MAX_ENTRIES, partial(_entry, job))
+
+
+def _entry(job: Mapping[str, Any], where: str, value: object) -> FileEntry:
+    if not isinstance(value, str | dict):
+        raise InvalidValue(where, value, "must be a path, or a table with source, path and exclude")
+    given = {"source": fields.name(where, value)} if isinstance(value, str) else value
+    given = fields.table(where, given, ("source", "path", "exclude"))
+    source = fields.name(f"{where}.source", given.get("source"))
+    typed = given["path"] if "path" in given else _default_path(where, source)
+    path = "." if typed in (".", "./") else _normalized(task_path(f"{where}.path", typed, job))
+    exclude = fields.items(f"{where}.exclude", given.get("exclude", []), _MAX_ENTRIES, _pattern)
+    return FileEntry(where, source, path, exclude, path == "." or typed.endswith("/"))
+
+
+def _default_path(where: str, source: str) -> str:
+    """Place a source as `run --upload` does: under its base name, or what follows a `/./`."""
+    _, marker, rest = f"{source}/".partition("/./")
+    name = PurePosixPath(rest.lstrip("/") if marker else PurePosixPath(source).name)
+    if ".." in name.parts:
+        raise InvalidValue(where, source, "has no name of its own; use a table with a path")
+    return str(name)
+
+
+def _normalized(path: str) -> str:
+    found = PurePosixPath(normalize_path(path) if path.startswith("/") else path)
+    in_sandbox = found.is_relative_to(_SANDBOX_IN_IMAGE)
+    return str(found.relative_to(_SANDBOX_IN_IMAGE) if in_sandbox else found)
+
+
+def _pattern(where: str, value: object) -> str:
+    pattern = PurePosixPath(fields.name(where, value))
+    if pattern.is_absolute() or ".." in pattern.parts or not pattern.parts:
+        raise InvalidValue(where, value, "must be a name, or a relative path without '..'")
+    return str(pattern)
