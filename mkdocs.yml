@@ -58,6 +58,7 @@ nav:
       - tasks/sandboxes.md
       - tasks/environment.md
       - tasks/uploads.md
+      - tasks/job-files.md
       - tasks/fetcher.md
       - tasks/secrets.md
       - tasks/images.md

@@ -15,6 +15,7 @@ from typing import Final, NamedTuple
 
 from frameworks.jobs.cli import toml_text
 from frameworks.jobs.cli.connection import Json
+from frameworks.jobs.cli.files import template_sources
 from frameworks.jobs.cli.files.sources import local_path, secret_sources
 from mesos_py.config import textfiles
 from mesos_py.errors import InvalidValue
@@ -80,7 +81,9 @@ def _job_files(directory: Path) -> tuple[list[str], list[str]]:
             )
             is_job[file] = bool(content.keys() & {"job", "type", "command", "image"})
             for _, job in _jobs_in(content):
-                paths = {os.path.realpath(local_path(file, each)) for each in _shipped_by(job)}
+                paths = {
+                    os.path.realpath(local_path(file, each)) for each in _shipped_by(job, file)
+                }
                 shipped |= paths - {os.path.realpath(file)}
     ships_all = any(map(directory.resolve().is_relative_to, shipped))
     jobs, warnings = [], []
@@ -94,12 +97,16 @@ def _job_files(directory: Path) -> tuple[list[str], list[str]]:
     return sorted(jobs, key=lambda file: not is_job.get(file, True)), warnings
 
 
-def _shipped_by(job: object) -> list[str]:
+def _shipped_by(job: Json, file: str) -> list[str]:
     from frameworks.jobs.core.spec import files, submissions
 
-    document = submissions.read(job).document
+    document = submissions.read(template_sources.with_texts(job, file)).document
     entries = files.parse_entries(document)
-    return [*(each.source for each in entries), *secret_sources(document).values()]
+    return [
+        *(each.source for each in entries),
+        *secret_sources(document).values(),
+        *template_sources.sources_of(job),
+    ]
 
 
 def _jobs_in(content: Json) -> list[tuple[str, Json]]:
@@ -124,7 +131,7 @@ def _request(given: Json, file: str, strays: list[str]) -> tuple[Json, list[str]
     from frameworks.jobs.core.spec import submissions
 
     try:
-        job, spec, conversions = submissions.read(given)
+        job, spec, conversions = submissions.read(template_sources.with_texts(given, file))
     except InvalidValue as error:
         # A field that is in the wrong table may be the cause.
         others = (each for each in strays if not each.startswith(f"{error.field}."))

@@ -44,7 +44,8 @@ def is_current(job: Job, version: Version) -> bool:
     def content(each: Version) -> object:
         # Ports compare equal even if what discovery shows of them differs.
         ports = [astuple(port) for port in each.spec.task.ports]
-        sources = [each.document.get(key) or None for key in ("secret_files", "registry_config")]
+        keys = "secret_files", "registry_config", "files"
+        sources = [each.document.get(key) or None for key in keys]
         return each.revision, each.spec, ports, sources, each.annotations
 
     return bool(job.versions) and content(job.current) == content(version)

@@ -47,6 +47,8 @@ def template_of(version: Version) -> TaskInfo:
         info.templates.templates.add(
             text=each.text, path=each.path, variable=each.variable, on_change=each.on_change
         )
+    if task.files:
+        task.files.add_to(info)
     if version.registry_config:
         secret = info.container.mesos.image.docker.config
         secret.type, secret.value.data = Secret.VALUE, version.registry_config.encode()

@@ -43,7 +43,7 @@ FIELDS: Final = (
     *("uris", "image", "docker", "network", "mounts", "volume", "secret_env", "secret_files"),
     *("kill_grace", "after", "require", "avoid", "compat_env", "containerizer", "registry_config"),
     *("priority", "kill_signal", "rlimits", *_COUNTED_FIELDS, *_SERVICE_FIELDS, *_BATCH_FIELDS),
-    *("files", "templates", "expand_variables", "setup", "sidecars"),
+    *("files", "files_digest", "templates", "expand_variables", "setup", "sidecars"),
 )
 _INAPPLICABLE: Final = {
     SERVICE: _BATCH_FIELDS,

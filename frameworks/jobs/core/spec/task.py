@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from frameworks.common import job_fields
+from frameworks.jobs.core.spec.files import Files, parse_files
 from frameworks.jobs.core.spec.gang import Gang, parse_gang
 from frameworks.jobs.core.spec.network import Health, Port, parse_health, parse_ports
 from frameworks.jobs.core.spec.paths import task_path
@@ -38,6 +39,7 @@ class TaskSpec:
     env: Mapping[str, str]
     uris: tuple[CommandInfo.URI, ...]
     container: ContainerInfo | None
+    files: Files | None
     bridged: bool
     volume: Volume | None
     secret_env: tuple[str, ...]
@@ -58,9 +60,10 @@ class TaskSpec:
 
     @property
     def uploads(self) -> list[str]:
-        """The digests of the uploads among the URIs."""
+        """The digests of the uploads among the URIs, and of the files."""
         values = (each.value for each in self.uris if each.value.startswith(UPLOAD_PREFIX))
-        return [value.removeprefix(UPLOAD_PREFIX) for value in values]
+        digests = [value.removeprefix(UPLOAD_PREFIX) for value in values]
+        return [*digests, self.files.digest] if self.files else digests
 
 
 def parse_task(job: Mapping[str, Any]) -> TaskSpec:
@@ -78,6 +81,7 @@ def parse_task(job: Mapping[str, Any]) -> TaskSpec:
         env=env,
         uris=fields.items("uris", job.get("uris", []), _MAX_ENTRIES, _uri),
         container=_container(job, network),
+        files=parse_files(job),
         bridged=network not in ("host", "none"),
         volume=parse_volume(job) if "volume" in job else None,
         secret_env=_secret_env(job.get("secret_env", []), env, ports),

@@ -217,8 +217,9 @@ class State:
 
     def pin_uploads(self, job: Job) -> None:
         """Keep the records that stop the master from deleting the job's uploads."""
-        done = job.deleting or ("delete_after" in job.current.document and not job.active_runs)
-        versions = () if done else job.versions.values()
+        done = "delete_after" in job.current.document and not job.active_runs
+        stored = () if job.deleting else job.versions.values()
+        versions = (each for each in stored if not done or each.document.get("files"))
         pins = frozenset(f"{store.UPLOAD}{each}/{v.user}" for v in versions for each in v.uploads)
         for key in sorted(pins ^ job.pins):
             self._pins[key] += 1 if key in pins else -1
