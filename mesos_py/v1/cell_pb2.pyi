@@ -392,19 +392,27 @@ class Claim(_message.Message):
 
     TASK_FIELD_NUMBER: _builtins.int
     AGENT_VERSION_FIELD_NUMBER: _builtins.int
+    OPERATIONS_FIELD_NUMBER: _builtins.int
     agent_version: _builtins.int
     """If set, the claim conflicts unless the agent is still at this version."""
     @_builtins.property
     def task(self) -> _types_pb2.TaskInfo: ...
+    @_builtins.property
+    def operations(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.Offer.Operation]:
+        """One CREATE or GROW_VOLUME for a volume of the task, after at most one RESERVE of its disk.
+        The operations take no ID, and are applied only if the task launches.
+        """
+
     def __init__(
         self,
         *,
         task: _types_pb2.TaskInfo | None = ...,
         agent_version: _builtins.int | None = ...,
+        operations: _abc.Iterable[_types_pb2.Offer.Operation] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_agent_version", b"_agent_version", "agent_version", b"agent_version", "task", b"task"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_agent_version", b"_agent_version", "agent_version", b"agent_version", "task", b"task"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_agent_version", b"_agent_version", "agent_version", b"agent_version", "operations", b"operations", "task", b"task"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__agent_version: _TypeAlias = _typing.Literal["agent_version"]  # noqa: Y015
     _WhichOneofArgType__agent_version: _TypeAlias = _typing.Literal["_agent_version", b"_agent_version"]  # noqa: Y015

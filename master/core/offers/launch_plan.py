@@ -57,6 +57,8 @@ class ValidTask:
     task: Task
     executor: Executor | None
     needed: Resources
+    # The operations of a claim. `needed` then has the disk from which they make a volume.
+    operations: tuple[pb.Offer.Operation, ...] = ()
 
     @property
     def starts_executor(self) -> bool:
@@ -132,7 +134,9 @@ class LaunchPlan:
                 raise InvalidValue("task_group", info.task_id.value, error.message) from error
         self.commands.append(command)
 
-    def add_operation(self, c: Cluster, operation: pb.Offer.Operation) -> None:
+    def add_operation(
+        self, c: Cluster, operation: pb.Offer.Operation, *, authorized: bool = False
+    ) -> None:
         """Add a reservation or volume operation, or raise MesosPyError if it is invalid."""
         self._resource_count += resource_operations.check_resource_count(operation)
         if self._resource_count > resource_operations.MAX_RESOURCES_PER_CALL:
@@ -152,7 +156,13 @@ class LaunchPlan:
             name = name_of(Operation.Type, operation.type)
             raise InvalidValue("operations.type", name, "is not allowed on offers for short tasks")
         conversion = resource_operations.validate_for_framework(
-            self.framework, self.agent, self.role, operation, self.total, self.remaining
+            self.framework,
+            self.agent,
+            self.role,
+            operation,
+            self.total,
+            self.remaining,
+            authorized=authorized,
         )
         c.ledger.require_convertible(self.agent.agent_id, conversion)
         left, after = conversion.apply(self.remaining), conversion.apply(self.total)

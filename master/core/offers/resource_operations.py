@@ -66,10 +66,13 @@ def validate_for_framework(
     operation: pb.Offer.Operation,
     available: Resources,
     left: Resources,
+    *,
+    authorized: bool = False,
 ) -> Conversion:
     """Validate a framework's operation and return its resource conversion.
 
-    `available` is the agent's total and `left` the unused part of the offers. Raises MesosPyError.
+    `available` is the agent's total and `left` the unused part of the offers. With `authorized`,
+    another permission covers the operation. Raises MesosPyError.
     """
     _require_kind(operation)
     require_capable(agent, operation)
@@ -77,7 +80,8 @@ def validate_for_framework(
     if operation.reserve.source:
         raise InvalidValue("reserve.source", "", "is for operators only")
     conversion = _conversion(operation, available)
-    permissions.authorize_operation(framework.caller, operation, conversion)
+    if not authorized:
+        permissions.authorize_operation(framework.caller, operation, conversion)
     own = framework.info.principal
     if operation.type == Operation.RESERVE:
         _check_role_and_principal(conversion, role, own)

@@ -102,6 +102,8 @@ class Earmark:
     revocations: list[ActiveRevocation] = field(default_factory=list)
     # Whether `wanted` includes the resources of a new executor.
     starts_executor: bool = False
+    # The volume operations that precede a task, by task ID.
+    operations: dict[str, tuple[pb.Offer.Operation, ...]] = field(default_factory=dict)
 
     @property
     def holder(self) -> Holder:

@@ -228,6 +228,7 @@ def _earmark(c: Cluster, pending: PendingCommit, claims: AgentClaims, now: Now) 
     tasks = {valid.task.task_id: (valid.info, valid.needed) for valid in claims.tasks}
     earmark = Earmark(pending, agent.agent_id, tasks, total(each.needed for each in claims.tasks))
     earmark.starts_executor = any(each.starts_executor for each in claims.tasks)
+    earmark.operations = {e.task.task_id: e.operations for e in claims.tasks if e.operations}
     if not claims.victims:
         return earmark
     name = f"{claims.plan.framework.info.name!r} ({claims.plan.framework.framework_id})"

@@ -11,7 +11,7 @@ import math
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
-from master.core.offers import offer_lifecycle, revocation
+from master.core.offers import offer_lifecycle, resource_operations, revocation
 from master.core.offers.launch_plan import LaunchPlan, launch
 from master.core.state.cluster import Cluster
 from master.core.state.ledger import Holder
@@ -19,7 +19,7 @@ from master.core.state.records import Framework, Offer, time_limit_s
 from master.core.state.revocations import AccountKey
 from master.core.state.transactions import Earmark, PendingCommit
 from master.core.tasks import master_updates
-from master.core.transactions import results
+from master.core.transactions import results, volumes
 from master.core.transactions.results import Why
 from mesos_py.allocation import ClaimGate, Tenant
 from mesos_py.base.clock import Now
@@ -39,10 +39,12 @@ _POLL_S: Final = 0.25
 def launch_claims(c: Cluster, plan: LaunchPlan, now: Now) -> Resources:
     """Allocate a plan's tasks from the free pool, launch them and return their resources."""
     agent = plan.agent
-    c.ledger.claim(agent.agent_id, plan.claims)
+    c.ledger.claim(agent.agent_id, plan.claims, (), None, plan.conversions)
     taken = total(resources for _, resources in plan.claims)
     _account(c, AccountKey(agent.agent_id, plan.framework.framework_id, plan.role), taken.scalars)
     launch(c, plan)
+    if plan.conversions:
+        resource_operations.publish_total(c, agent, now)
     if agent.unavailability is not None:
         c.inverse.agents.add(agent.agent_id)
     c.request_allocation(now)
@@ -255,8 +257,10 @@ def _launch(c: Cluster, pending: PendingCommit, earmarks: list[Earmark], now: No
         plan = LaunchPlan(framework, agent, pending.role, held, precedence=pending.precedence)
         try:
             # Executors and task IDs may have changed during the wait.
-            for info, _ in earmark.tasks.values():
-                plan.add_task(c, info, now)
+            for task_id, (info, _) in earmark.tasks.items():
+                valid = plan.validate(c, info, now)
+                valid.operations = earmark.operations.get(task_id, ())
+                volumes.include(c, plan, valid)
         except MesosPyError as error:
             short = isinstance(error, InsufficientResources)
             reason = Rejection.RESOURCES if short else Rejection.INVALID

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from master.core.offers.launch_plan import LaunchPlan, ValidTask
 from master.core.state.cluster import Cluster
 from master.core.state.records import Framework
-from master.core.transactions import earmarks, results
+from master.core.transactions import earmarks, results, volumes
 from master.core.transactions.results import Why
 from master.core.validation.task_checks import check_task
 from mesos_py.allocation import ClaimGate, Tenant
@@ -89,6 +89,9 @@ class Planner:
             valid = claims.plan.validate(c, info, self._now)
             if valid.needed.has_reserved:
                 self._require_own_reservations(valid.needed)
+            if claim.operations:
+                valid.operations = tuple(claim.operations)
+                valid.needed = volumes.needed_before(claims.plan, valid, valid.operations)
             why = claims.blocked or self._check_version(claim) or self._take(claims, valid)
         if why is not None:
             results.reject(self.result, task_id, agent_id, why)
@@ -136,6 +139,8 @@ class Planner:
         plan, needed, agent_id = claims.plan, valid.needed, valid.task.agent_id
         if self._allowance and (why := self._check_allowance(needed)):
             return why
+        if valid.operations and (refusal := volumes.refusal(self._c, plan, valid)):
+            return Why(Rejection.NOT_ALLOWED, refusal)
         earmarks.describe_tasks(self.gate, (valid.info,), valid.starts_executor)
         if plan.remaining.contains(needed):
             skip = self.gate.check(agent_id, needed, plan.remaining)
@@ -147,7 +152,7 @@ class Planner:
         if why is not None:
             return why
         self.gate.charge(agent_id, needed)
-        plan.include(valid)
+        volumes.include(self._c, plan, valid)
         claims.tasks.append(valid)
         for name in self._allowance:
             self._allowance[name] -= needed.plain.scalars.get(name, 0)

@@ -51,6 +51,8 @@ class Selection(NamedTuple):
             wanted = {action: on for action, on in wanted.items() if OBJECT_KEY[action] != "roles"}
         elif is_tenant and not (self.users or self.reserve):
             wanted = dict(grants.role_grants(self.roles))
+        if reservable:
+            wanted |= grants.volume_grants(name, reservable)
         if self.reserve:
             wanted |= {Action.VIEW_ROLES: self.roles, **grants.reservation_grants(name, reservable)}
         if self.metrics:
@@ -65,7 +67,7 @@ class Selection(NamedTuple):
         if self.metrics:
             found["--metrics"] = grants.METRICS
         if self.reserve:
-            reservable = held.get(Action.RESERVE_RESOURCES)
+            reservable = held.get(Action.CREATE_VOLUMES) or held.get(Action.RESERVE_RESOURCES)
             roles = self.roles or (reservable and reservable.objects) or ["*"]
             unwanted = dict(grants.reservation_grants(name, roles))
             if self.roles:
