@@ -8,6 +8,7 @@ from typing import Final
 
 from frameworks.jobs.core.control import attempts, evictions, gangs, runs, services, vacancies
 from frameworks.jobs.core.control.rollout import is_movable
+from frameworks.jobs.core.placement import volumes
 from frameworks.jobs.core.placement.demand import precedence
 from frameworks.jobs.core.spec.job import BATCH
 from frameworks.jobs.core.state.framework import Framework, Link
@@ -51,6 +52,9 @@ def on_status(s: State, framework: Framework, link: Link, status: TaskStatus) ->
     job = framework.tasks.get(task_id)
     if job is not None and (digest := status.container_status.image_digest):
         runs.on_image_digest(s, job, job.attempts[task_id], digest)
+    has_run = status.state in (states.TASK_RUNNING, states.TASK_FINISHED)
+    if job is not None and (has_run or status.HasField("exit_status")):
+        volumes.on_ran(s, job, job.attempts[task_id])
     if job is None:
         _on_unknown_task(s, framework, status)
     elif status.state not in states.TERMINAL:
@@ -209,6 +213,7 @@ def on_result(s: State, framework: Framework, link: Link, result: CommitResult) 
     for rejection in result.rejections:
         if (attempt := job.attempts.get(rejection.task_id)) is None:
             continue
+        volumes.on_rejected(s, job, attempt)
         if rejection.reason == Rejection.INVALID and blames_tasks:
             _on_end(s, job, attempt, TaskStatus(state=states.TASK_ERROR, message=rejection.message))
         else:

@@ -1,10 +1,11 @@
-"""Permissions and storage limits. Functions raise Forbidden, NotFound or TooLarge."""
+"""Permissions and storage limits. Functions raise MesosPyError."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 from typing import Final
 
+from frameworks.jobs.core.api import volumes
 from frameworks.jobs.core.control import rights
 from frameworks.jobs.core.spec.job import SERVICE, check_label_size
 from frameworks.jobs.core.state import store
@@ -66,13 +67,14 @@ def require_control(caller: Caller, job: Job) -> None:
 
 
 def require_launch(s: State, caller: Caller, version: Version) -> None:
-    """Require that both the caller and the owner may launch a version."""
+    """Require that both the caller and the owner may launch a version and use its volumes."""
     rights.require_launch(caller, version)
     try:
         rights.require_launch(s.owner_of(version), version)
     except Forbidden:
         caller.denied("job_apply", version.spec.name, "its owner may not launch it")
         raise
+    volumes.check(s, version)
 
 
 def _charged_bytes(s: State, job: Job, version: Version) -> int:

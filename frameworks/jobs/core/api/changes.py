@@ -7,7 +7,7 @@ from dataclasses import astuple, dataclass, field, replace
 from typing import Any
 
 from frameworks.common import job_fields
-from frameworks.jobs.core.api import access, definitions, effects
+from frameworks.jobs.core.api import access, definitions, effects, volumes
 from frameworks.jobs.core.control import (
     attempts,
     jobs,
@@ -148,14 +148,15 @@ def consequences(s: State, job: Job, new: Version, *, may_run: bool = True) -> l
 
     Only with `may_run` does the version start or stop runs.
     """
+    warnings = volumes.consequences(s, job, new)
     if not job.versions:
-        return []
+        return warnings
     ending = [
         run
         for run in job.active_runs
         if may_run and supersedes_runs(job.versions[run.version], new)
     ]
-    warnings = [
+    warnings += [
         f"this version stops run {run.number} and starts again at index 0" for run in ending
     ]
     shrinks = job.type == SERVICE and new.spec.instances < job.spec.instances
@@ -311,4 +312,5 @@ def delete(s: State, caller: Caller, job: Job, body: Mapping[str, Any]) -> Outco
     job.deleting = True
     jobs.stop(s, job, _by("deleted", caller))
     children = (each for each in access.visible_jobs(s, caller) if job.name in each.spec.after)
-    return Outcome(warnings=[f"job {each.name!r} names this job in after" for each in children])
+    warnings = [f"job {each.name!r} names this job in after" for each in children]
+    return Outcome(warnings=warnings + volumes.kept(s, job))

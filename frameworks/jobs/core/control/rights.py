@@ -10,6 +10,7 @@ from frameworks.jobs.core.state.state import State
 from mesos_py.errors import Forbidden
 from mesos_py.security.authorization.actions import Action
 from mesos_py.security.authorization.launches import authorize_task
+from mesos_py.security.authorization.volumes import authorize_declared_volume
 from mesos_py.security.caller import Caller
 
 _RECHECK_S: Final = 5.0
@@ -17,6 +18,8 @@ _RECHECK_S: Final = 5.0
 
 def require_launch(caller: Caller, version: Version) -> None:
     """Raise Forbidden unless the caller may launch a version."""
+    if (volume := version.spec.task.volume) is not None and volume.size_milli:
+        _require_volumes(caller, version.role)
     try:
         caller.require(Action.REGISTER_FRAMEWORKS, version.role)
     except Forbidden as error:
@@ -27,6 +30,15 @@ def require_launch(caller: Caller, version: Version) -> None:
         raise Forbidden(f"{error.message}; {hint}", **error.fields) from None
     caller.require(Action.WATCH_CELL_STATE, version.role)
     authorize_task(caller, template_of(version), version.user)
+
+
+def _require_volumes(caller: Caller, role: str) -> None:
+    try:
+        authorize_declared_volume(caller, role)
+    except Forbidden as error:
+        command = f"mesos-py security issue DIR user {caller.principal or 'NAME'} --role {role}"
+        hint = f"volume.size needs this right, which an administrator grants with `{command}`"
+        raise Forbidden(f"{error.message}; {hint}", **error.fields) from None
 
 
 def may_launch(s: State, job: Job, version: Version) -> bool:

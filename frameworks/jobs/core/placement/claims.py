@@ -20,8 +20,8 @@ from collections.abc import Iterator, Mapping
 from typing import Final, TypeAlias
 
 from frameworks.jobs.core.control import attempts, rights, runs, tasks
-from frameworks.jobs.core.placement import demand, gangs
-from frameworks.jobs.core.placement.placer import Placer
+from frameworks.jobs.core.placement import demand, gangs, volumes
+from frameworks.jobs.core.placement.placer import Claim, Placer
 from frameworks.jobs.core.spec.job import BATCH
 from frameworks.jobs.core.state.framework import Framework
 from frameworks.jobs.core.state.pace import MAX_CLAIMS, Pace
@@ -72,6 +72,8 @@ def place(s: State, job: Job) -> None:
             commit(s, job, want, framework, scopes)
         if want:
             _wake_after_maintenance(s, job, want, room)
+            if (volume := want.version.spec.task.volume) and volume.size_milli:
+                s.wake(job, s.now_s + volumes.RECHECK_S)
     job.wants = [want for want in job.wants if want]
     if job.wants and job.pace.refusals and may_retry:
         s.wake(job, max(s.now_s + AGAIN_S, job.pace.not_before_s))
@@ -169,8 +171,8 @@ def _commit(s: State, job: Job, want: Want, framework: Framework, scopes: list[_
         attempt = _new_attempt(s, want, slot.instance, task_id, agent, room)
         attempt.ports = claim.ports
         _take_index(s, job, want, attempt)
-        _store(s, job, attempt)
-        info = transaction.message.claims.add(task=template).task
+        _store(s, job, attempt, claim)
+        info = transaction.message.claims.add(task=template, operations=claim.operations).task
         tasks.fill_in(info, want.version, want.run, attempt, claim.resources)
         task_ids.append(task_id)
         claimed[agent.id] = claimed.get(agent.id, EMPTY) + claim.taken
@@ -220,8 +222,9 @@ def _commit_gang(
     ]
     transaction = link.commits.begin(room.view, job.name)
     transaction.message.gang = True
-    for info in _gang_tasks(tasks.template_for(job, want), version, run, members, plan):
-        transaction.message.claims.add(task=info)
+    infos = _gang_tasks(tasks.template_for(job, want), version, run, members, plan)
+    for info, (_, claim) in zip(infos, plan.members, strict=True):
+        transaction.message.claims.add(task=info, operations=claim.operations)
     if (size := transaction.message.ByteSize()) > MAX_GANG_BYTES:
         reason = f"the gang's tasks have {size} bytes, but at most {MAX_GANG_BYTES} are allowed"
         _fail(s, job, want, f"{reason}; shorten its command, variables or secrets")
@@ -230,7 +233,7 @@ def _commit_gang(
     for attempt, (agent, claim) in zip(members, plan.members, strict=True):
         room.take(agent, claim.taken)
         claimed[agent.id] = claimed.get(agent.id, EMPTY) + claim.taken
-        _store(s, job, attempt)
+        _store(s, job, attempt, claim)
     # Stored last, so that a restart discards an incomplete set of members.
     run.next_index, run.message, want.slots = run.instances, "", []
     s.save(job, run)
@@ -306,7 +309,9 @@ def _take_index(s: State, job: Job, want: Want, attempt: Attempt) -> None:
             s.journal.seal()
 
 
-def _store(s: State, job: Job, attempt: Attempt) -> None:
+def _store(s: State, job: Job, attempt: Attempt, claim: Claim) -> None:
+    if claim.provision is not None:
+        volumes.on_claim(s, job, attempt, claim.provision)
     job.attempts[attempt.task_id] = attempt
     s.frameworks[attempt.framework_id].tasks[attempt.task_id] = job
     s.save(job, attempt)

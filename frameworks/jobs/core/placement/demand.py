@@ -223,6 +223,8 @@ def _confined_needs(s: State, framework: Framework, job: Job, want: Want, room: 
         is_single = task.rules.max_per or task.fixed_ports
         if agents := {a.id for a in placer.agents_for(slot) if not placer.mismatch(a, slot)}:
             need = _need_of(job, want.version, 1 if is_single else count)
+            if task.volume:
+                need = replace(need, resources=placer.size_of(slot))
             needs.append(_restricted(need, agents, room))
     return needs
 

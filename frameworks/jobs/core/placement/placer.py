@@ -10,6 +10,7 @@ from collections.abc import Collection, Iterable, Mapping
 from itertools import chain, islice
 from typing import Final, NamedTuple
 
+from frameworks.jobs.core.placement import provisioning, volumes
 from frameworks.jobs.core.spec.job import BATCH
 from frameworks.jobs.core.state.records import Attempt, Job, Slot, Version, Want
 from frameworks.jobs.core.state.room import Room, down_s
@@ -22,6 +23,7 @@ from mesos_py.resources.usable import take_any, usable
 from mesos_py.resources.vector import EMPTY
 from mesos_py.scheduler.maintenance import maintenance_of
 from mesos_py.scheduler.placement import best_fit
+from mesos_py.v1.types_pb2 import Offer
 
 # How long a service prefers other agents after an instance failed there before it was stable.
 SUSPECT_S: Final = 600.0
@@ -34,6 +36,13 @@ class Claim(NamedTuple):
     taken: Resources
     resources: Resources
     ports: list[int]
+    # Only for a declared volume.
+    provision: provisioning.Provision | None = None
+
+    @property
+    def operations(self) -> tuple[Offer.Operation, ...]:
+        """The operations that the master must apply before the launch."""
+        return () if self.provision is None else self.provision.operations
 
 
 class Placer:
@@ -44,6 +53,7 @@ class Placer:
     ) -> None:
         self._s, self._job, self._room = s, job, room
         self._task, self._spread = version.spec.task, version.spec.spread
+        self._version, self._ended = version, ended
         self._limit_s = version.spec.hard_limit_s
         # The members of a gang that have no agent yet.
         self._missing = version.spec.instances
@@ -75,7 +85,7 @@ class Placer:
 
     def choose(self, slot: Slot) -> CellAgent | None:
         """Return the best agent that can take an instance now."""
-        if slot.agent_id or self._task.volume:
+        if slot.agent_id or (self._task.volume and self._site(slot) is not volumes.NEW):
             return next((a for a in self.agents_for(slot) if self._can_take(a, slot)), None)
         if self._heap is None:
             self._heap = [(self.rank(a), a.id) for a in self._candidates()]
@@ -95,6 +105,27 @@ class Placer:
         for each in passed:
             heapq.heappush(heap, each)
         return found
+
+    def _site(self, slot: Slot) -> volumes.Site | None:
+        """Return where an instance's volume is, or None unless the job declares a volume."""
+        if (volume := self._task.volume) is None or not volume.size_milli:
+            return None
+        volume_id = volume.id_for(slot.instance)
+        site = volumes.find(self._s, self._version, self._room, volume_id)
+        # The cell state does not show a volume that an unanswered claim is creating.
+        if site.agent and (location := volumes.location_of(self._s, self._version, volume_id)):
+            user = volumes.user_of(self._s, location)
+            if user is not None and user not in self._ended:
+                problem = f"volume {volume_id!r} is in use by job {location.job!r}"
+                return volumes.Site(problem=problem)
+        return site
+
+    def size_of(self, slot: Slot) -> Resources:
+        """Return the size of an instance, with the disk that its declared volume still lacks."""
+        if (site := self._site(slot)) is None:
+            return self._task.size
+        total = EMPTY if site.agent is None else self._room.total(site.agent)
+        return self._task.size + provisioning.missing_disk(self._version, slot.instance, total)
 
     def _candidates(self) -> list[CellAgent]:
         if self._allowed is None:
@@ -127,12 +158,13 @@ class Placer:
         wanted = (
             task.size + Resources.of(ports=[(p, p) for p in set(ports)]) if ports else task.size
         )
-        taken = take_any(free, wanted)
+        provision = provisioning.plan(self._version, slot.instance, free) if task.volume else None
+        taken = take_any(free if provision is None else free - provision.taken, wanted)
         assert taken is not None
         resources = taken
-        if task.volume is not None:
-            volume = volumes_in(free)[task.volume.id_for(slot.instance)]
-            taken += volume
+        if task.volume is not None and provision is not None:
+            volume = provision.volume
+            taken += provision.taken
             resources += volume_at(volume, task.volume.path) if task.volume.path else volume
         self._room.take(agent, taken)
         self._count(agent, 1, True)
@@ -140,13 +172,18 @@ class Placer:
         self._missing -= 1
         if self._allowed is not None:
             self._allowed[agent.id] -= 1
-        return Claim(taken, resources, ports)
+        is_declared = task.volume is not None and task.volume.size_milli
+        return Claim(taken, resources, ports, provision if is_declared else None)
 
     def agents_for(self, slot: Slot) -> Iterable[CellAgent]:
         """Return the agent that an instance is pinned to, if it is known, or else all agents."""
         agents = self._room.view.agents
         if slot.agent_id:
             return [agents[slot.agent_id]] if slot.agent_id in agents else []
+        if (site := self._site(slot)) is volumes.NEW:
+            return agents.values()
+        if site is not None:
+            return [] if site.agent is None else [site.agent]
         if self._task.volume is not None:
             found = self._room.volumes.get(self._task.volume.id_for(slot.instance), [])
             return found if len(found) == 1 else []
@@ -175,26 +212,31 @@ class Placer:
 
     def explain(self, slot: Slot) -> str:
         """Return what keeps an instance from every agent, or an empty string if one would do."""
+        if (site := self._site(slot)) is not None and site.problem:
+            return site.problem
         hosts: dict[str, list[str]] = {}
         for agent in self.agents_for(slot):
             refusal = self._job.pace.refusal(agent, -math.inf)
             if not (reason := self._obstacle(agent, slot) or refusal):
                 return ""
             hosts.setdefault(reason, []).append(agent_name(agent.hostname))
-        if not hosts and (volume := self._task.volume) is not None:
+        if not hosts and site is None and (volume := self._task.volume) is not None:
             volume_id = volume.id_for(slot.instance)
             who = "more than one" if volume_id in self._room.volumes else "no reachable"
             return f"{who} agent has volume {volume_id!r} for role {self._room.role!r}"
         common = sorted(hosts.items(), key=lambda pair: -len(pair[1]))[:_MAX_REASONS]
         parts = (f"{f'{len(on)} agents' if len(on) > 1 else on[0]}: {why}" for why, on in common)
-        return "; ".join(parts) or "the cluster has no agents"
+        text = "; ".join(parts) or "the cluster has no agents"
+        if site is not None and site.agent is not None:
+            return f"{text} (the instance's volume is on that agent)"
+        return text
 
     def _obstacle(self, agent: CellAgent, slot: Slot) -> str:
         if reason := self.unsuitable(agent, slot):
             return reason
         if maintenance_of(agent.unavailability).excludes(self._s.now.wall_s, self._limit_s):
             return "the job's timeout reaches into scheduled maintenance"
-        size, free = self._task.size, usable(self._room.free(agent))
+        size, free = self.size_of(slot), usable(self._room.free(agent))
         if not free.contains(size):
             too_small = usable(self._room.total(agent)).shortfalls(size)
             name, wanted, _ = (too_small or free.shortfalls(size))[0]
@@ -203,6 +245,10 @@ class Placer:
                 kept = "what the free GPUs keep for tasks that ask for a GPU"
                 return f"less than {amount} free beyond {kept}"
             return f"less than {amount} {'in total' if too_small else 'free'}"
+        if size != self._task.size and not provisioning.source_disk(
+            self._version, slot.instance, self._room.free(agent)
+        ):
+            return "too little of the free disk has a reservation that suits the volume"
         if agent.id in self._kept:
             return f"kept for job {self._kept[agent.id].name!r}"
         return self._job.pace.refusal(agent, self._s.now_s, self._placed[agent.id])
@@ -227,7 +273,8 @@ class Placer:
             volume_id = task.volume.id_for(slot.instance)
             if volume_id not in volumes_in(room.free(agent)):
                 exists = volume_id in volumes_in(room.total(agent))
-                return f"volume {volume_id!r} {'is in use' if exists else 'does not exist'}"
+                if exists or not task.volume.size_milli:
+                    return f"volume {volume_id!r} {'is in use' if exists else 'does not exist'}"
         return ""
 
     def rank(self, agent: CellAgent) -> tuple[float, ...]:

@@ -12,6 +12,7 @@ from frameworks.jobs.core.state.framework import Framework
 from frameworks.jobs.core.state.records import Account, Job, Version
 from frameworks.jobs.core.state.rewind import Rewind
 from frameworks.jobs.core.state.room import Room
+from frameworks.jobs.core.state.volumes import Locations
 from mesos_py.base.clock import Now
 from mesos_py.base.timers import Timers
 from mesos_py.errors import shortened
@@ -45,6 +46,7 @@ class State:
         self.policy, self.new_id, self.now = policy, new_id, now
         self.jobs = {job.name: job for job in store.load_jobs(records)}
         self.journal = store.Journal(records)
+        self.volumes = Locations(records)
         self.rewind = Rewind(records)
         self.frameworks: dict[str, Framework] = {}
         self.timers: Timers[tuple[str, str]] = Timers()

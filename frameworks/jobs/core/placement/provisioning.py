@@ -1,0 +1,89 @@
+"""Plan the operations that give an instance its volume at the declared size."""
+
+from __future__ import annotations
+
+from typing import Final, NamedTuple
+
+from frameworks.jobs.core.state.records import Version
+from mesos_py.builders import volumes
+from mesos_py.builders.reservations import reserve, reserved_for
+from mesos_py.resources import Resources
+from mesos_py.resources import reservation_keys as keys
+from mesos_py.resources.vector import EMPTY
+from mesos_py.v1.types_pb2 import Offer
+
+# The reservation label with the volume's ID, by which `mesos-py unreserve` selects its disk.
+LABEL: Final = "volume"
+
+
+class Provision(NamedTuple):
+    """The free resources that a volume takes, the volume, and the operations that make it."""
+
+    taken: Resources
+    volume: Resources
+    operations: tuple[Offer.Operation, ...] = ()
+
+    @property
+    def is_new(self) -> bool:
+        """Whether the operations create the volume."""
+        return not self.taken.has_volumes
+
+
+def missing_disk(version: Version, index: int, available: Resources) -> Resources:
+    """Return the disk that an instance's volume lacks among the available resources."""
+    declared = version.spec.task.volume
+    if declared is None or not declared.size_milli:
+        return EMPTY
+    existing = volumes.volumes_in(available).get(declared.id_for(index), EMPTY)
+    milli = declared.size_milli - sum(existing.scalars.values())
+    return Resources({"disk": milli}) if milli > 0 else EMPTY
+
+
+def source_disk(version: Version, index: int, free: Resources) -> Resources | None:
+    """Return free disk that can become the missing part of a volume, if there is enough."""
+    assert version.spec.task.volume is not None
+    if not (missing := missing_disk(version, index, free)):
+        return EMPTY
+    volume_id, milli = version.spec.task.volume.id_for(index), missing.scalars["disk"]
+    existing = volumes.volumes_in(free).get(volume_id)
+    disks = (k for k in free.scalars if keys.plain_name(k) == "disk" and not keys.is_volume(k))
+    # Like any other resource, reserved disk is used first.
+    for key in sorted(disks, key=lambda key: (-len(keys.stack_of(key)), key)):
+        disk = Resources({key: milli})
+        if free.contains(disk) and (
+            existing is None
+            or _reserved(version, volume_id, disk).names()
+            == volumes.disk_of_volume(existing).names()
+        ):
+            return disk
+    return None
+
+
+def plan(version: Version, index: int, free: Resources) -> Provision:
+    """Provide an instance's volume from free resources in which `source_disk` finds room."""
+    declared, disk = version.spec.task.volume, source_disk(version, index, free)
+    assert declared is not None
+    assert disk is not None
+    volume_id, owner = declared.id_for(index), version.owner
+    existing = volumes.volumes_in(free).get(volume_id, EMPTY)
+    if not disk:
+        return Provision(existing, existing)
+    operations = []
+    if (reserved := _reserved(version, volume_id, disk)) != disk:
+        operations.append(reserve(disk, version.role, principal=owner, labels={LABEL: volume_id}))
+    if existing:
+        volume = volumes.resized_volume(existing, declared.size_mb)
+        operations.append(volumes.grow_volume(existing, reserved))
+    else:
+        volume = volumes.volume_on(reserved, volume_id, declared.path, principal=owner)
+        operations.append(
+            volumes.create_volume(reserved, volume_id, declared.path, principal=owner)
+        )
+    return Provision(existing + disk, volume, tuple(operations))
+
+
+def _reserved(version: Version, volume_id: str, disk: Resources) -> Resources:
+    """Return disk as it is once it is reserved for the version's role."""
+    if keys.role_of(disk.names()[0]) == version.role:
+        return disk
+    return reserved_for(disk, version.role, principal=version.owner, labels={LABEL: volume_id})

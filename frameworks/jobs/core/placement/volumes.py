@@ -1,0 +1,167 @@
+"""Find the agent of a declared volume, and keep the record of that agent.
+
+The cell state omits unreachable agents, so it cannot prove that a volume does not exist. The
+scheduler therefore stores the chosen agent before it sends the claim that creates a volume. From
+then on it uses no other agent, unless the master rejects that very claim or the record is dropped.
+"""
+
+from __future__ import annotations
+
+import shlex
+from typing import Final, NamedTuple
+
+from frameworks.jobs.core.placement.provisioning import LABEL, Provision
+from frameworks.jobs.core.spec.job import SYSTEM
+from frameworks.jobs.core.spec.volume import MAX_VOLUMES
+from frameworks.jobs.core.state.records import Attempt, Job, Version
+from frameworks.jobs.core.state.room import Room
+from frameworks.jobs.core.state.state import State
+from frameworks.jobs.core.state.volumes import Location
+from mesos_py.base.local_hosts import agent_name
+from mesos_py.cell.view import CellAgent
+from mesos_py.resources.reservation_keys import role_of, stack_of
+
+# A record can change without any change of the cell state, so waiting jobs look again this often.
+RECHECK_S: Final = 5.0
+
+
+class Site(NamedTuple):
+    """The agent of a volume, or why no agent will do. With neither, the volume is new."""
+
+    agent: CellAgent | None = None
+    problem: str = ""
+
+
+NEW: Final = Site()
+
+
+def location_of(s: State, version: Version, volume_id: str) -> Location | None:
+    """Return the record of the volume that a version means by an ID."""
+    usable = (each for each in s.volumes.with_id(volume_id) if each.serves(version.role))
+    own = (each for each in usable if each.owner in (version.owner, None))
+    return max(own, key=lambda each: (len(each.role), each.owner is not None), default=None)
+
+
+def conflict(s: State, version: Version, volume_id: str) -> str:
+    """Return why a version must neither use nor create a volume, or an empty string."""
+    if location_of(s, version, volume_id) is not None:
+        return ""
+    for each in s.volumes.with_id(volume_id):
+        if each.serves(version.role):
+            return f"another owner has volume {volume_id!r} in role {each.role!r}; use another ID"
+        if each.owner == version.owner or (each.owner is None and each.job == version.spec.name):
+            return (
+                f"volume {volume_id!r} belongs to role {each.role!r} and cannot move to role "
+                f'{version.role!r}; set role = "{each.role}", use another ID, or {_way_out(each)}'
+            )
+    return ""
+
+
+def find(s: State, version: Version, room: Room, volume_id: str) -> Site:
+    """Decide where an instance can use or create its declared volume."""
+    holders = room.volumes.get(volume_id, [])
+    if (location := location_of(s, version, volume_id)) is not None:
+        return _recorded_site(s, location, room, holders)
+    if problem := conflict(s, version, volume_id):
+        return Site(problem=problem)
+    if s.volumes.counts[version.owner] >= MAX_VOLUMES:
+        return Site(problem=f"an owner may have {MAX_VOLUMES} volumes; see `mesos-py job volumes`")
+    if len(holders) > 1:
+        return Site(problem=f"more than one agent has volume {volume_id!r} for role {room.role!r}")
+    return Site(holders[0]) if holders else NEW
+
+
+def _recorded_site(s: State, location: Location, room: Room, holders: list[CellAgent]) -> Site:
+    # A machine that has kept its volumes may return under a new agent ID.
+    same_host = (each for each in holders if each.hostname == location.host)
+    agent = room.view.agents.get(location.agent_id) or next(same_host, None)
+    name, host = f"volume {location.id!r}", agent_name(location.host)
+    if agent is None:
+        advice = f"if that agent will not return, {_way_out(location)}"
+        return Site(problem=f"{name} is on {host}, which is unreachable or gone; {advice}")
+    if agent.inactive or not location.used or any(each.id == agent.id for each in holders):
+        return Site(agent)
+    if job_of(s, location) is None and not holders:
+        # Both the job and its volume were deleted, so the owner wants a fresh start.
+        return NEW
+    return Site(problem=f"{name} no longer exists on {host}; {_way_out(location)}")
+
+
+def _way_out(location: Location) -> str:
+    words = shlex.join([location.id, "--role", location.role])
+    return f"run `mesos-py job forget-volume {words}` to start with an empty volume"
+
+
+def job_of(s: State, location: Location) -> Job | None:
+    """Return the job that used a volume last, unless it was deleted."""
+    job = s.jobs.get(location.job)
+    return job if job is not None and job.id == location.job_id else None
+
+
+def user_of(s: State, location: Location) -> Attempt | None:
+    """Return the attempt that holds a volume or is about to create it."""
+    job = job_of(s, location)
+    return None if job is None else job.attempts.get(location.task_id)
+
+
+def on_claim(s: State, job: Job, attempt: Attempt, provision: Provision) -> None:
+    """Record the agent of a declared volume, in the same write as the attempt that claims it."""
+    version, volume, is_new = job.version_of(attempt), provision.volume, provision.is_new
+    [key] = volume.names()
+    location = _location(job, attempt, role_of(key))
+    old = location_of(s, version, location.id)
+    location.size_mb, location.used = volume.scalar(key), not is_new
+    location.is_first_claim = is_new and (old is None or old.used)
+    if label := dict(stack_of(key)[-1].labels or ()).get(LABEL):
+        location.label = f"{LABEL}={label}"
+    if old is not None:
+        s.volumes.erase(s.journal, old)
+    s.volumes.save(s.journal, location)
+
+
+def on_rejected(s: State, job: Job, attempt: Attempt) -> None:
+    """Free the choice of agent if the master has rejected the only claim for a new volume."""
+    location = _recorded(s, job, attempt)
+    if location is not None and location.is_first_claim and location.task_id == attempt.task_id:
+        s.volumes.erase(s.journal, location)
+
+
+def on_ran(s: State, job: Job, attempt: Attempt) -> None:
+    """Record that an attempt's volume may hold data.
+
+    Volumes that were created by hand are recorded too, in case a job declares them later while
+    their agent is away.
+    """
+    version = job.version_of(attempt)
+    if version.spec.task.volume is None or job.type == SYSTEM:
+        return
+    location = _recorded(s, job, attempt)
+    if location is not None and not location.size_mb and location.agent_id != attempt.agent_id:
+        s.volumes.erase(s.journal, location)
+        location = None
+    if location is None and s.volumes.counts[version.owner] < MAX_VOLUMES:
+        location = _location(job, attempt, version.role)
+    if location is not None and not location.used:
+        location.used, location.is_first_claim = True, False
+        s.volumes.save(s.journal, location)
+
+
+def _recorded(s: State, job: Job, attempt: Attempt) -> Location | None:
+    version = job.version_of(attempt)
+    volume = version.spec.task.volume
+    return None if volume is None else location_of(s, version, volume.id_for(attempt.index))
+
+
+def _location(job: Job, attempt: Attempt, role: str) -> Location:
+    version = job.version_of(attempt)
+    assert version.spec.task.volume is not None
+    return Location(
+        owner=version.owner,
+        role=role,
+        id=version.spec.task.volume.id_for(attempt.index),
+        agent_id=attempt.agent_id,
+        host=attempt.host,
+        job=job.name,
+        job_id=job.id,
+        task_id=attempt.task_id,
+    )

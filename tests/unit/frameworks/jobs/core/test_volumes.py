@@ -1,0 +1,251 @@
+"""Test the volumes that jobs declare."""
+
+import pytest
+
+from mesos_py.builders.volumes import destroy_volume, volumes_in
+from mesos_py.errors import Conflict, Forbidden, InvalidValue, NotFound
+from mesos_py.security.authorization import grants
+from tests.kit.job_world.world import World, batch, service, system
+
+
+def volume(size="100MB", **fields):
+    return {"id": "db-{index}", "path": "data", "size": size, **fields}
+
+
+def db(size="100MB", name="db", **fields):
+    return service(name, volume=volume(size), **fields)
+
+
+def copies(world):
+    """Return the host, ID and size of each volume on the agents that the master knows."""
+    agents = world.core.cluster.agents
+    return sorted(
+        (host.name, volume_id, each.plain.scalar("disk"))
+        for host in world.hosts.values()
+        if host.id in agents
+        for volume_id, each in volumes_in(agents[host.id].total).items()
+    )
+
+
+def deployed(**fields):
+    world = World()
+    assert world.deploy(db(**fields)) == "complete"
+    return world, world.alive()[0].host
+
+
+def destroy(world, host):
+    found = volumes_in(world.core.cluster.agents[host.id].total)["db-0"]
+    world.core.operate(host.id, destroy_volume(found), world.now())
+    world._deliver()
+    world.run_for(2)
+
+
+def delete(world):
+    reply = world.delete("db")
+    world.until(lambda: not world.names())
+    return reply
+
+
+def forget(world):
+    return world.request("POST", "/volumes:forget", {"id": "db-0"})
+
+
+def tenant(name, *roles):
+    return {**grants.user_grants(name, roles, [name]), **grants.volume_grants(name, roles)}
+
+
+def test_service_creates_one_volume_per_instance_in_the_default_role():
+    world, _ = deployed(instances=3, disk=50)
+    assert copies(world) == sorted((p.host.name, f"db-{p.index}", 100) for p in world.alive())
+    assert world.placement() == ["h0", "h1", "h2"]
+    assert world.status("db")["role"] == "volumes"
+    assert not world.apply(world.definition("db"))["changed"]
+    assert world.shell.records["jobs/format"] == b"5"
+
+
+@pytest.mark.parametrize("gang", [False, True])
+def test_scheduled_job_reuses_its_volumes(gang):
+    world = World()
+    world.apply(batch(volume=volume(), instances=2, gang=gang, schedule={"every": "60s"}))
+    world.run_for(200)
+    assert [run["state"] for run in world.runs()] == ["succeeded"] * 3
+    assert [each[1] for each in copies(world)] == ["db-0", "db-1"]
+
+
+def test_volume_uses_statically_reserved_disk():
+    world = World(0)
+    world.add_host(extra="disk(shop):5000")
+    assert world.deploy(db("2GB", role="shop")) == "complete"
+    assert "unreserve" not in delete(world)["warnings"][0]
+
+
+def test_deleted_job_waits_for_its_volume_when_applied_while_the_agent_is_down():
+    world, host = deployed()
+    [warning] = delete(world)["warnings"]
+    assert f"`mesos-py volume destroy {host.name} db-0 --role volumes`" in warning
+    host.partition()
+    world.fail_over()
+    world.apply(db())
+    world.run_for(200)
+    assert f"volume 'db-0' is on {host.name}, which is unreachable" in world.wait_reason("db")
+    host.heal()
+    world.until(world.alive)
+    assert copies(world) == [(host.name, "db-0", 100)]
+
+
+def test_volume_made_by_hand_is_not_created_again_while_its_agent_is_down():
+    world = World()
+    world.create_volume(host := world.hosts["h1"], "shop", "db-0")
+    world.deploy(service("db", role="shop", volume="db-0"))
+    delete(world)
+    host.partition()
+    world.run_for(60)
+    world.apply(db(role="shop"))
+    world.run_for(60)
+    host.heal()
+    world.until(world.alive)
+    assert copies(world) == [("h1", "db-0", 100)]
+
+
+@pytest.mark.parametrize("effect", range(16))
+def test_crash_and_partition_at_any_effect_leave_one_copy(effect):
+    world = World()
+    world.shell.crash_at = world.shell.effects + effect
+    world.apply(db())
+    world.run_for(0.5)
+    away = [world.hosts[each[0]] for each in copies(world)]
+    for host in away:
+        host.partition()
+    world.fail_over()
+    world.run_for(100)
+    for host in away:
+        host.heal()
+    world.until(lambda: world.status("db")["ready"])
+    assert len(copies(world)) == 1
+
+
+def test_jobs_that_declare_the_same_id_take_turns():
+    world = World()
+    for name in ("a", "b"):
+        world.apply(batch(name, volume=volume(), user=name))
+    world.run_for(2)
+    assert "is in use by job" in world.wait_reason("a") + world.wait_reason("b")
+    assert [world.finish_run(name)["state"] for name in "ab"] == ["succeeded"] * 2
+    assert len(copies(world)) == 1
+
+
+def test_role_change_is_refused_unless_the_new_role_can_use_the_volume():
+    world, host = deployed(role="shop")
+    assert world.deploy(db(role="shop/eu")) == "complete"
+    delete(world)
+    with pytest.raises(InvalidValue, match='set role = "shop"'):
+        world.apply(db(role="other"))
+    assert copies(world) == [(host.name, "db-0", 100)]
+
+
+def test_volume_of_a_gone_agent_is_replaced_only_once_forgotten():
+    world, host = deployed()
+    with pytest.raises(Conflict, match="in use by job 'db'"):
+        forget(world)
+    world.mark_gone(host)
+    world.run_for(100)
+    assert "`mesos-py job forget-volume db-0 --role volumes`" in world.wait_reason("db")
+    assert not world.alive()
+    forget(world)
+    world.until(world.alive)
+
+
+def test_destroyed_volume_is_created_again_only_for_a_new_job():
+    world, host = deployed()
+    world.post("db", "stop")
+    world.run_for(20)
+    destroy(world, host)
+    world.post("db", "start")
+    world.run_for(30)
+    assert f"no longer exists on {host.name}" in world.wait_reason("db")
+    delete(world)
+    assert world.deploy(db()) == "complete"
+
+
+def test_larger_size_grows_the_volume_and_smaller_size_warns():
+    world, host = deployed()
+    assert world.apply(db("1000MB"), dry_run=True)["unplaced"] == 0
+    assert world.deploy(db("1000MB")) == "complete"
+    assert "keeps its 1000 MB" in world.apply(db())["warnings"][0]
+    assert world.finish_update("db") == "complete"
+    assert copies(world) == [(host.name, "db-0", 1000)]
+
+
+def test_size_that_does_not_fit_rolls_the_update_back():
+    world, host = deployed()
+    assert "MB of disk" in world.apply(db("2GB"), dry_run=True)["unplaced_reason"]
+    assert world.deploy(db("2GB", update={"deadline": "30s"})) == "rolled_back"
+    assert copies(world) == [(host.name, "db-0", 100)]
+
+
+def test_dry_run_counts_the_disk_and_creates_nothing():
+    world = World()
+    reply = world.apply(db("600MB", instances=4), dry_run=True)
+    assert reply["unplaced"] == 1
+    assert "less than 600 MB of disk" in reply["unplaced_reason"]
+    assert copies(world) == world.request("GET", "/volumes")["volumes"] == []
+
+
+def test_role_limit_covers_volumes_even_while_they_are_unused():
+    world = World()
+    world.set_role("shop", limits={"disk": 150})
+    world.apply(batch(role="shop", volume=volume(), instances=2))
+    world.run_for(60)
+    assert len(copies(world)) == len(world.request("GET", "/volumes")["volumes"]) == 1
+    assert "limit" in world.wait_reason("work")
+    world.set_role("shop", limits={"disk": 200})
+    assert world.finish_run()["state"] == "succeeded"
+    world.post("work", "start")
+    assert world.finish_run()["state"] == "succeeded"
+
+
+def test_service_with_a_new_volume_preempts_batch_work_in_a_full_cluster():
+    world = World()
+    world.apply(batch(command="run_s=5000", role="shop", instances=20, disk=250))
+    world.run_for(10)
+    assert world.deploy(db("400MB", role="shop", instances=2)) == "complete"
+    assert len(copies(world)) == 2
+
+
+def test_tenants_cannot_use_see_or_forget_each_others_volumes():
+    world = World()
+    world.set_acls(ann=tenant("ann", "shared"), bob=tenant("bob", "shared", "bob"))
+    world.principal = "ann"
+    assert world.deploy(db(role="shared", user="ann")) == "complete"
+    delete(world)
+    world.principal = "bob"
+    with pytest.raises(InvalidValue, match="another owner has volume 'db-0'"):
+        world.apply(db(role="shared", user="bob"))
+    with pytest.raises(NotFound):
+        forget(world)
+    assert world.deploy(db(role="bob", user="bob")) == "complete"
+    assert [each["owner"] for each in world.request("GET", "/volumes")["volumes"]] == ["bob"]
+
+
+def test_owner_without_the_right_learns_how_to_get_it():
+    world = World()
+    world.set_acls(ann=grants.user_grants("ann", ["ann"], ["ann"]))
+    world.principal = "ann"
+    with pytest.raises(Forbidden, match="security issue DIR user ann --role ann"):
+        world.apply(db(role="ann", user="ann"))
+
+
+@pytest.mark.parametrize(
+    ("job", "field"),
+    [
+        *((db(size), "volume.size") for size in (0, -1, True, "big", [1], 1e30)),
+        (db(role="*"), "role"),
+        (db(instances=5000), "instances"),
+        (service(volume={"id": "db", "size": 10}), "volume.path"),
+        (system(volume=volume(id="db")), "volume.size"),
+    ],
+)
+def test_invalid_declaration_names_the_field(job, field):
+    with pytest.raises(InvalidValue) as error:
+        World(0).apply(job)
+    assert error.value.field == field
