@@ -77,6 +77,8 @@ def _run_ended(number: int | None, job: Json) -> Progress:
     run = next((each for each in job["runs"] if each["run"] == number), None)
     if run is None:
         return Progress(f"the result of run {number} is no longer stored", Exit.NEGATIVE)
+    if run["state"] == "running" and (failure := job.get("failed_dependency")):
+        return Progress(f"run {number} keeps waiting: {failure}", Exit.NEGATIVE)
     if run["state"] == "running":
         return Progress(f"run {number}: {display.run_progress(run)}, {job['running']} running")
     if run["state"] == "succeeded":
@@ -94,6 +96,8 @@ def _deployed(version: int, job: Json) -> Progress:
         return Progress(text, Exit.NEGATIVE)
     if update["state"] in _FAILED_UPDATES:
         return Progress(display.describe_update(job), Exit.NEGATIVE)
+    if failure := job.get("failed_dependency"):
+        return Progress(f"version {version} keeps waiting: {failure}", Exit.NEGATIVE)
     if update["state"] != "complete":
         return Progress(f"{ready}; {display.describe_update(job)}")
     # The job scheduler of release 0.3.0 does not report this key.

@@ -375,9 +375,7 @@ class JobScheduler:
         """
         s = self.state
         for job in (*self._jobs_of(framework), *framework.tasks.values()):
-            is_over = job.type == BATCH and not (
-                job.active_runs or job.spec.schedule or job.spec.after
-            )
+            is_over = job.type == BATCH and not (job.active_runs or job.current.has_trigger)
             if not (job.stopped or is_over):
                 jobs.stop(s, job, f"stopped because framework {framework.id} was torn down")
                 s.journal.seal()

@@ -75,6 +75,9 @@ def install(
         if count and access.exceeded_limit(s, job, version, len(encode(version))):
             # A change that is allowed in full storage displaces an old version.
             versions.prune(s, job, count)
+    elif job.current.parents != version.parents:
+        job.current.gates = version.gates
+        s.save(job, job.current)
     if resumes:
         resume_job(s, caller, job)
     outcome = Outcome(is_new or resumes or runs_now, warnings=warnings)
@@ -117,13 +120,13 @@ def supersedes_runs(old: Version, new: Version) -> bool:
     """Return whether applying `new` stops the active runs of a batch job."""
     spec = new.spec
     differs = (old.revision, old.spec.instances) != (new.revision, spec.instances)
-    return differs and not (spec.schedule or spec.after or spec.paused)
+    return differs and not (new.has_trigger or spec.paused)
 
 
 def starts_run(job: Job, new: Version) -> bool:
     """Return whether applying a version starts a run."""
     spec = new.spec
-    if job.type != BATCH or spec.schedule or spec.after or spec.paused:
+    if job.type != BATCH or new.has_trigger or spec.paused:
         return False
     if job.active_runs:
         return all(supersedes_runs(job.versions[run.version], new) for run in job.active_runs)
@@ -164,7 +167,7 @@ def consequences(s: State, job: Job, new: Version, *, may_run: bool = True) -> l
         warnings.append(warning)
     if is_current(job, new):
         return warnings
-    is_idle = job.type == BATCH and not (job.active_runs or new.spec.schedule or new.spec.after)
+    is_idle = job.type == BATCH and not (job.active_runs or new.has_trigger)
     if is_idle and not (new.spec.paused or (may_run and starts_run(job, new))):
         warnings.append("this version starts no run; `job start` starts one")
     return warnings + effects.delays(s, job, new, ending)
@@ -189,7 +192,7 @@ def _install_batch(
             s.save(job, run)
         elif may_run and supersedes_runs(job.versions[run.version], new):
             runs.end(s, job, run, "stopped", f"replaced by version {new.number}")
-    if not may_run or spec.schedule or spec.after or spec.paused:
+    if not may_run or new.has_trigger or spec.paused:
         return
     if runs_now:
         runs.start(s, job, "apply")

@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from frameworks.jobs.core.api import access, changes
 from frameworks.jobs.core.api.changes import Outcome
-from frameworks.jobs.core.control import dependents, nights, parents, runs
+from frameworks.jobs.core.control import dependencies, dependents, nights, parents, runs
 from frameworks.jobs.core.control.nights import time_text
 from frameworks.jobs.core.placement import repeats
 from frameworks.jobs.core.spec.job import BATCH
@@ -130,7 +130,9 @@ def _add_run(s: State, job: Job, time_s: float | None, warnings: list[str]) -> R
             # This run takes the place of the one that the parents' results would start.
             parents.mark_used(s, job)
     run = runs.start(s, job, "start", time_s)
-    run.needs_parents = bool(job.spec.after) and all(each.is_busy for each in problems)
+    run.needs_parents = bool(job.current.parents) and all(each.is_busy for each in problems)
+    if reason := dependencies.hold(s, job, run):
+        warnings.append(f"{reason}; the new run waits for it")
     return run
 
 

@@ -7,7 +7,7 @@ from itertools import pairwise
 from typing import Any, TypeAlias
 
 from frameworks.jobs.core.api import definitions, waits
-from frameworks.jobs.core.control import attempts, triggers
+from frameworks.jobs.core.control import attempts, dependencies, triggers
 from frameworks.jobs.core.placement import adoption, repeats
 from frameworks.jobs.core.spec.job import BATCH
 from frameworks.jobs.core.state.records import Attempt, Job, Run, Update, Version
@@ -71,6 +71,7 @@ def status(s: State, job: Job, limit: int) -> Json:
         "runs": [_run(each) for each in reversed(job.runs.values())],
         "waits": waits.describe(s, job),
         "blocked": waits.is_blocked(s, job),
+        "failed_dependency": dependencies.failure(s, job) or None,
         "task_prefix": job.task_prefix,
         "framework_ids": sorted(frameworks),
     }

@@ -1,4 +1,9 @@
-"""The conditions that `after` sets for a service. `parents` has those for a batch job."""
+"""The conditions of `after`, except those between two batch jobs, which `parents` has.
+
+A *gate* is a job of the other kind in `after`. A batch job gates a service's update until its
+current definition has succeeded. A service gates the tasks of a batch job until it is ready, but
+never starts a run.
+"""
 
 from __future__ import annotations
 
@@ -6,7 +11,7 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from frameworks.jobs.core.spec.job import BATCH
-from frameworks.jobs.core.state.records import Job, Version
+from frameworks.jobs.core.state.records import Job, Run, Version
 from frameworks.jobs.core.state.state import State
 from mesos_py.security.authorization.actions import Action
 
@@ -22,17 +27,79 @@ def find_parent(s: State, version: Version, name: str) -> Job | None:
     return parent
 
 
+def gates_of(s: State, version: Version) -> tuple[str, ...]:
+    """Return a version's gates. A missing job keeps the kind that it was last known to have."""
+    spec, job = version.spec, s.jobs.get(version.spec.name)
+    if spec.schedule:
+        return spec.after
+
+    def is_gate(name: str) -> bool:
+        if (parent := find_parent(s, version, name)) is None:
+            return job is not None and name in job.current.gates
+        return (parent.type == BATCH) != (spec.type == BATCH)
+
+    return tuple(filter(is_gate, spec.after))
+
+
 def obstacle(s: State, job: Job) -> str:
     """Return what a service still waits for, and wake it when that job changes."""
-    if job.update is not None and job.update.deployment:
-        problems = ((each.name, "is being deployed") for each in _deploying_parents(s, job))
-    else:
-        problems = ((n, _problem(find_parent(s, job.current, n))) for n in job.spec.after)
+    return _first(s, job, _update_problems(s, job))
+
+
+def hold(s: State, job: Job, run: Run) -> str:
+    """Return the service for which a run's tasks wait, and wake the job when that one changes."""
+    return _first(s, job, _run_problems(s, job, run))
+
+
+def failure(s: State, job: Job) -> str:
+    """Describe a failed batch job that holds up this job's update or run, directly or not."""
+    queue, known = [job], {job}
+    for child in queue:
+        for name in _awaited(s, child, is_first=child is job):
+            if (parent := find_parent(s, job.current, name)) is None or parent in known:
+                continue
+            if parent.type == BATCH and (problem := _failed_run(parent)):
+                return f"after: job {name!r} {problem}"
+            known.add(parent)
+            queue.append(parent)
+    return ""
+
+
+def _awaited(s: State, job: Job, *, is_first: bool) -> list[str]:
+    """Return the names of the jobs that keep a job from proceeding."""
+    if job.update is not None:
+        is_waiting = job.update.state == "waiting"
+        return [name for name, problem in _update_problems(s, job) if problem and is_waiting]
+    if not (job.active_runs or is_first or has_run_current(job)):
+        return job.current.parents
+    idle = (run for run in job.active_runs if not job.has_tasks(run))
+    return [name for run in idle for name, problem in _run_problems(s, job, run) if problem]
+
+
+def _first(s: State, job: Job, problems: Iterator[tuple[str, str]]) -> str:
     for name, problem in problems:
         if problem:
             watch(s, job, name)
             return f"after: job {name!r} {problem}"
     return ""
+
+
+def _update_problems(s: State, job: Job) -> Iterator[tuple[str, str]]:
+    is_deployment = job.update is not None and job.update.deployment
+    if is_deployment:
+        yield from ((each.name, "is being deployed") for each in _deploying_parents(s, job))
+    for name in job.spec.after:
+        if (parent := find_parent(s, job.current, name)) is not None and parent.type == BATCH:
+            yield name, _batch_problem(parent)
+        elif not is_deployment:
+            yield name, _service_problem(parent)
+
+
+def _run_problems(s: State, job: Job, run: Run) -> Iterator[tuple[str, str]]:
+    # A canary that awaits promotion must not cost a nightly backup, or halt an array halfway.
+    may_update = run.cause == "schedule" or run.has_begun
+    for name in job.current.gates:
+        yield name, _service_problem(find_parent(s, job.current, name), may_update=may_update)
 
 
 def watch(s: State, job: Job, name: str) -> None:
@@ -58,12 +125,51 @@ def _deploying_parents(s: State, job: Job) -> Iterator[Job]:
             yield parent
 
 
-def _problem(parent: Job | None) -> str:
+def _service_problem(parent: Job | None, *, may_update: bool = False) -> str:
     if parent is None:
         return "does not exist"
     if parent.type == BATCH:
-        return f"is a {parent.type} job"
+        return "is a batch job, but a job with a schedule can wait only for services"
     ready = {each.index for each in parent.attempts.values() if each.ready}
     if parent.stopped or len(ready) < max(1, parent.instances):
         return "is not ready"
-    return "is updating" if parent.update is not None and parent.update.active else ""
+    is_updating = parent.update is not None and parent.update.active
+    return "is updating" if is_updating and not may_update else ""
+
+
+def _batch_problem(parent: Job) -> str:
+    name, result = parent.name, _result(parent)
+    is_good = result is not None and result.state == "succeeded"
+    # A job whose scheduled runs overlap is never idle.
+    if active := [run for run in parent.active_runs if not (is_good and run.cause == "schedule")]:
+        return f"has not finished run {active[0].number}; see `mesos-py job status {name}`"
+    if result is None:
+        return f"has not run version {parent.current.number}; `mesos-py job start {name}` runs it"
+    return _failed_run(parent)
+
+
+def _failed_run(job: Job) -> str:
+    """Describe how a batch job's current definition failed, unless it is running again."""
+    if job.active_runs or (run := _result(job)) is None or run.state == "succeeded":
+        return ""
+    what = "failed" if run.state == "failed" else "was stopped"
+    advice = f"apply a corrected file, or use `mesos-py job start {job.name}`"
+    return f"{what} in run {run.number} ({run.message}); {advice}"
+
+
+def has_run_current(job: Job) -> bool:
+    """Return whether the latest ended run of a batch job had its current task and count."""
+    return _result(job) is not None
+
+
+def _result(job: Job) -> Run | None:
+    """Return the latest ended run, if it had the job's current task and count."""
+    ended = (run for run in reversed(job.runs.values()) if run.end_s is not None and not run.times)
+    if (run := next(ended, None)) is None or run.instances != job.spec.instances:
+        return None
+    revision = job.current.revision
+    if (version := job.versions.get(run.version)) is not None:
+        return run if version.revision == revision else None
+    # The version was pruned. A revision has the number of its first version.
+    later = (each for each in job.versions.values() if each.number > run.version)
+    return run if revision <= run.version and all(e.revision == revision for e in later) else None

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections import defaultdict
 from typing import Final
 
-from frameworks.jobs.core.control import parents
+from frameworks.jobs.core.control import dependencies, parents
 from frameworks.jobs.core.spec.job import BATCH
 from frameworks.jobs.core.state.records import Job, Run
 from frameworks.jobs.core.state.state import State
@@ -62,4 +62,7 @@ def _can_proceed(s: State, job: Job, run: Run) -> bool:
         waited_for = (s.jobs.get(each.parent) for each in parents.problems(s, job))
         return run.has_begun and all(each and each.attempts for each in waited_for)
     patience_s = max(parents.period_s(s, job) / 2, _MIN_PATIENCE_S)
+    if dependencies.hold(s, job, run):
+        # A held run counts as making progress, but a service may stay down for good.
+        return min(s.now.wall_s - run.start_s, s.now_s - job.freed_s) < patience_s
     return s.now_s - max(run.progress_s, s.started_s) < patience_s

@@ -36,7 +36,7 @@ class Result(NamedTuple):
     @property
     def time_s(self) -> float:
         """The time that the result stands for."""
-        if self.run.scheduled_s is None and self.job.spec.after:
+        if self.run.scheduled_s is None and self.job.current.parents:
             # Release 0.3.0 gave a dependent run no time, so find the runs that led to it.
             runs = (run for each in self.sources for run in each.runs.values() if not run.times)
             before = (run for run in runs if run.start_s <= self.run.start_s)

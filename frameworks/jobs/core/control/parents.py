@@ -1,4 +1,4 @@
-"""The conditions that `after` sets for a batch job.
+"""The conditions that the batch jobs in `after` set for a batch job.
 
 A task may start only while its job's inputs are good: no parent is running, the latest run of each
 has succeeded, and those runs belong to the same night. A new run also needs new inputs: every
@@ -74,11 +74,11 @@ def hold(s: State, job: Job, run: Run) -> str:
 def problems(s: State, job: Job) -> list[Problem]:
     """Return why the job's inputs are not good, and wake the job when a parent changes."""
     found = []
-    for name in job.spec.after:
+    for name in job.current.parents:
         watch(s, job, name)
         if problem := _problem(s, job, name, find_parent(s, job.current, name)):
             found.append(problem)
-    if not found and len(job.spec.after) > 1 and (pair := nights.find_stale(results(s, job))):
+    if not found and len(job.current.parents) > 1 and (pair := nights.find_stale(results(s, job))):
         found.append(_staleness(*pair))
     return found
 
@@ -128,7 +128,7 @@ def _last_run(job: Job, parent: Job) -> Run | None:
 
 def _is_due(s: State, parent: Job) -> bool:
     """Return whether a job's next round may start a run. After a restart, it can come second."""
-    if parent.spec.after and parent in s.dirty and not (parent.stopped or parent.spec.paused):
+    if parent.current.parents and parent in s.dirty and not (parent.stopped or parent.spec.paused):
         return has_new_results(s, parent)
     return (next_s := schedules.next_time_s(parent)) is not None and next_s <= s.now.wall_s
 
@@ -153,7 +153,7 @@ def _staleness(old: Result, new: Result) -> Problem:
 
 
 def _parents(s: State, job: Job) -> Iterator[Job]:
-    found = (find_parent(s, job.current, name) for name in job.spec.after)
+    found = (find_parent(s, job.current, name) for name in job.current.parents)
     return (each for each in found if each is not None)
 
 
@@ -169,13 +169,13 @@ def results(s: State, job: Job) -> list[Result]:
 
 
 def sources(s: State, job: Job, start: Job) -> frozenset[Job]:
-    """Return the jobs without `after` that set the pace of `start`, as `job` may view them."""
+    """Return the jobs without parents that set the pace of `start`, as `job` may view them."""
     roots, queue, known = [], [start], {start}
     while queue:
-        current = queue.pop()
-        found = (find_parent(s, job.current, name) for name in current.spec.after)
+        child = queue.pop()
+        found = (find_parent(s, job.current, name) for name in child.current.parents)
         if not (above := {each for each in found if each is not None}):
-            roots.append(current)
+            roots.append(child)
         queue += above - known
         known |= above
     return nights.slowest(roots)

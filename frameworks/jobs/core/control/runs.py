@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from typing import Final
 
-from frameworks.jobs.core.control import attempts, dependents, gangs, parents
+from frameworks.jobs.core.control import attempts, dependencies, dependents, gangs, parents
 from frameworks.jobs.core.state.pace import MAX_CLAIMS
 from frameworks.jobs.core.state.records import Attempt, Job, Run, Slot, Wait, Want
 from frameworks.jobs.core.state.rewind import UNKNOWN_RESULT
@@ -111,7 +111,9 @@ def reconcile(s: State, job: Job) -> None:
             _plan(s, job, run, live[run.number])
         else:
             gangs.plan(s, job, run, live[run.number])
-        if job.spec.after and (reason := parents.hold(s, job, run)):
+        if job.spec.after and (
+            reason := parents.hold(s, job, run) or dependencies.hold(s, job, run)
+        ):
             _withhold(job, run, reason)
             if run.has_begun and not was_held:
                 _log_overlap(s, job, run)

@@ -25,8 +25,7 @@ def _is_outdated(job: Job, run: Run, version: Version) -> bool:
 def is_renewed_by(s: State, job: Job, run: Run, version: Version) -> bool:
     """Return whether a run of an older version starts again with this one, which loses no work."""
     # Applying a job without a trigger replaces its runs at once, and a paused job starts none.
-    spec = version.spec
-    if spec.paused or not (spec.schedule or spec.after):
+    if version.spec.paused or not version.has_trigger:
         return False
     if s.rewind.holds(job.id, run.number):
         return False  # The run may have finished since the registry was saved.

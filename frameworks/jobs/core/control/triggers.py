@@ -4,7 +4,15 @@ from __future__ import annotations
 
 from typing import Final
 
-from frameworks.jobs.core.control import attempts, nights, parents, runs, schedules, stuck
+from frameworks.jobs.core.control import (
+    attempts,
+    dependencies,
+    nights,
+    parents,
+    runs,
+    schedules,
+    stuck,
+)
 from frameworks.jobs.core.control.schedules import next_time_s
 from frameworks.jobs.core.spec.schedule import Schedule
 from frameworks.jobs.core.state.records import Job, Run, Wait
@@ -25,6 +33,8 @@ _ABSENT: Final = "the scheduler was not running, or the clock was set forward"
 def fire(s: State, job: Job) -> None:
     """Start a run if one is due."""
     spec = job.spec
+    if spec.after:
+        _review_gates(s, job)
     stuck.renew_outdated(s, job)
     if spec.schedule is not None:
         schedules.follow_clock(s, job, spec.schedule)
@@ -33,8 +43,20 @@ def fire(s: State, job: Job) -> None:
             job.awaited_s = next_s
         elif spec.schedule.overlap == "allow" or not _is_in_doubt(s, job):
             _on_schedule(s, job, spec.schedule)
-    elif spec.after and not spec.paused:
+    elif job.current.parents and not spec.paused:
         _on_parents(s, job)
+
+
+def _review_gates(s: State, job: Job) -> None:
+    """Follow the types of the jobs in `after`, which may have been applied after this job."""
+    version = job.current
+    if (gates := dependencies.gates_of(s, version)) == tuple(version.gates):
+        return
+    version.gates = gates
+    s.save(job, version)
+    is_owed = not (job.active_runs or dependencies.has_run_current(job))
+    if is_owed and not (version.has_trigger or version.spec.paused):
+        runs.start(s, job, "apply")
 
 
 def _on_parents(s: State, job: Job) -> None:

@@ -57,6 +57,9 @@ class Version:
     service_ports: list[int] = field(default_factory=list)
     # Fields of a Marathon app that `document` cannot reproduce. They affect only /v2.
     annotations: dict[str, Any] = field(default_factory=dict)
+    # The names in `after` that are batch jobs for a service, or services for a batch job. They are
+    # stored, so that deleting a service does not change what starts the runs of a batch job.
+    gates: Sequence[str] = field(default=(), metadata=FORMAT_5)
     # The ACLs against which the owner's rights were last checked, and what they denied.
     checked_by: Authorizer | None = field(default=None, init=False)
     denial: str = field(default="", init=False)
@@ -70,6 +73,16 @@ class Version:
     def account(self) -> Account:
         """The key of the framework that runs this version."""
         return Account(self.owner, self.role, self.user, "gpus" in self.spec.task.size.scalars)
+
+    @property
+    def parents(self) -> list[str]:
+        """The names in `after` whose results start the runs of a batch job."""
+        return [name for name in self.spec.after if name not in self.gates]
+
+    @property
+    def has_trigger(self) -> bool:
+        """Whether a schedule or parents start the runs of a batch job, and not `job apply`."""
+        return bool(self.spec.schedule or self.parents)
 
     def runs_like(self, other: Version) -> bool:
         """Return whether a task of one version can stand for a task of the other."""
