@@ -7,10 +7,11 @@ import errno
 import os
 import socket
 import threading
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import Final
+from typing import Final, TypeVar
 
+_T = TypeVar("_T")
 _CLONE_NEWNET: Final = 0x40000000
 _libc: Final = ctypes.CDLL(None, use_errno=True)
 
@@ -39,27 +40,33 @@ def open_socket(family: int, namespaces: Sequence[str]) -> socket.socket:
     The default is the agent's namespace. A socket stays in the namespace where it was created, so
     only a short-lived thread has to call setns. Raises `ProbeUnavailable`.
     """
+    try:
+        return in_network(namespaces, lambda: _socket(family))
+    except OSError as error:
+        where = " in the task's network" if namespaces else ""
+        raise ProbeUnavailable(f"cannot create a socket{where}: {error}") from None
+
+
+def in_network(namespaces: Sequence[str], function: Callable[[], _T]) -> _T:
+    """Call a function in the network namespace listed in `namespaces`. Raises OSError."""
     if not namespaces:
-        try:
-            return _socket(family)
-        except OSError as error:
-            raise ProbeUnavailable(f"cannot create a socket: {error}") from None
-    created: list[socket.socket | OSError] = []
+        return function()
+    results: list[_T | OSError] = []
 
     def work() -> None:
         try:
             for file in namespaces:
                 _enter_network(file)
-            created.append(_socket(family))
+            results.append(function())
         except OSError as error:
-            created.append(error)
+            results.append(error)
 
     thread = threading.Thread(target=work, name="dial")
     thread.start()
     thread.join()
-    (result,) = created
+    (result,) = results
     if isinstance(result, OSError):
-        raise ProbeUnavailable(f"cannot create a socket in the task's network: {result}")
+        raise result
     return result
 
 

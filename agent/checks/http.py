@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import socket
 from collections.abc import Sequence
+from dataclasses import replace
 from typing import Any, Final
 
 import aiohttp
@@ -20,27 +21,64 @@ _MAX_REDIRECTS: Final = 10
 _HEADERS: Final = {"User-Agent": f"mesos-py/{VERSION} (health check)"}
 
 
+class _LeavesHost(Exception):
+    """A redirect points at another host, whose answer would say nothing about the task."""
+
+
+class _Redirects:
+    """An observer of redirects, which keeps a probe with an `agent_host` on that host."""
+
+    def __init__(self, probe: HttpProbe) -> None:
+        self._agent_host = probe.agent_host.lower()
+        # The status of the latest redirect.
+        self.status = 0
+        self.trace = aiohttp.TraceConfig()
+        self.trace.on_request_redirect.append(self._on_redirect)
+
+    async def _on_redirect(self, _session: object, _context: object, event: Any) -> None:
+        self.status, headers = event.response.status, event.response.headers
+        if not self._agent_host:
+            return
+        target = event.url.join(URL(headers.get("Location") or headers.get("URI") or ""))
+        if target.host not in (event.url.host, self._agent_host, "127.0.0.1", "localhost"):
+            event.response.close()
+            raise _LeavesHost
+
+
 async def run_probe(probe: HttpProbe, namespaces: Sequence[str]) -> Outcome:
-    """Send a GET request and follow redirects, without verifying TLS or reading the body."""
+    """Send a GET request, without verifying TLS or reading the body."""
 
     def create_socket(address: Any) -> socket.socket:
         return open_socket(address[0], namespaces)
 
+    redirects = _Redirects(probe)
     connector = aiohttp.TCPConnector(ssl=False, force_close=True, socket_factory=create_socket)
     try:
         async with (
             aiohttp.ClientSession(
                 connector=connector,
                 headers=_HEADERS,
+                trace_configs=[redirects.trace],
                 cookie_jar=aiohttp.DummyCookieJar(),
                 # The core enforces the timeout.
                 timeout=aiohttp.ClientTimeout(total=None),
             ) as session,
-            session.get(URL(probe.url, encoded=True), max_redirects=_MAX_REDIRECTS) as answer,
+            session.get(
+                URL(probe.url, encoded=True),
+                allow_redirects=probe.follow_redirects,
+                max_redirects=_MAX_REDIRECTS,
+            ) as answer,
         ):
-            return _outcome(probe, answer.status)
+            outcome = _outcome(probe, answer.status)
+            if probe.agent_host and answer.history:
+                path = shortened(answer.url.raw_path, 100)
+                return replace(outcome, text=f"{outcome.text} after a redirect to {path}")
+            return outcome
+    except _LeavesHost:
+        return _outcome(probe, redirects.status)
     except aiohttp.ClientConnectorError as error:
-        return _failed(probe, error_text(error.os_error))
+        refused = isinstance(error.os_error, ConnectionRefusedError) and not redirects.status
+        return replace(_failed(probe, error_text(error.os_error)), refused=refused)
     except aiohttp.TooManyRedirects:
         return _failed(probe, f"more than {_MAX_REDIRECTS} redirects")
     except (aiohttp.ClientError, OSError, ValueError) as error:

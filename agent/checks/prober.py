@@ -4,14 +4,16 @@ from __future__ import annotations
 
 import asyncio
 import importlib
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Sequence
+from dataclasses import replace
 from typing import Any, Final, Protocol
 
 from agent.checks import tcp
+from agent.checks.addresses import Addresses
 from agent.checks.dial import ProbeUnavailable, network_of
 from agent.core.state.check_state import Outcome
 from agent.core.state.effects import StartProbe, StopProbe
-from mesos_py.model.check_specs import CommandProbe, TcpProbe
+from mesos_py.model.check_specs import CommandProbe, HttpProbe, TcpProbe
 from mesos_py.telemetry import logs
 from mesos_py.v1 import types_pb2 as pb
 
@@ -61,6 +63,7 @@ class Prober:
         self._containers = containers
         self._pid_of = pid_of
         self._events = events
+        self._addresses = Addresses()
         self._tasks: dict[tuple[str, str], asyncio.Task[None]] = {}
 
     def start(self, probe: StartProbe) -> None:
@@ -107,12 +110,28 @@ class Prober:
 
     async def _probe_network(self, probe: StartProbe) -> Outcome:
         namespaces = network_of(self._pid_of(probe.container_id))
-        if isinstance(probe.probe, TcpProbe):
-            return await tcp.run_probe(probe.probe, namespaces)
-        # Imported lazily: it is slow to load and few tasks need it.
-        http = await asyncio.to_thread(importlib.import_module, "agent.checks.http")
-        outcome: Outcome = await http.run_probe(probe.probe, namespaces)
-        return outcome
+        target = probe.probe
+        assert not isinstance(target, CommandProbe)
+        first = await _probe_address(target, namespaces)
+        if not (first.refused and target.agent_host):
+            return first
+        others = await self._addresses.find(target.agent_host, namespaces)
+        for address in others:
+            outcome = await _probe_address(replace(target, address=address), namespaces)
+            if not outcome.refused:
+                return outcome
+        return (
+            replace(first, text=f"{first.text}, also at {', '.join(others)}") if others else first
+        )
+
+
+async def _probe_address(probe: HttpProbe | TcpProbe, namespaces: Sequence[str]) -> Outcome:
+    if isinstance(probe, TcpProbe):
+        return await tcp.run_probe(probe, namespaces)
+    # Imported lazily: it is slow to load and few tasks need it.
+    http = await asyncio.to_thread(importlib.import_module, "agent.checks.http")
+    outcome: Outcome = await http.run_probe(probe, namespaces)
+    return outcome
 
 
 async def cancel_and_wait(tasks: Collection[asyncio.Task[Any]]) -> None:

@@ -14,12 +14,14 @@ from mesos_py.model.check_specs import TcpProbe
 
 async def run_probe(probe: TcpProbe, namespaces: Sequence[str]) -> Outcome:
     """Connect to the port and close the connection without sending data."""
-    family, host = (socket.AF_INET6, "::1") if probe.ipv6 else (socket.AF_INET, "127.0.0.1")
+    host = probe.address or ("::1" if probe.ipv6 else "127.0.0.1")
+    family = socket.AF_INET6 if ":" in host else socket.AF_INET
     try:
         with open_socket(family, namespaces) as sock:
             await asyncio.get_running_loop().sock_connect(sock, (host, probe.port))
     except OSError as error:
-        return Outcome(False, 0, f"port {probe.port}: {error_text(error)}")
+        refused = isinstance(error, ConnectionRefusedError)
+        return Outcome(False, 0, f"port {probe.port}: {error_text(error)}", refused)
     return Outcome(True, 1, f"port {probe.port} accepted a connection")
 
 

@@ -33,24 +33,39 @@ class CommandProbe:
     command: pb.CommandInfo
 
 
+@dataclass(frozen=True, kw_only=True)
+class NetworkProbe:
+    """The addresses of an HTTP or TCP probe, which only the agent sets.
+
+    Attributes:
+        address: The IP address to use instead of loopback.
+        agent_host: The host name whose addresses to try if nothing listens on loopback.
+    """
+
+    address: str = ""
+    agent_host: str = ""
+
+
 @dataclass(frozen=True)
-class HttpProbe:
-    """A probe that sends GET to the task's loopback address and passes on status 200-399."""
+class HttpProbe(NetworkProbe):
+    """A probe that sends GET to the task and passes on status 200-399."""
 
     port: int
     path: str = "/"
     scheme: str = "http"
     ipv6: bool = False
+    follow_redirects: bool = True
 
     @property
     def url(self) -> str:
-        host = "[::1]" if self.ipv6 else "127.0.0.1"
+        address = self.address or ("::1" if self.ipv6 else "127.0.0.1")
+        host = f"[{address}]" if ":" in address else address
         return f"{self.scheme}://{host}:{self.port}{self.path}"
 
 
 @dataclass(frozen=True)
-class TcpProbe:
-    """A probe that passes if it can connect to a port on the task's loopback address."""
+class TcpProbe(NetworkProbe):
+    """A probe that passes if it can connect to a port of the task."""
 
     port: int
     ipv6: bool = False
@@ -81,7 +96,7 @@ def health_plan(field: str, health: pb.HealthCheck) -> Plan:
         probe: Probe = CommandProbe(_command(f"{field}.command", health.command))
     elif kind == pb.HealthCheck.HTTP:
         _require(field, health, "http")
-        probe = _http(f"{field}.http", health.http)
+        probe = _http(f"{field}.http", health.http, follow_redirects=not health.accept_redirects)
     elif kind == pb.HealthCheck.TCP:
         _require(field, health, "tcp")
         ipv6 = _is_ipv6(f"{field}.tcp.protocol", health.tcp.protocol)
@@ -162,7 +177,7 @@ def _check_secret(field: str, name: str, secret: pb.Secret) -> None:
         raise InvalidValue(field, name, "its secret must be UTF-8 text without NUL characters")
 
 
-def _http(field: str, http: pb.HealthCheck.HTTPCheckInfo) -> HttpProbe:
+def _http(field: str, http: pb.HealthCheck.HTTPCheckInfo, *, follow_redirects: bool) -> HttpProbe:
     scheme = http.scheme or "http"
     if scheme not in ("http", "https"):
         raise InvalidValue(f"{field}.scheme", http.scheme, "must be http or https")
@@ -171,6 +186,7 @@ def _http(field: str, http: pb.HealthCheck.HTTPCheckInfo) -> HttpProbe:
         path=_path(f"{field}.path", http.path),
         scheme=scheme,
         ipv6=_is_ipv6(f"{field}.protocol", http.protocol),
+        follow_redirects=follow_redirects,
     )
 
 

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
 from mesos_py.model.check_specs import CommandProbe, HttpProbe, Plan, Probe
@@ -27,6 +28,8 @@ class Outcome:
     good: bool | None
     value: int | None
     text: str
+    # Whether nothing listens at the probed address, so that another address is worth a try.
+    refused: bool = field(default=False, compare=False)
 
 
 class Verdict(NamedTuple):
@@ -88,6 +91,9 @@ class Check:
     # Sequence number of the current or last probe.
     number: int = 0
     in_flight: bool = False
+    # When the next failure in the grace period may be reported, and the pause before that time.
+    next_notice_s: float = -math.inf
+    notice_pause_s: float = 0.0
 
 
 def fill(status: pb.TaskStatus, checks: Iterable[Check]) -> None:

@@ -15,10 +15,14 @@ from agent.core.state.records import Executor, Reason, Task
 from agent.core.tasks import check_schedule, command_tasks, executors
 from agent.core.tasks.check_schedule import DUE
 from mesos_py.base.clock import Now
+from mesos_py.model.job_requests import JOB_LABEL
 from mesos_py.v1 import types_pb2 as pb
 
 # With this many unacknowledged updates, only the newest check result is kept for later.
 MAX_WAITING: Final = 8
+# The pause between reports of failures in the grace period doubles within these bounds.
+_MIN_NOTICE_PAUSE_S: Final = 2.0
+_MAX_NOTICE_PAUSE_S: Final = 60.0
 
 _REASONS: Final[dict[str, Reason]] = {
     HEALTH: pb.TaskStatus.REASON_TASK_HEALTH_CHECK_STATUS_UPDATED,
@@ -103,6 +107,8 @@ def _update_health(
         )
     if verdict.report:
         _report(s, task, HEALTH, text, now)
+    elif not verdict.healthy:
+        _report_grace_failure(s, task, check, outcome, now)
     if verdict.kill:
         task.unhealthy = text
         s.journal.task(task)
@@ -110,6 +116,23 @@ def _update_health(
             executors.kill(s, task, None, now)
         else:
             command_tasks.kill(s, task, None, now)
+
+
+def _report_grace_failure(
+    s: AgentState, task: Task, check: Check, outcome: Outcome, now: Now
+) -> None:
+    """Tell the job scheduler why a check has not passed yet. Other frameworks expect no update."""
+    if all(label.key != JOB_LABEL for label in task.info.labels.labels):
+        return
+    reason, last = f"the health check has not passed yet: {outcome.text}", task.status
+    # A restart of the agent begins a new grace period, which must not hide an earlier result.
+    if last is not None and (last.wait_reason == reason or last.HasField("healthy")):
+        return
+    if now.monotonic_s < check.next_notice_s or s.updates.waiting(task.key):
+        return
+    pause_s = min(_MAX_NOTICE_PAUSE_S, 2 * check.notice_pause_s or _MIN_NOTICE_PAUSE_S)
+    check.next_notice_s, check.notice_pause_s = now.monotonic_s + pause_s, pause_s
+    s.report(task, pb.TASK_RUNNING, now, reason=_REASONS[HEALTH], wait_reason=reason)
 
 
 def _report(s: AgentState, task: Task, kind: str, text: str, now: Now) -> None:

@@ -9,6 +9,7 @@ probe hangs.
 from __future__ import annotations
 
 import hashlib
+from dataclasses import replace
 from typing import Final
 
 from agent.core.state.agent_state import AgentState
@@ -16,7 +17,7 @@ from agent.core.state.check_state import CHECK, HEALTH, Check, Health
 from agent.core.state.effects import StartProbe
 from agent.core.state.records import Executor, Task
 from mesos_py.base.clock import Now
-from mesos_py.model.check_specs import check_plan, health_plan
+from mesos_py.model.check_specs import HttpProbe, TcpProbe, check_plan, health_plan
 from mesos_py.v1 import types_pb2 as pb
 
 # Timer kinds for the start of a probe and for its timeout.
@@ -89,7 +90,15 @@ def probe(s: AgentState, task: Task, check: Check, now: Now) -> None:
     check.number += 1
     check.in_flight = True
     plan, container_id = check.plan, task.executor.container_id
-    s.effects.append(StartProbe(container_id, check.name, check.number, plan.probe, plan.timeout_s))
+    target = plan.probe
+    if (
+        check.health
+        and task.info.health_check.try_host_address
+        and isinstance(target, HttpProbe | TcpProbe)
+    ):
+        # The name is the agent's own, because the task can set $HOST to anything.
+        target = replace(target, agent_host=s.info.hostname)
+    s.effects.append(StartProbe(container_id, check.name, check.number, target, plan.timeout_s))
     if plan.timeout_s:
         s.timers.set(_limit(task, check), now.monotonic_s + plan.timeout_s)
 

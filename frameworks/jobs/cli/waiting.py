@@ -192,8 +192,10 @@ class _Reporter:
 
     def _report_waits(self, job: Json) -> None:
         for each in job["waits"]:
-            # A countdown or a changing amount is not a new reason.
-            if (kind := re.sub(r"[\d.]+", "", each["reason"])) not in self._reasons:
+            # A countdown or a changing amount is not a new reason, but another HTTP status is.
+            if (
+                kind := re.sub(r"(?<!returned )(?<!\d)[\d.]+", "", each["reason"])
+            ) not in self._reasons:
                 self._reasons.add(kind)
                 self._say(f"waiting: {display.wait_reason(each)}")
 

@@ -95,6 +95,10 @@ def _check_deadline(s: State, job: Job, update: Update, progress: str) -> None:
         return
     unready = "pass their health check" if job.spec.task.health else "start"
     cause = update.message if update.failures else f"new instances did not {unready} in time"
+    new = (each for each in job.attempts.values() if each.revision == job.current.revision)
+    slow = next((a for a in new if a.message and not (a.ready or a.stopping)), None)
+    if slow is not None and not update.failures:
+        cause += f"; instance {slow.index}: {slow.message}"
     if any(each.lost_s for each in job.attempts.values()):
         cause = "an instance is unreachable"
     if job.wants or job.pace.limit or job.pace.refusals:

@@ -18,6 +18,7 @@ _PORT_NAME: Final = re.compile(r"[A-Za-z0-9_-]{1,63}")
 _PORT_FIELDS: Final = ("name", "host", "container", "protocol", "service", "labels")
 _PROTOCOLS: Final = ("tcp", "udp", "tcp,udp")
 _PROBES: Final = ("http", "tcp", "command")
+_HTTP_FIELDS: Final = ("scheme", "follow_redirects")
 _TIMING: Final = {"delay": "1s", "interval": "5s", "timeout": "5s", "grace": "30s"}
 
 
@@ -79,7 +80,7 @@ def _port(where: str, value: object) -> Port:
 
 def parse_health(value: object, ports: Sequence[Port]) -> Health:
     """Validate the `health` table."""
-    given = fields.table("health", value, (*_PROBES, "port", "scheme", *_TIMING, "failures"))
+    given = fields.table("health", value, (*_PROBES, "port", *_HTTP_FIELDS, *_TIMING, "failures"))
     if sum(probe in given for probe in _PROBES) != 1:
         raise InvalidValue("health", value, "must have exactly one of http, tcp and command")
     timing: dict[str, Any] = {
@@ -88,7 +89,7 @@ def parse_health(value: object, ports: Sequence[Port]) -> Health:
     }
     timing["failures"] = fields.integer("health.failures", given.get("failures", 3), 1, 10**9)
     if "http" not in given:
-        fields.refuse(given, ("scheme",), "applies only with http", "health.")
+        fields.refuse(given, _HTTP_FIELDS, "applies only with http", "health.")
     if "command" in given:
         fields.refuse(given, ("port",), "applies only with http or tcp", "health.")
         command = job_fields.command("health.command", given["command"])
@@ -97,11 +98,20 @@ def parse_health(value: object, ports: Sequence[Port]) -> Health:
     if not (usable := [port.name for port in ports if "tcp" in port.protocols]):
         raise InvalidValue("health", value, "needs a TCP port in ports")
     position = names.index(fields.choice("health.port", given.get("port", usable[0]), *usable))
+    check = _network_check(given, timing)
+    check.try_host_address = True
+    return Health(check, position)
+
+
+def _network_check(given: Mapping[str, Any], timing: Mapping[str, Any]) -> HealthCheck:
     if "tcp" in given:
         if given["tcp"] is not True:
             raise InvalidValue("health.tcp", given["tcp"], "must be true; set health.port by name")
-        return Health(health_tcp(1, **timing), position)
+        return health_tcp(1, **timing)
     if not (path := fields.name("health.http", given["http"])).startswith("/"):
         raise InvalidValue("health.http", path, "must be a path that starts with /")
     scheme = fields.choice("health.scheme", given.get("scheme", "http"), "http", "https")
-    return Health(health_http(1, path, scheme=scheme, **timing), position)
+    check = health_http(1, path, scheme=scheme, **timing)
+    if not fields.boolean("health.follow_redirects", given.get("follow_redirects", True)):
+        check.accept_redirects = True
+    return check

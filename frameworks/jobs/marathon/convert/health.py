@@ -96,6 +96,9 @@ def job_health(check: Json, ports: list[Json], report: Report) -> Json:
         probe = {"tcp": True, "port": port}
     if check["protocol"].endswith("HTTPS"):
         probe["scheme"] = "https"
+    if check["protocol"] in ("HTTP", "HTTPS"):
+        # Marathon sends a single request, and accepts any status from 200 to 399.
+        probe["follow_redirects"] = False
     delay_s = check["delaySeconds"]
     if check["protocol"] in _REMOTE and delay_s == _DEFAULT_DELAY_S:
         delay_s = min(check["intervalSeconds"], _REMOTE_DELAY_S)

@@ -6,6 +6,7 @@ from agent.core.state.effects import StartProbe
 from agent.core.tasks.check_results import MAX_WAITING
 from mesos_py.builders.tasks import health_command, health_http, health_tcp
 from mesos_py.model.check_specs import CommandProbe, HttpProbe
+from mesos_py.model.job_requests import JOB_LABEL
 from mesos_py.v1 import types_pb2 as pb
 from tests.kit.agent.core import (
     CAPABILITY,
@@ -490,3 +491,18 @@ def test_task_unstarted_at_agent_restart_is_probed_once_it_starts():
     world.started("t")
     world.advance(2)
     assert len(world.probes("t")) == 1
+
+
+@pytest.mark.parametrize(
+    ("label", "text", "count"), [(JOB_LABEL, "same", 1), (JOB_LABEL, "{}", 6), ("other", "{}", 0)]
+)
+def test_grace_failures_are_reported_sparingly_and_only_for_jobs(label, text, count):
+    world = AgentWorld()
+    checked(world, tcp(grace_s=600), labels={"labels": [{"key": label}]})
+    world.advance(2)
+    for number in range(20):
+        world.probed("t", False, text=text.format(number))
+        world.acknowledge_all("t")
+        world.advance(5)
+    assert len({e.status.uuid for e in world.updates("t") if e.status.wait_reason}) == count
+    assert healths(world) == []
