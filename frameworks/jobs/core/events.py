@@ -163,6 +163,10 @@ def _on_end(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> None:
     if attempt.is_revoked and states.is_preempted(status):
         attempt.stopping = ""  # The master stopped it, and its status says for whom.
     status = _with_cause(s, attempt, status)
+    is_dropped = status.state == states.TASK_DROPPED and not outcomes.is_handed_back(status)
+    if is_dropped and (problem := volumes.creation_failure(s, job, attempt)):
+        # Each failed operation makes the agent register again, so retries need a backoff.
+        status = TaskStatus(state=states.TASK_FAILED, message=problem)
     attempt.reported = status.state
     text = " ".join(status.message.split()) or outcomes.describe_status(status)
     if outcomes.is_maintenance(status):

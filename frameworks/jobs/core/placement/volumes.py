@@ -126,6 +126,14 @@ def on_rejected(s: State, job: Job, attempt: Attempt) -> None:
         s.volumes.erase(s.journal, location)
 
 
+def creation_failure(s: State, job: Job, attempt: Attempt) -> str:
+    """Explain a dropped launch that should have created a volume, or return an empty string."""
+    if (location := _recorded(s, job, attempt)) is None or location.used:
+        return ""
+    advice = f"see the agent's log, or {_way_out(location)}"
+    return f"The agent did not confirm the creation of volume {location.id!r}; {advice}"
+
+
 def on_ran(s: State, job: Job, attempt: Attempt) -> None:
     """Record that an attempt's volume may hold data.
 

@@ -3,7 +3,7 @@
 import pytest
 
 from mesos_py.builders.volumes import destroy_volume, volumes_in
-from mesos_py.errors import Conflict, Forbidden, InvalidValue, NotFound
+from mesos_py.errors import Conflict, Forbidden, InvalidValue, NotFound, Unavailable
 from mesos_py.security.authorization import grants
 from tests.kit.job_world.world import World, batch, service, system
 
@@ -165,6 +165,20 @@ def test_destroyed_volume_is_created_again_only_for_a_new_job():
     assert f"no longer exists on {host.name}" in world.wait_reason("db")
     delete(world)
     assert world.deploy(db()) == "complete"
+
+
+def test_agent_that_cannot_create_the_volume_fails_the_update(monkeypatch):
+    def create(_, volumes):
+        if volumes:
+            raise Unavailable("the disk is read-only")
+
+    monkeypatch.setattr("tests.kit.job_world.hosts._Volumes.create", create)
+    world = World(checked=False)
+    assert world.deploy(db()) == "failed"
+    assert "creation of volume 'db-0'" in world.status("db")["update"]["message"]
+    monkeypatch.undo()
+    world.until(world.alive)
+    assert len(copies(world)) == 1
 
 
 def test_larger_size_grows_the_volume_and_smaller_size_warns():

@@ -17,7 +17,7 @@ RESERVE, CREATE = reserve(DISK, "r"), create_volume(reserved_for(DISK, "r"), "v"
 @pytest.fixture
 def scene():
     world = World()
-    yield world, world.agent("cpus:4;mem:1024;disk:100"), SharedFramework(world, role="r")
+    yield world, world.agent(resources="cpus:4;mem:1024;disk:100"), SharedFramework(world, role="r")
     world.check()
 
 
