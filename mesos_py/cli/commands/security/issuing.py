@@ -102,7 +102,7 @@ def init(
     help="Allow frameworks in this role. Repeatable; the first becomes the default.  "
     "[default for a principal without a role: NAME in a cluster from `setup`, else *]",
 )
-@click.option("--reserve", is_flag=True, help="Allow reservations and volumes in the given roles.")
+@click.option("--reserve", is_flag=True, help="Allow reserving any resource in the given roles.")
 @click.option(
     "--metrics", is_flag=True, help="Allow reading metrics and the usage of all containers."
 )
