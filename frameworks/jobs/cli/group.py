@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
-from frameworks.jobs.cli import display, executing, job_file, waiting
+from frameworks.jobs.cli import display, executing, job_file, volumes, waiting
 from frameworks.jobs.cli.connection import Json, complete_name, connect, job_path
 from frameworks.jobs.cli.explaining import Explainer
 from mesos_py.base.exit_codes import Exit
@@ -507,6 +507,26 @@ def stop(session: _Session, name: str, grace_s: float | None) -> int:
 @wait_options("its tasks have ended")
 @with_session
 def delete(session: _Session, name: str) -> int:
-    """Stop a job and remove its versions and secrets."""
+    """Stop a job and remove its versions and secrets. Its volumes keep their data."""
     change = session.client.request("DELETE", job_path(name))
     return session.finish(change, "deleting", waiting.deleted)
+
+
+@command.command("volumes")
+@with_session
+def list_volumes(session: _Session) -> None:
+    """List the volumes of jobs, including deleted jobs."""
+    session.show(session.client.request("GET", "/volumes"), volumes.show_list)
+
+
+@command.command("forget-volume")
+@click.argument("volume_id", metavar="ID")
+@click.option("--role", help="Role of the volume, if several roles have this ID.")
+@with_session
+def forget_volume(session: _Session, volume_id: str, role: str | None) -> None:
+    """Let jobs replace a lost volume with an empty one.
+
+    This drops the record of the volume's agent, and erases no data. A job that declares the volume
+    then creates it again, unless a reachable agent has it.
+    """
+    session.show(session.post("/volumes:forget", id=volume_id, role=role), volumes.show_forgotten)

@@ -7,10 +7,11 @@ from base64 import b64decode
 from collections.abc import Collection, Iterable, Mapping
 from typing import Any, Final
 
-from frameworks.jobs.core.control.dependencies import find_parent
+from frameworks.jobs.core.control.dependencies import find_parent, gates_of
 from frameworks.jobs.core.spec import JobSpec
 from frameworks.jobs.core.spec.files import DIGEST_FIELD
 from frameworks.jobs.core.spec.job import BATCH, parse_role
+from frameworks.jobs.core.spec.volume import role_for
 from frameworks.jobs.core.state.records import Job, Version
 from frameworks.jobs.core.state.state import State
 from frameworks.jobs.core.state.store import encode
@@ -30,6 +31,7 @@ def version_from(
     owner = old.owner if old is not None and old.owner is not None else author
     defaults = _defaults(body, old, author)
     role = spec.role or parse_role("defaults.role", defaults.get("role") or "*")
+    role = role_for(spec.task.volume, role)
     user = spec.task.user or fields.name("defaults.user", defaults.get("user") or default_user)
     secrets = body.get("secrets", {})
     if not isinstance(secrets, dict) or secrets.keys() - {"env", "files", "registry_config"}:
@@ -133,17 +135,17 @@ def _check_contents(version: Version) -> None:
 
 
 def check_after(s: State, version: Version, pending: Iterable[Version] = ()) -> list[str]:
-    """Refuse cycles and parents of the wrong type. Return warnings about missing parents."""
+    """Validate `after` and set `version.gates`. Return warnings about missing jobs."""
     spec, warnings = version.spec, []
     planned = {each.spec.name: each.spec.after for each in pending}
     for name in (each for each in spec.after if each not in planned):
         parent = find_parent(s, version, name)
         if parent is None:
             warnings.append(f"after: job {name!r} does not exist, so this job waits for it")
-        elif (parent.type == BATCH) != (spec.type == BATCH):
-            raise InvalidValue(
-                "after", name, f"a {spec.type} job cannot follow a {parent.type} job"
-            )
+        elif spec.schedule and parent.type == BATCH:
+            reason = "is a batch job, but a job with a schedule can wait only for services"
+            raise InvalidValue("after", name, reason)
+    version.gates = gates_of(s, version)
     origins = {name: name for name in spec.after}
     queue = list(origins)
     while queue:

@@ -14,6 +14,7 @@ from frameworks.jobs.core.api import (
     proposals,
     starting,
     views,
+    volumes,
 )
 from frameworks.jobs.core.api.changes import Outcome
 from frameworks.jobs.core.api.views import Json
@@ -72,6 +73,10 @@ def handle(
     if (method, path) == ("POST", "/jobs"):
         given = _body(body, "job", "secrets", "defaults", "dry_run", "files_user")
         return _apply(scheduler, caller, given)
+    if (method, path) == ("GET", "/volumes"):
+        return volumes.listing(s, caller)
+    if (method, path) == ("POST", "/volumes:forget"):
+        return volumes.forget(s, caller, _body(body, "id", "role"))
     if not is_job or (method, action) not in _CHANGES:
         raise NotFound("route", f"{method} /jobs/v1{path}")
     change, keys = _CHANGES[method, action]

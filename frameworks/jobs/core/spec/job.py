@@ -199,7 +199,7 @@ def check_label_size(spec: JobSpec, instances: int, whose: str = "its") -> None:
 
 def _check_combinations(job: Mapping[str, Any], spec: JobSpec) -> None:
     if spec.after:
-        fields.refuse(job, ("schedule", "delete_after"), "cannot be combined with after")
+        fields.refuse(job, ("delete_after",), "cannot be combined with after")
     if spec.schedule:
         fields.refuse(job, ("delete_after",), "cannot be combined with schedule")
         if spec.wait_for_dependents and spec.schedule.overlap == "allow":

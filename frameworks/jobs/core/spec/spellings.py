@@ -223,6 +223,7 @@ _JOB: Final = _table(
         "ports": _listed(_PORT),
         "health": _table(
             _all(_duration, "delay interval timeout grace")
+            | {"follow_redirects": _boolean}
             | {"failures": _number, "tcp": _boolean, "scheme": _lower, "command": _each(_text)}
         ),
         "update": _table(

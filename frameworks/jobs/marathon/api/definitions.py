@@ -146,7 +146,8 @@ def _health(health: Health) -> Json:
     probe: Json = {"protocol": "MESOS_TCP", "portIndex": health.port}
     if check.HasField("http"):
         scheme = check.http.scheme.upper() or "HTTP"
-        probe |= {"protocol": f"MESOS_{scheme}", "path": check.http.path}
+        protocol = scheme if check.accept_redirects else f"MESOS_{scheme}"
+        probe |= {"protocol": protocol, "path": check.http.path}
     elif check.HasField("command"):
         text = check.command.value if check.command.shell else shlex.join(check.command.arguments)
         probe = {"protocol": "COMMAND", "command": {"value": text}}

@@ -63,7 +63,7 @@ INVALID = [
     ("schedule.every", batch(schedule={"every": "10ms"})),
     ("schedule.count", batch(schedule=DAILY | {"count": 2})),
     ("schedule.timezone", batch(schedule=DAILY | {"timezone": "Mars/Olympus"})),
-    ("schedule", batch(schedule=DAILY, after=["a"])),
+    ("delete_after", batch(delete_after="1h", after=["a"])),
     ("delete_after", batch(schedule=DAILY, delete_after="1h")),
 ]
 MISPLACED = [
