@@ -21,6 +21,7 @@ from agent.daemon.shutdown import Shutdown
 from agent.flags import AgentFlags
 from agent.resources import parse_attributes, parse_domain
 from mesos_py.base.clock import SystemClock
+from mesos_py.model.task_features import TASK_FEATURES
 from mesos_py.security.grpc_calls import LoginFirst
 from mesos_py.telemetry import logs
 from mesos_py.telemetry.metrics import Metrics
@@ -71,6 +72,7 @@ class AgentDaemon:
                 resources=base.resources.to_proto(),
                 attributes=attributes,
                 domain=domain,
+                task_features=TASK_FEATURES,
                 image_runtimes=image_runtimes(
                     flags.containerizers, runc=bool(flags.image_providers)
                 ),

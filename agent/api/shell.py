@@ -47,7 +47,7 @@ from agent.core.state.effects import (
     UpdateContainer,
 )
 from agent.core.state.journal import DURABLE_KINDS, Change
-from agent.core.state.records import Exit
+from agent.core.state.records import Exit, Progress
 from agent.core.tasks.executors import SubscriptionStatus
 from agent.core.tasks.returns import RESTARTED
 from agent.health.monitor import HealthMonitor
@@ -310,6 +310,10 @@ class Shell:
     def container_started(self, container_id: str, pid: int, start_ticks: int = 0) -> None:
         now = self._now()
         self._guarded("start", self.core.on_container_started, container_id, pid, now, start_ticks)
+
+    def container_progressed(self, container_id: str, progress: Progress) -> None:
+        now = self._now()
+        self._guarded("progress", self.core.on_container_progressed, container_id, progress, now)
 
     def container_failed(self, container_id: str, message: str, *, never_ran: bool = False) -> None:
         executor = self.core.state.containers.get(container_id)

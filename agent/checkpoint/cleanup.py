@@ -7,6 +7,7 @@ Dynamic reservations outlive the agent id; only `forget` discards them.
 from __future__ import annotations
 
 import asyncio
+import shutil
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
@@ -26,6 +27,7 @@ from agent.core.state.agent_state import Settings
 from agent.core.state.journal import Kind
 from agent.isolation import base as isolation
 from agent.os_level.processes import become_subreaper
+from agent.os_level.sandbox import SUPERVISORS
 from agent.sandboxes.deletions import Deletions
 from agent.sandboxes.temporary import TempDirs
 from agent.volumes.secrets import SecretStore
@@ -73,6 +75,7 @@ async def clean_up(
             ended += await cleanup.clean_up(docker_settings(flags), str(work_dir), agent_id)
         for container_id in bundle_ids(str(work_dir)):
             Bundle(str(work_dir), container_id, flags.get("image_runtime", "runc")).remove()
+        shutil.rmtree(work_dir / SUPERVISORS, ignore_errors=True)
         remove_results(str(work_dir))
         SecretStore(str(work_dir)).remove_all_but(())
         _remove_temp_dirs(str(work_dir))

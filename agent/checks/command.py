@@ -112,6 +112,10 @@ class CommandProbes:
             request["probed"] = True
             self._bases[request["id"]] = request
 
+    def restore(self, request: StartRequest) -> None:
+        """Save the start request of a recovered container, if the warden has no copy."""
+        self._bases[request["id"]] = request
+
     def forget(self, container_id: str) -> None:
         """Drop the saved start request of an exited container."""
         self._bases.pop(container_id, None)

@@ -7,7 +7,7 @@ from typing import Protocol
 
 from agent.core.state.check_state import Outcome
 from agent.core.state.effects import ContainerSpec
-from agent.core.state.records import Exit
+from agent.core.state.records import Exit, Progress
 from agent.isolation.base import Limitation
 from agent.sharing.requester import Requester
 
@@ -43,7 +43,9 @@ class ContainerEvents(Protocol):
 
 
 class ProbedContainerEvents(ContainerEvents, Protocol):
-    """Handler for container events and command probe results."""
+    """Handler for container events, supervisors' reports and command probe results."""
+
+    def container_progressed(self, container_id: str, progress: Progress) -> None: ...
 
     def probe_ended(self, container_id: str, kind: str, number: int, outcome: Outcome) -> None: ...
 

@@ -6,6 +6,8 @@
 Preparation and isolator calls run in threads. Preparation is skipped if there are no isolators or
 volumes and the user is cached.
 
+For a task with set-up steps or sidecars, the process that the warden starts is a supervisor.
+
 If the warden dies, its tasks are reparented to the agent, which is also a subreaper, and a new
 warden handles further launches. If the agent restarts, it reconnects to the warden to learn the
 state of each container. If both died, containers are watched through pidfds.
@@ -33,14 +35,19 @@ from agent.containers.recovery.orphans import Orphans, find_started_pid
 from agent.containers.recovery.reconcile import EXIT_UNOBSERVED, LOST_AT_START
 from agent.containers.signals import TaskSignals
 from agent.containers.stdin import StdinSockets
+from agent.containers.supervisor.client import Supervisors
+from agent.containers.supervisor.plans import build_plan
+from agent.containers.supervisor.protocol import NOTIFY, STOP
 from agent.containers.warden import protocol
 from agent.containers.warden.client import WardenClient, attach, remove_results
 from agent.containers.warden.server import OnAgentLoss
 from agent.core.recovery import SavedContainer
 from agent.core.state.check_state import Outcome
 from agent.core.state.effects import ContainerSpec, Signal
-from agent.core.state.records import Exit
+from agent.core.state.records import Exit, Progress
+from agent.core.tasks import sidecars
 from agent.core.tasks.nested import is_nested_id, terminal_size
+from agent.core.tasks.returns import RESTARTED
 from agent.fetcher.fetcher import Fetcher
 from agent.isolation.base import NOTHING, Limitation, Preparation
 from agent.isolation.runner import IsolatorRunner, isolator_container
@@ -96,6 +103,26 @@ class TrackedContainer:
     stop_signal: str | None = None
 
 
+def _start_request(
+    spec: ContainerSpec, user: User, extra: Preparation, temporary: dict[str, str]
+) -> StartRequest:
+    """Build the request that runs a spec's command as a host process."""
+    return StartRequest(
+        id=spec.container_id,
+        exe=spec.executable,
+        argv=spec.argv,
+        env=user.environment(
+            {**temporary, **spec.environment, **extra.environment, **spec.command_environment}
+        ),
+        sandbox=list(spec.sandbox),
+        owner=(user.uid, user.gid),
+        user=user.with_groups(spec.device_edits.groups).switch if not spec.as_agent else None,
+        enter=list(extra.enter),
+        namespaces=list(extra.namespaces),
+        rlimits=list(extra.rlimits),
+    )
+
+
 class Launcher:
     """Launches and supervises posix containers. Must run on the main thread's event loop."""
 
@@ -123,6 +150,7 @@ class Launcher:
         self.images: ImageRuntime | None = None
         self.temp_dirs: TempDirs | None = None
         self.stdin = StdinSockets(work_dir)
+        self.supervisors = Supervisors(work_dir, self._on_supervisor_report)
         self._volumes = VolumeLinks(work_dir)
         self._containers: dict[str, TrackedContainer] = {}
         self._warden: WardenClient | None = None
@@ -154,6 +182,9 @@ class Launcher:
             self._containers[each.container_id] = TrackedContainer(each.container_id, each.sandbox)
         self._fetcher.start()
         self.stdin.recover(self._containers)
+        self.supervisors.recover(self._containers)
+        for request in self.supervisors.probed_requests():
+            self.probes.restore(request)
         if self.images is not None:
             await self.images.start(saved)
         attached = await asyncio.to_thread(attach, self._work_dir)
@@ -206,6 +237,7 @@ class Launcher:
             else:
                 self._report_addresses(container_id)
                 self.isolator_runner.resume(container_id, self._limitation_callback(container_id))
+                self._report_progress(container_id)
             if container.signal is not None:
                 self.kill(container_id, container.signal)
 
@@ -232,6 +264,10 @@ class Launcher:
     def _images_of(self, container_id: str) -> ImageRuntime | None:
         """Return the image runtime if it runs the container."""
         return self.images if self.images is not None and container_id in self.images else None
+
+    def _bundles_of(self, container_id: str) -> ImageRuntime | None:
+        """Return the image runtime if it runs the container, or one of its steps or sidecars."""
+        return self.images if self.images and self.images.has_bundles(container_id) else None
 
     # --- Commands --------------------------------------------------------------------------------
 
@@ -262,7 +298,7 @@ class Launcher:
             self._abort_launch(container, reason)
 
     def _continue_launch(self, container: TrackedContainer, spec: ContainerSpec) -> None:
-        if has_image(spec.container):
+        if sidecars.uses_images(spec):
             assert self.images is not None  # the core rejects such tasks otherwise
             pulling = self.images.prepare(spec, self._prepare_in_thread, self._requester(spec))
             pulling.add_done_callback(partial(self._prepared, container, spec))
@@ -282,9 +318,10 @@ class Launcher:
         container = self._containers.get(container_id)
         if container is None:
             return
-        if images := self._images_of(container_id):
+        if images := self._bundles_of(container_id):
             images.stop(container_id)
-            if images.is_starting(container_id):
+            is_runc = container_id in images and container_id not in self.supervisors
+            if is_runc and images.is_starting(container_id):
                 number = Signal.KILL  # no process could handle SIGTERM yet
         container.signal = number
         self._fetcher.stop(container_id)
@@ -301,7 +338,9 @@ class Launcher:
 
     def notify(self, container_id: str, name: str) -> None:
         """Send a signal to the program of a running container."""
-        if (container := self._containers.get(container_id)) is not None and container.pid:
+        if container_id in self.supervisors:
+            self.supervisors.send(container_id, NOTIFY, SIGNALS[name])
+        elif (container := self._containers.get(container_id)) is not None and container.pid:
             self.signals.notify(self._target(container), SIGNALS[name])
 
     def _target(self, container: TrackedContainer) -> Target:
@@ -310,7 +349,13 @@ class Launcher:
 
     def _deliver(self, container: TrackedContainer, request: Signal) -> None:
         container_id, number = container.container_id, int(request)
-        if request is Signal.TERM and container.stop_signal is not None and container.pid:
+        if request is Signal.TERM and container_id in self.supervisors:
+            # A supervisor that is not listening has started nothing, and gets plain SIGTERM.
+            if self.supervisors.send(
+                container_id, STOP, SIGNALS.get(container.stop_signal or "", 0)
+            ):
+                return
+        elif request is Signal.TERM and container.stop_signal is not None and container.pid:
             images = self._images_of(container_id)
             default = images.stop_signal(container_id) if images else ""
             number = SIGNALS.get(container.stop_signal or default, number)
@@ -329,8 +374,10 @@ class Launcher:
 
     def forget(self, container_id: str) -> None:
         """Let the warden drop an exit status that is now checkpointed. Call `flush` afterwards."""
-        if images := self._images_of(container_id):
+        if images := self._bundles_of(container_id):
             images.forget(container_id)
+        if container_id in self.supervisors:
+            self.supervisors.forget(container_id)
         self.signals.forget(container_id)
         if self._warden is not None:
             self._warden.forget(container_id)
@@ -371,6 +418,7 @@ class Launcher:
         if self._warden is not None:
             await self._warden.close()
         await self._orphans.wait_empty()
+        self.supervisors.close(keep=False)
         for container_id in self._containers:
             self.isolator_runner.cleanup(container_id)
         await self.isolator_runner.close()
@@ -383,6 +431,7 @@ class Launcher:
         if self._warden is not None:
             await self._warden.detach()
         self._orphans.detach()
+        self.supervisors.close(keep=True)
         await self.isolator_runner.close()
         if self.images is not None:
             await self.images.close(keep=True)
@@ -413,7 +462,8 @@ class Launcher:
             if self._warden_version < protocol.STDIN_SINCE:
                 raise Refused("the warden is too old to forward stdin; drain and restart the agent")
             self.stdin.prepare()
-        if not (self.isolator_runner.active or info.volumes or spec.volumes or has_image(info)):
+        has_mounts = info.volumes or spec.volumes or sidecars.uses_images(spec)
+        if not (self.isolator_runner.active or has_mounts):
             return user, NOTHING
         where = "/".join((self._work_dir, *spec.sandbox))
         with (
@@ -468,20 +518,8 @@ class Launcher:
     ) -> None:
         container.phase = Phase.STARTING
         temporary = self.temp_dirs.create(spec, user) if self.temp_dirs else {}
-        request = StartRequest(
-            id=spec.container_id,
-            exe=spec.executable,
-            argv=spec.argv,
-            env=user.environment(
-                {**temporary, **spec.environment, **extra.environment, **spec.command_environment}
-            ),
-            sandbox=list(spec.sandbox),
-            owner=(user.uid, user.gid),
-            user=user.with_groups(spec.device_edits.groups).switch if not spec.as_agent else None,
-            enter=list(extra.enter),
-            namespaces=list(extra.namespaces),
-            rlimits=list(extra.rlimits),
-        )
+        request_for = partial(_start_request, user=user, extra=extra, temporary=temporary)
+        request = request_for(spec)
         if spec.container is not None and spec.container.HasField("tty_info"):
             size = spec.container.tty_info.window_size
             request["tty"] = (size.rows, size.columns)
@@ -491,10 +529,20 @@ class Launcher:
                 log.warning("warden is too old for piped output", container=spec.container_id)
         if spec.has_label(STDIN_LABEL):
             request["stdin"] = self.stdin.reserve(spec.container_id)
-        if images := self._images_of(spec.container_id):
-            request = images.run_request(request)
-        else:
+        if (images := self._images_of(spec.container_id)) is None:
             self.probes.about_to_start(request, spec.holders)
+        if sidecars.processes_in(spec):
+            try:
+                request = self.supervisors.create(
+                    request, build_plan(spec, request_for, self.images)
+                )
+            except (OSError, MesosPyError) as error:
+                self.supervisors.forget(spec.container_id)
+                # The core may still be running the effect that asked for this launch.
+                asyncio.get_running_loop().call_soon(self._abort_launch, container, error)
+                return
+        elif images is not None:
+            request = images.run_request(request)
         container.request = request
         self._send(["start", request])
 
@@ -542,10 +590,45 @@ class Launcher:
                 exceeded(Limitation(reason, text, Resources()))
 
             self.isolator_runner.isolate(container_id, pid, exceeded, failed)
-        if images := self._images_of(container_id):
+        if (images := self._images_of(container_id)) and container_id not in self.supervisors:
             images.when_started(container_id, partial(self._image_started, container))
         else:
             self._events.container_started(container_id, pid, container.start_ticks)
+            self._report_progress(container_id)
+
+    def _on_supervisor_report(self, container_id: str) -> None:
+        self._report_progress(container_id)
+        self._events.flush_container_events()
+
+    def _report_progress(self, container_id: str) -> None:
+        """Pass a supervisor's latest report on, once the core knows of the container's start."""
+        container = self._containers.get(container_id)
+        if container is None or not container.pid or container_id not in self.supervisors:
+            return
+        if report := self.supervisors.report(container_id):
+            if images := self._bundles_of(container_id):
+                images.release_mounts(container_id)
+            progress = Progress(
+                report.get("wait_reason", ""),
+                report.get("has_main_started", False),
+                "status" in report,
+                report.get("sidecar_exits", ""),
+            )
+            self._events.container_progressed(container_id, progress)
+
+    def _supervised_exit(self, container_id: str, exit: Exit) -> Exit:
+        """Replace a supervisor's own exit with the outcome that it has reported."""
+        self._report_progress(container_id)
+        report = self.supervisors.report(container_id)
+        if report.get("was_interrupted"):
+            self._fail(container_id, RESTARTED)
+        if "status" not in report:
+            return exit
+        failure, images = report.get("failure", ""), self._bundles_of(container_id)
+        if failure and images and "name" in report:
+            error = images.bundle_of(container_id, report["name"]).error()
+            failure += f": {error}" if error else ""
+        return Exit(report["status"], "", failure, report.get("is_complete", False))
 
     def _image_started(self, container: TrackedContainer) -> None:
         self._events.container_started(container.container_id, container.pid, container.start_ticks)
@@ -599,7 +682,9 @@ class Launcher:
     def _finish(self, container_id: str, exit: Exit, limitation: Limitation | None) -> None:
         """Clean up an exited container and report its exit, after any isolator `limitation`."""
         images = self._images_of(container_id)
-        if images and (failure := images.start_failure(container_id)) and limitation is None:
+        if container_id in self.supervisors:
+            exit = self._supervised_exit(container_id, exit)
+        elif images and (failure := images.start_failure(container_id)) and limitation is None:
             self._fail(container_id, failure)
         if self._containers.pop(container_id, None) is None:
             return

@@ -22,7 +22,7 @@ from agent.core.state.effects import (
     TaskKey,
 )
 from agent.core.state.journal import Change, Kind
-from agent.core.state.records import Exit, KillCause, Reason, SandboxLocation
+from agent.core.state.records import Exit, KillCause, Progress, Reason, SandboxLocation
 from agent.core.state.status_streams import Ack
 from agent.core.state.volume_mounts import NO_STORAGE, VolumeKey, VolumeStorage, keys_of
 from agent.core.tasks import (
@@ -379,6 +379,10 @@ class AgentCore:
     ) -> None:
         """Handle a container start. `start_ticks` is the process start time, or 0 if unknown."""
         container_events.started(self.state, container_id, pid, start_ticks, now)
+
+    def on_container_progressed(self, container_id: str, progress: Progress, now: Now) -> None:
+        """Handle a report about a started container's set-up steps and sidecars."""
+        container_events.progressed(self.state, container_id, progress, now)
 
     def on_container_failed(self, container_id: str, message: str, now: Now) -> None:
         """Handle a container whose main process could not be started."""

@@ -419,7 +419,8 @@ class _Restorer:
         if executor.custom and not executor.terminating:
             _wait_for(s, executor, now)
         for task in executor.tasks.values():
-            if executor.pid is not None and (not executor.custom or task.state == pb.TASK_RUNNING):
+            has_started = executor.pid is not None and not task.is_setting_up
+            if has_started and (not executor.custom or task.state == pb.TASK_RUNNING):
                 # Check state is not checkpointed, so start from scratch.
                 check_schedule.start(s, task, now)
             if executor.custom and task.delivered:

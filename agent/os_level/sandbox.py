@@ -27,6 +27,10 @@ CONTAINERS: Final = "containers"
 # What a container writes to its image is in WORK_DIR/BUNDLES/CONTAINER_ID/UPPER.
 BUNDLES: Final = "bundles"
 UPPER: Final = "upper"
+# The bundle of a set-up step or sidecar is named CONTAINER_ID+NAME.
+BUNDLE_SEPARATOR: Final = "+"
+# A container with set-up steps or sidecars has the directory WORK_DIR/SUPERVISORS/CONTAINER_ID.
+SUPERVISORS: Final = "supervisors"
 
 _CREATE_TRIES: Final = 5
 

@@ -23,6 +23,9 @@ def redact(message: pb.TaskInfo | pb.Task | pb.ExecutorInfo) -> None:
         _redact_command(message.health_check.command)
     if isinstance(message, pb.TaskInfo):
         _redact_command(message.check.command.command)
+        for each in (*message.setup, *message.sidecars):
+            _redact_command(each.command)
+            _redact_image(each.image)
         if message.HasField("executor"):
             redact(message.executor)
 

@@ -1498,6 +1498,7 @@ class AgentInfo(_message.Message):
     IP_FIELD_NUMBER: _builtins.int
     HTTP_PORT_FIELD_NUMBER: _builtins.int
     IMAGE_RUNTIMES_FIELD_NUMBER: _builtins.int
+    TASK_FEATURES_FIELD_NUMBER: _builtins.int
     hostname: _builtins.str
     port: _builtins.int
     ip: _builtins.str
@@ -1516,6 +1517,10 @@ class AgentInfo(_message.Message):
     def image_runtimes(self) -> Global___AgentInfo.ImageRuntimes:
         """Unset for an agent of release 0.3.0 or earlier, which may or may not run images."""
 
+    @_builtins.property
+    def task_features(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The newer fields of TaskInfo that the agent supports: "setup", "sidecars" and "templates"."""
+
     def __init__(
         self,
         *,
@@ -1528,10 +1533,11 @@ class AgentInfo(_message.Message):
         ip: _builtins.str | None = ...,
         http_port: _builtins.int | None = ...,
         image_runtimes: Global___AgentInfo.ImageRuntimes | None = ...,
+        task_features: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_http_port", b"_http_port", "_ip", b"_ip", "_port", b"_port", "domain", b"domain", "http_port", b"http_port", "id", b"id", "image_runtimes", b"image_runtimes", "ip", b"ip", "port", b"port"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_http_port", b"_http_port", "_ip", b"_ip", "_port", b"_port", "attributes", b"attributes", "domain", b"domain", "hostname", b"hostname", "http_port", b"http_port", "id", b"id", "image_runtimes", b"image_runtimes", "ip", b"ip", "port", b"port", "resources", b"resources"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_http_port", b"_http_port", "_ip", b"_ip", "_port", b"_port", "attributes", b"attributes", "domain", b"domain", "hostname", b"hostname", "http_port", b"http_port", "id", b"id", "image_runtimes", b"image_runtimes", "ip", b"ip", "port", b"port", "resources", b"resources", "task_features", b"task_features"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__http_port: _TypeAlias = _typing.Literal["http_port"]  # noqa: Y015
     _WhichOneofArgType__http_port: _TypeAlias = _typing.Literal["_http_port", b"_http_port"]  # noqa: Y015
@@ -2451,6 +2457,8 @@ class TaskInfo(_message.Message):
     SHORT_FIELD_NUMBER: _builtins.int
     REVOCATION_COST_FIELD_NUMBER: _builtins.int
     TEMPLATES_FIELD_NUMBER: _builtins.int
+    SETUP_FIELD_NUMBER: _builtins.int
+    SIDECARS_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     data: _builtins.bytes
     short: _builtins.bool
@@ -2489,6 +2497,14 @@ class TaskInfo(_message.Message):
     def templates(self) -> Global___TaskTemplates:
         """Only for a command task."""
 
+    @_builtins.property
+    def setup(self) -> _containers.RepeatedCompositeFieldContainer[Global___TaskProcess]:
+        """Only for a command task: commands that must succeed, in order, before its own starts."""
+
+    @_builtins.property
+    def sidecars(self) -> _containers.RepeatedCompositeFieldContainer[Global___TaskProcess]:
+        """Only for a command task: commands that run beside its own, and are restarted if they exit."""
+
     def __init__(
         self,
         *,
@@ -2510,10 +2526,12 @@ class TaskInfo(_message.Message):
         short: _builtins.bool | None = ...,
         revocation_cost: _builtins.float | None = ...,
         templates: Global___TaskTemplates | None = ...,
+        setup: _abc.Iterable[Global___TaskProcess] | None = ...,
+        sidecars: _abc.Iterable[Global___TaskProcess] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_data", b"_data", "_revocation_cost", b"_revocation_cost", "_short", b"_short", "agent_id", b"agent_id", "check", b"check", "command", b"command", "container", b"container", "data", b"data", "discovery", b"discovery", "executor", b"executor", "health_check", b"health_check", "kill_policy", b"kill_policy", "labels", b"labels", "max_completion_time", b"max_completion_time", "revocation_cost", b"revocation_cost", "short", b"short", "task_id", b"task_id", "templates", b"templates"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_data", b"_data", "_revocation_cost", b"_revocation_cost", "_short", b"_short", "agent_id", b"agent_id", "check", b"check", "command", b"command", "container", b"container", "data", b"data", "discovery", b"discovery", "executor", b"executor", "health_check", b"health_check", "kill_policy", b"kill_policy", "labels", b"labels", "limits", b"limits", "max_completion_time", b"max_completion_time", "name", b"name", "resources", b"resources", "revocation_cost", b"revocation_cost", "short", b"short", "task_id", b"task_id", "templates", b"templates"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_data", b"_data", "_revocation_cost", b"_revocation_cost", "_short", b"_short", "agent_id", b"agent_id", "check", b"check", "command", b"command", "container", b"container", "data", b"data", "discovery", b"discovery", "executor", b"executor", "health_check", b"health_check", "kill_policy", b"kill_policy", "labels", b"labels", "limits", b"limits", "max_completion_time", b"max_completion_time", "name", b"name", "resources", b"resources", "revocation_cost", b"revocation_cost", "setup", b"setup", "short", b"short", "sidecars", b"sidecars", "task_id", b"task_id", "templates", b"templates"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__data: _TypeAlias = _typing.Literal["data"]  # noqa: Y015
     _WhichOneofArgType__data: _TypeAlias = _typing.Literal["_data", b"_data"]  # noqa: Y015
@@ -2529,6 +2547,49 @@ class TaskInfo(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__short) -> _WhichOneofReturnType__short | None: ...
 
 Global___TaskInfo: _TypeAlias = TaskInfo  # noqa: Y015
+
+@_typing.final
+class TaskProcess(_message.Message):
+    """A set-up step or sidecar. It shares the task's user, sandbox, volumes, network and resources."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: _builtins.int
+    COMMAND_FIELD_NUMBER: _builtins.int
+    IMAGE_FIELD_NUMBER: _builtins.int
+    TIMEOUT_FIELD_NUMBER: _builtins.int
+    KILL_SIGNAL_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    kill_signal: _builtins.str
+    """Default: the STOPSIGNAL of `image`, or else SIGTERM."""
+    @_builtins.property
+    def command(self) -> Global___CommandInfo:
+        """Its variables are added to the task's. It may not have `user` or `uris`."""
+
+    @_builtins.property
+    def image(self) -> Global___Image:
+        """Default: the task's image, or the host's files if the task has no image."""
+
+    @_builtins.property
+    def timeout(self) -> Global___DurationInfo:
+        """Only for a step: the run time after which it is stopped and fails the task."""
+
+    def __init__(
+        self,
+        *,
+        name: _builtins.str = ...,
+        command: Global___CommandInfo | None = ...,
+        image: Global___Image | None = ...,
+        timeout: Global___DurationInfo | None = ...,
+        kill_signal: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["command", b"command", "image", b"image", "timeout", b"timeout"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["command", b"command", "image", b"image", "kill_signal", b"kill_signal", "name", b"name", "timeout", b"timeout"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___TaskProcess: _TypeAlias = TaskProcess  # noqa: Y015
 
 @_typing.final
 class TaskTemplates(_message.Message):
@@ -3071,6 +3132,7 @@ class TaskStatus(_message.Message):
     NOT_ON_AGENT_FIELD_NUMBER: _builtins.int
     PAUSE_FIELD_NUMBER: _builtins.int
     WAIT_REASON_FIELD_NUMBER: _builtins.int
+    SIDECAR_EXITS_FIELD_NUMBER: _builtins.int
     state: Global___TaskState.ValueType
     data: _builtins.bytes
     message: _builtins.str
@@ -3087,6 +3149,8 @@ class TaskStatus(_message.Message):
     """
     wait_reason: _builtins.str
     """In TASK_STARTING: what a slow launch is waiting for on the agent, such as an image pull."""
+    sidecar_exits: _builtins.str
+    """How the task's sidecars last exited, if any had to be restarted."""
     @_builtins.property
     def task_id(self) -> Global___TaskID: ...
     @_builtins.property
@@ -3132,10 +3196,11 @@ class TaskStatus(_message.Message):
         not_on_agent: _builtins.bool | None = ...,
         pause: Global___TaskPause | None = ...,
         wait_reason: _builtins.str | None = ...,
+        sidecar_exits: _builtins.str | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_data", b"_data", "_healthy", b"_healthy", "_message", b"_message", "_not_on_agent", b"_not_on_agent", "_reason", b"_reason", "_source", b"_source", "_timestamp", b"_timestamp", "_uuid", b"_uuid", "_wait_reason", b"_wait_reason", "agent_id", b"agent_id", "check_status", b"check_status", "container_status", b"container_status", "data", b"data", "executor_id", b"executor_id", "exit_status", b"exit_status", "healthy", b"healthy", "labels", b"labels", "limitation", b"limitation", "message", b"message", "not_on_agent", b"not_on_agent", "pause", b"pause", "reason", b"reason", "source", b"source", "task_id", b"task_id", "timestamp", b"timestamp", "unreachable_time", b"unreachable_time", "uuid", b"uuid", "wait_reason", b"wait_reason"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_data", b"_data", "_healthy", b"_healthy", "_message", b"_message", "_not_on_agent", b"_not_on_agent", "_reason", b"_reason", "_sidecar_exits", b"_sidecar_exits", "_source", b"_source", "_timestamp", b"_timestamp", "_uuid", b"_uuid", "_wait_reason", b"_wait_reason", "agent_id", b"agent_id", "check_status", b"check_status", "container_status", b"container_status", "data", b"data", "executor_id", b"executor_id", "exit_status", b"exit_status", "healthy", b"healthy", "labels", b"labels", "limitation", b"limitation", "message", b"message", "not_on_agent", b"not_on_agent", "pause", b"pause", "reason", b"reason", "sidecar_exits", b"sidecar_exits", "source", b"source", "task_id", b"task_id", "timestamp", b"timestamp", "unreachable_time", b"unreachable_time", "uuid", b"uuid", "wait_reason", b"wait_reason"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_data", b"_data", "_healthy", b"_healthy", "_message", b"_message", "_not_on_agent", b"_not_on_agent", "_reason", b"_reason", "_source", b"_source", "_timestamp", b"_timestamp", "_uuid", b"_uuid", "_wait_reason", b"_wait_reason", "agent_id", b"agent_id", "check_status", b"check_status", "container_status", b"container_status", "data", b"data", "executor_id", b"executor_id", "exit_status", b"exit_status", "healthy", b"healthy", "labels", b"labels", "limitation", b"limitation", "message", b"message", "not_on_agent", b"not_on_agent", "pause", b"pause", "reason", b"reason", "source", b"source", "state", b"state", "task_id", b"task_id", "timestamp", b"timestamp", "unreachable_time", b"unreachable_time", "uuid", b"uuid", "wait_reason", b"wait_reason"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_data", b"_data", "_healthy", b"_healthy", "_message", b"_message", "_not_on_agent", b"_not_on_agent", "_reason", b"_reason", "_sidecar_exits", b"_sidecar_exits", "_source", b"_source", "_timestamp", b"_timestamp", "_uuid", b"_uuid", "_wait_reason", b"_wait_reason", "agent_id", b"agent_id", "check_status", b"check_status", "container_status", b"container_status", "data", b"data", "executor_id", b"executor_id", "exit_status", b"exit_status", "healthy", b"healthy", "labels", b"labels", "limitation", b"limitation", "message", b"message", "not_on_agent", b"not_on_agent", "pause", b"pause", "reason", b"reason", "sidecar_exits", b"sidecar_exits", "source", b"source", "state", b"state", "task_id", b"task_id", "timestamp", b"timestamp", "unreachable_time", b"unreachable_time", "uuid", b"uuid", "wait_reason", b"wait_reason"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__data: _TypeAlias = _typing.Literal["data"]  # noqa: Y015
     _WhichOneofArgType__data: _TypeAlias = _typing.Literal["_data", b"_data"]  # noqa: Y015
@@ -3147,6 +3212,8 @@ class TaskStatus(_message.Message):
     _WhichOneofArgType__not_on_agent: _TypeAlias = _typing.Literal["_not_on_agent", b"_not_on_agent"]  # noqa: Y015
     _WhichOneofReturnType__reason: _TypeAlias = _typing.Literal["reason"]  # noqa: Y015
     _WhichOneofArgType__reason: _TypeAlias = _typing.Literal["_reason", b"_reason"]  # noqa: Y015
+    _WhichOneofReturnType__sidecar_exits: _TypeAlias = _typing.Literal["sidecar_exits"]  # noqa: Y015
+    _WhichOneofArgType__sidecar_exits: _TypeAlias = _typing.Literal["_sidecar_exits", b"_sidecar_exits"]  # noqa: Y015
     _WhichOneofReturnType__source: _TypeAlias = _typing.Literal["source"]  # noqa: Y015
     _WhichOneofArgType__source: _TypeAlias = _typing.Literal["_source", b"_source"]  # noqa: Y015
     _WhichOneofReturnType__timestamp: _TypeAlias = _typing.Literal["timestamp"]  # noqa: Y015
@@ -3165,6 +3232,8 @@ class TaskStatus(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__not_on_agent) -> _WhichOneofReturnType__not_on_agent | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__reason) -> _WhichOneofReturnType__reason | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__sidecar_exits) -> _WhichOneofReturnType__sidecar_exits | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__source) -> _WhichOneofReturnType__source | None: ...
     @_typing.overload

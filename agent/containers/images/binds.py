@@ -47,6 +47,8 @@ class Binds:
     work_dir: str
     host_paths: Sequence[Path]
     private_volumes: bool
+    # Whether the secret files exist, because another container of the task mounts them too.
+    has_secrets: bool = False
 
     def prepare(
         self, spec: ContainerSpec, user: User, directories: Sequence[str] = ()
@@ -86,6 +88,10 @@ class Binds:
                 return _sandbox_path(source, user, owned)
             case NamedVolume():
                 return self._named_volume(source, user)
+            case SecretFile() if self.has_secrets:
+                return Bind(
+                    source.where, SecretStore(self.work_dir).path_of([container_id], source)
+                )
             case SecretFile():
                 path = SecretStore(self.work_dir).write([container_id], source, user.uid, user.gid)
                 return Bind(source.where, path)

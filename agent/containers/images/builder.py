@@ -48,16 +48,28 @@ class BundleBuilder:
         )
 
     def build(
-        self, bundle: Bundle, spec: ContainerSpec, image: Image, user: User, extra: Preparation
-    ) -> None:
-        """Mount the container's files and write config.json. Call through `in_new_namespace`."""
+        self,
+        bundle: Bundle,
+        spec: ContainerSpec,
+        image: Image,
+        user: User,
+        extra: Preparation,
+        main: Identity | None = None,
+    ) -> Identity:
+        """Mount the container's files and write config.json. Call through `in_new_namespace`.
+
+        Returns the container's user. A set-up step or sidecar runs as `main`, the user of its
+        task's main command, and mounts the secret files that were written for that command.
+        """
         _check_rlimits(extra)
         confined = self._isolate_users and self._switch_user and user.uid != 0
         as_host_user = confined or bool(spec.command.user and self._switch_user)
         rootfs.mount_root(bundle.path, image)
         files, settings = ImageFiles(bundle.path / oci.ROOTFS), image.config
         listed = accounts.read_accounts(files)
-        identity = identity_of(user) if as_host_user else listed.resolve(settings.user)
+        chosen = identity = main or (
+            identity_of(user) if as_host_user else listed.resolve(settings.user)
+        )
         groups = [*identity.groups, *spec.device_edits.groups]
         if identity.uid not in (0, user.uid):
             groups.append(hand_over(Path(self._work_dir, *spec.sandbox), identity))
@@ -69,7 +81,8 @@ class BundleBuilder:
             settings = replace(settings, env={**settings.env, "HOME": home})
         process = oci.main_process(spec, settings, identity, extra, confined=confined)
         binds = _write_network_files(files, spec, extra) | self._agent_binds(bundle, spec)
-        binds |= self._binds.prepare(spec, user, [process["cwd"], home, *settings.volumes])
+        sources = replace(self._binds, has_secrets=main is not None)
+        binds |= sources.prepare(spec, user, [process["cwd"], home, *settings.volumes])
         in_home = [str(Path(each).parent) for each in binds if each.startswith(f"{home}/")]
         accounts.make_directories(files, identity, [process["cwd"], *in_home])
         accounts.make_volumes(files, identity, settings.volumes)
@@ -81,6 +94,7 @@ class BundleBuilder:
         mounted = mounts.mount_binds(bundle.path, binds)
         config = oci.configuration(replace(spec, device_edits=edits), process, mounted, self._host)
         bundle.write_config(config, image.digest, rootfs.stop_signal(image), image.source_digest)
+        return chosen
 
     def _agent_binds(self, bundle: Bundle, spec: ContainerSpec) -> dict[str, Bind]:
         """Return the files that the agent provides, by target."""

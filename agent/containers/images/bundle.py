@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import hashlib
 import json
+import shlex
 import subprocess
 import time
 from pathlib import Path
@@ -43,6 +44,10 @@ class Bundle:
     @property
     def socket_dir(self) -> Path:
         return self.path / "agent"
+
+    @property
+    def pid_file(self) -> Path:
+        return self.path / "pid"
 
     def create(self) -> None:
         self.path.parent.mkdir(0o700, exist_ok=True)
@@ -89,8 +94,20 @@ class Bundle:
     def run_command(self) -> list[str]:
         """Return the command that runs the container, relays its streams and exits as it does."""
         logging = ["--log", f"{self.path}/log", "--log-format", "json"]
-        files = ["--bundle", str(self.path), "--pid-file", f"{self.path}/pid"]
+        files = ["--bundle", str(self.path), "--pid-file", str(self.pid_file)]
         return [*self._runc, *logging, "run", *files, self._name]
+
+    def rerun_command(self) -> list[str]:
+        """Return a `run_command` that first deletes the state that a killed runc has left."""
+        state = shlex.quote(f"{self.path}/state/{self._name}")
+        delete = shlex.join([*self._runc, "delete", "--force", self._name])
+        return [
+            "/bin/sh",
+            "-c",
+            f'[ -e {state} ] && {delete}; exec "$@"',
+            "sh",
+            *self.run_command(),
+        ]
 
     def exec_command(self, process_id: str, process: Json) -> list[str]:
         """Return the command that runs another process. A file keeps its secrets out of `ps`."""
@@ -104,7 +121,7 @@ class Bundle:
 
     def has_started(self) -> bool:
         """Return whether runc has started the container's first process."""
-        return (self.path / "pid").exists()
+        return self.pid_file.exists()
 
     def error(self) -> str:
         """Return the last error that runc logged, or ""."""

@@ -4,6 +4,8 @@
 
 runc stays in the foreground as the container's main process, inside the task's cgroups and network.
 Signals, exit codes, terminals and recovery therefore work as they do for any other process.
+
+Each set-up step and sidecar in an image has a bundle of its own, which the task's supervisor runs.
 """
 
 from __future__ import annotations
@@ -14,7 +16,8 @@ import os
 import shutil
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
+from functools import partial
 from pathlib import Path
 from typing import Any, Final, TypeAlias
 
@@ -22,11 +25,14 @@ from agent.containers import conventions
 from agent.containers.images import mounts, oci
 from agent.containers.images.builder import BundleBuilder, identity_of
 from agent.containers.images.bundle import Bundle, bundle_ids
-from agent.containers.images.store.manager import ImageStore
+from agent.containers.images.store.manager import Image, ImageStore
 from agent.containers.images.versions import acquire_image
+from agent.containers.supervisor.protocol import NAME_VARIABLE
+from agent.containers.users.accounts import Identity
 from agent.containers.users.handover import SANDBOX_GID, open_to_group
 from agent.core.recovery import SavedContainer
 from agent.core.state.effects import ContainerSpec
+from agent.core.tasks import sidecars
 from agent.core.tasks.environment import CONTAINER_ID, DEFAULT_PATH
 from agent.core.tasks.images import SANDBOX, as_mesos
 from agent.core.tasks.nested import NestedSpec
@@ -36,7 +42,8 @@ from agent.os_level.spawn import StartRequest
 from agent.os_level.users import User
 from agent.sharing.requester import NOBODY, Requester
 from mesos_py.errors import HostNotReady, InvalidValue
-from mesos_py.model.images import has_image
+from mesos_py.model.images import has_image, image_name
+from mesos_py.model.sidecars import MAIN
 from mesos_py.telemetry import logs
 from mesos_py.telemetry.metrics import Metrics
 
@@ -53,17 +60,22 @@ _MOUNT_GRACE_S: Final = 10.0
 
 @dataclass
 class _Container:
-    bundle: Bundle
+    # By the name of a step or sidecar. MAIN is missing if the main command has no image.
+    bundles: dict[str, Bundle] = field(default_factory=dict)
     preparing: asyncio.Task[Prepared] | None = None
     pulled: bool = False
-    # Holds the mounts until runc has entered their namespace.
-    namespace: io.FileIO | None = None
+    # These hold each bundle's mounts until runc or the supervisor has taken over.
+    namespaces: dict[str, io.FileIO] = field(default_factory=dict)
     # Reports the start. Set while runc is running but the container is not.
     on_started: Callable[[], None] | None = None
 
-    def close_namespace(self) -> None:
-        if self.namespace is not None:
-            self.namespace.close()
+    @property
+    def bundle(self) -> Bundle:
+        return self.bundles[MAIN]
+
+    def close_namespaces(self) -> None:
+        for each in self.namespaces.values():
+            each.close()
 
 
 class ImageRuntime:
@@ -83,29 +95,44 @@ class ImageRuntime:
         self.store = ImageStore(flags, work_dir, metrics)
 
     def __contains__(self, container_id: str) -> bool:
+        """Return whether a container's main command runs in an image."""
+        return self.has_bundles(container_id) and MAIN in self._containers[container_id].bundles
+
+    def has_bundles(self, container_id: str) -> bool:
+        """Return whether a container's main command, a step or a sidecar runs in an image."""
         return container_id in self._containers
 
-    def _bundle(self, container_id: str) -> Bundle:
-        return Bundle(self._work_dir, container_id, self._runc)
+    def bundle_of(self, container_id: str, name: str = MAIN) -> Bundle:
+        """Return the bundle of a container's main command, or of a step or sidecar."""
+        suffix = "" if name == MAIN else sandbox.BUNDLE_SEPARATOR + name
+        return Bundle(self._work_dir, container_id + suffix, self._runc)
+
+    def _add_bundle(self, container_id: str, name: str) -> None:
+        container = self._containers.setdefault(container_id, _Container())
+        container.bundles[name] = self.bundle_of(container_id, name)
 
     async def start(self, saved: Sequence[SavedContainer]) -> None:
         """Pin the images of checkpointed containers, and delete all other bundles."""
-        kept = {e.container_id: self._bundle(e.container_id) for e in saved if has_image(e.info)}
-        self._containers = {name: _Container(bundle) for name, bundle in kept.items()}
+        live, found = {each.container_id for each in saved}, bundle_ids(self._work_dir)
+        for bundle_id in found | {each.container_id for each in saved if has_image(each.info)}:
+            container_id, _, name = bundle_id.partition(sandbox.BUNDLE_SEPARATOR)
+            if container_id in live:
+                self._add_bundle(container_id, name or MAIN)
+        kept = {b.path.name: b for each in self._containers.values() for b in each.bundles.values()}
         try:
             (await mounts.in_new_namespace(lambda: None)).close()
         except OSError as error:
             reason = f"needs Linux 5.12, cgroups and the right to mount: {error.strerror}"
             raise InvalidValue("image-providers", "docker", reason) from None
-        for container_id in bundle_ids(self._work_dir) - kept.keys():
-            self._removals.submit(self._bundle(container_id).remove)
+        for bundle_id in found - kept.keys():
+            self._removals.submit(self.bundle_of(bundle_id).remove)
         await self.store.start({name: d for name, each in kept.items() if (d := each.digest())})
 
     def link_sockets(self, endpoint: str) -> None:
         """Give recovered executors the socket of the restarted agent."""
         for container_id, container in self._containers.items():
             try:
-                if container.bundle.socket_dir.exists():
+                if container_id in self and container.bundle.socket_dir.exists():
                     conventions.link_socket(endpoint, container.bundle.socket_dir)
             except OSError as error:
                 log.error("cannot link the executor socket", container=container_id, error=error)
@@ -134,32 +161,53 @@ class ImageRuntime:
         isolate: Callable[[ContainerSpec], Awaitable[Prepared]],
         requester: Requester = NOBODY,
     ) -> asyncio.Task[Prepared]:
-        """Pull the image, call `isolate` and build the bundle. `stop` cancels the task."""
-        container = self._containers[spec.container_id] = _Container(
-            self._bundle(spec.container_id)
-        )
+        """Pull the images, call `isolate` and build the bundles. `stop` cancels the task."""
+        specs = _specs_in_images(spec)
+        for name in specs:
+            self._add_bundle(spec.container_id, name)
+        container = self._containers[spec.container_id]
 
         async def work() -> Prepared:
-            assert spec.container is not None
-            info = as_mesos(spec.container)
-            image = await acquire_image(self.store, spec.container_id, info, requester)
+            images = await self._acquire(container, specs, requester)
             container.pulled = True
+            info = as_mesos(spec.container) if spec.container and MAIN in specs else spec.container
             user, extra = await isolate(replace(spec, container=info))
-            container.bundle.create()
-            container.namespace = await mounts.in_new_namespace(
-                lambda: self._builder.build(container.bundle, spec, image, user, extra)
-            )
+            main: Identity | None = None if MAIN in specs else identity_of(user)
+
+            def build(name: str) -> None:
+                nonlocal main
+                bundle = container.bundles[name]
+                main = self._builder.build(bundle, specs[name], images[name], user, extra, main)
+
+            for name in specs:
+                container.bundles[name].create()
+                container.namespaces[name] = await mounts.in_new_namespace(partial(build, name))
             return user, extra
 
         container.preparing = asyncio.create_task(work())
         return container.preparing
 
-    def run_request(self, request: StartRequest) -> StartRequest:
+    async def _acquire(
+        self, container: _Container, specs: Mapping[str, ContainerSpec], requester: Requester
+    ) -> dict[str, Image]:
+        """Return the image of each bundle. Bundles that name the same image get one version."""
+        by_reference: dict[str, Image] = {}
+        images = {}
+        for name, spec in specs.items():
+            assert spec.container is not None
+            info, holder = as_mesos(spec.container), container.bundles[name].path.name
+            if (reference := image_name(info)) not in by_reference:
+                by_reference[reference] = await acquire_image(self.store, holder, info, requester)
+            images[name] = by_reference[reference]
+        return images
+
+    def run_request(self, request: StartRequest, name: str = MAIN) -> StartRequest:
         """Turn the request for a prepared container's process into one that starts runc."""
         container = self._containers[request["id"]]
-        assert container.namespace is not None
-        request = self._runc_request(request, container.bundle.run_command())
-        namespace = f"/proc/{os.getpid()}/fd/{container.namespace.fileno()}"
+        bundle = container.bundles[name]
+        command = bundle.run_command() if name == MAIN else bundle.rerun_command()
+        request = self._runc_request(request, command)
+        namespace = f"/proc/{os.getpid()}/fd/{container.namespaces[name].fileno()}"
         request["namespaces"] = [*request["namespaces"], namespace]
         # runc gives the container pipes in any case.
         request.pop("piped", None)
@@ -177,7 +225,7 @@ class ImageRuntime:
 
         `user` replaces the container's user. `beneath` is the path of a nested sandbox.
         """
-        bundle = self._bundle(container_id)
+        bundle = self.bundle_of(container_id)
         directory = "/".join((SANDBOX, *beneath)) if beneath else ""
         variables = {"MESOS_SANDBOX": directory} if directory else {}
         variables |= {**command.environment, CONTAINER_ID: request["id"]}
@@ -215,7 +263,7 @@ class ImageRuntime:
     def when_started(self, container_id: str, report: Callable[[], None]) -> None:
         """Call `report` once runc, which is now running, has started the container."""
         container, loop = self._containers[container_id], asyncio.get_running_loop()
-        container.close_namespace()
+        container.close_namespaces()
         container.on_started, began_s = report, loop.time()
 
         def poll() -> None:
@@ -223,6 +271,10 @@ class ImageRuntime:
                 loop.call_later(min(_MIN_POLL_S + (loop.time() - began_s) / 20, _MAX_POLL_S), poll)
 
         loop.call_later(_MIN_POLL_S, poll)
+
+    def release_mounts(self, container_id: str) -> None:
+        """Close the mount namespaces that a container's supervisor now holds."""
+        self._containers[container_id].close_namespaces()
 
     def _report_start(self, container: _Container) -> bool:
         if not container.bundle.has_started():
@@ -238,8 +290,7 @@ class ImageRuntime:
 
     def source_digest(self, container_id: str) -> str:
         """Return the digest that a container's image name resolved to, or "" if it is unknown."""
-        container = self._containers.get(container_id)
-        return container.bundle.source_digest() if container is not None else ""
+        return self.bundle_of(container_id).source_digest() if container_id in self else ""
 
     def is_starting(self, container_id: str) -> bool:
         return not self._containers[container_id].bundle.has_started()
@@ -263,11 +314,24 @@ class ImageRuntime:
                 container.preparing.cancel()
 
     def forget(self, container_id: str) -> None:
-        """Unpin an exited container's image, and delete its bundle in the background."""
+        """Unpin an exited container's images, and delete its bundles in the background."""
         container = self._containers.pop(container_id)
-        self.store.release(container_id)
-        self._removals.submit(container.close_namespace)
-        self._removals.submit(container.bundle.remove)
+        self._removals.submit(container.close_namespaces)
+        for bundle in container.bundles.values():
+            self.store.release(bundle.path.name)
+            self._removals.submit(bundle.remove)
+
+
+def _specs_in_images(spec: ContainerSpec) -> dict[str, ContainerSpec]:
+    """Return what needs a bundle, by name. The main command comes first."""
+    specs = {MAIN: spec} | {e.name: sidecars.spec_of(spec, e) for e in sidecars.processes_in(spec)}
+    if len(specs) == 1:
+        return specs
+    return {
+        name: replace(each, command_environment=each.command_environment | {NAME_VARIABLE: name})
+        for name, each in specs.items()
+        if has_image(each.container)
+    }
 
 
 def _find(flag: str, program: str, package: str) -> str:

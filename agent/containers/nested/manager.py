@@ -383,7 +383,8 @@ class NestedContainers:
         names, parent = container.names, container.parent
         user = await asyncio.to_thread(self._user, spec.user, parent.user)
         user = user.with_groups(groups_in(executor.device_env))
-        extra = await self._launcher.isolator_runner.join(names[0], executor.pid or 0)
+        pid = self._launcher.supervisors.program_pid(names[0]) or executor.pid or 0
+        extra = await self._launcher.isolator_runner.join(names[0], pid)
         session = container.session is not None
         parts = parent.sandbox if session else nested.nested_sandbox(parent.sandbox, names[-1])
         if session:

@@ -310,6 +310,8 @@ class AgentState:
             status.message = message
         if wait_reason:
             status.message = status.wait_reason = wait_reason
+        if task.executor.sidecar_exits:
+            status.sidecar_exits = task.executor.sidecar_exits
         if exit is not None:
             exit.fill(status)
         if limitation is not None:

@@ -32,11 +32,24 @@ Reason: TypeAlias = pb.TaskStatus.Reason.ValueType
 Source: TypeAlias = pb.TaskStatus.Source.ValueType
 
 
+class Progress(NamedTuple):
+    """How far a task with set-up steps or sidecars has come."""
+
+    wait_reason: str = ""
+    has_main_started: bool = False
+    has_main_ended: bool = False
+    sidecar_exits: str = ""
+
+
 class Exit(NamedTuple):
     """The wait status of a container's main process, or the reason why it is unknown."""
 
     status: int | None
     unknown: str = ""
+    # Why a task with set-up steps or sidecars ended without running its main command.
+    failure: str = ""
+    # Whether the main command had succeeded before any stop, and only sidecars were left.
+    is_complete: bool = False
 
     @property
     def signal(self) -> int | None:
@@ -205,6 +218,11 @@ class Task:
         return SandboxLocation(executor.sandbox, started, ended, inner, self.user)
 
     @property
+    def is_setting_up(self) -> bool:
+        """Whether the main command still waits for set-up steps or sidecars."""
+        return self.state == pb.TASK_STARTING and bool(self.info.setup or self.info.sidecars)
+
+    @property
     def is_killed(self) -> bool:
         """Whether a kill has been requested."""
         return self.executor.killed or self.kill is not None
@@ -252,6 +270,8 @@ class Executor:
     addresses: tuple[str, ...] = ()
     # What its launch was last waiting for.
     wait_reason: str = ""
+    # How its sidecars last exited.
+    sidecar_exits: str = ""
     # The registry's digest of its image, if known.
     image_digest: str = ""
     # Custom executors: whether it is connected now, and whether it has ever subscribed.

@@ -14,6 +14,7 @@ from mesos_py.base.clock import Now
 from mesos_py.base.human_units import format_duration
 from mesos_py.model.stopping import SIGNALS
 from mesos_py.model.task_states import may_follow
+from mesos_py.model.task_units import unit_labels
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import types_pb2 as pb
 
@@ -21,12 +22,20 @@ AGENT = pb.TaskStatus.SOURCE_AGENT
 
 
 def started(s: AgentState, executor: Executor, now: Now) -> None:
-    """Report TASK_RUNNING and start the timer of the time limits."""
+    """Start the timer of the time limits. Report TASK_RUNNING unless set-up comes first."""
     for task in list(executor.tasks.values()):
-        s.report(task, pb.TASK_RUNNING, now)
+        if not task.is_setting_up:
+            s.report(task, pb.TASK_RUNNING, now)
         if executor.killed:
             _report_killing(s, task, now)
         time_limits.watch(s, task, 0.0, now)
+
+
+def main_ended(s: AgentState, task: Task, now: Now) -> None:
+    """End the checks, and take a service out of use, while the task's sidecars still stop."""
+    s.stop_checks(task)
+    if task.state == pb.TASK_RUNNING and unit_labels(task.info.labels).service:
+        _report_killing(s, task, now)
 
 
 def kill(s: AgentState, task: Task, policy: pb.KillPolicy | None, now: Now) -> None:
@@ -140,17 +149,20 @@ def ended(s: AgentState, executor: Executor, exit: Exit, now: Now) -> None:
     for task in list(executor.tasks.values()):
         # After a stall of the agent, the deadline can fire before an earlier exit is noticed.
         in_time = exit.status == 0 and executor.cause == completion_deadline.cause(task.info)
-        if executor.cause is not None and not in_time:
+        if executor.cause is not None and not (in_time or exit.is_complete):
             message = executor.cause.message + _cut_short(task, now)
+            message += f". {exit.failure}" if exit.failure else ""
             s.report_cause(task, executor.cause._replace(message=message), now, exit)
             continue
-        if executor.killed:
+        if executor.killed and not exit.is_complete:
             state = pb.TASK_KILLED
         else:
             state = pb.TASK_FINISHED if exit.status == 0 else pb.TASK_FAILED
-        message = exit.text("Command") + _cut_short(task, now)
+        message = (exit.failure or exit.text("Command")) + _cut_short(task, now)
         if task.unhealthy:
             message = f"{task.unhealthy}; {message}"
         if executor.last_limitation and state == pb.TASK_FAILED:
             message += f". Before that: {executor.last_limitation}"
+        if executor.sidecar_exits:
+            message += f"; {executor.sidecar_exits}"
         s.report(task, state, now, message=message, exit=exit)

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from agent.core.state.agent_state import AgentState
 from agent.core.state.effects import Signal
-from agent.core.state.records import Cause, Exit, Reason
-from agent.core.tasks import check_schedule, command_tasks, executors
+from agent.core.state.records import Cause, Exit, Progress, Reason
+from agent.core.tasks import check_schedule, command_tasks, executors, launch_waits
 from agent.core.tasks.environment import shutdown_grace_s
 from mesos_py.base.clock import Now
+from mesos_py.errors import shortened
 from mesos_py.v1 import types_pb2 as pb
 
 
@@ -47,7 +48,24 @@ def started(s: AgentState, container_id: str, pid: int, start_ticks: int, now: N
     else:
         command_tasks.started(s, executor, now)
         for task in executor.tasks.values():
+            if not task.is_setting_up:
+                check_schedule.start(s, task, now)
+
+
+def progressed(s: AgentState, container_id: str, progress: Progress, now: Now) -> None:
+    """Handle a report about set-up steps and sidecars, which recovery may repeat."""
+    executor = s.containers.get(container_id)
+    if executor is None:
+        s.drop("unknown container progressed", container=container_id)
+        return
+    executor.sidecar_exits = shortened(progress.sidecar_exits, launch_waits.MAX_REASON_CHARS)
+    launch_waits.set_reason(s, container_id, progress.wait_reason, now)
+    for task in list(executor.tasks.values()):
+        if progress.has_main_started and task.is_setting_up and not executor.terminating:
+            s.report(task, pb.TASK_RUNNING, now)
             check_schedule.start(s, task, now)
+        if progress.has_main_ended:
+            command_tasks.main_ended(s, task, now)
 
 
 def failed(s: AgentState, container_id: str, message: str, now: Now) -> None:

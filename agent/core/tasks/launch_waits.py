@@ -1,5 +1,7 @@
 """Tell the scheduler what a slow launch is waiting for, in further TASK_STARTING updates.
 
+The same timer limits the rate of the TASK_RUNNING updates that report exits of sidecars.
+
 The tasks of executors get no such updates. They stay in TASK_STAGING until their executor reports
 on them, and both schedulers and agent recovery rely on that.
 """
@@ -31,13 +33,15 @@ def set_reason(s: AgentState, container_id: str, reason: str, now: Now) -> None:
 
 
 def on_timer(s: AgentState, executor: Executor, now: Now) -> None:
-    """Report the reason if it has changed and the task is still starting."""
-    reason = executor.wait_reason
+    """Report a starting task's new reason, or new exits of a running task's sidecars."""
     for task in executor.tasks.values():
-        is_reported = task.status is not None and task.status.wait_reason == reason
-        if is_reported or task.state != pb.TASK_STARTING or executor.terminating:
+        if task.state not in (pb.TASK_STARTING, pb.TASK_RUNNING) or executor.terminating:
+            continue
+        reason = executor.wait_reason if task.state == pb.TASK_STARTING else ""
+        last = task.status or pb.TaskStatus()
+        if (last.wait_reason, last.sidecar_exits) == (reason, executor.sidecar_exits):
             continue
         # Updates must not pile up while the scheduler is away.
         if not s.updates.waiting(task.key):
-            s.report(task, pb.TASK_STARTING, now, wait_reason=reason)
+            s.report(task, task.state, now, wait_reason=reason)
         s.timers.set(("wait", executor.container_id), now.monotonic_s + REPORT_INTERVAL_S)

@@ -9,6 +9,7 @@ from agent.core.resources.sandbox_paths import is_secret, links_of, named_volume
 from agent.core.tasks import images
 from mesos_py.errors import InvalidValue
 from mesos_py.model.images import has_image, image_name
+from mesos_py.model.sidecars import processes_of
 from mesos_py.v1 import types_pb2 as pb
 
 _NO_IMAGE: Final = pb.ContainerInfo.MesosInfo()
@@ -28,6 +29,15 @@ def unsupported_feature(task: pb.TaskInfo, provided: Set[str]) -> str | None:
             return problem
     if task.executor.type == pb.ExecutorInfo.DEFAULT:
         return _missing_in_group(task)
+    return _missing_for_processes(task, provided) if task.setup or task.sidecars else None
+
+
+def _missing_for_processes(task: pb.TaskInfo, provided: Set[str]) -> str | None:
+    """Return a message if the own image of a set-up step or sidecar cannot be run."""
+    for where, each in processes_of(task):
+        container = pb.ContainerInfo(mesos=pb.ContainerInfo.MesosInfo(image=each.image))
+        if each.HasField("image") and (problem := _missing_for_image(container, provided)):
+            return f"{where}: {problem}"
     return None
 
 

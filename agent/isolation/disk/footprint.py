@@ -22,6 +22,13 @@ class Footprints:
         self._work_dir = os.path.realpath(work_dir)
         self._members = Members()
 
+    def _bundles(self, container_id: str) -> list[str]:
+        """Return the possible names of the bundles of a container, its steps and its sidecars."""
+        if not Path(self._work_dir, sandbox.SUPERVISORS, container_id).exists():
+            return [container_id]
+        pattern = f"{sandbox.BUNDLES}/{container_id}{sandbox.BUNDLE_SEPARATOR}*"
+        return [container_id, *(each.name for each in Path(self._work_dir).glob(pattern))]
+
     def measure(
         self,
         parts: tuple[str, ...],
@@ -36,12 +43,12 @@ class Footprints:
         Raises Stopped, or OSError if the sandbox cannot be read.
         """
         temporary = temp_dirs.parts_of(parts[-1])
-        layer = (sandbox.BUNDLES, parts[-1], sandbox.UPPER)
+        layers = [(sandbox.BUNDLES, name, sandbox.UPPER) for name in self._bundles(parts[-1])]
         unlinked: dict[int, int] = {}
         if pid:
             top = Path(self._work_dir, *parts).lstat()
             paths = ("/".join((self._work_dir, *x, "")) for x in (parts, temporary, (VOLUMES,)))
-            has_overlay = Path(self._work_dir, *layer).exists()
+            has_overlay = any(Path(self._work_dir, *each).exists() for each in layers)
             own = Ownership(top.st_dev, top.st_uid, (*paths, f"{SANDBOX}/"), has_overlay)
             # Unlinked files come first, so that a file that is deleted meanwhile counts once.
             unlinked = unlinked_files(self._members.of(parts[-1], pid, top.st_uid), own)
@@ -54,7 +61,7 @@ class Footprints:
                     found.append(measure_tree(fd, stopped, counted))
 
             add(parts)
-            for optional in (temporary, layer):
+            for optional in (temporary, *layers):
                 with contextlib.suppress(FileNotFoundError, PermissionError):
                     add(optional)
         return DiskUsage(

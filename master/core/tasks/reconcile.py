@@ -138,6 +138,8 @@ def _send_known(
             status.exit_status.CopyFrom(latest.exit_status)
         if latest.wait_reason and latest.state == state:
             status.wait_reason = latest.wait_reason
+        if latest.sidecar_exits:
+            status.sidecar_exits = latest.sidecar_exits
         if latest.HasField("healthy"):
             status.healthy = latest.healthy
         if latest.HasField("check_status"):

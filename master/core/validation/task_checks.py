@@ -17,6 +17,7 @@ from mesos_py.model.check_specs import check_plan, health_plan
 from mesos_py.model.executor_equality import same_executor
 from mesos_py.model.images import has_image
 from mesos_py.model.minimum_size import MINIMUM
+from mesos_py.model.sidecars import check_processes, processes_of
 from mesos_py.model.stopping import check_kill_policy
 from mesos_py.model.task_units import check_unit_labels
 from mesos_py.policy import RolePolicy, ancestors
@@ -111,6 +112,10 @@ def _check_optional_fields(task: pb.TaskInfo, resources: Resources) -> None:
     _check_volumes("container", task.container)
     _check_durations(task)
     _check_scheduling_facts(task)
+    if task.setup or task.sidecars:
+        check_processes(task)
+        for where, each in processes_of(task):
+            _check_command(f"{where}.command", each)
     if task.HasField("health_check"):
         health_plan("health_check", task.health_check)
     if task.HasField("check"):
@@ -173,14 +178,14 @@ def executor_resources(
     return Resources.from_proto("executor.resources", executor.resources)
 
 
-def _check_command(field: str, owner: pb.TaskInfo | pb.ExecutorInfo) -> str:
+def _check_command(field: str, owner: pb.TaskInfo | pb.ExecutorInfo | pb.TaskProcess) -> str:
     """Validate a command and return its user."""
     command = owner.command
     value, user, arguments = command.value, command.user, command.arguments[:]
     if not value:
         is_shell = command.shell or not command.HasField("shell")
         # An image may supply the whole command.
-        if is_shell or not (arguments or has_image(owner.container)):
+        if is_shell or not (arguments or _names_image(owner)):
             raise InvalidValue(f"{field}.value", value, "must not be empty")
     for text in (value, user, *arguments):
         if "\0" in text:
@@ -193,6 +198,12 @@ def _check_command(field: str, owner: pb.TaskInfo | pb.ExecutorInfo) -> str:
             raise InvalidValue(where, variable.name, "has an invalid name or value")
         _check_variable(where, variable)
     return user
+
+
+def _names_image(owner: pb.TaskInfo | pb.ExecutorInfo | pb.TaskProcess) -> bool:
+    if isinstance(owner, pb.TaskProcess):
+        return owner.HasField("image")
+    return has_image(owner.container)
 
 
 def _check_variable(field: str, variable: pb.Environment.Variable) -> None:

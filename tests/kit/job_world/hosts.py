@@ -9,7 +9,8 @@ from agent.core.recovery import Record
 from agent.core.state import effects
 from agent.core.state.agent_state import Settings
 from agent.core.state.check_state import Outcome
-from agent.core.state.records import Exit
+from agent.core.state.records import Exit, Progress
+from mesos_py.model.task_features import TASK_FEATURES
 from mesos_py.resources import Resources
 from mesos_py.v1 import types_pb2 as pb
 from mesos_py.v1.agent_pb2 import Event
@@ -125,6 +126,18 @@ class Host:
         records = [Record(kind, key, data) for (kind, key), data in self._checkpoint.items()]
         self._core.restore(sorted(records, key=lambda each: each.key), self.cluster.now())
         self._input(self._core.on_rebooted)
+
+    def advertise_features(self, *names):
+        """Register again with these task features."""
+        self._info.task_features[:] = names
+        self.partition()
+        self.heal()
+        self.cluster.run_for(1)
+
+    def report_progress(self, **progress):
+        """Act as the supervisor of every container."""
+        for container_id in list(self._core.state.containers):
+            self._input(self._core.on_container_progressed, container_id, Progress(**progress))
 
     def advertise_runtimes(self, *names):
         """Register again with these image runtimes."""
@@ -291,7 +304,7 @@ class Host:
 
 
 def _agent_info(name, resources, attributes):
-    info = pb.AgentInfo(hostname=name, port=5051)
+    info = pb.AgentInfo(hostname=name, port=5051, task_features=TASK_FEATURES)
     info.resources.extend(Resources.parse_reserved(resources).to_proto())
     for key, value in attributes.items():
         if isinstance(value, str):

@@ -7,19 +7,21 @@ from datetime import UTC, datetime
 
 from frameworks.jobs.core.control import compat_env
 from frameworks.jobs.core.spec.job import BATCH
+from frameworks.jobs.core.spec.sidecars import Process
 from frameworks.jobs.core.spec.task import TaskSpec
 from frameworks.jobs.core.state.records import Attempt, Job, Run, Version, Want
 from frameworks.jobs.core.state.rewind import PORTS_LABEL, REVISION_LABEL
-from mesos_py.builders.tasks import command_task
+from mesos_py.builders.tasks import command_info, command_task
 from mesos_py.model.image_digests import (
     pin,
 )
+from mesos_py.model.images import has_image
 from mesos_py.model.job_requests import JOB_LABEL
 from mesos_py.model.stopping import ordered_stop
 from mesos_py.model.task_output import PIPED_LABEL, needs_pipes
 from mesos_py.model.task_units import UnitLabels
 from mesos_py.resources import Resources
-from mesos_py.v1.types_pb2 import Secret, TaskInfo
+from mesos_py.v1.types_pb2 import Image, Secret, TaskInfo, TaskProcess
 
 
 def template_of(version: Version) -> TaskInfo:
@@ -42,15 +44,40 @@ def template_of(version: Version) -> TaskInfo:
         max_completion_s=spec.hard_limit_s,
         stop=ordered_stop(spec.kill_signal, after_s=spec.timeout_s, notice=spec.timeout_notice),
     )
-    if version.registry_config:
-        secret = info.container.mesos.image.docker.config
-        secret.type, secret.value.data = Secret.VALUE, version.registry_config.encode()
+    if has_image(task.container):
+        _add_login(info.container.mesos.image, version)
+    info.setup.extend(_process(each, version) for each in task.setup)
+    info.sidecars.extend(_process(each, version) for each in task.sidecars)
     if task.command is None:
         info.command.ClearField("value")
         info.command.shell = False
-    elif needs_pipes([task.command] if isinstance(task.command, str) else task.command):
+    commands = [task.command, *(each.command for each in task.setup + task.sidecars)]
+    if any(needs_pipes([each] if isinstance(each, str) else each) for each in commands if each):
         info.labels.labels.add(key=PIPED_LABEL)
     return info
+
+
+def _process(given: Process, version: Version) -> TaskProcess:
+    """Describe a set-up step or sidecar. The agent adds the task's variables and mounts."""
+    command = command_info(given.command or "unused", env=given.env)
+    if given.command is None:
+        command.ClearField("value")
+        command.shell = False
+    process = TaskProcess(name=given.name, command=command, kill_signal=given.kill_signal or "")
+    if given.timeout_s is not None:
+        process.timeout.nanoseconds = round(given.timeout_s * 1e9)
+    if given.image is not None:
+        if (container := version.spec.task.container) is not None:
+            process.image.CopyFrom(container.mesos.image)  # for force_pull
+        process.image.type, process.image.docker.name = Image.DOCKER, given.image
+        _add_login(process.image, version)
+    return process
+
+
+def _add_login(image: Image, version: Version) -> None:
+    if version.registry_config:
+        secret = image.docker.config
+        secret.type, secret.value.data = Secret.VALUE, version.registry_config.encode()
 
 
 def template_for(job: Job, want: Want) -> TaskInfo:

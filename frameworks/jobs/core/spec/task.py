@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from functools import cached_property, partial
 from typing import Any, Final
 
 from frameworks.common import job_fields
@@ -11,11 +12,13 @@ from frameworks.jobs.core.spec.gang import Gang, parse_gang
 from frameworks.jobs.core.spec.network import Health, Port, parse_health, parse_ports
 from frameworks.jobs.core.spec.paths import task_path
 from frameworks.jobs.core.spec.rules import Rules, parse_rules
+from frameworks.jobs.core.spec.sidecars import Process, parse_processes
 from frameworks.jobs.core.spec.volume import Volume, parse_volume
 from mesos_py.base.ids import check_id
 from mesos_py.builders import containers, tasks
 from mesos_py.config import fields
 from mesos_py.errors import InvalidValue
+from mesos_py.model.image_runtimes import Runtime, required_runtime
 from mesos_py.model.minimum_size import charged_size
 from mesos_py.model.task_input import DIGEST, UPLOAD_PREFIX
 from mesos_py.resources import Resources
@@ -24,10 +27,12 @@ from mesos_py.v1.types_pb2 import CommandInfo, ContainerInfo
 _MAX_ENTRIES: Final = 100
 _URI_FLAGS: Final = ("extract", "executable", "cache")
 _RUNC_PARAMETERS: Final = ("workdir", "w", "entrypoint", "env", "e", "ulimit")
+# The fields that make an image run on runc, even on an agent that has Docker.
+_RUNC_FIELDS: Final = ("containerizer", "registry_config", "setup", "sidecars")
 _OWN_VARIABLES: Final = ("MESOS_PY_JOB", "MESOS_PY_RUN", "MESOS_PY_SCHEDULED_TIME")
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class TaskSpec:
     """What an instance runs, and where it may run. Do not modify its messages."""
 
@@ -47,6 +52,21 @@ class TaskSpec:
     rules: Rules
     compat_env: str | None
     gang: Gang | None
+    setup: tuple[Process, ...]
+    sidecars: tuple[Process, ...]
+
+    @cached_property
+    def features(self) -> tuple[str, ...]:
+        """The entries of `AgentInfo.task_features` that an agent needs for this task."""
+        used = {"setup": self.setup, "sidecars": self.sidecars}
+        return tuple(name for name, value in used.items() if value)
+
+    @cached_property
+    def runtime(self) -> Runtime | None:
+        """The image runtime that an agent needs for this task."""
+        if any(each.image for each in self.setup + self.sidecars):
+            return Runtime.RUNC
+        return required_runtime(self.container)
 
     @property
     def fixed_ports(self) -> set[int]:
@@ -65,8 +85,11 @@ def parse_task(job: Mapping[str, Any]) -> TaskSpec:
     ports = parse_ports(job.get("ports", []))
     network = _network(job, ports)
     env = parse_variables("env", job.get("env", {}), ports)
+    setup, sidecars = parse_processes(job, partial(parse_variables, ports=ports))
     if "registry_config" in job:
         _check_registry_config(job["registry_config"])
+        if "image" not in job and not any(each.image for each in setup + sidecars):
+            fields.refuse(job, ["registry_config"], "applies only with image")
     has_command = "command" in job or "image" not in job
     return TaskSpec(
         command=job_fields.command("command", job.get("command")) if has_command else None,
@@ -88,6 +111,8 @@ def parse_task(job: Mapping[str, Any]) -> TaskSpec:
         rules=parse_rules(job),
         compat_env=_compat_env(job["compat_env"]) if "compat_env" in job else None,
         gang=parse_gang(job.get("gang", False), network),
+        setup=setup,
+        sidecars=sidecars,
     )
 
 
@@ -152,7 +177,7 @@ def _rlimits(value: object) -> dict[str, containers.Limit]:
 
 
 def _plain(job: Mapping[str, Any], network: str) -> ContainerInfo | None:
-    keys = ("docker", "mounts", "containerizer", "registry_config")
+    keys = ("docker", "mounts", "containerizer")
     fields.refuse(job, keys, "applies only with image")
     if fields.choice("network", network, "host", "bridge", "none") == "host":
         return None
@@ -170,7 +195,9 @@ def _image(job: Mapping[str, Any], network: str) -> ContainerInfo:
         "docker.parameters", given.get("parameters", []), _MAX_ENTRIES, _parameter
     )
     privileged = fields.boolean("docker.privileged", given.get("privileged", False))
-    if "containerizer" not in job and "registry_config" not in job:
+    fields.choice("containerizer", job.get("containerizer", "runc"), "runc")
+    selector = next((key for key in _RUNC_FIELDS if job.get(key, []) != []), None)
+    if selector is None:
         return containers.docker_container(
             image,
             network=network,
@@ -179,8 +206,7 @@ def _image(job: Mapping[str, Any], network: str) -> ContainerInfo:
             privileged=privileged,
             force_pull=force_pull,
         )
-    fields.choice("containerizer", job.get("containerizer", "runc"), "runc")
-    reason = "needs Docker, but containerizer or registry_config selects runc"
+    reason = f"needs Docker, but {selector} selects runc"
     if privileged:
         raise InvalidValue("docker.privileged", privileged, reason)
     container = containers.image_container(

@@ -11,7 +11,8 @@ from frameworks.jobs.core.spec.rules import attributes_of
 from frameworks.jobs.core.spec.task import TaskSpec
 from mesos_py.builders.volumes import volumes_in
 from mesos_py.cell.view import CellAgent, CellView
-from mesos_py.model.image_runtimes import Runtime, lacks_runtime, required_runtime
+from mesos_py.model.image_runtimes import Runtime, lacks_runtime
+from mesos_py.model.task_features import missing_feature
 from mesos_py.resources import Resources
 from mesos_py.resources.overlap import without
 from mesos_py.resources.usable import for_role, usable
@@ -30,6 +31,14 @@ def drain_deadline_s(agent: CellAgent | None) -> float:
     return math.inf if agent is None or agent.drain_deadline_s is None else agent.drain_deadline_s
 
 
+def _missing_support(task: TaskSpec, agent: AgentInfo) -> str:
+    if task.runtime and lacks_runtime(agent, task.runtime):
+        return f"no {task.runtime.description}"
+    if task.features and (feature := missing_feature(agent, task.features)):
+        return f"no support for {feature} (upgrade the agent)"
+    return ""
+
+
 class Room:
     """What a role can claim in one `CellView`."""
 
@@ -40,7 +49,7 @@ class Room:
         self._free: dict[str, Resources] = {}
         self._fitting: dict[Resources, list[CellAgent]] = {}
         self._attributes: dict[str, tuple[AgentInfo, Mapping[str, str]]] = {}
-        self._lacking: dict[Runtime, bool] = {}
+        self._lacking: dict[tuple[Runtime | None, tuple[str, ...]], bool] = {}
         if previous is not None and len(previous._attributes) <= len(view.agents):
             self._attributes = previous._attributes
         for commit in commits:
@@ -73,18 +82,17 @@ class Room:
 
     def exclusion(self, task: TaskSpec, agent: CellAgent) -> str:
         """Return why a task cannot use an agent whatever runs there, or an empty string."""
-        runtime = required_runtime(task.container)
-        if runtime and lacks_runtime(agent.info, runtime):
-            return f"no {runtime.description}"
+        if reason := _missing_support(task, agent.info):
+            return reason
         return task.rules.mismatch(self.attributes(agent)) if task.rules else ""
 
     def is_confined_by_image(self, task: TaskSpec) -> bool:
-        """Return whether some agent cannot run a task's image."""
-        if (runtime := required_runtime(task.container)) is None:
+        """Return whether some agent cannot run a task's image, or lacks a feature that it uses."""
+        if not any(needs := (task.runtime, task.features)):
             return False
-        if runtime not in self._lacking:
-            self._lacking[runtime] = any(lacks_runtime(each.info, runtime) for each in self.view)
-        return self._lacking[runtime]
+        if needs not in self._lacking:
+            self._lacking[needs] = any(_missing_support(task, each.info) for each in self.view)
+        return self._lacking[needs]
 
     def total(self, agent: CellAgent) -> Resources:
         """Return what the role could use on an agent if it were idle."""

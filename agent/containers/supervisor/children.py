@@ -1,0 +1,121 @@
+"""Start, stop and reap the programs of one supervisor."""
+
+# pathlib would add to the memory that the task pays for.
+# ruff: noqa: PTH108, PTH110
+
+from __future__ import annotations
+
+import contextlib
+import math
+import os
+import signal
+import time
+from typing import Final
+
+from agent.containers.supervisor.protocol import NAME_VARIABLE, Program
+from agent.os_level import processes
+from agent.os_level.signalling.ordered_stops import OrderedStops
+from agent.os_level.signalling.targets import Target, send_quietly
+from agent.os_level.spawn import Spawner, StartError
+
+_MARKER: Final = f"{NAME_VARIABLE}=".encode()
+# The wait status with which a shell reports a command that it cannot run.
+_NOT_STARTED: Final = 127 << 8
+
+
+class Child:
+    """One run of a program, with all the processes that the program starts."""
+
+    def __init__(self, program: Program, pid: int, error: str = "") -> None:
+        self.program, self.name, self.error = program, program["name"], error
+        self.target = Target(self.name, pid, processes.start_ticks(pid), bool(program["pid_file"]))
+        self.started_s = time.monotonic()
+        self.status, self.has_ended = _NOT_STARTED, bool(error)
+        # The signal of a stop in progress, or 0.
+        self.stop_signal = 0
+        self.kill_s = math.inf
+
+    def has_started(self) -> bool:
+        pid_file = self.program["pid_file"]
+        return not self.error and (not pid_file or os.path.exists(pid_file))
+
+    def describe_end(self) -> str:
+        """Return a phrase such as "exited with status 3"."""
+        if not self.has_started():
+            return f"could not be started: {self.error or 'runc failed'}"
+        if (code := os.waitstatus_to_exitcode(self.status)) >= 0:
+            return f"exited with status {code}"
+        name = next((each.name for each in signal.Signals if each == -code), -code)
+        return f"terminated with signal {name}"
+
+
+class Children:
+    """The running programs. Call `advance` after SIGCHLD and when `due_s` has come."""
+
+    def __init__(self, work_dir: str) -> None:
+        # The programs stay in the supervisor's session, where the warden finds them after SIGKILL.
+        self._spawner = Spawner(work_dir, sessions=False)
+        self._processes = processes.Processes(marker=_MARKER)
+        self._stops = OrderedStops()
+        self._running: dict[str, Child] = {}
+
+    def start(self, program: Program, *, has_stdin: bool = False) -> Child:
+        """Start a program. If that fails, the returned child has already ended."""
+        with contextlib.suppress(OSError):
+            os.unlink(program["pid_file"])
+        stdin = 0 if has_stdin else self._spawner.null
+        try:
+            pid = self._spawner.start(program["request"], (stdin, 1, 2))
+        except (StartError, OSError) as error:
+            return Child(program, 0, str(error))
+        child = self._running[program["name"]] = Child(program, pid)
+        self._processes.add(child.name, pid)
+        return child
+
+    def stop(self, child: Child, grace_s: float, number: int = 0) -> None:
+        """Begin an ordered stop, by default with the program's own signal. Idempotent."""
+        if not (child.has_ended or child.stop_signal):
+            child.stop_signal = number or child.program["stop_signal"]
+            child.kill_s = time.monotonic() + grace_s
+            self._processes.spare(child.name)
+            self._stops.begin(child.target, child.stop_signal)
+
+    def due_s(self) -> float:
+        """Return the monotonic time at which `advance` has work even without an exit."""
+        times = [each.kill_s for each in self._running.values()]
+        if (wait_s := self._stops.wait_s()) is not None:
+            times.append(time.monotonic() + wait_s)
+        if self._processes.needs_rescan:
+            times.append(time.monotonic() + processes.IDENTIFY_RETRY_S)
+        return min(times, default=math.inf)
+
+    def advance(self) -> None:
+        """Collect exits and send the signals that are due."""
+        for name, status in self._processes.reap():
+            assert status is not None  # nothing else reaps in this process
+            self._running[name].status = status
+        self._stops.advance()
+        for name, child in list(self._running.items()):
+            if child.kill_s <= time.monotonic():
+                self._kill(child)
+            if name in self._stops:
+                continue
+            if name not in self._processes:
+                self._running.pop(name).has_ended = True
+            elif child.stop_signal and not self._processes.leader_alive(name):
+                self._stop_next_daemon(child)
+
+    def _kill(self, child: Child) -> None:
+        child.kill_s = math.inf
+        self._processes.signal(child.name, signal.SIGKILL)
+        for each in self._stops.survivors(child.name):
+            send_quietly(each, signal.SIGKILL)
+        self._stops.end(child.name)
+
+    def _stop_next_daemon(self, child: Child) -> None:
+        """Stop a process that the ordered stop missed, because it had left the process group."""
+        for pid in processes.children():
+            if processes.container_of(pid, _MARKER) == child.name:
+                target = Target(child.name, pid, processes.start_ticks(pid))
+                self._stops.begin(target, child.stop_signal)
+                return

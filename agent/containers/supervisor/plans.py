@@ -1,0 +1,57 @@
+"""Build the plan that a container's supervisor carries out."""
+
+from __future__ import annotations
+
+import signal
+from collections.abc import Callable
+from typing import Final
+
+from agent.containers.images.runtime import ImageRuntime
+from agent.containers.supervisor.protocol import NAME_VARIABLE, Plan, Program
+from agent.core.state.effects import ContainerSpec
+from agent.core.tasks import sidecars
+from agent.os_level.spawn import StartRequest
+from mesos_py.model.images import has_image
+from mesos_py.model.sidecars import MAIN
+from mesos_py.model.stopping import SIGNALS, grace_of, signal_name
+from mesos_py.v1 import types_pb2 as pb
+
+_DEFAULT_GRACE_S: Final = 10.0
+
+
+def build_plan(
+    spec: ContainerSpec,
+    request_for: Callable[[ContainerSpec], StartRequest],
+    images: ImageRuntime | None,
+) -> Plan:
+    """Describe a prepared container's programs. `request_for` describes a host process."""
+
+    def program(own: ContainerSpec, process: pb.TaskProcess) -> Program:
+        name, request, pid_file, stop = process.name, request_for(own), "", process.kill_signal
+        # Programs inherit the supervisor's cgroups and network.
+        request.update({"enter": [], "namespaces": []})
+        if images is not None and has_image(own.container):
+            request = images.run_request(request, name)
+            bundle = images.bundle_of(spec.container_id, name)
+            pid_file = str(bundle.pid_file)
+            # The STOPSIGNAL of the task's image is meant only for the main command.
+            if name == MAIN or process.HasField("image"):
+                stop = stop or bundle.stop_signal()
+        request["env"][NAME_VARIABLE] = name
+        return Program(
+            name=name,
+            request=request,
+            stop_signal=SIGNALS[signal_name("kill_signal", stop)] if stop else signal.SIGTERM,
+            timeout_s=process.timeout.nanoseconds / 1e9,
+            pid_file=pid_file,
+        )
+
+    [task] = spec.holders
+    assert isinstance(task, pb.TaskInfo)
+    grace_s = grace_of(task.kill_policy)
+    return Plan(
+        setup=[program(sidecars.spec_of(spec, each), each) for each in task.setup],
+        sidecars=[program(sidecars.spec_of(spec, each), each) for each in task.sidecars],
+        main=program(spec, pb.TaskProcess(name=MAIN)),
+        grace_s=_DEFAULT_GRACE_S if grace_s is None else grace_s,
+    )

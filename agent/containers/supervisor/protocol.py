@@ -1,0 +1,68 @@
+"""The files in WORK_DIR/supervisors/CONTAINER_ID, through which agent and supervisor talk.
+
+    plan      The `Plan` as JSON. It holds secrets, so the supervisor deletes it after reading.
+    probed    The main command's start request, if a restarted agent needs it for command checks.
+    report    The latest `Report` as JSON, which a restarted agent reads again.
+    control   A FIFO for the agent's commands: the lines "stop NUMBER" and "notify NUMBER".
+    changed   A FIFO to which the supervisor writes a byte after each new report.
+
+A supervisor outlives upgrades of the agent, so a change to `report` or `control` needs a new
+FORMAT. The supervisor imports this module, so its imports must stay small.
+"""
+
+from __future__ import annotations
+
+from typing import Final, TypedDict
+
+from agent.os_level.spawn import StartRequest
+
+FORMAT: Final = 1
+PLAN: Final = "plan"
+PROBED: Final = "probed"
+REPORT: Final = "report"
+CONTROL: Final = "control"
+CHANGED: Final = "changed"
+STOP: Final = "stop"
+NOTIFY: Final = "notify"
+# Holds the name of a step or sidecar, or "main". It identifies processes that daemonize.
+NAME_VARIABLE: Final = "MESOS_PY_PROCESS"
+
+
+class Program(TypedDict):
+    """A set-up step, a sidecar or the main command."""
+
+    name: str
+    request: StartRequest
+    stop_signal: int
+    # 0 for no limit.
+    timeout_s: float
+    # The file that runc creates once the container has started, or "" for a host process.
+    pid_file: str
+
+
+class Plan(TypedDict):
+    setup: list[Program]
+    sidecars: list[Program]
+    main: Program
+    # The time until SIGKILL in stops that the supervisor begins itself.
+    grace_s: float
+
+
+class Report(TypedDict, total=False):
+    """What has happened so far."""
+
+    format: int
+    # The name and pid of the current step, or of the main command.
+    name: str
+    pid: int
+    wait_reason: str
+    has_main_started: bool
+    sidecar_exits: str
+    # The wait status of the task, known before the sidecars have stopped.
+    status: int
+    # Why the task ended without running the main command.
+    failure: str
+    # Whether the main command succeeded before any stop was requested.
+    is_complete: bool
+    # Whether the agent exited before the supervisor had taken over the images' mounts.
+    was_interrupted: bool

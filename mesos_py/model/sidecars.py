@@ -1,0 +1,63 @@
+"""The rules for a task's set-up steps and sidecars, which job files and the master share."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator
+from typing import Final
+
+from mesos_py.errors import InvalidValue
+from mesos_py.model.stopping import stop_signal_name
+from mesos_py.v1 import types_pb2 as pb
+
+# The name that stands for the task's own command.
+MAIN: Final = "main"
+# The limit for each of the two lists.
+MAX_ENTRIES: Final = 16
+_NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_-]{0,39}")
+
+
+def processes_of(task: pb.TaskInfo) -> Iterator[tuple[str, pb.TaskProcess]]:
+    """Yield the steps and sidecars, each with its field, such as "setup[0]"."""
+    for field, entries in (("setup", task.setup), ("sidecars", task.sidecars)):
+        for number, each in enumerate(entries):
+            yield f"{field}[{number}]", each
+
+
+def check_names(entries: Iterable[tuple[str, str]]) -> None:
+    """Raise InvalidValue unless the names of (field, name) pairs are valid and distinct."""
+    taken = {MAIN: "the main command"}
+    for where, name in entries:
+        if not _NAME.fullmatch(name):
+            reason = "must be up to 40 letters, digits, _ and -, starting with a letter or digit"
+            raise InvalidValue(f"{where}.name", name, reason)
+        if taken.setdefault(name, where) != where:
+            raise InvalidValue(f"{where}.name", name, f"is already the name of {taken[name]}")
+
+
+def check_processes(task: pb.TaskInfo) -> None:
+    """Validate a task that has steps or sidecars, except for the text of their commands."""
+    if task.container.type == pb.ContainerInfo.DOCKER:
+        raise InvalidValue("container.type", "DOCKER", "must be MESOS with setup or sidecars")
+    if task.container.HasField("tty_info"):
+        raise InvalidValue("container.tty_info", "set", "cannot be used with setup or sidecars")
+    for field, entries in (("setup", task.setup), ("sidecars", task.sidecars)):
+        if len(entries) > MAX_ENTRIES:
+            raise InvalidValue(field, len(entries), f"must have at most {MAX_ENTRIES} entries")
+    check_names((where, each.name) for where, each in processes_of(task))
+    for where, each in processes_of(task):
+        _check_process(where, each, is_step=where.startswith("setup"))
+
+
+def _check_process(where: str, process: pb.TaskProcess, *, is_step: bool) -> None:
+    command, timeout_ns = process.command, process.timeout.nanoseconds
+    # Only the task's user is authorized.
+    if command.user:
+        raise InvalidValue(f"{where}.command.user", command.user, "can only be set for the task")
+    if command.uris:
+        raise InvalidValue(f"{where}.command.uris", "set", "can only be set for the task")
+    if process.HasField("timeout") and not (is_step and timeout_ns > 0):
+        reason = "must be positive" if is_step else "applies only to set-up steps"
+        raise InvalidValue(f"{where}.timeout", timeout_ns, reason)
+    if process.kill_signal:
+        stop_signal_name(f"{where}.kill_signal", process.kill_signal)

@@ -1,0 +1,34 @@
+"""The fields of `TaskInfo` that an agent must advertise, because older agents would ignore them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final
+
+from mesos_py.errors import InvalidValue
+from mesos_py.v1.types_pb2 import AgentInfo, TaskInfo
+
+# What the agents of this release advertise in `AgentInfo.task_features`.
+TASK_FEATURES: Final = ("setup", "sidecars", "templates")
+
+
+def features_of(task: TaskInfo) -> list[str]:
+    """Return the names of the features that a task uses."""
+    return [field.name for field, _ in task.ListFields() if field.name in TASK_FEATURES]
+
+
+def missing_feature(agent: AgentInfo, features: Iterable[str]) -> str:
+    """Return the first of the features that an agent lacks, or ""."""
+    return next((each for each in features if each not in agent.task_features), "")
+
+
+def check_features(task: TaskInfo, agent: AgentInfo) -> None:
+    """Raise InvalidValue if the agent or an executor would ignore one of a task's fields."""
+    if not (features := features_of(task)):
+        return
+    if task.HasField("executor"):
+        reason = f"cannot run a task with {features[0]}, which needs a command task"
+        raise InvalidValue("executor", task.executor.executor_id.value, reason)
+    if missing := missing_feature(agent, features):
+        reason = f"has no support for {missing}; upgrade the agent"
+        raise InvalidValue("agent_id", task.agent_id.value, reason)
