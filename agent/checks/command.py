@@ -17,7 +17,7 @@ from agent.core.state.records import Exit
 from agent.core.tasks.environment import command_variables
 from agent.core.tasks.launch import argv_of
 from agent.os_level.processes import MARKER, marked_container
-from agent.os_level.spawn import StartRequest
+from agent.os_level.spawn import StartRequest, for_joining
 from mesos_py.base import syscalls
 from mesos_py.v1 import types_pb2 as pb
 
@@ -115,6 +115,11 @@ class CommandProbes:
     def restore(self, request: StartRequest) -> None:
         """Save the start request of a recovered container, if the warden has no copy."""
         self._bases[request["id"]] = request
+
+    def on_running(self, container_id: str, pid: int) -> None:
+        """Make a container's probes enter the network of its first process."""
+        if (base := self._bases.get(container_id)) is not None:
+            self._bases[container_id] = for_joining(base, pid)
 
     def forget(self, container_id: str) -> None:
         """Drop the saved start request of an exited container."""

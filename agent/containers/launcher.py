@@ -230,6 +230,7 @@ class Launcher:
         else:
             log.info("container recovered", container=container_id, pid=outcome.pid)
             container.pid, container.start_ticks = outcome.pid, saved.start_ticks
+            self.probes.on_running(container_id, outcome.pid)
             if outcome.detached is not None:
                 self._orphans.add_detached(container_id, outcome.detached)
             if saved.pid is None:
@@ -580,6 +581,7 @@ class Launcher:
             return
         container.phase, container.pid, container.request = Phase.RUNNING, pid, None
         container.start_ticks = start_ticks(pid)
+        self.probes.on_running(container_id, pid)
         if self.isolator_runner.active:
             self._report_addresses(container_id)
             exceeded = self._limitation_callback(container_id)

@@ -67,6 +67,19 @@ class StartRequest(TypedDict):
     probed: NotRequired[bool]
 
 
+def for_joining(request: StartRequest, pid: int) -> StartRequest:
+    """Return a copy of a started container's request that is valid for further processes.
+
+    The network isolator names the namespace by a descriptor, which it closes after the start.
+    """
+    joining = request.copy()
+    joining["namespaces"] = [
+        f"/proc/{pid}/ns/net" if each.startswith("/proc/") and "/fd/" in each else each
+        for each in request["namespaces"]
+    ]
+    return joining
+
+
 class StartError(Exception):
     """A process could not be started. The message names the failed step and its cause."""
 

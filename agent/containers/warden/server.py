@@ -37,7 +37,7 @@ from agent.os_level.processes import (
 from agent.os_level.sandbox import open_root
 from agent.os_level.signalling.ordered_stops import OrderedStops
 from agent.os_level.signalling.targets import Target, send_quietly
-from agent.os_level.spawn import Spawner, StartError, StartRequest
+from agent.os_level.spawn import Spawner, StartError, StartRequest, for_joining
 
 # Maximum reply delay while more starts are queued.
 _REPLY_INTERVAL_S: Final = 0.008
@@ -349,7 +349,7 @@ class Warden:
             self._result(["failed", container_id, text])
         else:
             self._processes.add(container_id, pid)
-            self._probes.remember(request)
+            self._probes.remember(for_joining(request, pid))
             self._replies.append(["started", container_id, pid])
 
     def _probe(self, request: StartRequest, container_id: str, limit_s: float) -> None:
