@@ -19,6 +19,8 @@ _FRAMEWORK_ID: Final = re.compile(r"jobs-[0-9a-f]{16}")
 # A later search also covers this time before the last result, for ends that were reported late.
 _OVERLAP_S: Final = 60.0
 # For more tasks than this, listing their framework is cheaper.
+# The wait reason of a task that has not started its main command, but already has output.
+_IN_SETUP: Final = "running set-up step"
 _MAX_LOOKUPS: Final = 50
 
 
@@ -56,6 +58,8 @@ class TaskFinder:
                 if row["task_id"].startswith(self._prefix):
                     ids = row["task_id"], row["framework_id"], row["agent_id"]
                     state = "ended" if key == "ended" else row["state"]
+                    if state == "starting" and row.get("message", "").startswith(_IN_SETUP):
+                        state = "running"
                     found[ids[0]] = LogTask(row["index"], row["start_time"] or 0.0, *ids, state)
         if job["type"] != "batch":
             for task_id in self._running([e for e in found.values() if e.state == "starting"]):

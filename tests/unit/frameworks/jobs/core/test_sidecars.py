@@ -1,0 +1,88 @@
+"""Jobs with set-up steps and sidecars."""
+
+import json
+import tomllib
+
+import pytest
+
+from frameworks.jobs.cli.job_file import as_toml
+from frameworks.jobs.core.spec.task import parse_task
+from mesos_py.errors import InvalidValue
+from tests.kit.job_world.world import World, service
+
+STEP = {"name": "init", "command": ["init", "db"], "env": {"A": "b"}, "timeout": "1m"}
+SIDECAR = {"name": "logs", "command": "ship", "kill_signal": "HUP"}
+POD = service(setup=[STEP], sidecars=[SIDECAR])
+
+
+@pytest.fixture
+def world():
+    return World(1, checked=False)
+
+
+@pytest.fixture
+def host(world):
+    return next(iter(world.hosts.values()))
+
+
+@pytest.mark.parametrize(
+    ("fields", "field"),
+    [
+        ({"setup": [{"command": "x"}]}, "setup[0].name"),
+        ({"setup": [{"name": "a"}], "image": "app"}, "setup[0].command"),
+        ({"setup": [STEP | {"name": "../a"}]}, "setup[0].name"),
+        ({"setup": [STEP | {"name": "main"}]}, "setup[0].name"),
+        ({"setup": [STEP | {"name": "logs"}]}, "sidecars[0].name"),
+        ({"setup": [STEP | {"timeout": "0s"}]}, "setup[0].timeout"),
+        ({"setup": [STEP | {"env": {"MESOS_PY_JOB": "x"}}]}, "setup[0].env"),
+        ({"sidecars": [SIDECAR | {"kill_signal": "NO"}]}, "sidecars[0].kill_signal"),
+        ({"image": "app", "docker": {"privileged": True}}, "docker.privileged"),
+        ({"registry_config": "config.json"}, "registry_config"),
+    ],
+)
+def test_invalid_entry_is_refused_with_its_field(fields, field):
+    with pytest.raises(InvalidValue) as raised:
+        parse_task(POD | fields)
+
+    assert raised.value.field == field
+
+
+def test_entries_survive_an_export_and_show_in_the_diff(world):
+    world.apply(POD)
+
+    assert not world.apply(tomllib.loads(as_toml(world.definition())))["diff"]
+    assert "ship2" in str(world.apply(POD | {"sidecars": [SIDECAR | {"command": "ship2"}]})["diff"])
+
+
+def test_job_waits_for_an_agent_that_supports_it(world, host):
+    host.advertise_features()
+    world.apply(POD)
+    world.until(lambda: "no support for setup (upgrade the agent)" in world.wait_reason())
+    assert not world.launches()
+
+    host.advertise_features("setup", "sidecars")
+
+    world.until(world.launches)
+
+
+def test_own_image_needs_runc_and_may_have_a_login(world, host):
+    host.advertise_runtimes("docker")
+    job = service(sidecars=[{"name": "logs", "image": "shipper"}], registry_config="config.json")
+
+    world.apply(job, secrets={"registry_config": json.dumps({"auths": {"r": {"auth": "x"}}})})
+
+    world.until(lambda: "no image support through runc" in world.wait_reason())
+
+
+def test_service_is_ready_only_while_its_main_command_runs(world, host):
+    world.apply(POD)
+    world.run_for(5)
+    host.report_progress(wait_reason="running set-up step 'init'")
+    world.until(lambda: "running set-up step 'init'" in world.wait_reason())
+    assert not world.status()["tasks"][0]["ready"]
+
+    host.report_progress(has_main_started=True)
+    world.until(lambda: world.status()["tasks"][0]["ready"])
+
+    host.report_progress(has_main_started=True, has_main_ended=True)
+    world.until(lambda: not world.status()["tasks"][0]["ready"])
