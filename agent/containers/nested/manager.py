@@ -16,6 +16,7 @@ from typing import Final, Protocol
 from agent.containers.images.runtime import ImageRuntime
 from agent.containers.nested.nested_processes import NestedProcesses
 from agent.containers.nested.session import Session
+from agent.containers.supervisor.client import Supervisors
 from agent.core.state.agent_state import AgentState
 from agent.core.state.device_edits import groups_in
 from agent.core.state.effects import Signal
@@ -83,6 +84,7 @@ class Host(Protocol):
     isolator_runner: IsolatorRunner
     nested_processes: NestedProcesses
     images: ImageRuntime | None
+    supervisors: Supervisors
 
     def flush(self) -> None: ...
 

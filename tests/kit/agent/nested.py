@@ -18,6 +18,7 @@ from typing import Any
 from agent.containers.nested.manager import START_LIMIT_S, NestedContainers
 from agent.containers.nested.nested_processes import NestedProcesses
 from agent.containers.nested.session import Session
+from agent.containers.supervisor.client import Supervisors
 from agent.core.state.effects import Signal
 from agent.core.state.records import Exit
 from agent.core.tasks.nested import NestedPolicy, NestedSpec
@@ -35,6 +36,7 @@ class Host:
     def __init__(self) -> None:
         self.users = Users()
         self.images = None
+        self.supervisors = Supervisors("/agent", lambda _: None)
         self.isolator_runner = IsolatorRunner([])
         self.nested_processes = NestedProcesses(self._take)
         # The messages for the warden.
