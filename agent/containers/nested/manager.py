@@ -16,6 +16,7 @@ from typing import Final, Protocol
 from agent.containers.images.runtime import ImageRuntime
 from agent.containers.nested.nested_processes import NestedProcesses
 from agent.containers.nested.session import Session
+from agent.containers.supervisor.client import Supervisors
 from agent.core.state.agent_state import AgentState
 from agent.core.state.device_edits import groups_in
 from agent.core.state.effects import Signal
@@ -83,6 +84,7 @@ class Host(Protocol):
     isolator_runner: IsolatorRunner
     nested_processes: NestedProcesses
     images: ImageRuntime | None
+    supervisors: Supervisors
 
     def flush(self) -> None: ...
 
@@ -383,7 +385,8 @@ class NestedContainers:
         names, parent = container.names, container.parent
         user = await asyncio.to_thread(self._user, spec.user, parent.user)
         user = user.with_groups(groups_in(executor.device_env))
-        extra = await self._launcher.isolator_runner.join(names[0], executor.pid or 0)
+        pid = self._launcher.supervisors.program_pid(names[0]) or executor.pid or 0
+        extra = await self._launcher.isolator_runner.join(names[0], pid)
         session = container.session is not None
         parts = parent.sandbox if session else nested.nested_sandbox(parent.sandbox, names[-1])
         if session:
