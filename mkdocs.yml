@@ -59,11 +59,13 @@ nav:
       - tasks/environment.md
       - tasks/uploads.md
       - tasks/job-files.md
+      - tasks/templates.md
       - tasks/fetcher.md
       - tasks/secrets.md
       - tasks/images.md
       - tasks/gpus.md
       - tasks/placement.md
+      - tasks/sidecars.md
       - tasks/stopping.md
       - tasks/pausing.md
       - tasks/health-checks.md

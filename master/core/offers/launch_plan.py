@@ -22,6 +22,7 @@ from mesos_py.errors import (
     TooLarge,
 )
 from mesos_py.model.precedence import set_precedence
+from mesos_py.model.task_features import check_features
 from mesos_py.resources import Resources
 from mesos_py.resources.conversions import Conversion
 from mesos_py.security.authorization.actions import Action
@@ -201,6 +202,8 @@ class LaunchPlan:
             framework, info, agent_id, self.role, c.options.max_task_bytes, in_group=in_group
         )
         task_id, resources, user, basic = checked
+        if not basic:
+            check_features(info, self.agent.info)
         resources = volume_checks.resolve_task_volumes(info, resources, self.total)
         if task_id in self.tasks:
             raise InvalidValue("task_id", task_id, "is in this call twice")

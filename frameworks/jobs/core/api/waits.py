@@ -15,7 +15,6 @@ from frameworks.jobs.core.state.records import Job, Slot, Wait, Want
 from frameworks.jobs.core.state.state import State
 from mesos_py.base.local_hosts import agent_name
 from mesos_py.config.types import duration_text
-from mesos_py.model.image_runtimes import required_runtime
 from mesos_py.model.task_states import TASK_UNKNOWN
 from mesos_py.resources import ranges
 
@@ -107,8 +106,10 @@ def _others(s: State, job: Job) -> Iterator[Wait]:
             hint = "set update.unavailable = 1 and no canary to replace instances in place"
             yield Wait(0, [], f"there is no room for an additional instance; {hint}")
     if job.type == SYSTEM and job.matching_agents == 0 and not job.stopped:
-        runtime = required_runtime(job.spec.task.container)
-        having = f" with {runtime.description}" if runtime else ""
+        task = job.spec.task
+        needs = [task.runtime.description] if task.runtime else []
+        needs += (f"support for {each}" for each in task.features)
+        having = f" with {' and '.join(needs)}" if needs else ""
         yield Wait(0, [], f"no active agent{having} matches the job's role, require and avoid")
     for retry in job.retries.values():
         if retry.due_s > s.now_s:

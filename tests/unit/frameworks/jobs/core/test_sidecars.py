@@ -8,7 +8,8 @@ import pytest
 from frameworks.jobs.cli.job_file import as_toml
 from frameworks.jobs.core.spec.task import parse_task
 from mesos_py.errors import InvalidValue
-from tests.kit.job_world.world import World, service
+from tests.kit.job_world.marathon import Marathon
+from tests.kit.job_world.world import World, service, system
 
 STEP = {"name": "init", "command": ["init", "db"], "env": {"A": "b"}, "timeout": "1m"}
 SIDECAR = {"name": "logs", "command": "ship", "kill_signal": "HUP"}
@@ -86,3 +87,40 @@ def test_service_is_ready_only_while_its_main_command_runs(world, host):
 
     host.report_progress(has_main_started=True, has_main_ended=True)
     world.until(lambda: not world.status()["tasks"][0]["ready"])
+
+
+def test_status_shows_a_sidecar_crash_also_after_a_failover(world, host):
+    world.apply(POD)
+    world.run_for(5)
+    host.report_progress(has_main_started=True, sidecar_exits="crashed")
+    world.until(lambda: world.status()["tasks"][0]["message"] == "crashed")
+
+    world.fail_over()
+    world.run_for(30)
+
+    assert world.status()["tasks"][0]["message"] == "crashed"
+
+
+def test_system_job_names_the_feature_that_no_agent_has(world, host):
+    host.advertise_features()
+    world.apply(system(sidecars=[SIDECAR]))
+
+    world.until(lambda: "with support for sidecars" in world.wait_reason("logs"))
+
+
+def test_master_refuses_a_claim_on_an_old_agent(world, host, monkeypatch):
+    monkeypatch.setattr("frameworks.jobs.core.state.room.missing_feature", lambda *_: "")
+    host.advertise_features()
+    world.apply(POD)
+
+    world.until(lambda: "has no support for setup" in str(world.status()))
+    assert not world.launches()
+
+
+def test_marathon_edit_keeps_the_steps_and_sidecars():
+    world = Marathon(0)
+    world.apply(POD)
+
+    world.put({"cpus": 2}, "web", force=True)
+
+    assert (world.definition()["setup"], world.definition()["sidecars"]) == ([STEP], [SIDECAR])
