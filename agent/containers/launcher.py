@@ -34,7 +34,9 @@ from agent.containers.recovery import pidfd_watcher, reconcile
 from agent.containers.recovery.orphans import Orphans, find_started_pid
 from agent.containers.recovery.reconcile import EXIT_UNOBSERVED, LOST_AT_START
 from agent.containers.signals import TaskSignals
+from agent.containers.start_requests import start_request
 from agent.containers.stdin import StdinSockets
+from agent.containers.supervisor import outcomes
 from agent.containers.supervisor.client import Supervisors
 from agent.containers.supervisor.plans import build_plan
 from agent.containers.supervisor.protocol import NOTIFY, STOP
@@ -44,7 +46,7 @@ from agent.containers.warden.server import OnAgentLoss
 from agent.core.recovery import SavedContainer
 from agent.core.state.check_state import Outcome
 from agent.core.state.effects import ContainerSpec, Signal
-from agent.core.state.records import Exit, Progress
+from agent.core.state.records import Exit
 from agent.core.tasks import sidecars
 from agent.core.tasks.nested import is_nested_id, terminal_size
 from agent.core.tasks.returns import RESTARTED
@@ -62,6 +64,7 @@ from agent.sharing.requester import Requester
 from agent.volumes.links import VolumeLinks
 from mesos_py.errors import MesosPyError, Refused
 from mesos_py.model.images import has_image
+from mesos_py.model.sidecars import MAIN
 from mesos_py.model.stopping import SIGNALS
 from mesos_py.model.task_input import STDIN_LABEL
 from mesos_py.model.task_output import PIPED_LABEL
@@ -101,26 +104,6 @@ class TrackedContainer:
     signal: Signal | None = None
     # For an ordered stop: the name of the signal that stands for TERM, or "" for the default.
     stop_signal: str | None = None
-
-
-def _start_request(
-    spec: ContainerSpec, user: User, extra: Preparation, temporary: dict[str, str]
-) -> StartRequest:
-    """Build the request that runs a spec's command as a host process."""
-    return StartRequest(
-        id=spec.container_id,
-        exe=spec.executable,
-        argv=spec.argv,
-        env=user.environment(
-            {**temporary, **spec.environment, **extra.environment, **spec.command_environment}
-        ),
-        sandbox=list(spec.sandbox),
-        owner=(user.uid, user.gid),
-        user=user.with_groups(spec.device_edits.groups).switch if not spec.as_agent else None,
-        enter=list(extra.enter),
-        namespaces=list(extra.namespaces),
-        rlimits=list(extra.rlimits),
-    )
 
 
 class Launcher:
@@ -369,10 +352,12 @@ class Launcher:
         else:
             self._send(["signal", container_id, number])
 
-    def signal_target(self, container_id: str) -> Target | None:
-        """Return the means to find the processes of a running container."""
+    def signal_targets(self, container_id: str) -> dict[str, Target] | None:
+        """Return the means to find a container's main program and sidecars, by name."""
+        if container_id in self.supervisors:
+            return outcomes.targets_in(self.supervisors.report(container_id))
         container = self._containers.get(container_id)
-        return self._target(container) if container is not None and container.pid else None
+        return {MAIN: self._target(container)} if container and container.pid else {}
 
     def update(self, container_id: str, resources: Resources) -> None:
         if container_id in self._containers:
@@ -524,7 +509,7 @@ class Launcher:
     ) -> None:
         container.phase = Phase.STARTING
         temporary = self.temp_dirs.create(spec, user) if self.temp_dirs else {}
-        request_for = partial(_start_request, user=user, extra=extra, temporary=temporary)
+        request_for = partial(start_request, user=user, extra=extra, temporary=temporary)
         request = request_for(spec)
         if spec.container is not None and spec.container.HasField("tty_info"):
             size = spec.container.tty_info.window_size
@@ -615,13 +600,7 @@ class Launcher:
         if report := self.supervisors.report(container_id):
             if images := self._bundles_of(container_id):
                 images.release_mounts(container_id)
-            progress = Progress(
-                report.get("wait_reason", ""),
-                report.get("has_main_started", False),
-                "status" in report,
-                report.get("sidecar_exits", ""),
-            )
-            self._events.container_progressed(container_id, progress)
+            self._events.container_progressed(container_id, outcomes.progress_in(report))
 
     def _supervised_exit(self, container_id: str, exit: Exit) -> Exit:
         """Replace a supervisor's own exit with the outcome that it has reported."""
@@ -629,13 +608,7 @@ class Launcher:
         report = self.supervisors.report(container_id)
         if report.get("was_interrupted"):
             self._fail(container_id, RESTARTED)
-        if "status" not in report:
-            return exit
-        failure, images = report.get("failure", ""), self._bundles_of(container_id)
-        if failure and images and "name" in report:
-            error = images.bundle_of(container_id, report["name"]).error()
-            failure += f": {error}" if error else ""
-        return Exit(report["status"], "", failure, report.get("is_complete", False))
+        return outcomes.exit_in(report, container_id, self._bundles_of(container_id)) or exit
 
     def _image_started(self, container: TrackedContainer) -> None:
         self._events.container_started(container.container_id, container.pid, container.start_ticks)

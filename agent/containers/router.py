@@ -22,7 +22,7 @@ class Containerizer(Protocol):
 
     def notify(self, container_id: str, name: str) -> None: ...
 
-    def signal_target(self, container_id: str) -> Target | None: ...
+    def signal_targets(self, container_id: str) -> dict[str, Target] | None: ...
 
     def update(self, container_id: str, resources: Resources) -> None: ...
 
@@ -80,8 +80,8 @@ class Router:
     def notify(self, container_id: str, name: str) -> None:
         self._owner(container_id).notify(container_id, name)
 
-    def signal_target(self, container_id: str) -> Target | None:
-        return self._owner(container_id).signal_target(container_id)
+    def signal_targets(self, container_id: str) -> dict[str, Target] | None:
+        return self._owner(container_id).signal_targets(container_id)
 
     def update(self, container_id: str, resources: Resources) -> None:
         self._owner(container_id).update(container_id, resources)

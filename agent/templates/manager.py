@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import defaultdict
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Mapping
 from dataclasses import dataclass
 from functools import partial
 from typing import Final, Protocol, TypeVar
@@ -21,6 +21,7 @@ from agent.templates.outputs import Outputs
 from agent.templates.workers import Rendered, Workers
 from agent.volumes.secrets import SecretStore
 from mesos_py.errors import MesosPyError
+from mesos_py.model.sidecars import MAIN
 from mesos_py.model.stopping import SIGNALS
 from mesos_py.model.templates import EXECUTOR_ID, Refresh, Result, encode
 from mesos_py.telemetry import logs
@@ -47,7 +48,7 @@ class Containers(Protocol):
 
     def notify(self, container_id: str, name: str) -> None: ...
 
-    def signal_target(self, container_id: str) -> Target | None: ...
+    def signal_targets(self, container_id: str) -> dict[str, Target] | None: ...
 
 
 @dataclass(eq=False)
@@ -164,11 +165,11 @@ class Templates:
     async def _signal(self, instance: _Instance) -> str:
         """Send the owed signals, and return a problem if the program has no handler."""
         executor, loop = instance.task.executor, asyncio.get_running_loop()
-        target = self._containers.signal_target(executor.container_id)
 
-        def send(name: str) -> bool:
-            if target is not None:
-                return notify_if_handled(target, SIGNALS[name])
+        def send(targets: Mapping[str, Target] | None, name: str, sidecar: str) -> bool:
+            if targets is not None:
+                target = targets.get(sidecar or MAIN)
+                return target is not None and notify_if_handled(target, SIGNALS[name])
             # Only dockerd can see this container's processes.
             loop.call_soon_threadsafe(self._containers.notify, executor.container_id, name)
             return True
@@ -177,7 +178,8 @@ class Templates:
         for pause_s in (*_SIGNAL_PAUSES_S, 0):
             if not instance.outputs.owed or executor.terminating:
                 return ""
-            work = partial(instance.outputs.send_signals, send)
+            targets = self._containers.signal_targets(executor.container_id)
+            work = partial(instance.outputs.send_signals, partial(send, targets))
             if not (problem := await self._in_thread(instance.task, work)) or instance.pending:
                 break
             await asyncio.sleep(pause_s)

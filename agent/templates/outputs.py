@@ -21,6 +21,7 @@ from agent.templates.workers import Rendered
 from agent.volumes.secrets import SecretStore
 from mesos_py.builders.secrets import secret_volume
 from mesos_py.errors import Refused
+from mesos_py.model.images import has_image
 from mesos_py.model.templates import NONE, RESTART
 from mesos_py.v1 import types_pb2 as pb
 
@@ -61,6 +62,8 @@ class Outputs:
             self._known.append(_digest(data))
             if template.path:
                 container.volumes.append(secret_volume(template.path, data))
+                # Many images start as root, and read their configuration as another user.
+                container.volumes[-1].readable_by_all = has_image(container)
             else:
                 self.variables[template.variable] = data.decode()
         self._latest = list(self._known)
@@ -94,14 +97,15 @@ class Outputs:
                 self.owed.add(position)
         return problem
 
-    def send_signals(self, send: Callable[[str], bool]) -> str:
-        """Send each owed signal once. Return a problem if `send` has refused one."""
-        problem, sent = "", dict[str, bool]()
+    def send_signals(self, send: Callable[[str, str], bool]) -> str:
+        """Call `send` once with each owed signal and its sidecar. Return a problem if it fails."""
+        problem, sent = "", dict[tuple[str, str], bool]()
         for position in sorted(self.owed):
             template = self._templates[position]
-            if (name := template.on_change) not in sent:
-                sent[name] = send(name)
-            if sent[name]:
+            key = name, sidecar = template.on_change, template.sidecar
+            if key not in sent:
+                sent[key] = send(name, sidecar)
+            if sent[key]:
                 self.owed.remove(position)
                 self._known[position] = self._latest[position]
             else:
@@ -112,7 +116,8 @@ class Outputs:
 
     def _path(self, position: int) -> Path:
         earlier = sum(bool(each.path) for each in self._templates[:position])
-        file = replace(_RECORD, number=len(self._info.container.volumes) + earlier)
+        container = self._info.container
+        file = SecretFile("", len(container.volumes) + earlier, "", b"", has_image(container))
         return self._store.path_of([self._container_id], file)
 
     def _record(self) -> bytes:

@@ -22,6 +22,8 @@ log = logs.get("agent.volumes")
 DIRECTORY: Final = "secrets"
 _DIRECTORY_MODE: Final = 0o711
 _FILE_MODE: Final = 0o400
+# Only the agent can enter this directory, so its files are readable only through a mount.
+_MOUNTED: Final = "mounted"
 _NEW: Final = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC
 
 
@@ -35,19 +37,23 @@ class SecretStore:
         self._root = Path(work_dir, DIRECTORY)
 
     def path_of(self, owner: Sequence[str], secret: SecretFile) -> Path:
-        return self._root.joinpath(*map(sandbox.check_part, owner), str(secret.number))
+        directory = self._root.joinpath(*map(sandbox.check_part, owner))
+        return directory / (_MOUNTED if secret.readable_by_all else "") / str(secret.number)
 
     def write(self, owner: Sequence[str], secret: SecretFile, uid: int, gid: int) -> Path:
-        """Write a file that only `uid` can read, and return its path. Raises OSError."""
+        """Write a file that no other user of the host can read. Return its path; raises OSError."""
         path = self.path_of(owner, secret)
         for length in range(len(owner) + 1):
             directory = self._root.joinpath(*owner[:length])
             directory.mkdir(_DIRECTORY_MODE, exist_ok=True)
             directory.chmod(_DIRECTORY_MODE)
+        path.parent.mkdir(0o700, exist_ok=True)
         path.unlink(missing_ok=True)
         with os.fdopen(os.open(path, _NEW, _FILE_MODE), "wb") as file:
             file.write(secret.data)
             os.fchown(file.fileno(), uid, gid)
+            if secret.readable_by_all:
+                os.fchmod(file.fileno(), 0o444)
         return path
 
     def link(self, owner: Sequence[str], secrets: Sequence[SecretFile], into: SandboxDir) -> None:

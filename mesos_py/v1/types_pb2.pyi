@@ -2605,12 +2605,15 @@ class TaskTemplates(_message.Message):
         PATH_FIELD_NUMBER: _builtins.int
         VARIABLE_FIELD_NUMBER: _builtins.int
         ON_CHANGE_FIELD_NUMBER: _builtins.int
+        SIDECAR_FIELD_NUMBER: _builtins.int
         text: _builtins.str
         path: _builtins.str
         """Either a file, named like the `container_path` of a secret volume, or a variable."""
         variable: _builtins.str
         on_change: _builtins.str
         """What follows a change of the output: "restart", "none" or the name of a signal."""
+        sidecar: _builtins.str
+        """The sidecar that gets the signal. Default: the main command."""
         def __init__(
             self,
             *,
@@ -2618,10 +2621,11 @@ class TaskTemplates(_message.Message):
             path: _builtins.str = ...,
             variable: _builtins.str = ...,
             on_change: _builtins.str = ...,
+            sidecar: _builtins.str = ...,
         ) -> None: ...
         _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["on_change", b"on_change", "path", b"path", "text", b"text", "variable", b"variable"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["on_change", b"on_change", "path", b"path", "sidecar", b"sidecar", "text", b"text", "variable", b"variable"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3976,9 +3980,12 @@ class Volume(_message.Message):
     HOST_PATH_FIELD_NUMBER: _builtins.int
     IMAGE_FIELD_NUMBER: _builtins.int
     SOURCE_FIELD_NUMBER: _builtins.int
+    READABLE_BY_ALL_FIELD_NUMBER: _builtins.int
     mode: Global___Volume.Mode.ValueType
     container_path: _builtins.str
     host_path: _builtins.str
+    readable_by_all: _builtins.bool
+    """Only for a secret in a container with an image: let all of the container's users read it."""
     @_builtins.property
     def image(self) -> Global___Image: ...
     @_builtins.property
@@ -3991,14 +3998,20 @@ class Volume(_message.Message):
         host_path: _builtins.str | None = ...,
         image: Global___Image | None = ...,
         source: Global___Volume.Source | None = ...,
+        readable_by_all: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_host_path", b"_host_path", "host_path", b"host_path", "image", b"image", "source", b"source"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_host_path", b"_host_path", "_readable_by_all", b"_readable_by_all", "host_path", b"host_path", "image", b"image", "readable_by_all", b"readable_by_all", "source", b"source"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_host_path", b"_host_path", "container_path", b"container_path", "host_path", b"host_path", "image", b"image", "mode", b"mode", "source", b"source"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_host_path", b"_host_path", "_readable_by_all", b"_readable_by_all", "container_path", b"container_path", "host_path", b"host_path", "image", b"image", "mode", b"mode", "readable_by_all", b"readable_by_all", "source", b"source"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__host_path: _TypeAlias = _typing.Literal["host_path"]  # noqa: Y015
     _WhichOneofArgType__host_path: _TypeAlias = _typing.Literal["_host_path", b"_host_path"]  # noqa: Y015
+    _WhichOneofReturnType__readable_by_all: _TypeAlias = _typing.Literal["readable_by_all"]  # noqa: Y015
+    _WhichOneofArgType__readable_by_all: _TypeAlias = _typing.Literal["_readable_by_all", b"_readable_by_all"]  # noqa: Y015
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__host_path) -> _WhichOneofReturnType__host_path | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__readable_by_all) -> _WhichOneofReturnType__readable_by_all | None: ...
 
 Global___Volume: _TypeAlias = Volume  # noqa: Y015
 

@@ -63,3 +63,38 @@ class TemplateContract:
         shorter = scale_backend(host, 1)
         until(lambda: host.output(task)[len(expected) :][-1:] == [shorter])
         assert host.status("reader")["ended"] == []
+        if "image" in host.fields:
+            [file] = host.cluster.agents[0].work_dir.glob("secrets/*/mounted/*")
+            assert [each.stat().st_mode & 0o777 for each in (file, file.parent)] == [0o444, 0o700]
+
+
+class SidecarTemplateContract(TemplateContract):
+    """Further tests for the runtimes that have sidecars."""
+
+    def test_main_program_and_sidecar_each_get_only_their_own_signal(self, host):
+        program = """
+        cd "$MESOS_SANDBOX"
+        trap 'echo $MESOS_PY_PROCESS HUP $(cat a)' HUP
+        trap 'echo $MESOS_PY_PROCESS USR1 $(cat b)' USR1
+        sleep 1000 & while :; do wait; done
+        """
+        count = {"text": '{{ endpoints("backend") | length }}'}
+        apply(
+            host,
+            "pair",
+            command=["sh", "-c", program],
+            setup=[{"name": "step", "command": 'echo step $(cat "$MESOS_SANDBOX/a")'}],
+            sidecars=[{"name": "proxy", "command": program}],
+            templates=[
+                count | {"path": "a", "on_change": "HUP"},
+                count | {"path": "b", "on_change": "USR1", "sidecar": "proxy"},
+            ],
+            **host.fields,
+        )
+        until(lambda: host.status("pair")["ready"])
+        [task] = host.status("pair")["tasks"]
+
+        scale_backend(host, 1)
+
+        until(lambda: len(host.output(task)) >= 3)
+        assert sorted(host.output(task)) == ["main HUP 1", "proxy USR1 1", "step 0"]

@@ -51,6 +51,7 @@ from agent.os_level.processes import start_ticks
 from agent.os_level.sandbox import STDOUT
 from agent.os_level.signalling.targets import Target
 from mesos_py.errors import MesosPyError, Unavailable
+from mesos_py.model.sidecars import MAIN
 from mesos_py.model.stopping import SIGNALS
 from mesos_py.resources import Resources
 from mesos_py.telemetry import logs
@@ -217,10 +218,10 @@ class DockerLauncher:
         if container is not None and container.phase is Phase.RUNNING:
             self._spawn(self._control.notify(container, SIGNALS[name]))
 
-    def signal_target(self, container_id: str) -> Target | None:
+    def signal_targets(self, container_id: str) -> dict[str, Target] | None:
         """Return the means to find a container's processes, if the agent can see them."""
         container = self._containers.get(container_id)
-        return None if container is None else container.target
+        return {MAIN: container.target} if container and container.target else None
 
     def freezer(self, container_id: str) -> DockerFreezer | None:
         """Return the means to pause a container, or None if it has exited."""

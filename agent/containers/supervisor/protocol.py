@@ -58,6 +58,8 @@ class Report(TypedDict, total=False):
     wait_reason: str
     has_main_started: bool
     sidecar_exits: str
+    # The `Target` of the main command and of each sidecar, for the signals of templates.
+    targets: list[tuple[str, int, int, bool]]
     # The wait status of the task, known before the sidecars have stopped.
     status: int
     # Why the task ended without running the main command.

@@ -196,6 +196,8 @@ class Supervisor:
 
     def _save_report(self) -> bool:
         """Publish the report if it has changed. Return False on an error, such as a full disk."""
+        children = [self._main, *(each.child for each in self._sidecars)]
+        self._report["targets"] = [each.target for each in children if each and not each.has_ended]
         if self._report != self._saved:
             path = f"{self._directory}/{protocol.REPORT}"
             with contextlib.suppress(OSError):

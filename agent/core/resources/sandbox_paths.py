@@ -61,6 +61,7 @@ class SecretFile:
     number: int
     container_path: str
     data: bytes = attribute(repr=False)
+    readable_by_all: bool = False
 
 
 def secrets_of(field: str, container: pb.ContainerInfo) -> list[SecretFile]:
@@ -75,7 +76,10 @@ def secrets_of(field: str, container: pb.ContainerInfo) -> list[SecretFile]:
             raise InvalidValue(f"{where}.source.secret.type", given, "must be VALUE")
         if not has_image(container):
             split_link_path(f"{where}.container_path", volume.container_path)
-        found.append(SecretFile(where, number, volume.container_path, secret.value.data))
+            if volume.readable_by_all:
+                raise InvalidValue(f"{where}.readable_by_all", True, "applies only with an image")
+        path, data = volume.container_path, secret.value.data
+        found.append(SecretFile(where, number, path, data, volume.readable_by_all))
     return found
 
 

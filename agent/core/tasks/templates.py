@@ -30,6 +30,8 @@ def validate(info: pb.TaskInfo) -> None:
             raise InvalidValue(f"{where}.on_change", each.on_change, f"must be spelled {meant!r}")
         if each.variable and meant not in (templates.RESTART, templates.NONE):
             raise InvalidValue(f"{where}.on_change", meant, "a signal cannot change a variable")
+        if each.sidecar and all(each.sidecar != other.name for other in info.sidecars):
+            raise InvalidValue(f"{where}.sidecar", each.sidecar, "is not one of the sidecars")
 
 
 def task_of(executor: Executor) -> Task | None:

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.kit.stopping import stopping_host
-from tests.kit.templates import TemplateContract, apply, scale_backend
+from tests.kit.templates import SidecarTemplateContract, apply, scale_backend
 from tests.kit.waiting import until
 
 
@@ -13,7 +13,7 @@ def host(tmp_path):
         yield made
 
 
-class TestHostProcesses(TemplateContract):
+class TestHostProcesses(SidecarTemplateContract):
     def test_each_job_gets_the_outcome_of_its_own_template(self, host):
         scale_backend(host, 1)
         count = '{{ endpoints("backend") | length }}'

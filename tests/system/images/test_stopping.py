@@ -5,7 +5,7 @@ import pytest
 from tests.kit.images import FLAGS, NEEDS
 from tests.kit.registry import Registry
 from tests.kit.stopping import STOPPED, StoppingContract, stopping_host
-from tests.kit.templates import TemplateContract
+from tests.kit.templates import SidecarTemplateContract
 
 pytestmark = pytest.mark.needs(*NEEDS)
 
@@ -31,5 +31,5 @@ class TestRunc(StoppingContract):
             assert host.output_at_end(task) == STOPPED
 
 
-class TestTemplateSignals(TemplateContract):
+class TestTemplateSignals(SidecarTemplateContract):
     pass

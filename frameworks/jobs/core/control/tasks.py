@@ -7,6 +7,7 @@ from base64 import b64decode
 from datetime import UTC, datetime
 
 from frameworks.jobs.core.control import compat_env
+from frameworks.jobs.core.spec import expansion
 from frameworks.jobs.core.spec.job import BATCH
 from frameworks.jobs.core.spec.sidecars import Process
 from frameworks.jobs.core.spec.task import TaskSpec
@@ -47,7 +48,11 @@ def template_of(version: Version) -> TaskInfo:
     )
     for each in task.templates:
         info.templates.templates.add(
-            text=each.text, path=each.path, variable=each.variable, on_change=each.on_change
+            text=each.text,
+            path=each.path,
+            variable=each.variable,
+            on_change=each.on_change,
+            sidecar=each.sidecar,
         )
     if task.files:
         task.files.add_to(info)
@@ -55,7 +60,7 @@ def template_of(version: Version) -> TaskInfo:
         _add_login(info.container.mesos.image, version)
     info.setup.extend(_process(each, version) for each in task.setup)
     info.sidecars.extend(_process(each, version) for each in task.sidecars)
-    if task.command is None:
+    if task.command is None or (task.keeps_entrypoint and not isinstance(task.command, str)):
         info.command.ClearField("value")
         info.command.shell = False
     commands = [task.command, *(each.command for each in task.setup + task.sidecars)]
@@ -117,7 +122,12 @@ def fill_in(
     info.task_id.value, info.agent_id.value = attempt.task_id, attempt.agent_id
     del info.resources[:]
     info.resources.extend(resources.to_proto())
-    for name, value in _variables(version, run, attempt).items():
+    own, env = _instance_variables(version, run, attempt), dict(version.spec.task.env)
+    of_run = {} if run is None else _run_variables(version, run, attempt)
+    if version.spec.task.expands_variables:
+        expansion.expand_commands(info, own | of_run)
+        env = {name: expansion.expand(text, own | of_run) for name, text in env.items()}
+    for name, value in (own | env | (run.env if run else {}) | of_run).items():
         if name not in version.secret_env:
             info.command.environment.variables.add(name=name, value=value)
     _add_ports(info, version.spec.task, attempt.ports)
@@ -137,7 +147,7 @@ def _template_constants(version: Version, attempt: Attempt) -> str:
     )
 
 
-def _variables(version: Version, run: Run | None, attempt: Attempt) -> dict[str, str]:
+def _instance_variables(version: Version, run: Run | None, attempt: Attempt) -> dict[str, str]:
     task, numbers = version.spec.task, list(map(str, attempt.ports))
     env = compat_env.variables(version, attempt) | {
         "MESOS_PY_JOB": version.spec.name,
@@ -148,14 +158,18 @@ def _variables(version: Version, run: Run | None, attempt: Attempt) -> dict[str,
         env |= {"PORT": numbers[0], "PORTS": ",".join(numbers)}
     for position, (port, number) in enumerate(zip(task.ports, numbers, strict=True)):
         env[f"PORT{position}"] = env[port.variable] = number
-    env.update(task.env)
-    if run is not None:
-        env |= run.env
-        env["MESOS_PY_INSTANCES"], env["MESOS_PY_RUN"] = str(run.instances), str(run.number)
-        env["MESOS_PY_ATTEMPT"] = str(run.restarts if task.gang else attempt.failures)
-        if run.scheduled_s is not None:
-            time = datetime.fromtimestamp(run.scheduled_s, UTC)
-            env["MESOS_PY_SCHEDULED_TIME"] = f"{time:%Y-%m-%dT%H:%M:%SZ}"
+    return env
+
+
+def _run_variables(version: Version, run: Run, attempt: Attempt) -> dict[str, str]:
+    env = {
+        "MESOS_PY_INSTANCES": str(run.instances),
+        "MESOS_PY_RUN": str(run.number),
+        "MESOS_PY_ATTEMPT": str(run.restarts if version.spec.task.gang else attempt.failures),
+    }
+    if run.scheduled_s is not None:
+        time = datetime.fromtimestamp(run.scheduled_s, UTC)
+        env["MESOS_PY_SCHEDULED_TIME"] = f"{time:%Y-%m-%dT%H:%M:%SZ}"
     return env
 
 

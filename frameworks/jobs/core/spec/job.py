@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from frameworks.common import job_fields
+from frameworks.jobs.core.spec import expansion
 from frameworks.jobs.core.spec.gang import MAX_MEMBERS
 from frameworks.jobs.core.spec.rules import MAX_RULES
 from frameworks.jobs.core.spec.schedule import Schedule, parse_schedule
@@ -127,6 +128,7 @@ def parse_job(document: object) -> JobSpec:
     kind = fields.choice("type", job.get("type"), SERVICE, SYSTEM, BATCH)
     fields.refuse(job, _INAPPLICABLE[kind], f"does not apply to a {kind} job")
     task = parse_task(job)
+    expansion.check(job, task)
     low, high = (1, MAX_BATCH_INSTANCES) if kind == BATCH else (0, MAX_SERVICE_INSTANCES)
     spread = job.get("spread", [] if kind == BATCH else "hostname")
     timeout_s = _optional_duration(job, "timeout", MIN_TIME_LIMIT_S)

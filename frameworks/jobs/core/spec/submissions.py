@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any, Final, NamedTuple
 
 from frameworks.common import job_fields
-from frameworks.jobs.core.spec import spellings
+from frameworks.jobs.core.spec import expansion, spellings
 from frameworks.jobs.core.spec.cron_spellings import CRON_FIELDS
 from frameworks.jobs.core.spec.job import FIELDS, JobSpec, parse_job
 from frameworks.jobs.core.spec.schedule import Cron
@@ -39,6 +39,7 @@ _MEANINGS: Final = {
         "wait_for_dependents": "wait_for_downstream",
         "require": "constraint constraints",
         "mounts": "volumes",
+        "setup": "init init_containers prestart",
         "uris": "fetch artifact",
         "kill_grace": "kill_timeout stop_grace_period",
         "health": "healthcheck health_check healthchecks check",
@@ -101,6 +102,7 @@ def doubts(document: Mapping[str, Any], spec: JobSpec) -> list[str]:
         *_custom_resources(document),
         *_cron_steps(spec),
         *_escapes(document),
+        *expansion.doubts(document, spec.task),
     ]
 
 

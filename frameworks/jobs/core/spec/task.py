@@ -52,6 +52,8 @@ class TaskSpec:
     has_registry_config: bool
     templates: tuple[Template, ...]
     expands_variables: bool
+    # Whether only its steps or sidecars select runc, which must not change what `command` means.
+    keeps_entrypoint: bool
     ports: tuple[Port, ...]
     health: Health | None
     rules: Rules
@@ -120,6 +122,7 @@ def parse_task(job: Mapping[str, Any]) -> TaskSpec:
         rules=parse_rules(job),
         compat_env=_compat_env(job["compat_env"]) if "compat_env" in job else None,
         gang=parse_gang(job.get("gang", False), network),
+        keeps_entrypoint="image" in job and _runc_selector(job) in ("setup", "sidecars"),
         setup=setup,
         sidecars=sidecars,
     )
@@ -211,8 +214,7 @@ def _image(job: Mapping[str, Any], network: str) -> ContainerInfo:
     )
     privileged = fields.boolean("docker.privileged", given.get("privileged", False))
     fields.choice("containerizer", job.get("containerizer", "runc"), "runc")
-    selector = next((key for key in _RUNC_FIELDS if job.get(key, []) != []), None)
-    if selector is None:
+    if (selector := _runc_selector(job)) is None:
         return containers.docker_container(
             image,
             network=network,
@@ -232,6 +234,10 @@ def _image(job: Mapping[str, Any], network: str) -> ContainerInfo:
             raise InvalidValue("docker.parameters", key, reason)
         container.docker.parameters.add(key=key, value=value)
     return container
+
+
+def _runc_selector(job: Mapping[str, Any]) -> str | None:
+    return next((key for key in _RUNC_FIELDS if job.get(key, []) != []), None)
 
 
 def _parameter(where: str, value: object) -> tuple[str, str]:

@@ -13,7 +13,7 @@ from mesos_py.errors import InvalidValue, shortened
 from mesos_py.model.templates import MAX_TEMPLATES, MAX_TEXT_BYTES, NONE, RESTART, parse_on_change
 
 MAX_JOBS: Final = 100
-_FIELDS: Final = ("text", "source", "path", "env", "on_change")
+_FIELDS: Final = ("text", "source", "path", "env", "on_change", "sidecar")
 
 
 class Template(NamedTuple):
@@ -28,6 +28,7 @@ class Template(NamedTuple):
     path: str
     variable: str
     on_change: str
+    sidecar: str
     jobs: frozenset[str]
     required: frozenset[str]
 
@@ -83,7 +84,14 @@ def _template(job: Mapping[str, Any], where: str, value: object) -> Template:
         variable = fields.name(f"{where}.env", given["env"])
     text = fields.text(f"{where}.text", given["text"])
     on_change = _on_change(f"{where}.on_change", given, is_batch=job.get("type") == "batch")
-    return Template(text, path, variable, on_change, *_references(where, path or variable, text))
+    if on_change in (RESTART, NONE):
+        fields.refuse(given, ["sidecar"], "applies only if on_change is a signal", f"{where}.")
+    sidecar = given.get("sidecar", "")
+    if "sidecar" in given and all(each["name"] != sidecar for each in job.get("sidecars", ())):
+        raise InvalidValue(f"{where}.sidecar", sidecar, "is not the name of one of the sidecars")
+    return Template(
+        text, path, variable, on_change, sidecar, *_references(where, path or variable, text)
+    )
 
 
 def _on_change(where: str, given: Mapping[str, Any], *, is_batch: bool) -> str:

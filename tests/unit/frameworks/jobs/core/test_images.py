@@ -78,3 +78,13 @@ def test_invalid_image_setting_is_refused_without_showing_credentials(job, secre
         World(0).apply(job, secrets=secrets)
     assert raised.value.field == field
     assert SECRET not in raised.value.message
+
+
+def test_adding_a_sidecar_keeps_a_list_command_behind_the_entry_point():
+    world = World(1)
+    sidecars = [{"name": "logs", "command": "ship"}]
+    world.apply(service(image="postgres", command=["-c", "fsync=on"], sidecars=sidecars))
+
+    command = template_of(world.shell.load().state.jobs["web"].current).command
+
+    assert (command.shell, command.value, command.arguments) == (False, "", ["-c", "fsync=on"])

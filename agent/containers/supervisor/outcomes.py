@@ -1,0 +1,33 @@
+"""Translate a supervisor's report for the rest of the agent."""
+
+from __future__ import annotations
+
+from agent.containers.images.runtime import ImageRuntime
+from agent.containers.supervisor.protocol import Report
+from agent.core.state.records import Exit, Progress
+from agent.os_level.signalling.targets import Target
+
+
+def progress_in(report: Report) -> Progress:
+    """Return how far the task has come."""
+    return Progress(
+        report.get("wait_reason", ""),
+        report.get("has_main_started", False),
+        "status" in report,
+        report.get("sidecar_exits", ""),
+    )
+
+
+def targets_in(report: Report) -> dict[str, Target]:
+    """Return the latest run of the main command and of each sidecar, by name."""
+    return {each[0]: Target(*each) for each in report.get("targets", ())}
+
+
+def exit_in(report: Report, container_id: str, images: ImageRuntime | None) -> Exit | None:
+    """Return the task's outcome, or None if the supervisor died before it knew that."""
+    if "status" not in report:
+        return None
+    if (failure := report.get("failure", "")) and images and "name" in report:
+        error = images.bundle_of(container_id, report["name"]).error()
+        failure += f": {error}" if error else ""
+    return Exit(report["status"], "", failure, report.get("is_complete", False))

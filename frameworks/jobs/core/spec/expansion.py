@@ -1,0 +1,88 @@
+"""`expand_variables`: the use of `$PORT` and the like where no shell would expand it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from string import Template
+from typing import Any, Final
+
+from frameworks.jobs.core.spec.task import TaskSpec
+from mesos_py.base.spelling import did_you_mean
+from mesos_py.errors import InvalidValue
+from mesos_py.v1.types_pb2 import CommandInfo, TaskInfo
+
+MAX_REFERENCES: Final = 1000
+_COMMON: Final = ("HOST", "MESOS_PY_JOB", "MESOS_PY_INSTANCE")
+_BATCH: Final = ("MESOS_PY_INSTANCES", "MESOS_PY_RUN", "MESOS_PY_ATTEMPT")
+
+
+def check(job: Mapping[str, Any], task: TaskSpec) -> None:
+    """Refuse a `$` that the job asks to expand, but that the scheduler has no value for."""
+    if not task.expands_variables:
+        return
+    known, texts = _names(job, task), list(_texts(job))
+    if (count := sum(text.count("$") for _, text in texts)) > MAX_REFERENCES:
+        raise InvalidValue(
+            "expand_variables", count, f"allows at most {MAX_REFERENCES} dollar signs"
+        )
+    for where, text in texts:
+        if not Template(text).is_valid():
+            raise InvalidValue(where, text, "must use $NAME or ${NAME}, and $$ for a dollar sign")
+        for name in Template(text).get_identifiers():
+            if name not in known:
+                advice = (
+                    did_you_mean(name, known) or f"; use a template, or keep the text with $${name}"
+                )
+                raise InvalidValue(
+                    where, text, f"expand_variables has no value for ${name}{advice}"
+                )
+
+
+def doubts(job: Mapping[str, Any], task: TaskSpec) -> Iterator[str]:
+    """Yield warnings about variables that a job without `expand_variables` passes on as text."""
+    known = () if "expand_variables" in job else _names(job, task)
+    for where, text in _texts(job):
+        found = [name for name in Template(text).get_identifiers() if name in known]
+        # Text with spaces is probably a script for a shell.
+        if found and len(text.split()) == 1:
+            yield f"{where}: {text!r}: ${found[0]} stays as text without expand_variables = true"
+
+
+def expand(text: str, values: Mapping[str, str]) -> str:
+    """Expand a text that has passed `check`."""
+    return Template(text).substitute(values)
+
+
+def expand_commands(info: TaskInfo, values: Mapping[str, str]) -> None:
+    """Expand a task's list commands, and the variables of its steps and sidecars."""
+    _expand_words(info.command, values)
+    _expand_words(info.health_check.command, values)
+    for process in (*info.setup, *info.sidecars):
+        _expand_words(process.command, values)
+        for each in process.command.environment.variables:
+            each.value = expand(each.value, values)
+
+
+def _expand_words(command: CommandInfo, values: Mapping[str, str]) -> None:
+    if command.HasField("shell") and not command.shell:
+        command.arguments[:] = [expand(each, values) for each in command.arguments]
+        if command.value:
+            command.value = expand(command.value, values)
+
+
+def _names(job: Mapping[str, Any], task: TaskSpec) -> set[str]:
+    names = {*_COMMON, *(_BATCH if job["type"] == "batch" else ())}
+    for position, port in enumerate(task.ports):
+        names.update(("PORT", "PORTS", f"PORT{position}", port.variable))
+    return names
+
+
+def _texts(job: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
+    """Yield each field and text of a valid job that expansion applies to."""
+    tables = {"": job, "health.": job.get("health", {})}
+    for key in ("setup", "sidecars"):
+        tables |= {f"{key}[{n}].": each for n, each in enumerate(job.get(key, ()))}
+    for prefix, table in tables.items():
+        yield from ((f"{prefix}env.{name}", text) for name, text in table.get("env", {}).items())
+        if isinstance(words := table.get("command"), list):
+            yield from ((f"{prefix}command[{n}]", word) for n, word in enumerate(words))
