@@ -60,7 +60,7 @@ def template_of(version: Version) -> TaskInfo:
         _add_login(info.container.mesos.image, version)
     info.setup.extend(_process(each, version) for each in task.setup)
     info.sidecars.extend(_process(each, version) for each in task.sidecars)
-    if task.command is None or (task.keeps_entrypoint and not isinstance(task.command, str)):
+    if task.command is None:
         info.command.ClearField("value")
         info.command.shell = False
     commands = [task.command, *(each.command for each in task.setup + task.sidecars)]

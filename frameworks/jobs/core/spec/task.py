@@ -52,8 +52,6 @@ class TaskSpec:
     has_registry_config: bool
     templates: tuple[Template, ...]
     expands_variables: bool
-    # Whether only its steps or sidecars select runc, which must not change what `command` means.
-    keeps_entrypoint: bool
     ports: tuple[Port, ...]
     health: Health | None
     rules: Rules
@@ -122,7 +120,6 @@ def parse_task(job: Mapping[str, Any]) -> TaskSpec:
         rules=parse_rules(job),
         compat_env=_compat_env(job["compat_env"]) if "compat_env" in job else None,
         gang=parse_gang(job.get("gang", False), network),
-        keeps_entrypoint="image" in job and _runc_selector(job) in ("setup", "sidecars"),
         setup=setup,
         sidecars=sidecars,
     )
