@@ -18,7 +18,7 @@ from bench.jobs.common import apply, status, wait
 from bench.jobs.nomad import Nomad
 from bench.processes import Processes
 from frameworks.jobs.client import JobClient
-from frameworks.jobs.core.control.services import FIRST_BACKOFF_S
+from frameworks.jobs.core.spec.backoff import DEFAULT_BACKOFF
 
 MESOS_PY: Final = "mesos-py"
 NOMAD: Final = "Nomad"
@@ -78,7 +78,7 @@ def measure(
         ),
         "replacement": [],
     }
-    backoff_s = FIRST_BACKOFF_S if isinstance(system, MesosPy) else 0.0
+    backoff_s = DEFAULT_BACKOFF.first_s if isinstance(system, MesosPy) else 0.0
     for pid in started()[:KILLS]:
         count, began_s = len(started()), time.perf_counter()
         os.kill(int(pid), signal.SIGKILL)

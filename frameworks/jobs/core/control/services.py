@@ -11,12 +11,10 @@ from frameworks.jobs.core.control.rollout import HasRoom, Rollout
 from frameworks.jobs.core.spec.job import SYSTEM
 from frameworks.jobs.core.state.records import Attempt, Job, Update, Wait
 from frameworks.jobs.core.state.state import State
+from mesos_py.model.task_states import TASK_FINISHED
 from mesos_py.scheduler.outcomes import is_fault, is_maintenance
-from mesos_py.scheduler.retry import backoff_s
 from mesos_py.v1.types_pb2 import TaskStatus
 
-FIRST_BACKOFF_S: Final = 1.0
-MAX_BACKOFF_S: Final = 300.0
 # An instance that has been ready for this long starts again with the first backoff.
 RESET_BACKOFF_S: Final = 60.0
 
@@ -30,6 +28,7 @@ def reconcile(s: State, job: Job, has_room: HasRoom, find_blocker: scaling.FindB
         scaling.stop_surplus(s, job, find_blocker)
         indices = dict.fromkeys(range(job.spec.instances), "")
     if indices is not None:
+        _credit_clean_exits(s, job, indices)
         updates.advance(s, job, indices)
     job.wants, job.waits = [], []
     if indices is None:
@@ -104,6 +103,22 @@ def _credit_readiness(s: State, job: Job) -> None:
         s.journal.seal()
 
 
+def _credit_clean_exits(s: State, job: Job, indices: Collection[int]) -> None:
+    """Advance the update of a Marathon worker whose tasks finish before they count as stable."""
+    update, version = job.update, job.current
+    if update is None or not update.finished or update.state not in ("rolling", "failed"):
+        return
+    old = [each for each in job.attempts.values() if each.revision != version.revision]
+    for each in old:
+        if each.index in update.finished:
+            attempts.stop(s, job, each, f"replaced by version {version.number}")
+    done = update.finished | {each.index for each in job.attempts.values() if each.counts}
+    if indices and not old and done.issuperset(indices):
+        version.stable = True
+        s.save(job, version)
+        updates.enter(s, job, "complete", "")
+
+
 def on_end(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> None:
     """Handle the end of an attempt that the scheduler was not stopping."""
     if not is_fault(status) or is_maintenance(status):
@@ -113,11 +128,16 @@ def on_end(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> None:
     s.count(job, "failures")
     if not attempt.proven:
         job.suspects[attempt.agent_id] = s.now_s
-    delay_s = backoff_s(attempt.failures, FIRST_BACKOFF_S, MAX_BACKOFF_S)
+    delay_s = job.spec.backoff.delay_s(attempt.failures)
     if attempt.revision in (job.current.revision, job.stable and job.stable.revision):
         attempts.retry(s, job, attempt, attempt.failures + 1, delay_s)
-    update = job.update
-    if update is not None and update.active and attempt.revision == job.current.revision:
+    update, task = job.update, job.spec.task
+    if update is None or attempt.revision != job.current.revision:
+        return
+    is_worker = task.compat_env == "marathon" and task.health is None
+    if is_worker and update.promoted and status.state == TASK_FINISHED:
+        update.finished.add(attempt.index)
+    elif update.active:
         update.failures += 1
         # A rollback keeps the reason that led to it, until it fails itself.
         if update.state != "rolling_back" or update.failures >= job.spec.update.failures:

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from frameworks.common import job_fields
+from frameworks.jobs.core.spec.backoff import DEFAULT_BACKOFF, Backoff, parse_backoff
 from frameworks.jobs.core.spec.gang import MAX_MEMBERS
 from frameworks.jobs.core.spec.rules import MAX_RULES
 from frameworks.jobs.core.spec.schedule import Schedule, parse_schedule
@@ -32,7 +33,7 @@ MAX_PARENTS: Final = 32
 MAX_LABEL_BYTES: Final = 16 * 1024 * 1024
 
 _NAME_PART: Final = re.compile(r"[A-Za-z0-9_][A-Za-z0-9._-]*")
-_SERVICE_FIELDS: Final = ("ports", "health", "drain", "update")
+_SERVICE_FIELDS: Final = ("ports", "health", "drain", "update", "backoff")
 _BATCH_FIELDS: Final = (
     *("parallel", "retries", "timeout", "schedule", "paused", "delete_after"),
     *("gang", "preemptible", "pausable", "timeout_notice", "wait_for_dependents", "max_failures"),
@@ -100,6 +101,7 @@ class JobSpec:
     timeout_notice: Notice | None = None
     wait_for_dependents: bool = False
     max_failures: int = MAX_BATCH_INSTANCES
+    backoff: Backoff = DEFAULT_BACKOFF
 
     @property
     def pausable_by_default(self) -> bool:
@@ -158,6 +160,7 @@ def parse_job(document: object) -> JobSpec:
             "wait_for_dependents", job.get("wait_for_dependents", False)
         ),
         max_failures=fields.integer("max_failures", job.get("max_failures", high), 1, high),
+        backoff=parse_backoff(job["backoff"]) if "backoff" in job else DEFAULT_BACKOFF,
     )
     _check_combinations(job, spec)
     check_label_size(spec, spec.instances)
