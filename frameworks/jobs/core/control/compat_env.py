@@ -6,7 +6,7 @@ import re
 from datetime import UTC, datetime
 from typing import Final
 
-from frameworks.jobs.core.state.records import Attempt, Version
+from frameworks.jobs.core.state.records import Attempt, Run, Version
 
 _NOT_IN_NAMES: Final = re.compile(r"[^A-Za-z0-9_]+")
 # Marathon omits longer labels.
@@ -18,11 +18,11 @@ def timestamp(wall_s: float) -> str:
     return datetime.fromtimestamp(wall_s, UTC).isoformat(timespec="milliseconds")[:-6] + "Z"
 
 
-def variables(version: Version, attempt: Attempt) -> dict[str, str]:
+def variables(version: Version, run: Run | None, attempt: Attempt) -> dict[str, str]:
     """Return the variables that the job's `compat_env` selects."""
     if (system := version.spec.task.compat_env) is None:
         return {}
-    return (_marathon if system == "marathon" else _chronos)(version, attempt)
+    return _marathon(version, attempt) if system == "marathon" else _chronos(version, run, attempt)
 
 
 def _marathon(version: Version, attempt: Attempt) -> dict[str, str]:
@@ -47,11 +47,15 @@ def _marathon(version: Version, attempt: Attempt) -> dict[str, str]:
     return env
 
 
-def _chronos(version: Version, attempt: Attempt) -> dict[str, str]:
+def _chronos(version: Version, run: Run | None, attempt: Attempt) -> dict[str, str]:
+    due_s = attempt.start_s if run is None else run.scheduled_s or run.start_s
+    retries = run.restarts if run is not None and version.spec.task.gang else attempt.failures
     return {
         "mesos_task_id": attempt.task_id,
         "CHRONOS_JOB_NAME": version.spec.name,
         "CHRONOS_JOB_OWNER": "",
+        "CHRONOS_JOB_RUN_TIME": str(round(due_s * 1000)),
+        "CHRONOS_JOB_RUN_ATTEMPT": str(retries),
         "CHRONOS_RESOURCE_CPU": _amount(version, "cpus"),
         "CHRONOS_RESOURCE_MEM": _amount(version, "mem"),
         "CHRONOS_RESOURCE_DISK": _amount(version, "disk"),
