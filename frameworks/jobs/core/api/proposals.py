@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Any, Final, NamedTuple
 
-from frameworks.jobs.core.api import access, changes, definitions
+from frameworks.jobs.core.api import access, changes, definitions, routing_labels
 from frameworks.jobs.core.control import rights, service_ports
 from frameworks.jobs.core.placement import adoption, repeats
 from frameworks.jobs.core.scheduler import JobScheduler
@@ -68,14 +68,17 @@ def check(
     s, existing = scheduler.state, job if job.versions else None
     pending = {each.version: each.growth for each in earlier}
     build = partial(definitions.version_from, body, spec, existing)
-    version = build(caller.principal, scheduler.default_user)
+    # An app that the rollback of its group creates again keeps its owner.
+    former = body["restores"].owner if "restores" in body and not existing else None
+    version = build(former or caller.principal, scheduler.default_user)
     if existing and version.owner != job.current.owner and _runs_without_owner(s, job):
         # Adopting a job restarts it, which an unchanged file must not cause.
         unowned = build(None, scheduler.default_user)
         version = unowned if changes.is_current(job, unowned) else version
     access.require_launch(s, caller, version)
     warnings = definitions.check_after(s, version, pending)
-    warnings += service_ports.collisions(s, job, version) + [NOT_DURABLE] * (not scheduler.durable)
+    warnings += service_ports.check(s, job, version, pending)
+    warnings += routing_labels.collisions(s, job, version) + [NOT_DURABLE] * (not scheduler.durable)
     if changes.is_current(job, version):
         return Proposal(job, version, warnings, 0)
     if (limits := scheduler.grace_limits) is not None and "kill_grace" in version.document:

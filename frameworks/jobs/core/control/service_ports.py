@@ -2,39 +2,84 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Final
 
 from frameworks.jobs.core.state.records import Job, Version
 from frameworks.jobs.core.state.state import State
+from mesos_py.errors import Conflict
 
 RANGE: Final = range(10_000, 65_536)
 
 
 def assign(s: State, job: Job, version: Version) -> list[int]:
     """Return a number for each port: its own, the one that its position had, or an unused one."""
-    task = version.spec.task
-    named = [port.service or (0 if task.bridged else port.host) for port in task.ports]
+    named = _named(version)
     before = job.current.service_ports if job.versions else []
     kept = {position: each for position, each in enumerate(before) if each not in named}
     unused = _unused(s, named)
     return [each or kept.get(position) or next(unused, 0) for position, each in enumerate(named)]
 
 
+def _named(version: Version) -> list[int]:
+    task = version.spec.task
+    return [port.service or (0 if task.bridged else port.host) for port in task.ports]
+
+
+def _labelled(version: Version) -> set[int]:
+    """Return the numbers with which labels override the service ports in marathon-lb."""
+    if not (labels := version.document.get("labels")):
+        return set()
+    positions = range(len(version.document.get("ports", ())))
+    texts = (labels.get(f"HAPROXY_{position}_PORT", "").strip() for position in positions)
+    return {int(each) for each in texts if each.isdecimal() and len(each) < 100}
+
+
+def _held(version: Version) -> set[int]:
+    return _labelled(version).union(version.service_ports or _named(version)) - {0}
+
+
+def _only_bound(version: Version) -> set[int]:
+    """Return the fixed host ports that a version does not ask a load balancer to publish."""
+    if any(key.startswith("HAPROXY_") for key in version.spec.labels):
+        return set()
+    ports = version.spec.task.ports
+    return {port.host for port in ports} - {port.service for port in ports}
+
+
+def _holders(job: Job) -> set[Version]:
+    # A failed update returns to the stable version, which needs its numbers again.
+    may_return = job.update is not None and job.update.state != "complete"
+    return {job.current, (may_return and job.stable) or job.current} if job.versions else set()
+
+
 def _unused(s: State, named: list[int]) -> Iterator[int]:
-    used = _used(s).union(named)
+    used = set(named).union(*(_held(each) for job in s.jobs.values() for each in _holders(job)))
     yield from (each for each in RANGE if each not in used)
 
 
-def _used(s: State, but: Job | None = None) -> set[int]:
-    jobs = (job for job in s.jobs.values() if job.versions and job is not but)
-    return {each for job in jobs for each in job.current.service_ports}
+def check(s: State, job: Job, version: Version, pending: Iterable[Version] = ()) -> list[str]:
+    """Refuse a new number that another owner's job has, and warn about other shared numbers.
 
-
-def collisions(s: State, job: Job, version: Version) -> list[str]:
-    """Return warnings about the numbers that a version names and another job has."""
-    named = {port.service for port in version.spec.task.ports if port.service in RANGE}
-    shared = named and named & _used(s, but=job)
+    `pending` holds the versions that will be installed together with this one. Raises Conflict.
+    """
+    if not (wanted := _labelled(version).union(_named(version)) - {0}):
+        return []
+    own, bound = () if job.deleting else _holders(job), _only_bound(version)
+    # Earlier releases accepted shared numbers, and such a job must stay editable.
+    kept = {number for each in own for number in _held(each) - (_only_bound(each) - bound)}
+    jobs = (each for each in s.jobs.values() if each is not job and not each.deleting)
+    shared: set[int] = set()
+    for other in (*pending, *(held for each in jobs for held in _holders(each))):
+        if common := wanted & _held(other):
+            # Two jobs can bind the same host port on different agents.
+            common -= bound & _only_bound(other)
+        if other.owner != version.owner and (taken := common - kept):
+            raise Conflict(
+                f"ports: service port {min(taken)} of {job.name!r} is used by another owner's job; "
+                "choose another service port"
+            )
+        shared |= common
     return [f"service port {each} is also used by another job" for each in sorted(shared)]
 
 
