@@ -6,8 +6,9 @@ import math
 import posixpath
 from typing import Any, Final
 
+from frameworks.jobs.core.spec.backoff import MAX_FACTOR, MIN_DELAY_S
 from frameworks.jobs.core.spec.job import MAX_SERVICE_INSTANCES
-from frameworks.jobs.marathon.convert import containers, health, ports, tasks, validation
+from frameworks.jobs.marathon.convert import checks, containers, health, ports, tasks, validation
 from frameworks.jobs.marathon.convert.constraints import MAX_CONSTRAINTS, constraint, placement
 from frameworks.jobs.marathon.convert.report import Report
 from frameworks.jobs.marathon.convert.schema import (
@@ -35,7 +36,8 @@ READ_ONLY: Final = frozenset(
         *("tasks", "tasksStaged", "tasksRunning", "tasksHealthy", "tasksUnhealthy", "taskStats"),
     }
 )
-NO_PODS: Final = "pods are not supported; write one app for each container"
+NO_PODS: Final = "pods are not converted; write a job file with sidecars, or one app per container"
+BACKOFF_FIELDS: Final = ("backoffSeconds", "backoffFactor", "maxLaunchDelaySeconds")
 # Marathon extracts an entry of `uris` only if it has one of these suffixes.
 _ARCHIVES: Final = (".tgz", ".tar.gz", ".tbz2", ".tar.bz2", ".txz", ".tar.xz", ".zip")
 # The defaults of Marathon 1.4.
@@ -61,7 +63,10 @@ def _uri(where: str, value: object, report: Report) -> Json | None:
 def _roles(where: str, value: object, report: Report) -> Any:
     roles = list_of(text)(where, value, report)
     if "*" not in roles:
-        reason = "jobs also use unreserved resources; select agents with a constraint"
+        reason = (
+            "jobs also use unreserved resources, so the app could run on any agent; "
+            "set role instead, and select the agents with a constraint"
+        )
         raise InvalidValue(where, ", ".join(roles), reason)
     if set(roles) != {"*"}:
         report.warn(where, "the job uses unreserved resources and those of its own role")
@@ -125,27 +130,28 @@ _APP: Final[Table] = {
     "ports": ports.NUMBERS,
     "portDefinitions": ports.DEFINITIONS,
     "requirePorts": (boolean, False),
-    "healthChecks": (health.read_checks, []),
+    "healthChecks": (checks.read_health_checks, []),
     "constraints": (list_of(_CONSTRAINT, MAX_CONSTRAINTS), []),
     "dependencies": (list_of(text), []),
     "upgradeStrategy": (record(_UPGRADE), dict.fromkeys(_UPGRADE, 1.0)),
     "unreachableStrategy": (_unreachable, dict.fromkeys(_UNREACHABLE, 0)),
     "acceptedResourceRoles": _roles,
-    "backoffSeconds": (warned(integer(), tasks.FIXED_BACKOFF, 1), 1),
-    "backoffFactor": (warned(number(), tasks.FIXED_BACKOFF, 1.15), 1.15),
-    "maxLaunchDelaySeconds": (warned(integer(), tasks.FIXED_BACKOFF, 300, 3600), 300),
-    "taskRateLimit": warned(number(), tasks.FIXED_BACKOFF, 1),
+    "backoffSeconds": (integer(), 1),
+    "backoffFactor": (number(), 1.15),
+    "maxLaunchDelaySeconds": (integer(), 300),
+    "taskRateLimit": warned(number(), "ignored; use backoffSeconds", 1),
     "killSelection": (_KILL_SELECTION, "YOUNGEST_FIRST"),
     "residency": warned(record(_RESIDENCY), "ignored; only a job's volume pins it to an agent"),
     "executor": (refused(tasks.NO_EXECUTORS, "//cmd"), ""),
     "executorResources": refused(tasks.NO_EXECUTORS),
-    "readinessChecks": refused("are not supported; the health check decides readiness"),
+    "readinessChecks": checks.READINESS_CHECKS,
     "check": refused("is not supported; use healthChecks"),
     "ipAddress": refused(containers.NO_NETWORKS),
     "resourceLimits": refused("are not supported; raise cpus and mem"),
     "storeUrls": refused("there is no artifact store; use fetch"),
     "tty": refused("jobs have no terminal", False, "false"),
     "containers": refused(NO_PODS),
+    **dict.fromkeys(("apps", "groups"), refused("belongs in a group; send groups to /v2/groups")),
     **dict.fromkeys(READ_ONLY, read_only),
 }
 _READ_APP: Final = record(_APP, keep=["ports", "portDefinitions"])
@@ -154,6 +160,7 @@ _SOURCES: Final = {
     "uris": "fetch",
     "image": "container.docker.image",
     "docker": "container.docker.parameters",
+    "network": "container.docker.parameters",
     "mounts": "container.volumes",
     "health": "healthChecks[0]",
     "update": "upgradeStrategy",
@@ -199,7 +206,9 @@ def job_of(app: Json, report: Report) -> Json:
         "role": None if app.get("role") == "*" else app.get("role"),
         "user": tasks.user("user", app.get("user"), docker, report),
         **containers.container_fields(docker, "container.volumes", volumes, report),
-        "network": "bridge" if ports.is_bridged(app) else None,
+        "network": containers.job_network(
+            "container.docker.parameters", docker, report, bridged=ports.is_bridged(app)
+        ),
         "ports": ports.job_ports(app),
         "uris": list(map(tasks.uri, app["fetch"])),
         "labels": app["labels"],
@@ -207,10 +216,12 @@ def job_of(app: Json, report: Report) -> Json:
         "after": list(dict.fromkeys(each.removeprefix("/") for each in app["dependencies"])),
         "kill_grace": tasks.duration(app.get("taskKillGracePeriodSeconds")),
         "replace_after": "never",
+        "backoff": _backoff(app, report),
     }
     if unreachable != "disabled":
         job["replace_after"] = tasks.duration(unreachable["inactiveAfterSeconds"] or None)
     tasks.add_variables(job, "env", app["env"], report)
+    app = app | {"healthChecks": checks.effective(app, job["ports"], report)}
     for check in app["healthChecks"]:
         job["health"] = health.job_health(check, job["ports"], report)
     ports.check_distinct(app, job["ports"], report)
@@ -218,8 +229,33 @@ def job_of(app: Json, report: Report) -> Json:
     return compact(job)
 
 
+def _backoff(app: Json, report: Report) -> Json:
+    def bounded(key: str, low: float, high: float) -> float:
+        value: float = min(max(app[key], low), high)
+        if value != app[key]:
+            report.warn(key, f"becomes {value}, the nearest value that a job allows")
+        return value
+
+    max_s = bounded("maxLaunchDelaySeconds", MIN_DELAY_S, tasks.MAX_SECONDS)
+    return {
+        "delay": f"{min(bounded('backoffSeconds', MIN_DELAY_S, math.inf), max_s)}s",
+        "factor": bounded("backoffFactor", 1, MAX_FACTOR),
+        "max_delay": f"{max_s}s",
+    }
+
+
+def strategy_of(instances: int, surge: int, unavailable: int) -> Json:
+    """Return the `upgradeStrategy` that a job's update limits stand for."""
+    count = max(1, instances)
+    return {
+        "minimumHealthCapacity": max(0, count - unavailable) / count,
+        "maximumOverCapacity": min(count, surge) / count,
+    }
+
+
 def _update(app: Json, job: Json, report: Report) -> Json:
-    count, strategy = app["instances"], app["upgradeStrategy"]
+    # A suspended app needs the limits that it will have when it runs again.
+    count, strategy = max(1, app["instances"]), app["upgradeStrategy"]
     # Without rounding, 100 * 0.07 exceeds 7.
     unavailable = count - math.ceil(round(count * strategy["minimumHealthCapacity"], 9))
     surge = math.floor(round(count * strategy["maximumOverCapacity"], 9))

@@ -62,7 +62,7 @@ _JOB: Final[Table] = {
     "container": (record(_CONTAINER), {}),
     "constraints": (list_of(constraint("EQUALS", "LIKE", "UNLIKE"), MAX_CONSTRAINTS), []),
     "retries": (integer(0, 1000), 2),
-    "maxCompletionTime": warned(tasks.SECONDS, "becomes timeout, read as seconds", 0),
+    "maxCompletionTime": tasks.SECONDS,
     "parents": list_of(text),
     "schedule": intervals.interval,
     "scheduleTimeZone": intervals.time_zone,
@@ -72,7 +72,7 @@ _JOB: Final[Table] = {
     "owner": warned(text, "gets no mail; alert on the job metrics"),
     "ownerName": warned(text, "ignored"),
     "description": warned(text, "ignored"),
-    "highPriority": warned(boolean, "ignored; jobs have no priorities", False),
+    "highPriority": warned(boolean, "ignored; set priority in the job file", False),
     "softError": warned(boolean, "ignored; dependent jobs run only after a success", False),
     **dict.fromkeys(_HISTORY, unchanged),
     **dict.fromkeys(("executor", "executorFlags", "taskInfoData"), refused(tasks.NO_EXECUTORS)),
@@ -107,7 +107,9 @@ def convert(raw: Json, now_s: float, report: Report) -> Json:
         **tasks.resources(given | {k: given.get(k) or usual for k, usual in _RESOURCES.items()}),
         "user": tasks.user("runAsUser", given.get("runAsUser"), box, report),
         **containers.container_fields(box, "container.volumes", box.get("volumes", []), report),
-        "network": "bridge" if box.get("network") == "BRIDGE" else None,
+        "network": containers.job_network(
+            "container.parameters", box, report, bridged=box.get("network") == "BRIDGE"
+        ),
         "uris": [*filter(None, given["uris"]), *map(tasks.uri, given["fetch"])],
         **placement("constraints", given["constraints"], report),
         "retries": given["retries"],

@@ -19,7 +19,7 @@ from frameworks.jobs.marathon.convert.schema import (
     text,
     warned,
 )
-from mesos_py.errors import InvalidValue
+from mesos_py.errors import InvalidValue, shown
 
 NO_SECRETS: Final = "there is no secret store; use secret_env or secret_files in a job file"
 NO_NETWORKS: Final = "container networks are not supported; use host or bridge networking"
@@ -54,9 +54,38 @@ _OPTIONS_BY_FORM: Final = {
     ("SOURCE:TARGET[:ro]", "(/[^:]*|[^/:]+):/[^:]*(:r[ow])?"): ("volume", "v"),
 }
 OPTIONS: Final = {name: form for form, names in _OPTIONS_BY_FORM.items() for name in names}
+_NETWORK_OPTIONS: Final = ("net", "network")
+_DCOS_NAME: Final = re.compile(r"\w\.(thisdcos\.directory|mesos)(?![\w-]|\.\w)")
+
+
+def text_with_hosts(where: str, value: object, report: Report) -> str:
+    """Read a string, and warn about host names that only the source's cluster resolves."""
+    if _DCOS_NAME.search(found := text(where, value, report)):
+        report.warn(where, "has a Mesos-DNS or DC/OS host name, which mesos-py does not resolve")
+    return found
+
+
+def _is_network(parameter: Json) -> bool:
+    return parameter["key"].lstrip("-") in _NETWORK_OPTIONS
+
+
+def job_network(where: str, docker: Json, report: Report, *, bridged: bool) -> str | None:
+    """Return the job's `network`, which a Docker parameter overrides."""
+    usual = "bridge" if bridged else "host"
+    names = [each["value"] for each in docker.get("parameters", ()) if _is_network(each)]
+    if len(set(names)) > 1:
+        report.refuse(where, ", ".join(names), "a job joins only one network")
+    name = names[0] if names else usual
+    if name != usual:
+        report.warn(where, f"the job uses the network {shown(name)}, which the agents must have")
+    return None if name == usual == "host" else name
 
 
 def _parameter(where: str, given: Json, report: Report) -> Json:
+    if _is_network(given):
+        if not re.fullmatch(r"\w[\w.-]*", given["value"]):
+            raise InvalidValue(where, given["key"], "needs the name of a network")
+        return given
     if (name := given["key"].lstrip("-")) not in OPTIONS:
         raise InvalidValue(where, name.partition("=")[0], "agents reject this Docker option")
     form, pattern = OPTIONS[name]
@@ -69,7 +98,7 @@ def _parameter(where: str, given: Json, report: Report) -> Json:
 
 def image(where: str, value: object, report: Report) -> str:
     """Read the name of an image."""
-    if re.search(r"[^\w./:@\[\]-]", name := text(where, value, report)):
+    if re.search(r"[^\w./:@\[\]-]", name := text_with_hosts(where, value, report)):
         report.warn(where, "cannot be pulled under this name; fill in any placeholders")
     return name
 
@@ -80,7 +109,7 @@ def _mount_path(where: str, value: object, report: Report) -> str:
     return path
 
 
-_PARAMETER: Final[Table] = {"key": (text, REQUIRED), "value": (text, "")}
+_PARAMETER: Final[Table] = {"key": (text, REQUIRED), "value": (text_with_hosts, "")}
 DOCKER: Final[Table] = {
     "image": (image, REQUIRED),
     "forcePullImage": (boolean, False),
@@ -126,7 +155,9 @@ def container_fields(docker: Json, where: str, volumes: list[Json], report: Repo
         "force_pull": docker.get("forcePullImage"),
         "privileged": docker.get("privileged"),
         "parameters": [
-            f"{p['key'].lstrip('-')}={p['value']}" for p in docker.get("parameters", ())
+            f"{p['key'].lstrip('-')}={p['value']}"
+            for p in docker.get("parameters", ())
+            if not _is_network(p)
         ],
     }
     return {

@@ -80,7 +80,7 @@ class Tree:
         app_id = _id_of(raw, scope)
         report = self._report_for(app_id or where)
         if raw.get("containers"):
-            report.refuse("containers", [], apps.NO_PODS)
+            report.fail("containers", [], apps.NO_PODS)
             return
         # Dependencies are resolved once every ID is known.
         paths = read_or_defaults(_READ_GROUP, {"dependencies": raw.get("dependencies")}, report)
@@ -104,6 +104,7 @@ class Tree:
                 parents = {}
             job = apps.job_of(app | {"dependencies": list(parents)}, report)
             apps.check_job(job, report)
+            _warn_about_limits(app, job, report)
             converted.append((job, report))
         return converted
 
@@ -115,6 +116,16 @@ class Tree:
                 # One too many is enough to refuse the dependency.
                 return self._members[each][: MAX_PARENTS + 1]
         return [usual]
+
+
+def _warn_about_limits(app: Json, job: Json, report: Report) -> None:
+    """Warn if rounding has changed the strategy, because a job file keeps only the counts."""
+    surge, unavailable = job["update"]["surge"], job["update"]["unavailable"]
+    if apps.strategy_of(app["instances"], surge, unavailable) != app["upgradeStrategy"]:
+        limits = f"surge = {surge} and unavailable = {unavailable}"
+        report.warn(
+            "upgradeStrategy", f"is rounded to {limits}; review both when you scale the job"
+        )
 
 
 def _id_of(raw: Json, scope: _Scope) -> str | None:

@@ -126,7 +126,12 @@ def convert(raw: Json, report: Report) -> Json:
         **tasks.resources(run),
         "user": tasks.user("run.user", run.get("user"), docker, report),
         **containers.container_fields(docker, "run.volumes", run["volumes"], report),
-        "network": "bridge" if {"mode": "container/bridge"} in run["networks"] else None,
+        "network": containers.job_network(
+            "run.docker.parameters",
+            docker,
+            report,
+            bridged={"mode": "container/bridge"} in run["networks"],
+        ),
         "uris": list(map(tasks.uri, run["artifacts"])),
         "labels": given.get("labels"),
         **placement(_SOURCES["require"], run["placement"].get("constraints", []), report),

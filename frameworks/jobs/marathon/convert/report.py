@@ -16,11 +16,13 @@ class Report:
     """What did not carry over, by field path in the source.
 
     Attributes:
+        ignores_unknown: Whether a key that resembles no field gets a warning instead of a refusal.
         droppable: The refused paths that `drop` could override.
         dropped: The entries of `drop` that overrode a refusal.
     """
 
-    def __init__(self, drop: Iterable[str] = ()) -> None:
+    def __init__(self, drop: Iterable[str] = (), *, ignores_unknown: bool = False) -> None:
+        self.ignores_unknown = ignores_unknown
         self._drop = tuple(drop)
         self.refusals: list[InvalidValue] = []
         self.warnings: list[str] = []

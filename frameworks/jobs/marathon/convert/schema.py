@@ -98,8 +98,12 @@ def _refuse_unknown(
     where: str, key: str, value: object, known: Collection[str], report: Report
 ) -> None:
     # Finding a hint is slow, and a request may hold thousands of keys.
-    hint = did_you_mean(key[:50], known, cutoff=0.75) if len(report.refusals) < _MAX_HINTS else ""
-    report.refuse(path(where, key), _masked(value), f"is not a known field here{hint}")
+    is_searched = len(report.refusals) + len(report.warnings) < _MAX_HINTS
+    hint = did_you_mean(key[:50], known, cutoff=0.75) if is_searched else ""
+    if report.ignores_unknown and is_searched and not hint:
+        report.warn(path(where, key), "ignored, because it is not a known field here")
+    else:
+        report.refuse(path(where, key), _masked(value), f"is not a known field here{hint}")
 
 
 def _masked(value: object) -> object:

@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import re
 from typing import Final
 
 from frameworks.jobs.core.spec.task import parse_variables
-from frameworks.jobs.marathon.convert.containers import NO_SECRETS
+from frameworks.jobs.marathon.convert.containers import NO_SECRETS, text_with_hosts
 from frameworks.jobs.marathon.convert.report import HIDDEN, Report
 from frameworks.jobs.marathon.convert.schema import (
     REQUIRED,
@@ -26,8 +25,8 @@ from frameworks.jobs.marathon.convert.schema import (
 from mesos_py.errors import InvalidValue
 
 NO_EXECUTORS: Final = "jobs cannot use custom executors"
-FIXED_BACKOFF: Final = "ignored; the delay after a failure doubles from 1 s to 5 min"
-SECONDS: Final = integer(0, 3650 * 86400)
+MAX_SECONDS: Final = 3650 * 86400
+SECONDS: Final = integer(0, MAX_SECONDS)
 _ARTIFACT: Final[Table] = {
     "extract": (boolean, True),
     "executable": (boolean, False),
@@ -35,7 +34,6 @@ _ARTIFACT: Final[Table] = {
     "destPath": text,
 }
 _URI_DEFAULTS: Final = {"extract": True, "executable": False, "cache": False}
-_DCOS_NAME: Final = re.compile(r"\w\.(thisdcos\.directory|mesos)(?![\w-]|\.\w)")
 
 
 def _amount(where: str, value: object, report: Report) -> float:
@@ -49,9 +47,7 @@ def setting(where: str, value: object, report: Report) -> str:
     """Read a command, an argument or the value of a variable."""
     if isinstance(value, dict) and "secret" in value:
         raise InvalidValue(f"{where}.secret", HIDDEN, NO_SECRETS)
-    if _DCOS_NAME.search(found := text(where, value, report)):
-        report.warn(where, "has a Mesos-DNS or DC/OS host name, which mesos-py does not resolve")
-    return found
+    return text_with_hosts(where, value, report)
 
 
 # The fields of both a Marathon app and a Metronome run.

@@ -112,10 +112,10 @@ def test_unusable_input_is_explained_without_its_content(pipe, monkeypatch, data
 @pytest.mark.parametrize("count", [5, pytest.param(1000, marks=pytest.mark.extended)])
 def test_saved_reply_applies_and_prints_a_shared_warning_once(pipe, scheduler, count):
     app = sample("marathon-1.4-reply")["apps"][0]
-    app |= {"tasks": app["tasks"] * 10, "backoffSeconds": 5, "env": {"A": "x" * 1000}}
+    app |= {"tasks": app["tasks"] * 10, "taskRateLimit": 5, "env": {"A": "x" * 1000}}
     ended = pipe("import", {"apps": [app | {"id": f"/a{n}"} for n in range(count)]})
     (line,) = ended.err.splitlines()
-    assert f"/a0, /a1, /a2 and {count - 3} more: backoffSeconds" in line
+    assert f"/a0, /a1, /a2 and {count - 3} more: taskRateLimit" in line
     assert pipe("apply", ended.bytes).code == 0
     assert len(scheduler.state.jobs) == count
 

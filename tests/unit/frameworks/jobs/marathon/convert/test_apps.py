@@ -69,6 +69,7 @@ def test_full_app_converts_every_field():
         "after": ["shop/db"],
         "kill_grace": "20s",
         "replace_after": "60s",
+        "backoff": {"delay": "2s", "factor": 2, "max_delay": "60s"},
         "update": {"surge": 1, "unavailable": 2, "stable_for": "0s", "rollback": False},
     }
 
@@ -102,6 +103,14 @@ def test_defaults_and_aliases_in_a_saved_reply_cause_no_message():
         ({"env": {"A": 1, "B": True, "C": None}}, "env", {"A": "1", "B": "true"}),
         ({"cmd": "", "args": ["-v"], **docker()}, "command", ["-v"]),
         ({"role": "*"}, "role", None),
+        ({}, "backoff", {"delay": "1s", "factor": 1.15, "max_delay": "300s"}),
+        (
+            {"backoffSeconds": 900},
+            "backoff",
+            {"delay": "300s", "factor": 1.15, "max_delay": "300s"},
+        ),
+        (docker(parameters=[{"key": "network", "value": "shop"}]), "network", "shop"),
+        (docker(parameters=[{"key": "net", "value": "host"}]), "docker", None),
         ({"cpus": 0}, "cpus", 0),
         ({"mem": "64.5"}, "mem", "64.5MB"),
         ({"unreachableStrategy": "disabled"}, "replace_after", "never"),
@@ -113,7 +122,13 @@ def test_field_keeps_its_marathon_meaning(fields, key, expected):
 
 @pytest.mark.parametrize(
     ("count", "minimum", "over", "expected"),
-    [(4, 1, 1, (4, 0)), (4, 1, 0, (1, 0)), (0, 1, 1, (1, 0)), (100, 0.07, 0.29, (29, 93))],
+    [
+        (4, 1, 1, (4, 0)),
+        (4, 1, 0, (1, 0)),
+        (0, 1, 1, (1, 0)),
+        (0, 0, 0, (0, 1)),
+        (100, 0.07, 0.29, (29, 93)),
+    ],
 )
 def test_upgrade_strategy_becomes_surge_and_unavailable(count, minimum, over, expected):
     strategy = {"minimumHealthCapacity": minimum, "maximumOverCapacity": over}
@@ -205,6 +220,9 @@ def test_unsupported_field_is_refused_without_secrets_unless_dropped(fields, fie
     ("fields", "field"),
     [
         ({"mem": 0}, "mem"),
+        ({"backoffSeconds": 0}, "backoffSeconds"),
+        ({"instances": 0, "upgradeStrategy": {"minimumHealthCapacity": 0.5}}, "upgradeStrategy"),
+        (docker(image="registry.marathon.mesos:5000/shop"), "container.docker.image"),
         ({"cmd": "ping db.marathon.mesos"}, "cmd"),
         ({"uris": ["file:///etc/docker.tar.gz"]}, "uris[0]"),
         ({"constraints": [["hostname", "UNIQUE"]]}, "upgradeStrategy"),
@@ -265,3 +283,25 @@ def test_enforced_role_is_the_default_of_the_groups_apps():
 )
 def test_input_that_apply_could_not_accept_is_refused(content, field):
     assert Converted(content).refused == [field]
+
+
+def test_http_check_is_kept_in_favour_of_a_tcp_check():
+    same, other = (
+        app(ports=[0, 0], healthChecks=[{"protocol": "TCP", "portIndex": n}, {"path": "/up"}])
+        for n in (0, 1)
+    )
+    assert Converted(other).refused == ["healthChecks[0]"]
+    for result in (Converted(same), Converted(other, "healthChecks")):
+        assert result.job["health"]["http"] == "/up"
+        assert "healthChecks[0]" in result.warned
+
+
+def test_lone_readiness_check_becomes_a_check_that_never_kills():
+    content = app(readinessChecks=[{"portName": "default", "path": "/ready"}])
+    health = Converted(content).job["health"]
+    assert (health["http"], health["failures"]) == ("/ready", 10**9)
+    assert Converted(content | {"healthChecks": [{}]}).refused == ["readinessChecks"]
+
+
+def test_pod_cannot_be_dropped():
+    assert Converted({"id": "p", "containers": [{}]}, "containers").refused == ["containers"]
