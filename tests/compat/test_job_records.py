@@ -40,7 +40,9 @@ def test_stored_jobs_are_reported_as_when_they_were_written(world, stored):
     for path, reply in stored.get("marathon", {}).items():
         core = world.shell.load()
         found = Adapter(core.state).handle(Call(core, UNRESTRICTED, "GET", f"/v2{path}", {}))
-        assert_retains(json.loads(found.body), reply)
+        # Earlier releases reported Marathon's default factor, although they doubled the delay.
+        corrected = json.dumps(reply).replace('"backoffFactor": 1.15', '"backoffFactor": 2.0')
+        assert_retains(json.loads(found.body), json.loads(corrected))
 
 
 def test_stored_services_get_service_ports_and_at_least_format_3(world, stored):

@@ -46,7 +46,7 @@ class Shell:
             revocation_seconds=first.start.revocation_kill_grace_seconds,
         )
         self._acl_changes = 0
-        self._marathon = adapter.Adapter(self._core.state)
+        self._marathon = adapter.Adapter(self._core.state, first.start.records)
         self._polls = LongPolls(self._handle, self._changes, clock)
 
     def _changes(self) -> int:

@@ -199,8 +199,7 @@ def check(fuzz_request: FuzzRequest, head: Head, body: bytes) -> None:
     assert "Traceback" not in text, (fuzz_request, head, body)
     if head.status == 405:
         assert head.headers["allow"], (fuzz_request, head, body)
-    # The Marathon API replies 501 to every route that it lacks.
-    if head.status == 501 and "x-marathon-leader" not in head.headers:
+    if head.status == 501:
         _documented(fuzz_request, text)
 
 

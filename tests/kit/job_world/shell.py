@@ -95,7 +95,7 @@ class Shell:
             # Each leader has its own monotonic clock.
             self._boot_s = float(self._random.randrange(100_000))
             self.core = self.load()
-            self.marathon = Adapter(self.core.state)
+            self.marathon = Adapter(self.core.state, self.records)
             self.observer.on_start()
             self._wake(self.delay_s)
 

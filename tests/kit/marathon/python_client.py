@@ -4,7 +4,8 @@ import threading
 import time
 
 from marathon import MarathonApp, MarathonConstraint
-from marathon.exceptions import ConflictError, InternalServerError, MarathonHttpError, NotFoundError
+from marathon.exceptions import ConflictError, MarathonHttpError, NotFoundError
+from marathon.models import MarathonGroup
 
 APP = "/python/web"
 EMBEDS = ("tasks", "counts", "deployments", "readiness", "last_task_failure", "failures")
@@ -90,8 +91,24 @@ def updates(client):
     client.restart_app(APP)
     settled(client, 1, tasks)
     assert status_of(MarathonHttpError, client.update_app, APP, MarathonApp(executor="/x")) == 422
-    assert status_of(InternalServerError, client.list_groups) == 501
-    assert status_of(InternalServerError, client.delete_leader) == 501
+    assert status_of(MarathonHttpError, client.delete_leader) == 405
+
+
+def groups(client):
+    idle = MarathonApp(id="db", cmd="exec sleep 600", cpus=0.1, mem=32, instances=0)
+    group = MarathonGroup(id="/stack", groups=[MarathonGroup(id="back", apps=[idle])])
+    first = client.create_group(group)["version"]
+    assert status_of(ConflictError, client.create_group, group) == 409
+    assert "/stack" in [each.id for each in client.list_groups()]
+    for minimal in (True, False):
+        client.update_group("/stack", client.get_group("/stack"), minimal=minimal)
+    assert client.scale_group("/stack", 2)["version"] == first
+    client.update_group("/stack", MarathonGroup(), force=True, minimal=False)
+    assert client.get_group("/stack").groups == []
+    client.rollback_group("/stack", first, force=True)
+    assert [each.id for each in client.get_group("/stack/back").apps] == ["/stack/back/db"]
+    client.delete_group("/stack", force=True)
+    assert status_of(NotFoundError, client.get_group, "/stack") == 404
 
 
 def kills(client):
@@ -124,4 +141,4 @@ def blocked_deployments(client):
 
 
 def all_methods(client):
-    life_cycle(client, updates, kills, blocked_deployments)
+    life_cycle(client, updates, groups, kills, blocked_deployments)

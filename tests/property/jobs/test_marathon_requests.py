@@ -16,6 +16,12 @@ from tests.kit.job_world.definitions import FULL_SERVICE, SECRETS
 from tests.kit.job_world.marathon import CHECKED, FULL_APP, Marathon, app
 from tests.property.jobs.test_inputs import AWKWARD, mutations, paths, replaced
 
+GROUP = {
+    "id": "shop",
+    "enforceRole": True,
+    "apps": [app("db")],
+    "groups": [{"id": "front", "dependencies": ["../db"], "apps": [app(dependencies=["/web"])]}],
+}
 REQUESTS = [
     ("POST", "/apps", FULL_APP),
     ("PUT", "/apps/web", FULL_APP),
@@ -26,6 +32,12 @@ REQUESTS = [
     ),
     ("PATCH", "/apps/web", {"version": "1"}),
     ("POST", "/tasks/delete", {"ids": ["a"]}),
+    ("POST", "/apps", app("b", readinessChecks=[{"portName": "default"}], backoffFactor=1)),
+    ("POST", "/groups", GROUP),
+    ("PUT", "/groups", {"apps": [], "groups": [GROUP]}),
+    ("PUT", "/groups", {"scaleBy": 2}),
+    ("PUT", "/groups/shop", {"version": "1"}),
+    ("PATCH", "/groups", {"enforceRole": False}),
 ]
 
 
@@ -36,6 +48,8 @@ def check_request(method, path, body):
         assert status < 500
         assert world.shell.records == before
     read()
+    for version in world.get("/groups/versions"):
+        world.get(f"/groups/versions/{version}")
     for each in world.get("/apps")["apps"]:
         world.put(each, each["id"][1:], force=True)
         assert world.app(each["id"][1:])["version"] == each["version"]
@@ -84,6 +98,10 @@ def random_request(world, choose):
             ("PUT", "/apps", [body, body | {"id": "b"}], force),
             ("POST", f"{path}/restart", None, force),
             ("DELETE", path, None, force),
+            ("PUT", "/groups", {"apps": [body | {"id": choose("ab")}]}, force),
+            ("PUT", "/groups", {"apps": [body, app("b", dependencies=["a"])]}, force),
+            ("PUT", "/groups", {"scaleBy": choose([0, 0.5])}, force),
+            ("PUT", "/groups", {"version": choose(world.get("/groups/versions"))}, force),
             ("DELETE", f"/deployments/{choose(world.deployments() or 'x')}", None, force),
             ("POST", "/tasks/delete", {"ids": [task]}, force | {"scale": choose([True, False])}),
         ]

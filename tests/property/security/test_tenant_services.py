@@ -32,7 +32,7 @@ STEPS = 50
 # Requests are much cheaper than the checks between steps.
 REQUESTS_PER_STEP = 11
 ALLOWED, FORBIDDEN, HIDDEN = "allowed", "forbidden", "hidden"
-JOBS, APPS = "/jobs/v1/jobs", "/v2/apps"
+JOBS, APPS, GROUPS = "/jobs/v1/jobs", "/v2/apps", "/v2/groups"
 UNKNOWN = "nobody-0"
 PRINCIPALS = (*TENANTS, ADMIN, DEPUTY, MONITOR)
 
@@ -45,6 +45,10 @@ class Job:
     versions: dict = field(default_factory=dict)
     instances: int = 1
     stopped: bool = False
+
+    @property
+    def group(self):
+        return self.name.partition("/")[0]
 
     @property
     def user(self):
@@ -154,7 +158,7 @@ class ServiceRun:
     def expect(self, rule, expected, principal, name, method, path, body=None):
         """Send a request about the job `name`, and return the reply's text if it is allowed."""
         cluster, before = self.cluster, dict(self.cluster.world.records)
-        query = {"force": "true"} if method != "GET" and path.startswith(APPS) else {}
+        query = {"force": "true"} if method != "GET" and path.startswith((APPS, GROUPS)) else {}
         status, text = cluster.send(principal, method, path, body, **query)
         what = f"{rule} of {name} by {principal} should be {expected}: {status} {text}"
         self.reached[rule, expected] += 1
@@ -165,6 +169,7 @@ class ServiceRun:
         assert "payload" not in text, what
         assert cluster.world.records == before, what
         if expected == HIDDEN:
+            name = name.partition("/")[0]
             unknown = cluster.send(principal, method, path.replace(name, UNKNOWN), body, **query)
             assert (status, text.replace(name, UNKNOWN)) == unknown, what
         return None
@@ -206,6 +211,9 @@ class ServiceRun:
         else:
             app = {"cmd": command, "mem": 32, "portDefinitions": []} | shared
             rule, request = f"app {verb}", ("PUT", f"{APPS}/{job.name}", app)
+            if verb == "redefine" and self.rng.random() < 0.4:
+                body = {"apps": [app | {"id": "app"}]}
+                rule, request = "group redefine", ("PUT", f"{GROUPS}/{job.group}", body)
         # Job names are shared, so a refusal may show that a name is taken.
         if self.expect(rule, ALLOWED if allowed else FORBIDDEN, principal, job.name, *request):
             job.instances, job.stopped = 1, False
@@ -215,7 +223,10 @@ class ServiceRun:
     def create(self):
         if len(self.jobs) < 4:
             owner = self.rng.choice(TENANTS)
-            job, (user, role) = Job(f"{owner}-{next(self.numbers)}x", owner), self.identity(owner)
+            job, (user, role) = (
+                Job(f"{owner}-{next(self.numbers)}x/app", owner),
+                self.identity(owner),
+            )
             self.define(
                 "create", self.oracle.launches_as(owner, user, role), owner, job, user, role
             )
@@ -253,7 +264,7 @@ class ServiceRun:
         job, principal = self.pick()
         rule = self.rng.choice(STOPPED_CONTROLS if job.stopped else list(CONTROLS))
         instances = job.instances + ("scale up" in rule) - ("scale down" in rule)
-        if not 0 <= instances <= 2:
+        if not 0 <= instances <= 2 or (rule == "group scale up" and not job.instances):
             return self.draw_control()
         version = self.rng.choice(sorted(job.versions)[-2 if rule == "job rollback" else -1 :])
         _, path, launches = CONTROLS[rule]
@@ -271,8 +282,9 @@ class ServiceRun:
         rule, expected, principal, job, version, instances = self.rarest(self.draw_control)
         body = {"version": version} if rule == "job rollback" else None
         body = {"instances": instances} if "scale" in rule else body
+        body = {"scaleBy": 2} if rule == "group scale up" else body
         method, path, _ = CONTROLS[rule]
-        request = method, path.format(job.name), body
+        request = method, path.format(job.name, group=job.group), body
         if (text := self.expect(rule, expected, principal, job.name, *request)) is None:
             return
         if rule == "job rollback":
@@ -295,7 +307,9 @@ class ServiceRun:
         reads = self.oracle.sees(principal, job.user)
         visible = self.lists(principal, job.user) if path.startswith("/v2") else reads
         expected = ALLOWED if visible or self.as_owner(rule, principal, job) else HIDDEN
-        text = self.expect(rule, expected, principal, job.name, "GET", path.format(job.name))
+        text = self.expect(
+            rule, expected, principal, job.name, "GET", path.format(job.name, group=job.group)
+        )
         if text and (shows_command or not reads):
             assert ("payload" in text) == reads, f"{rule} shows {principal}: {text}"
 
@@ -477,6 +491,8 @@ CONTROLS = {
     "app kill": ("DELETE", APPS + "/{}/tasks", False),
     "app reset delay": ("DELETE", "/v2/queue/{}/delay", False),
     "app delete": ("DELETE", APPS + "/{}", False),
+    "group scale up": ("PUT", GROUPS + "/{group}", True),
+    "group delete": ("DELETE", GROUPS + "/{group}", False),
 }
 STOPPED_CONTROLS = ("job start", "job start", "job stop", "job delete", "app delete")
 # The path, and whether the reply contains the command.
@@ -487,14 +503,17 @@ READS = {
     "app": (APPS + "/{}", True),
     "app tasks": (APPS + "/{}/tasks", False),
     "app versions": (APPS + "/{}/versions", False),
+    "group": (GROUPS + "/{group}", True),
+    "group versions": (GROUPS + "/{group}/versions", False),
 }
 LISTINGS = {
     "job list": JOBS,
     "app list": APPS,
+    "group list": GROUPS,
     "app task list": "/v2/tasks",
     "deployment list": "/v2/deployments",
 }
-DEFINITIONS = ("job create", "app create", "job redefine", "app redefine")
+DEFINITIONS = ("job create", "app create", "job redefine", "app redefine", "group redefine")
 EVERY_CASE = {
     *(("redefinition", case) for case in itertools.product((False, True), repeat=3)),
     *itertools.product(

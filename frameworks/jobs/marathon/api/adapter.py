@@ -1,18 +1,27 @@
-"""Dispatch /v2 requests. Everything that the adapter holds can be rebuilt from the jobs."""
+"""Dispatch /v2 requests. Everything that the adapter holds can be rebuilt from the registry."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
+from functools import partial
 from typing import Final, TypeAlias
 
 from frameworks.jobs.core.state.records import Job
 from frameworks.jobs.core.state.state import State
 from frameworks.jobs.core.state.store import Part
-from frameworks.jobs.marathon.api import changes, deployments, kills, listings
+from frameworks.jobs.marathon.api import (
+    changes,
+    deployments,
+    group_changes,
+    groups,
+    kills,
+    listings,
+)
 from frameworks.jobs.marathon.api.apps import Apps
 from frameworks.jobs.marathon.api.calls import Call, Json, Refusal, encode
 from frameworks.jobs.marathon.api.events import Events
+from frameworks.jobs.marathon.api.group_store import GroupStore
 from mesos_py.errors import InvalidValue, shortened, shown
 from mesos_py.http.error_responses import not_allowed
 from mesos_py.model.job_requests import AFTER
@@ -31,7 +40,8 @@ _Route: TypeAlias = dict[str, tuple[Callable[..., Response | Json], str]]
 class Adapter:
     """The Marathon API of one scheduler."""
 
-    def __init__(self, s: State) -> None:
+    def __init__(self, s: State, records: Mapping[str, bytes] | None = None) -> None:
+        self._store = GroupStore(records)
         self._apps = Apps()
         # Events cost nothing until the first stream attaches.
         self._events: Events | None = None
@@ -60,6 +70,13 @@ class Adapter:
                 "PATCH": (changes.update, "force"),
                 "DELETE": (changes.delete, "force"),
             },
+            r"/groups(?:/|\Z)(.*)": {
+                "GET": (partial(groups.read, self._apps), "embed"),
+                "POST": (group_changes.create, "force"),
+                "PUT": (group_changes.update, "force dryRun"),
+                "PATCH": (group_changes.patch, ""),
+                "DELETE": (group_changes.delete, "force"),
+            },
             "/tasks": {"GET": (listings.list_tasks, _STATUS)},
             "/tasks/delete": {"POST": (kills.kill_given, _KILL)},
             "/deployments": {"GET": (deployments.listing, "")},
@@ -80,6 +97,7 @@ class Adapter:
         The reply must not be sent until the writes of the next round are durable.
         """
         call.scheduler.read_clock()
+        call.store = self._store
         route, arguments = self._resolve(call)
         if call.method not in route:
             raise not_allowed(call.method, *route)
@@ -108,7 +126,11 @@ class Adapter:
             found = re.fullmatch(pattern, path)
             if found and (len(found.groups()) < 2 or not _names_app(call, *found.groups())):
                 return route, found.groups()
-        raise Refusal(501, f"{call.method} {shown(call.path)} is not implemented by mesos-py")
+        if path in ("/info", "/leader"):
+            # The master answers GET itself.
+            raise not_allowed(call.method, "GET")
+        # go-marathon takes any 5xx for a dead server, and 404 for a missing feature.
+        raise Refusal(404, f"{call.method} {shown(call.path)} is not served by mesos-py")
 
     def _read_events(self, call: Call) -> Json:
         events = self._events = self._events or Events(call.state)

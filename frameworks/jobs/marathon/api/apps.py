@@ -65,15 +65,16 @@ class Apps:
             )
 
         jobs = filter(matches, call.apps())
-        return _reply("apps", f"[{self._encode(call, jobs, _embeds(call))}]")
+        return _reply("apps", f"[{self.encode(call, jobs, app_embeds(call))}]")
 
     def show(self, call: Call, name: str) -> Response:
         """Show an app, or with `GROUP/*` all apps below a path."""
-        jobs, embeds = call.select(name), _embeds(call) | _FAILURES
-        text = self._encode(call, jobs, embeds)
+        jobs, embeds = call.select(name), app_embeds(call) | _FAILURES
+        text = self.encode(call, jobs, embeds)
         return _reply("*", f"[{text}]") if name.endswith("*") else _reply("app", text)
 
-    def _encode(self, call: Call, jobs: Iterable[Job], embeds: set[str]) -> str:
+    def encode(self, call: Call, jobs: Iterable[Job], embeds: set[str]) -> str:
+        """Return the entries of a JSON array of apps, without its brackets."""
         whole = ["whole", *sorted(embeds & _PARTS.keys())]
         public = ["public", *(each for each in whole[1:] if each != "lastTaskFailure")]
         found = []
@@ -92,8 +93,10 @@ class Apps:
         return cached[name]
 
 
-def _embeds(call: Call) -> set[str]:
-    given = {each.removeprefix("apps.").removeprefix("app.") for each in call.values("embed")}
+def app_embeds(call: Call, others: Iterable[str] = ()) -> set[str]:
+    """Read the `embed` values that concern apps. The route reads those in `others` itself."""
+    values = (each.removeprefix("group.") for each in call.values("embed").difference(others))
+    given = {each.removeprefix("apps.").removeprefix("app.") for each in values}
     call.warnings += [f"embed: {shown(each)}: is not known" for each in sorted(given - _EMBEDS)]
     return given & _EMBEDS | (_FAILURES if "failures" in given else set())
 

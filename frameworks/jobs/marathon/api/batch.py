@@ -9,12 +9,16 @@ from frameworks.jobs.core.control import dependencies
 from frameworks.jobs.core.spec import parse_job
 from frameworks.jobs.core.spec.job import SERVICE, check_name
 from frameworks.jobs.core.state.records import Job, Version
-from frameworks.jobs.marathon.api import definitions, deployments, merging
+from frameworks.jobs.marathon.api import definitions, deployments, merging, ordering
 from frameworks.jobs.marathon.api.calls import APP_NAME, Call, Json, Refusal, invalid
+from frameworks.jobs.marathon.api.deployments import STOP, STOP_STEP, Deployment
+from frameworks.jobs.marathon.api.group_store import Record, parents
 from mesos_py.errors import InvalidValue, TooLarge
 from mesos_py.v1.jobs_pb2 import Response
 
 MAX_APPS: Final = 200
+# Clients identify a version by its time in milliseconds.
+_MIN_GAP_S: Final = 0.002
 _ROUTE_WORDS: Final = ("restart", "tasks", "versions")
 
 
@@ -36,10 +40,23 @@ def name_of(app_id: object) -> str:
 
 
 class Batch:
-    """The new versions of a deployment. Methods other than `commit` raise MesosPyError."""
+    """The changes of a deployment. Plan them, and call `check` and then `commit`.
 
-    def __init__(self, call: Call) -> None:
+    Methods other than `commit` raise MesosPyError. With `keeps_history`, deleted apps are stored
+    for a rollback of their group.
+
+    Attributes:
+        groups: The new record of each changed group, or None to remove the group.
+        enforced: Whether a group's name is the default role of its new apps.
+    """
+
+    def __init__(self, call: Call, *, keeps_history: bool = False) -> None:
+        self.groups: dict[str, Record | None] = {}
+        self.enforced = {name: each.enforces_role for name, each in call.groups().items()}
+        self._keeps_history = keeps_history
         self._call = call
+        self._deleted: list[Job] = []
+        self._steps: dict[str, int] = {}
         self._proposals: list[proposals.Proposal] = []
         self._stay_stopped: set[Job] = set()
         self._causes: dict[str, str] = {}
@@ -48,6 +65,17 @@ class Batch:
     def jobs(self) -> list[Job]:
         """The apps to change."""
         return [each.job for each in self._proposals]
+
+    @property
+    def versions(self) -> dict[str, Version]:
+        """The definition that each visible app will have, by name."""
+        gone = set(self._deleted)
+        staying = {job.name: job.current for job in self._call.apps() if job not in gone}
+        return staying | {each.job.name: each.version for each in self._proposals}
+
+    def delete(self, job: Job) -> None:
+        """Plan to delete an app."""
+        self._deleted.append(self._call.find_to_change(job.name))
 
     def put(self, name: str, given: Json, *, partial: bool = True) -> None:
         """Plan to create or change an app. A lone `version` restores that version."""
@@ -64,6 +92,8 @@ class Batch:
                 # It shows 0 instances, but `job start` needs its own count.
                 given = given | {"instances": job.instances}
                 self._stay_stopped.add(job)
+            if not (job or given.get("role")) and self.enforced.get(top := name.partition("/")[0]):
+                given = given | {"role": top}
             if job and partial and keys == {"instances"}:
                 self._causes[name] = "scale"
             self._add(merging.apply_body(call, job, given | {"id": f"/{name}"}, partial=partial))
@@ -111,45 +141,181 @@ class Batch:
             raise invalid(
                 [InvalidValue(field, error.value, error.reason)], f"/{spec.name}"
             ) from None
+        if _is_relabelled(job, proposal.version):
+            # Scripts change a label to make Marathon pull an image again.
+            proposal.version.revision = 0
+            access.require_space(call.state, job, proposal.version)
         self._proposals.append(proposal)
 
-    def require_unlocked(self) -> None:
-        """Refuse to supersede a deployment without `force`."""
-        changed = (each.job for each in self._proposals if not self._repeats(each))
-        existing = (job for job in changed if job.versions and not job.deleting)
-        deployments.require_unlocked(self._call, existing)
+    def check(self, *, force: bool = False) -> None:
+        """Check the changes as a whole. With `force`, they may supersede any deployment."""
+        call, changed = self._call, self._changed()
+        versions, visible = self.versions, call.groups()
+        created = [each.version for each in changed if _is_new(each.job)]
+        new_names = {each.spec.name for each in created}
+        for name, record in visible.items():
+            # As in Marathon, an app replaces an empty group. `_check_names` refuses any other.
+            if record.owner == call.caller.principal and new_names & {name, *parents(name)}:
+                self.groups.setdefault(name, None)
+        groups = {name: each for name, each in (visible | self.groups).items() if each}
+        if created or self.groups:
+            self._check_names(new_names, versions, groups)
+        for version in created:
+            _check_role(version, groups)
+        rewires = bool(self.groups) or any(
+            _is_new(each.job) or each.job.spec.after != each.version.spec.after for each in changed
+        )
+        names = [job.name for job in self.jobs]
+        self._steps = ordering.steps(names, versions, groups, self.groups, strict=rewires)
+        call.store.require_room(call.state, self.groups)
+        if not force:
+            locked = [e.job for e in changed if not (_is_new(e.job) or _suspends_crash_loop(e))]
+            deployments.require_unlocked(call, locked + self._deleted)
+
+    def _check_names(
+        self, created: set[str], versions: dict[str, Version], groups: dict[str, Record]
+    ) -> None:
+        """Refuse to give an app and a group the same ID."""
+        added = self.groups.keys() & groups.keys()
+        new_groups = added.union(*map(parents, created | added))
+        all_groups = set(groups).union(*map(parents, (*versions, *groups)))
+        if clashes := (created & all_groups) | (new_groups & versions.keys()):
+            reason = "groups and apps may not have the same ID"
+            raise invalid([InvalidValue("id", f"/{min(clashes)}", reason)])
+
+    def _changed(self) -> list[proposals.Proposal]:
+        return [each for each in self._proposals if not self._repeats(each)]
 
     def _repeats(self, proposal: proposals.Proposal) -> bool:
-        """Return whether an unfinished deployment is already installing the proposed version."""
+        """Return whether the proposed version is deployed, or is being deployed."""
         job = proposal.job
         is_same = changes.is_current(job, proposal.version) and not (job.stopped or job.deleting)
-        return is_same and deployments.latest(job).is_listed
+        return is_same and deployments.latest(job).phase != "abandoned"
+
+    def preview(self) -> list[Json]:
+        """Return the steps that `commit` would start."""
+        parts = [Deployment("", "running", STOP, f"/{j.name}", 0, STOP_STEP) for j in self._deleted]
+        for job, version, *_ in self._changed():
+            action = deployments.action_for(None if _is_new(job) else job.current, version)
+            parts.append(Deployment("", "running", action, f"/{job.name}", 0, self._step(job)))
+        return deployments.steps(parts)
+
+    def _step(self, job: Job) -> int:
+        return self._steps.get(job.name, 0) + bool(self._deleted)
 
     def commit(self) -> Response:
         """Start the deployment. An app that it would not change stays in its running one."""
-        call, s = self._call, self._call.state
-        new = [each for each in self._proposals if not self._repeats(each)]
-        if self._proposals and not new:
-            return deployments.result(call, deployments.latest(self.jobs[0]).id, self.jobs)
+        call, s, new = self._call, self._call.state, self._changed()
+        time_s = self._version_time_s()
+        is_repeat = not (new or self._deleted or self.groups)
+        if is_repeat and (running := deployments.references(self.jobs)):
+            return deployments.result(running[0]["id"], time_s)
         deployment_id = deployments.new_id(call)
+        call.store.replace(s, self.groups, deployment_id, time_s)
+        self._take_over_waiting(new, deployment_id)
+        for job in self._deleted:
+            self._remove(job, deployment_id, time_s)
         # Apps that name their service ports come first, so that no other is assigned one of them.
         for proposal in sorted(new, key=_lacks_service_port):
-            job = proposal.job
-            # Scripts create an app again right after deleting it, while its tasks still drain.
-            is_new, job.deleting = job.deleting or not job.versions, False
-            before = 0 if is_new else job.current.number
-            resume, cause = job not in self._stay_stopped, self._causes.get(job.name, "apply")
-            outcome = proposals.install(s, call.caller, proposal, resume=resume, cause=cause)
-            deployments.join(call, job, deployment_id, before)
-            changes.finish(s, call.caller, job, "apply", outcome)
-            call.warnings += [each for each in outcome.warnings if not each.startswith("after:")]
+            self._install(proposal, deployment_id, time_s)
+        if self.groups or self._deleted:
+            call.store.prune(s)
+        if not (new or self._deleted):
+            # Clients wait for this event even if the deployment has no steps.
+            outcome = {"id": deployment_id, "plan": deployments.plan(deployment_id, time_s, [])}
+            call.events.append((self.user, "deployment_success", outcome))
         call.warnings += [
             f"dependencies: '/{name}' does not exist, so '/{job.name}' does not wait for it"
             for job in self.jobs
             for name in job.spec.after
             if not any(dependencies.matching(s, job.current, [name]))
         ]
-        return deployments.result(call, deployment_id, self.jobs)
+        return deployments.result(deployment_id, time_s)
+
+    def _version_time_s(self) -> float:
+        """Return the time that names the new version, or the latest one if none is added."""
+        call, now_s = self._call, self._call.state.now.wall_s
+        times = [job.current.time_s for job in self.jobs + self._deleted if job.versions]
+        times += [each.since_s for name, each in call.groups().items() if name in self.groups]
+        is_same = all(changes.is_current(each.job, each.version) for each in self._proposals)
+        if is_same and not (self._deleted or self.groups):
+            return max(times, default=now_s)
+        # Two requests within a millisecond must not merge into one version of a group.
+        others = [job.current.time_s for job in call.state.jobs.values()]
+        others += [each.until_s or each.since_s for each in call.store.records.values()]
+        times += [each for each in others if each < now_s + 1]
+        return max(now_s, max(times, default=0) + _MIN_GAP_S)
+
+    @property
+    def user(self) -> str:
+        """A Unix user whose viewers may learn of the deployment."""
+        users = [each.version.user for each in self._proposals]
+        users += [job.current.user for job in self._deleted]
+        users += [each.user for each in self.groups.values() if each]
+        default = merging.defaults_for(self._call.caller, None)["user"]
+        return users[0] if users else default or self._call.scheduler.default_user
+
+    def _take_over_waiting(self, new: list[proposals.Proposal], deployment_id: str) -> None:
+        """Move the unchanged apps of a superseded deployment into the new one.
+
+        Suppose that `web` waits for a broken `db`, and a second request corrects only `db`. In its
+        old deployment, `web` would have nothing left to wait for.
+        """
+        changed = {each.job for each in new if each.job.versions}.union(self._deleted)
+        superseded = {each["id"] for each in deployments.references(changed)}
+        for job in self.jobs:
+            update = None if job in changed else job.update
+            if update and update.deployment in superseded and deployments.latest(job).is_listed:
+                deployments.join(self._call, job, deployment_id, update.origin, self._step(job))
+                self._call.state.wake(job)
+
+    def _remove(self, job: Job, deployment_id: str, time_s: float) -> None:
+        call, s = self._call, self._call.state
+        if self._keeps_history:
+            call.store.archive(s, job, deployment_id, time_s)
+        outcome = changes.delete(s, call.caller, job, {})
+        deployments.join(call, job, deployment_id, job.current.number, STOP_STEP)
+        changes.finish(s, call.caller, job, "delete", outcome)
+
+    def _install(self, proposal: proposals.Proposal, deployment_id: str, time_s: float) -> None:
+        call, s, job = self._call, self._call.state, proposal.job
+        before = 0 if _is_new(job) else job.current.number
+        job.deleting = False
+        resume, cause = job not in self._stay_stopped, self._causes.get(job.name, "apply")
+        outcome = proposals.install(s, call.caller, proposal, resume=resume, cause=cause)
+        if job.current is proposal.version:
+            # The apps of one request share a version name, which also names their group's version.
+            job.current.time_s = time_s
+            s.save(job, job.current)
+        deployments.join(call, job, deployment_id, before, self._step(job))
+        changes.finish(s, call.caller, job, "apply", outcome)
+        call.warnings += [each for each in outcome.warnings if not each.startswith("after:")]
+
+
+def _is_new(job: Job) -> bool:
+    # Scripts create an app again right after deleting it, while its tasks still drain.
+    return job.deleting or not job.versions
+
+
+def _is_relabelled(job: Job, version: Version) -> bool:
+    """Return whether the tasks that a version would keep have other label variables."""
+    same = (each for each in reversed(job.versions.values()) if each.revision == version.revision)
+    spec = version.spec
+    return spec.task.compat_env == "marathon" and next(same, version).spec.labels != spec.labels
+
+
+def _suspends_crash_loop(proposal: proposals.Proposal) -> bool:
+    """Return whether an app goes to 0 during a deployment that Marathon would have completed."""
+    job = proposal.job
+    has_crashed = job.update is not None and job.update.failures > 0
+    return has_crashed and job.spec.task.health is None and not proposal.version.spec.instances
+
+
+def _check_role(version: Version, groups: dict[str, Record]) -> None:
+    top = groups.get(version.spec.name.partition("/")[0])
+    if top is not None and top.enforces_role and version.role != top.name:
+        reason = f"must be {top.name!r}, because the group has enforceRole"
+        raise invalid([InvalidValue("role", version.role, reason)], f"/{version.spec.name}")
 
 
 def _lacks_service_port(proposal: proposals.Proposal) -> bool:

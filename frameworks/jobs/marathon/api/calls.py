@@ -13,6 +13,7 @@ from frameworks.jobs.core.scheduler import JobScheduler
 from frameworks.jobs.core.spec.job import SERVICE
 from frameworks.jobs.core.state.records import Job
 from frameworks.jobs.core.state.state import State
+from frameworks.jobs.marathon.api.group_store import GroupStore, Record, is_within
 from mesos_py.config import fields
 from mesos_py.errors import InvalidValue, MesosPyError, shortened, shown
 from mesos_py.http.error_responses import HttpRefusal, status_of
@@ -48,6 +49,9 @@ class Call:
     body: object = None
     accept: str = ""
     warnings: list[str] = field(default_factory=list)
+    store: GroupStore = field(default_factory=GroupStore)
+    # Events that no change of an app causes: the Unix user concerned, the type and the content.
+    events: list[tuple[str, str, Json]] = field(default_factory=list)
 
     @property
     def state(self) -> State:
@@ -92,7 +96,30 @@ class Call:
         """Return one app, or for `GROUP/*` all apps below a path."""
         if name.rpartition("/")[2] != "*":
             return [self.find(name)]
-        return [job for job in self.apps() if job.name.startswith(name[:-1])]
+        self.require_group(name[:-2])
+        return self.members(name[:-2])
+
+    def members(self, group: str) -> list[Job]:
+        """Return the visible apps at any depth of a group. The root group's name is empty."""
+        return [job for job in self.apps() if job.name != group and is_within(job.name, group)]
+
+    def records(self, group: str = "") -> list[Record]:
+        """Return the visible records of a group and of all that it contains or contained."""
+        inside = (each for each in self.store.records.values() if is_within(each.name, group))
+        return [r for r in inside if not (r.is_app and r.name == group) and self.may_list(r.user)]
+
+    def groups(self, group: str = "") -> dict[str, Record]:
+        """Return the current records of a group and its subgroups, by name."""
+        return {each.name: each for each in self.records(group) if each.until_s is None}
+
+    def has_group(self, name: str) -> bool:
+        """Return whether a group exists for the caller."""
+        return not name or bool(self.groups(name) or self.members(name))
+
+    def require_group(self, name: str) -> None:
+        """Raise Refusal unless a group exists for the caller."""
+        if not self.has_group(name):
+            raise unknown("Group", f"/{name}")
 
     def find_to_change(self, name: str) -> Job:
         """Return an app that the caller may stop."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from frameworks.jobs.core.api import changes
 from frameworks.jobs.core.control import attempts, rollbacks, updates
 from frameworks.jobs.core.state.records import Job, Version
-from frameworks.jobs.marathon.api import apps, definitions, deployments
+from frameworks.jobs.marathon.api import apps, definitions, deployments, group_changes
 from frameworks.jobs.marathon.api.batch import Batch, name_of
 from frameworks.jobs.marathon.api.calls import Call, Json, Refusal, encode, unknown
 from mesos_py.errors import InvalidValue, shown
@@ -18,7 +18,7 @@ def create(call: Call) -> Response:
     if call.get(name := name_of(given.get("id"))):
         raise Refusal(409, f"An app with id [/{name}] already exists.")
     batch.put(name, given)
-    batch.require_unlocked()
+    batch.check()
     response, (job,) = _created(batch.commit(), name), batch.jobs
     app = definitions.describe(job, job.current) | apps.status(job) | {"tasks": []}
     response.body = encode(app).encode()
@@ -49,7 +49,7 @@ def _update(call: Call, given: list[Json]) -> Response:
         if call.method == "PATCH":
             call.find_to_change(name)
         batch.put(name, each, partial=partial)
-    batch.require_unlocked()
+    batch.check()
     return batch.commit()
 
 
@@ -72,21 +72,17 @@ def restart(call: Call, name: str) -> Response:
     outcome = changes.restart(call.state, call.caller, job, {})
     deployments.join(call, job, deployment_id, before)
     changes.finish(call.state, call.caller, job, "restart", outcome)
-    return deployments.result(call, deployment_id, [job])
+    return deployments.result(deployment_id, job.current.time_s)
 
 
 def delete(call: Call, name: str) -> Response:
     """Delete an app. As in Marathon, `force` defaults to true."""
     job = call.find_to_change(name)
     deployments.require_unlocked(call, [job], force=True)
-    return _delete(call, job)
-
-
-def _delete(call: Call, job: Job) -> Response:
     outcome = changes.delete(call.state, call.caller, job, {})
     changes.finish(call.state, call.caller, job, "delete", outcome)
     call.warnings += outcome.warnings
-    return deployments.result(call, deployments.latest(job).id, [job])
+    return deployments.result(deployments.latest(job).id, call.state.now.wall_s)
 
 
 def cancel(call: Call, deployment_id: str) -> Response:
@@ -94,12 +90,15 @@ def cancel(call: Call, deployment_id: str) -> Response:
     jobs = [job for job in call.apps(deleted=True) if deployments.latest(job).id == deployment_id]
     if not deployments.references(jobs):
         raise unknown("DeploymentPlan", deployment_id)
+    kept = {each.name for each in call.records() if each.closed_by == deployment_id}
     for job in jobs:
-        if job.deleting:
+        if not job.deleting:
+            call.find_to_change(job.name)
+        elif job.name not in kept or (call.flag("force") and all(j.deleting for j in jobs)):
             raise Refusal(409, f"the deletion of '/{job.name}' cannot be undone; create it again")
-        call.find_to_change(job.name)
+    jobs = [job for job in jobs if not job.deleting]
     if not call.flag("force"):
-        return _undo(call, jobs)
+        return _undo(call, deployment_id, jobs)
     for job in jobs:
         if deployments.latest(job).is_listed:
             updates.enter(call.state, job, "cancelled", "")
@@ -107,18 +106,19 @@ def cancel(call: Call, deployment_id: str) -> Response:
     return Response(status=202)
 
 
-def _undo(call: Call, jobs: list[Job]) -> Response:
-    batch, created = Batch(call), []
+def _undo(call: Call, deployment_id: str, jobs: list[Job]) -> Response:
+    batch = Batch(call)
     for job in jobs:
         assert job.update is not None
         if job.update.deployment and not job.update.origin:
-            created.append(job)
+            batch.delete(job)
         elif (before := _undo_target(job)) is None:
             raise Refusal(409, f"'/{job.name}' has no version to return to; add ?force=true")
         else:
             batch.restore(before, keep_tasks=True)
-    deletions = [_delete(call, job) for job in created]
-    return batch.commit() if batch.jobs else deletions[-1]
+    group_changes.undo(call, batch, deployment_id)
+    batch.check(force=True)
+    return batch.commit()
 
 
 def _undo_target(job: Job) -> Version | None:

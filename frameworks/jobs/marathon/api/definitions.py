@@ -15,7 +15,7 @@ from frameworks.jobs.core.spec.network import Health
 from frameworks.jobs.core.spec.task import TaskSpec
 from frameworks.jobs.core.state.records import Job, Version
 from frameworks.jobs.marathon.api.calls import Call, Json, Refusal
-from frameworks.jobs.marathon.convert.apps import read_app
+from frameworks.jobs.marathon.convert.apps import read_app, strategy_of
 from frameworks.jobs.marathon.convert.health import NEVER_KILL
 from frameworks.jobs.marathon.convert.report import Report
 from mesos_py.errors import shown
@@ -88,7 +88,7 @@ def with_service_ports(app: Json, numbers: list[int]) -> Json:
 
 def derived(document: Json, spec: JobSpec) -> Json:
     """Return the app that comes closest to a job, without its role and service ports."""
-    task, count = spec.task, max(1, spec.instances)
+    task = spec.task
     asked = job_fields.resources(document)
     app: Json = {
         "id": f"/{spec.name}",
@@ -104,10 +104,10 @@ def derived(document: Json, spec: JobSpec) -> Json:
         "dependencies": [f"/{name}" for name in spec.after],
         "healthChecks": [_health(task.health)] if task.health else [],
         "taskKillGracePeriodSeconds": _whole(spec.kill_grace_s),
-        "upgradeStrategy": {
-            "minimumHealthCapacity": max(0, count - spec.update.unavailable) / count,
-            "maximumOverCapacity": min(count, spec.update.surge) / count,
-        },
+        "upgradeStrategy": strategy_of(spec.instances, spec.update.surge, spec.update.unavailable),
+        "backoffSeconds": _whole(spec.backoff.first_s),
+        "backoffFactor": spec.backoff.factor,
+        "maxLaunchDelaySeconds": _whole(spec.backoff.max_s),
         "unreachableStrategy": _unreachable(spec.replace_after_s),
         **_container_and_ports(document, task),
     }

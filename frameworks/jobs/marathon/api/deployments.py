@@ -7,7 +7,7 @@ from collections.abc import Iterable, Sequence
 from typing import Final, Literal, NamedTuple, TypeAlias
 
 from frameworks.jobs.core.control.compat_env import timestamp
-from frameworks.jobs.core.state.records import Job
+from frameworks.jobs.core.state.records import Job, Version
 from frameworks.jobs.marathon.api.calls import Call, Json, Refusal
 from mesos_py.model.job_requests import json_response
 from mesos_py.v1.jobs_pb2 import Response
@@ -16,6 +16,8 @@ ID_HEADER: Final = "Marathon-Deployment-Id"
 STOP: Final = "StopApplication"
 _START: Final = "StartApplication"
 _SCALE: Final = "ScaleApplication"
+# Deletions come before the other steps of a deployment.
+STOP_STEP: Final = -1
 
 Phase: TypeAlias = Literal["running", "failing", "succeeded", "abandoned"]
 _PHASES: Final[dict[str, Phase]] = {
@@ -36,6 +38,7 @@ class Deployment(NamedTuple):
     action: str
     app: str
     time_s: float
+    step: int = 0
 
     @property
     def is_listed(self) -> bool:
@@ -49,16 +52,20 @@ def latest(job: Job) -> Deployment:
     assert update is not None
     own_id = update.deployment or _uuid(job.id, update.first_version, update.start_s)
     if job.deleting:
-        return Deployment(_uuid(own_id, job.id), "running", STOP, app, version.time_s)
+        stop_id = own_id if update.step == STOP_STEP else _uuid(own_id, job.id)
+        return Deployment(stop_id, "running", STOP, app, version.time_s, STOP_STEP)
     phase = _PHASES.get(update.state, "running")
     if job.stopped and phase != "succeeded":
         phase = "abandoned"
     before = job.versions.get(update.origin if update.deployment else update.first_version - 1)
+    return Deployment(own_id, phase, action_for(before, version), app, version.time_s, update.step)
+
+
+def action_for(before: Version | None, after: Version) -> str:
+    """Return Marathon's name for the change from one version to another."""
     if before is None:
-        action = _START
-    else:
-        action = _SCALE if before.revision == version.revision else "RestartApplication"
-    return Deployment(own_id, phase, action, app, version.time_s)
+        return _START
+    return _SCALE if before.revision == after.revision else "RestartApplication"
 
 
 def _uuid(*parts: object) -> str:
@@ -70,10 +77,10 @@ def new_id(call: Call) -> str:
     return _uuid(call.state.new_id(), call.state.now.wall_s)
 
 
-def join(call: Call, job: Job, deployment_id: str, origin: int) -> None:
+def join(call: Call, job: Job, deployment_id: str, origin: int, step: int = 0) -> None:
     """Make an app's latest update a part of a deployment that began at version `origin`."""
     assert job.update is not None
-    job.update.deployment, job.update.origin = deployment_id, origin
+    job.update.deployment, job.update.origin, job.update.step = deployment_id, origin, step
     call.state.save(job, job.update)
 
 
@@ -90,9 +97,8 @@ def require_unlocked(call: Call, jobs: Iterable[Job], *, force: bool = False) ->
         raise Refusal(409, text, deployments=locks)
 
 
-def result(call: Call, deployment_id: str, jobs: Iterable[Job]) -> Response:
+def result(deployment_id: str, time_s: float) -> Response:
     """Return the reply to a request that started a deployment."""
-    time_s = max((j.current.time_s for j in jobs if not j.deleting), default=call.state.now.wall_s)
     response = json_response({"version": timestamp(time_s), "deploymentId": deployment_id})
     response.headers[ID_HEADER] = deployment_id
     return response
@@ -100,9 +106,23 @@ def result(call: Call, deployment_id: str, jobs: Iterable[Job]) -> Response:
 
 def steps(parts: Sequence[Deployment]) -> list[Json]:
     """Return the steps. Marathon starts a new app without tasks, and then scales it."""
-    first = [{"action": _START, "app": each.app} for each in parts if each.action == _START]
-    last = [{"action": _SCALE if e.action == _START else e.action, "app": e.app} for e in parts]
-    return [{"actions": actions} for actions in (first, last) if actions]
+    found: dict[float, list[Json]] = {}
+    for each in parts:
+        if each.action == _START:
+            # After the deletions, and before step 0.
+            found.setdefault(STOP_STEP / 2, []).append({"action": _START, "app": each.app})
+        action = _SCALE if each.action == _START else each.action
+        found.setdefault(each.step, []).append({"action": action, "app": each.app})
+    return [{"actions": found[step]} for step in sorted(found)]
+
+
+def plan(deployment_id: str, time_s: float, parts: Sequence[Deployment]) -> Json:
+    """Return the `plan` of an event."""
+    version = timestamp(time_s)
+    # The Python client needs these groups, which are left empty.
+    root = {"id": "/", "version": version, "apps": [], "groups": [], "dependencies": []}
+    groups = {"original": root, "target": root}
+    return {"id": deployment_id, "version": version, "steps": steps(parts), **groups}
 
 
 def listing(call: Call) -> Response:
@@ -114,7 +134,9 @@ def listing(call: Call) -> Response:
 
 
 def _describe(parts: list[Deployment]) -> Json:
-    planned, current = steps(parts), steps([each for each in parts if each.is_listed])[-1]
+    planned, step = steps(parts), min(each.step for each in parts if each.is_listed)
+    current = steps([each for each in parts if each.is_listed and each.step == step])[-1]
+    position = next(n for n, e in enumerate(planned, 1) if current["actions"][0] in e["actions"])
     return {
         "id": parts[0].id,
         "version": timestamp(max(each.time_s for each in parts)),
@@ -122,6 +144,6 @@ def _describe(parts: list[Deployment]) -> Json:
         "affectedPods": [],
         "steps": planned,
         "currentActions": [each | {"readinessCheckResults": []} for each in current["actions"]],
-        "currentStep": len(planned),
+        "currentStep": position,
         "totalSteps": len(planned),
     }

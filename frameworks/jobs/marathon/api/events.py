@@ -62,13 +62,17 @@ class Events:
             else:
                 self._advance(job, deployment._replace(phase="succeeded"))
                 del self._deployments[job]
+        for user, kind, content in call.events if call else ():
+            text = frame(kind, self._s.now.wall_s, content)
+            self.log.add(Event(kind, user, text, text))
 
     def _begin(self, job: Job, new: Deployment, call: Call | None) -> None:
         old = self._deployments.get(job)
         if old is not None and old.id != new.id and old.phase == "running":
             ended = old.action == deployments.STOP
             self._advance(job, old._replace(phase="succeeded" if ended else "abandoned"))
-        if old is None or (old.id, old.time_s) != (new.id, new.time_s):
+        is_changed = old is None or (old.id, old.time_s) != (new.id, new.time_s)
+        if is_changed and not job.deleting:
             source = {
                 "clientIp": call.caller.peer if call else "",
                 "uri": call.path if call else f"/v2/apps{new.app}",
@@ -139,16 +143,7 @@ def _status(job: Job, attempt: Attempt, state: str) -> Json:
 
 
 def _plan(deployment: Deployment) -> Json:
-    version, steps = timestamp(deployment.time_s), deployments.steps([deployment])
-    # The Python client needs these groups, which are left empty.
-    root = {"id": "/", "version": version, "apps": [], "groups": [], "dependencies": []}
-    return {
-        "id": deployment.id,
-        "version": version,
-        "steps": steps,
-        "original": root,
-        "target": root,
-    }
+    return deployments.plan(deployment.id, deployment.time_s, [deployment])
 
 
 def _step(deployment: Deployment) -> Json:

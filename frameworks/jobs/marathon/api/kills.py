@@ -26,6 +26,9 @@ def kill_all(call: Call, name: str) -> Response:
 
 def kill_one(call: Call, name: str, task_id: str) -> Response:
     """Kill one task."""
+    # go-marathon takes all before the task ID's last dot for the app's ID.
+    if name.replace("/", "_") == task_id.rpartition(".")[0]:
+        name = next((job.name for job in call.apps() if task_id in job.attempts), name)
     if task_id not in (job := call.find_to_change(name)).attempts:
         raise unknown("Task", task_id)
     return _kill(call, {job: [job.attempts[task_id]]}, single=True)
@@ -76,7 +79,7 @@ def _kill_and_scale(call: Call, victims: _Victims) -> Response:
             reason = "this service's indices are fixed, so only the highest can be scaled away"
             raise invalid([InvalidValue("scale", True, reason)], f"/{job.name}")
         batch.put(job.name, {"instances": count})
-    batch.require_unlocked()
+    batch.check()
     for job, pairs in moves.items():
         # The victims get the highest indices, which scaling down removes.
         scaling.swap_indices(call.state, job, pairs)

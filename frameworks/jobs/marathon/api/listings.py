@@ -9,7 +9,7 @@ from frameworks.jobs.core.control.compat_env import timestamp
 from frameworks.jobs.core.state.records import Job
 from frameworks.jobs.marathon.api import definitions, tasks
 from frameworks.jobs.marathon.api.calls import Call, Json, unknown
-from mesos_py.config import fields
+from mesos_py.errors import shown
 from mesos_py.model.job_requests import json_response
 from mesos_py.v1.jobs_pb2 import Response
 
@@ -21,7 +21,9 @@ def list_tasks(call: Call, name: str = "*") -> Response:
         text = "".join(line for job in jobs for line in tasks.as_text(job))
         return Response(status=200, body=text.encode(), headers={"Content-Type": "text/plain"})
     given = {each.lower() for each in call.values("status") | call.values("status[]")}
-    states = {f"TASK_{fields.choice('status', e, 'running', 'staging').upper()}" for e in given}
+    known = given & {"running", "staging"}
+    call.warnings += [f"status: {shown(each)}: is ignored" for each in sorted(given - known)]
+    states = {f"TASK_{each.upper()}" for each in known}
     found = (task for job in jobs for task in tasks.describe(job, job.attempts.values()))
     return json_response({"tasks": [t for t in found if not states or t["state"] in states]})
 

@@ -8,7 +8,7 @@ from frameworks.jobs.core.spec import parse_job
 from frameworks.jobs.core.state.records import Job
 from frameworks.jobs.marathon.api import definitions
 from frameworks.jobs.marathon.api.calls import Call, Json, invalid
-from frameworks.jobs.marathon.convert.apps import check_job, job_of, read_app
+from frameworks.jobs.marathon.convert.apps import BACKOFF_FIELDS, check_job, job_of, read_app
 from frameworks.jobs.marathon.convert.report import Report
 from mesos_py.security.authorization.actions import Action
 from mesos_py.security.caller import Caller
@@ -20,7 +20,7 @@ _ALIASES: Final = {"ports": "portDefinitions", "uris": "fetch"}
 
 def apply_body(call: Call, job: Job | None, given: Json, *, partial: bool) -> Json:
     """Return the job's new document, annotations and defaults. Raises Refusal."""
-    report, known = Report(), Report()
+    report, known = Report(ignores_unknown=True), Report()
     old = definitions.app_of(job, job.current) if job else {}
     app = read_app(_patched(old, given) if partial else given, report)
     document = job_of(app, report)
@@ -33,6 +33,9 @@ def apply_body(call: Call, job: Job | None, given: Json, *, partial: bool) -> Js
     )
     if job is not None:
         before = job_of(read_app(old, known), known)
+        if job.current.annotations.keys() & BACKOFF_FIELDS:
+            # Release 0.3.0 stored these fields without applying them.
+            del before["backoff"]
         document = _rebased(job.current.document, before, document, proportional)
         if job.stopped:
             document["instances"] = app["instances"]
@@ -47,7 +50,7 @@ def apply_body(call: Call, job: Job | None, given: Json, *, partial: bool) -> Js
     annotations = _annotations(app, document) | (
         {_STRATEGY: app[_STRATEGY]} if proportional else {}
     )
-    return {"job": document, "annotations": annotations, "defaults": _defaults(call.caller, job)}
+    return {"job": document, "annotations": annotations, "defaults": defaults_for(call.caller, job)}
 
 
 def _patched(old: Json, given: Json) -> Json:
@@ -94,7 +97,8 @@ def _annotations(app: Json, document: Json) -> Json:
     return {key: app.get(key) for key in keys if app.get(key) != derived.get(key)}
 
 
-def _defaults(caller: Caller, job: Job | None) -> Json:
+def defaults_for(caller: Caller, job: Job | None) -> Json:
+    """Return the role and user of an app that names none."""
     defaults = {
         "role": _first_granted(caller, Action.REGISTER_FRAMEWORKS),
         "user": _first_granted(caller, Action.RUN_TASKS),

@@ -171,6 +171,8 @@ def endpoints(master: HttpMaster, rng: random.Random) -> dict[str, Endpoint]:
         "/unreserve": about(RESERVED, "resources"),
         "/v2/apps": Endpoint(("GET", "POST"), lambda _: b'{"id": "app", "cmd": "true"}'),
         "/v2/apps/app": Endpoint(("GET", "PUT", "DELETE"), lambda _: b'{"instances": 2}'),
+        "/v2/groups": Endpoint(("GET", "POST"), lambda _: b'{"id": "group", "apps": []}'),
+        "/v2/groups/group": Endpoint(("GET", "PUT", "DELETE"), lambda _: b'{"scaleBy": 2}'),
         "/weights": Endpoint(("GET", "PUT"), listed(WEIGHTS)),
     }
 

@@ -1,5 +1,7 @@
 """Test creating, reading and changing apps."""
 
+from datetime import datetime
+
 import pytest
 
 from frameworks.jobs.core.state import store
@@ -19,12 +21,12 @@ def service_ports(world, name="web"):
 def test_post_replies_with_the_app_its_deployment_and_warnings():
     world = Marathon()
 
-    reply = world.send("POST", "/apps", app(backoffFactor=2, ports=[80, 80]))
+    reply = world.send("POST", "/apps", app(killSelection="OLDEST_FIRST", ports=[80, 80]))
 
     assert (reply.status, reply.headers["Location"]) == (201, "/v2/apps/web")
     assert world.deployments() == [reply.headers["Marathon-Deployment-Id"]]
     assert reply.content["deployments"] == [{"id": world.deployments()[0]}]
-    assert "backoffFactor: ignored" in reply.headers["Warning"]
+    assert "killSelection: ignored" in reply.headers["Warning"]
     assert "port 80 is used twice" in reply.headers["Warning"]
     assert world.send("POST", "/apps", app()).status == 409
 
@@ -213,7 +215,13 @@ def test_bulk_update_changes_nothing_if_one_app_is_refused(rest, status, monkeyp
         ("GET", "/apps/web/restart", None, {}, 405),
         ("DELETE", "/apps/web/tasks/none", None, {}, 404),
         ("DELETE", "/deployments/none", None, {}, 404),
-        ("GET", "/groups", None, {}, 501),
+        ("GET", "/pods", None, {}, 404),
+        ("GET", "/groupsx", None, {}, 404),
+        ("POST", "/eventSubscriptions", None, {}, 404),
+        ("DELETE", "/leader", None, {}, 405),
+        ("GET", "/apps/none/*", None, {}, 404),
+        ("GET", "/tasks", None, {"status": "killing"}, 200),
+        ("POST", "/apps", app("web/inner"), {}, 422),
     ],
 )
 def test_request_gets_its_status(method, path, body, query, status):
@@ -236,3 +244,55 @@ def test_listing_filters_services_by_id_command_and_labels():
     )
     assert world.ids(label="other notin (z)") == []
     assert world.get("/apps/a/*") == {"*": [world.app("a/tasks/b")]}
+
+
+def test_chronos_retry_keeps_its_due_time_and_counts_its_attempt():
+    world = Marathon()
+    world.apply(
+        batch(
+            command="run_s=1 code=1",
+            compat_env="chronos",
+            retries=1,
+            schedule={"cron": "* * * * *"},
+        )
+    )
+
+    world.until(lambda: len(world.launches()) == 2, every_s=1)
+
+    for number, each in enumerate(world.launches()):
+        due = datetime.fromisoformat(each.env["MESOS_PY_SCHEDULED_TIME"])
+        assert int(each.env["CHRONOS_JOB_RUN_TIME"]) == due.timestamp() * 1000
+        assert each.env["CHRONOS_JOB_RUN_ATTEMPT"] == str(number)
+
+
+def test_unknown_key_gets_a_warning_and_a_group_gets_a_pointer():
+    world = Marathon(0)
+
+    described = world.send("POST", "/apps", app(description="The shop"))
+    group = world.send("POST", "/apps", {"id": "shop", "apps": [app()]})
+
+    assert (described.status, group.status) == (201, 422)
+    assert "description: ignored" in described.headers["Warning"]
+    assert "/v2/groups" in group.content["message"]
+
+
+def test_changed_label_restarts_an_app_once_but_not_a_plain_service():
+    world = Marathon().create(app())
+    world.deploy(service("plain"))
+
+    for name in ("web", "web", "plain"):
+        world.put({"labels": {"build": "2"}}, name)
+        world.finish()
+
+    assert [each.env["MARATHON_APP_LABEL_BUILD"] for each in world.alive("web")] == ["2"]
+    assert len(world.launches()) == 3
+
+
+def test_put_applies_the_backoff_that_an_older_release_only_stored():
+    world = Marathon(0)
+    world.apply(service(compat_env="marathon"))
+    world.shell.core.state.jobs["web"].current.annotations["backoffFactor"] = 1.0
+
+    world.put({"backoffFactor": 1}, force=True)
+
+    assert world.definition()["backoff"]["factor"] == 1

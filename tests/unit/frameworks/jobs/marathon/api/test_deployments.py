@@ -232,7 +232,7 @@ def test_kill_with_scale_keeps_the_indices_of_a_job_file():
 
 def test_queue_shows_backoff_until_it_is_reset():
     world = Marathon()
-    world.ok("PUT", "/apps", [app("big", cpus=9, instances=3), app(**CRASHING)])
+    world.ok("PUT", "/apps", [app("big", cpus=9, instances=3), app(backoffFactor=2, **CRASHING)])
     world.run_for(20)
     (big, web), launches = world.get("/queue")["queue"], len(world.launches())
 
@@ -267,3 +267,54 @@ def test_drain_after_a_failover_leaves_load_balancers_time_to_reconnect():
     assert world.commands() == ["v1", "v2"]
     world.run_for(10)
     assert world.commands() == ["v2"]
+
+
+@pytest.mark.parametrize("stuck", [{"cpus": 9}, CRASHING])
+def test_separate_deployment_of_a_dependency_does_not_delay_an_update(stuck):
+    world = Marathon().create(app("db"), app(dependencies=["/db"]))
+    deployment = world.put(stuck, "db")
+
+    world.put({"cmd": "v2"})
+    world.run_for(30)
+
+    assert world.deployments() == [deployment]
+
+
+def test_dependency_through_an_unchanged_app_orders_a_deployment():
+    world = Marathon().create(app("db"), app("api", dependencies=["db"]))
+
+    world.ok("PUT", "/apps", [app(dependencies=["api"]), app("db", cpus=9)])
+    world.run_for(30)
+
+    assert world.alive("web") == []
+
+
+@pytest.mark.parametrize("run_s", [0, 0.5])
+def test_worker_that_exits_cleanly_at_once_completes_its_deployment(run_s):
+    world = Marathon().create(app(instances=3))
+    old, read = world.alive(), world.stream(event_type="deployment_failed")
+
+    world.put({"cmd": f"run_s={run_s} code=0"})
+    world.finish()
+
+    assert not any(each.alive for each in old)
+    assert read() == []
+
+
+def test_crashing_app_without_a_check_is_suspended_without_force():
+    world = Marathon()
+    world.ok("POST", "/apps", app(**CRASHING))
+    world.run_for(5)
+
+    world.put({"instances": 0})
+    world.finish()
+
+    assert world.alive() == []
+
+
+def test_task_is_killed_under_the_app_id_that_go_marathon_derives():
+    world = Marathon().create(app("shop/web"))
+    task_id = world.alive()[0].task_id
+    name = task_id.rpartition(".")[0].replace("_", "/")
+
+    assert world.ok("DELETE", f"/apps/{name}/tasks/{task_id}")["task"]["state"] == "TASK_KILLING"

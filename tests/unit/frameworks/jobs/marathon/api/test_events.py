@@ -36,7 +36,13 @@ def test_life_of_an_app_is_reported_in_order():
 
     world.ok("DELETE", "/apps/web")
     world.finish()
-    assert kinds(read()) == [*begin, "TASK_KILLING", "TASK_KILLED", "app_terminated_event", *end]
+    assert kinds(read()) == [
+        "deployment_info",
+        "TASK_KILLING",
+        "TASK_KILLED",
+        "app_terminated_event",
+        *end,
+    ]
 
 
 def test_every_change_of_readiness_is_a_status_update():
@@ -56,6 +62,7 @@ def test_every_deployment_id_gets_one_outcome():
     read = world.stream(event_type=OUTCOMES)
 
     unchanged, relabelled = world.put({}), world.put({"labels": {"a": "b"}})
+    world.finish()
     superseded = world.put({"cmd": "v2"})
     crashing = world.put({"cmd": "run_s=0.1 code=1"}, force=True)
     world.run_for(20)
