@@ -7,7 +7,7 @@ from dataclasses import astuple, dataclass, field, replace
 from typing import Any
 
 from frameworks.common import job_fields
-from frameworks.jobs.core.api import access, definitions, effects
+from frameworks.jobs.core.api import access, definitions, effects, volumes
 from frameworks.jobs.core.control import (
     attempts,
     jobs,
@@ -75,6 +75,9 @@ def install(
         if count and access.exceeded_limit(s, job, version, len(encode(version))):
             # A change that is allowed in full storage displaces an old version.
             versions.prune(s, job, count)
+    elif job.current.parents != version.parents:
+        job.current.gates = version.gates
+        s.save(job, job.current)
     if resumes:
         resume_job(s, caller, job)
     outcome = Outcome(is_new or resumes or runs_now, warnings=warnings)
@@ -117,13 +120,13 @@ def supersedes_runs(old: Version, new: Version) -> bool:
     """Return whether applying `new` stops the active runs of a batch job."""
     spec = new.spec
     differs = (old.revision, old.spec.instances) != (new.revision, spec.instances)
-    return differs and not (spec.schedule or spec.after or spec.paused)
+    return differs and not (new.has_trigger or spec.paused)
 
 
 def starts_run(job: Job, new: Version) -> bool:
     """Return whether applying a version starts a run."""
     spec = new.spec
-    if job.type != BATCH or spec.schedule or spec.after or spec.paused:
+    if job.type != BATCH or new.has_trigger or spec.paused:
         return False
     if job.active_runs:
         return all(supersedes_runs(job.versions[run.version], new) for run in job.active_runs)
@@ -148,14 +151,15 @@ def consequences(s: State, job: Job, new: Version, *, may_run: bool = True) -> l
 
     Only with `may_run` does the version start or stop runs.
     """
+    warnings = volumes.consequences(s, job, new)
     if not job.versions:
-        return []
+        return warnings
     ending = [
         run
         for run in job.active_runs
         if may_run and supersedes_runs(job.versions[run.version], new)
     ]
-    warnings = [
+    warnings += [
         f"this version stops run {run.number} and starts again at index 0" for run in ending
     ]
     shrinks = job.type == SERVICE and new.spec.instances < job.spec.instances
@@ -163,7 +167,7 @@ def consequences(s: State, job: Job, new: Version, *, may_run: bool = True) -> l
         warnings.append(warning)
     if is_current(job, new):
         return warnings
-    is_idle = job.type == BATCH and not (job.active_runs or new.spec.schedule or new.spec.after)
+    is_idle = job.type == BATCH and not (job.active_runs or new.has_trigger)
     if is_idle and not (new.spec.paused or (may_run and starts_run(job, new))):
         warnings.append("this version starts no run; `job start` starts one")
     return warnings + effects.delays(s, job, new, ending)
@@ -188,7 +192,7 @@ def _install_batch(
             s.save(job, run)
         elif may_run and supersedes_runs(job.versions[run.version], new):
             runs.end(s, job, run, "stopped", f"replaced by version {new.number}")
-    if not may_run or spec.schedule or spec.after or spec.paused:
+    if not may_run or new.has_trigger or spec.paused:
         return
     if runs_now:
         runs.start(s, job, "apply")
@@ -311,4 +315,5 @@ def delete(s: State, caller: Caller, job: Job, body: Mapping[str, Any]) -> Outco
     job.deleting = True
     jobs.stop(s, job, _by("deleted", caller))
     children = (each for each in access.visible_jobs(s, caller) if job.name in each.spec.after)
-    return Outcome(warnings=[f"job {each.name!r} names this job in after" for each in children])
+    warnings = [f"job {each.name!r} names this job in after" for each in children]
+    return Outcome(warnings=warnings + volumes.kept(s, job))
