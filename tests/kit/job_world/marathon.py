@@ -31,6 +31,15 @@ FULL_APP = {
     "unreachableStrategy": {"inactiveAfterSeconds": 300, "expungeAfterSeconds": 600},
     "backoffSeconds": 7,
 }
+PERSISTENT = {
+    "container": {
+        "docker": {"image": "postgres"},
+        "volumes": [
+            {"containerPath": "pgdata", "mode": "RW", "persistent": {"size": 100}},
+            {"containerPath": "/var/lib/data", "hostPath": "pgdata", "mode": "RW"},
+        ],
+    }
+}
 
 
 def app(name="web", cmd="v1", **fields):

@@ -13,7 +13,7 @@ from frameworks.jobs.marathon.api.calls import Call
 from mesos_py.errors import MesosPyError
 from mesos_py.security.caller import UNRESTRICTED
 from tests.kit.job_world.definitions import FULL_SERVICE, SECRETS
-from tests.kit.job_world.marathon import CHECKED, FULL_APP, Marathon, app
+from tests.kit.job_world.marathon import CHECKED, FULL_APP, PERSISTENT, Marathon, app
 from tests.property.jobs.test_inputs import AWKWARD, mutations, paths, replaced
 
 GROUP = {
@@ -33,6 +33,7 @@ REQUESTS = [
     ("PATCH", "/apps/web", {"version": "1"}),
     ("POST", "/tasks/delete", {"ids": ["a"]}),
     ("POST", "/apps", app("b", readinessChecks=[{"portName": "default"}], backoffFactor=1)),
+    ("PUT", "/apps/web", PERSISTENT | {"role": "db"}),
     ("POST", "/groups", GROUP),
     ("PUT", "/groups", {"apps": [], "groups": [GROUP]}),
     ("PUT", "/groups", {"scaleBy": 2}),

@@ -15,6 +15,7 @@ from frameworks.jobs.core.spec.network import Health
 from frameworks.jobs.core.spec.task import TaskSpec
 from frameworks.jobs.core.state.records import Job, Version
 from frameworks.jobs.marathon.api.calls import Call, Json, Refusal
+from frameworks.jobs.marathon.convert import volumes
 from frameworks.jobs.marathon.convert.apps import read_app, strategy_of
 from frameworks.jobs.marathon.convert.health import NEVER_KILL
 from frameworks.jobs.marathon.convert.report import Report
@@ -167,6 +168,9 @@ def _container_and_ports(document: Json, task: TaskSpec) -> Json:
         for each in task.ports
     ]
     container = _docker(task) if "image" in document else None
+    if task.compat_env == "marathon" and task.volume and task.volume.size_mb:
+        container = container or {"type": "MESOS", "volumes": []}
+        container["volumes"] += volumes.entries_of(task.volume)
     if task.bridged:
         container = (container or {"type": "MESOS"}) | {"portMappings": ports}
         return {"container": container, "networks": [{"mode": "container/bridge"}]}

@@ -37,6 +37,7 @@ def apply_body(call: Call, job: Job | None, given: Json, *, partial: bool) -> Js
             # Release 0.3.0 stored these fields without applying them.
             del before["backoff"]
         document = _rebased(job.current.document, before, document, proportional)
+        _keep_volume(job, document, report)
         if job.stopped:
             document["instances"] = app["instances"]
         # A job file may have settings that the converter would refuse.
@@ -51,6 +52,17 @@ def apply_body(call: Call, job: Job | None, given: Json, *, partial: bool) -> Js
         {_STRATEGY: app[_STRATEGY]} if proportional else {}
     )
     return {"job": document, "annotations": annotations, "defaults": defaults_for(call.caller, job)}
+
+
+def _keep_volume(job: Job, document: Json, report: Report) -> None:
+    """Keep an app on its data. Marathon's fields cannot name a volume's ID."""
+    if (volume := job.spec.task.volume) is None:
+        return
+    if "volume" not in document:
+        reason = "a persistent volume cannot be removed from an app; delete the app first"
+        report.fail("container.volumes", volume.path, reason)
+    elif isinstance(document["volume"], dict):
+        document["volume"] = document["volume"] | {"id": volume.pattern}
 
 
 def _patched(old: Json, given: Json) -> Json:

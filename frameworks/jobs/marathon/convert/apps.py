@@ -8,7 +8,15 @@ from typing import Any, Final
 
 from frameworks.jobs.core.spec.backoff import MAX_FACTOR, MIN_DELAY_S
 from frameworks.jobs.core.spec.job import MAX_SERVICE_INSTANCES
-from frameworks.jobs.marathon.convert import checks, containers, health, ports, tasks, validation
+from frameworks.jobs.marathon.convert import (
+    checks,
+    containers,
+    health,
+    ports,
+    tasks,
+    validation,
+    volumes,
+)
 from frameworks.jobs.marathon.convert.constraints import MAX_CONSTRAINTS, constraint, placement
 from frameworks.jobs.marathon.convert.report import Report
 from frameworks.jobs.marathon.convert.schema import (
@@ -42,6 +50,7 @@ BACKOFF_FIELDS: Final = ("backoffSeconds", "backoffFactor", "maxLaunchDelaySecon
 _ARCHIVES: Final = (".tgz", ".tar.gz", ".tbz2", ".tar.bz2", ".txz", ".tar.xz", ".zip")
 # The defaults of Marathon 1.4.
 _OLD_EXPUNGE_S: Final = (600, 604_800)
+_PINNED: Final = "ignored; an instance with a volume waits for its agent"
 _UPDATE_DEADLINE_S: Final = 600
 
 
@@ -93,7 +102,7 @@ _DOCKER: Final[Table] = {
 _CONTAINER: Final[Table] = {
     "type": choice("DOCKER", "MESOS"),
     "docker": record(_DOCKER, keep=["portMappings"]),
-    "volumes": (containers.VOLUMES, []),
+    "volumes": (volumes.ENTRIES, []),
     "portMappings": ports.MAPPINGS,
     "image": refused("belongs in container.docker.image"),
     "appc": refused("is not supported; use a Docker image"),
@@ -109,7 +118,10 @@ _UPGRADE: Final[Table] = {
 }
 _RESIDENCY: Final[Table] = {
     "relaunchEscalationTimeoutSeconds": (integer(), 3600),
-    "taskLostBehavior": (choice("WAIT_FOREVER", "RELAUNCH_AFTER_TIMEOUT"), "WAIT_FOREVER"),
+    "taskLostBehavior": (
+        warned(choice("WAIT_FOREVER", "RELAUNCH_AFTER_TIMEOUT"), _PINNED, "WAIT_FOREVER"),
+        "WAIT_FOREVER",
+    ),
 }
 _CONSTRAINT: Final = constraint("UNIQUE", "CLUSTER", "GROUP_BY", "LIKE", "UNLIKE", "MAX_PER", "IS")
 _KILL_SELECTION: Final = warned(
@@ -141,7 +153,7 @@ _APP: Final[Table] = {
     "maxLaunchDelaySeconds": (integer(), 300),
     "taskRateLimit": warned(number(), "ignored; use backoffSeconds", 1),
     "killSelection": (_KILL_SELECTION, "YOUNGEST_FIRST"),
-    "residency": warned(record(_RESIDENCY), "ignored; only a job's volume pins it to an agent"),
+    "residency": record(_RESIDENCY),
     "executor": (refused(tasks.NO_EXECUTORS, "//cmd"), ""),
     "executorResources": refused(tasks.NO_EXECUTORS),
     "readinessChecks": checks.READINESS_CHECKS,
@@ -161,6 +173,7 @@ _SOURCES: Final = {
     "image": "container.docker.image",
     "docker": "container.docker.parameters",
     "network": "container.docker.parameters",
+    "volume": "container.volumes",
     "mounts": "container.volumes",
     "health": "healthChecks[0]",
     "update": "upgradeStrategy",
@@ -189,13 +202,17 @@ def read_app(raw: object, report: Report) -> Json:
     fetched = {each["uri"] for each in app["fetch"]}
     app["fetch"] += [each for each in app.pop("uris", ()) if each["uri"] not in fetched]
     ports.normalize(app, report)
+    if volumes.persistent(app) and isinstance(raw, dict):
+        app |= {key: usual for key, usual in volumes.APP_DEFAULTS.items() if not raw.get(key)}
+    elif "residency" in app:
+        report.warn("residency", "ignored; only a persistent volume pins an instance to its agent")
     return app
 
 
 def job_of(app: Json, report: Report) -> Json:
     """Return the job for an app in normal form."""
     container, unreachable = app.get("container", {}), app["unreachableStrategy"]
-    docker, volumes = container.get("docker", {}), container.get("volumes", [])
+    docker, (volume, mounts) = container.get("docker", {}), volumes.split(app, report)
     job = {
         "name": app["id"].removeprefix("/"),
         "type": "service",
@@ -205,7 +222,8 @@ def job_of(app: Json, report: Report) -> Json:
         **tasks.resources(app),
         "role": None if app.get("role") == "*" else app.get("role"),
         "user": tasks.user("user", app.get("user"), docker, report),
-        **containers.container_fields(docker, "container.volumes", volumes, report),
+        **containers.container_fields(docker, "container.volumes", mounts, report),
+        "volume": volume,
         "network": containers.job_network(
             "container.docker.parameters", docker, report, bridged=ports.is_bridged(app)
         ),
@@ -218,7 +236,9 @@ def job_of(app: Json, report: Report) -> Json:
         "replace_after": "never",
         "backoff": _backoff(app, report),
     }
-    if unreachable != "disabled":
+    if volume and unreachable != "disabled":
+        report.warn("unreachableStrategy", _PINNED)
+    elif unreachable != "disabled":
         job["replace_after"] = tasks.duration(unreachable["inactiveAfterSeconds"] or None)
     tasks.add_variables(job, "env", app["env"], report)
     app = app | {"healthChecks": checks.effective(app, job["ports"], report)}
@@ -259,6 +279,10 @@ def _update(app: Json, job: Json, report: Report) -> Json:
     # Without rounding, 100 * 0.07 exceeds 7.
     unavailable = count - math.ceil(round(count * strategy["minimumHealthCapacity"], 9))
     surge = math.floor(round(count * strategy["maximumOverCapacity"], 9))
+    if job["volume"]:
+        if surge:
+            report.warn("upgradeStrategy.maximumOverCapacity", "ignored with a persistent volume")
+        surge, unavailable = 0, max(1, unavailable)
     if not unavailable and (job["max_per"] or any("host" in port for port in job["ports"])):
         warning = "stops no instance first, so with a fixed port or a limit per attribute"
         report.warn("upgradeStrategy", f"{warning}, an update needs a spare agent")

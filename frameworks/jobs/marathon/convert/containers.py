@@ -120,11 +120,12 @@ _VOLUME: Final[Table] = {
     "containerPath": (_mount_path, REQUIRED),
     "hostPath": (_mount_path, REQUIRED),
     "mode": (choice("RW", "RO"), "RW"),
-    "persistent": refused("jobs create no volumes; create one and set volume in a job file"),
+    "persistent": refused("is not converted; set volume, with an id, path and size, in a job file"),
     "external": refused("is not supported; mount the volume on the agents and use hostPath"),
     "secret": refused(NO_SECRETS),
 }
-VOLUMES: Final = list_of(record(_VOLUME))
+HOST_VOLUME: Final = record(_VOLUME)
+VOLUMES: Final = list_of(HOST_VOLUME)
 _NETWORK: Final[Table] = {
     "mode": (choice("host", "container/bridge", "container"), "container"),
     "name": text,

@@ -10,7 +10,7 @@ from frameworks.jobs.marathon.convert.apps import read_app
 from frameworks.jobs.marathon.convert.report import Report
 from tests.kit.job_world.definitions import FULL_SERVICE, SECRETS
 from tests.kit.job_world.invariants import SECRET
-from tests.kit.job_world.marathon import CHECKED, FULL_APP, Marathon, app
+from tests.kit.job_world.marathon import CHECKED, FULL_APP, PERSISTENT, Marathon, app
 from tests.kit.job_world.world import HTTP, batch, service, system
 
 
@@ -296,3 +296,17 @@ def test_put_applies_the_backoff_that_an_older_release_only_stored():
     world.put({"backoffFactor": 1}, force=True)
 
     assert world.definition()["backoff"]["factor"] == 1
+
+
+def test_put_never_separates_an_app_from_its_persistent_volume():
+    world = Marathon(0)
+    world.ok("POST", "/apps", app(instances=4, role="db", **PERSISTENT))
+    volume = {"id": "copied-{index}", "path": "/var/lib/data", "size": "50MB"}
+    world.apply(world.definition() | {"volume": volume})
+
+    for body in ({"instances": 1}, PERSISTENT):
+        world.put(body, force=True)
+    reply = world.send("PUT", "/apps/web", {"container": {"docker": {"image": "a"}}}, force=True)
+
+    assert reply.status == 422
+    assert world.definition()["volume"] == volume | {"size": "100MB"}

@@ -6,6 +6,7 @@ from agent.containers.docker import parameters
 from frameworks.jobs.core.spec import parse_job
 from frameworks.jobs.marathon.convert import containers
 from tests.kit.job_import import Converted, sample
+from tests.kit.job_world.marathon import PERSISTENT
 
 
 def app(**fields):
@@ -305,3 +306,17 @@ def test_lone_readiness_check_becomes_a_check_that_never_kills():
 
 def test_pod_cannot_be_dropped():
     assert Converted({"id": "p", "containers": [{}]}, "containers").refused == ["containers"]
+
+
+def test_persistent_volume_and_its_mount_become_a_declared_volume():
+    job = Converted(app(id="shop/db", instances=3, **PERSISTENT)).job
+    assert job["volume"] == {"id": "shop+db-{index}", "path": "/var/lib/data", "size": "100MB"}
+    assert (job["update"]["surge"], job["update"]["unavailable"]) == (0, 1)
+    assert (job["replace_after"], job.get("mounts")) == ("never", None)
+
+
+@pytest.mark.parametrize("entry", [{"persistent": {"size": 1}}, {"hostPath": "pgdata/wal"}])
+def test_second_volume_or_mount_of_a_part_is_refused(entry):
+    box = PERSISTENT["container"]
+    box = box | {"volumes": [*box["volumes"], {"containerPath": "more", **entry}]}
+    assert Converted(app(container=box)).refused == ["container.volumes"]
