@@ -141,8 +141,9 @@ class Batch:
             raise invalid(
                 [InvalidValue(field, error.value, error.reason)], f"/{spec.name}"
             ) from None
-        if _is_relabelled(job, proposal.version):
-            # Scripts change a label to make Marathon pull an image again.
+        # Scripts change a label to make Marathon pull an image again. An app that is created
+        # again needs a new version too, so that its group's history shows the gap.
+        if job.deleting or _is_relabelled(job, proposal.version):
             proposal.version.revision = 0
             access.require_space(call.state, job, proposal.version)
         self._proposals.append(proposal)

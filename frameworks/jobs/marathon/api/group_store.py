@@ -81,7 +81,7 @@ def spans_of(job: Job, removed_s: float) -> Iterator[Span]:
         # If the successor is pruned, the time of its creation is not known either.
         known_s = successor.time_s if successor else math.nextafter(version.time_s, math.inf)
         if version is job.current:
-            yield Span(job.name, max(version.time_s, removed_s), math.inf, version)
+            yield Span(job.name, version.time_s, math.inf, version)
         elif version.time_s >= removed_s:
             yield Span(job.name, version.time_s, known_s, version)
 
