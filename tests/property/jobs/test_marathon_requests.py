@@ -125,12 +125,13 @@ def test_replies_and_events_match_the_stored_jobs(seed):
         core = world.shell.load()
         call = Call(core, UNRESTRICTED, "GET", "/v2/apps/*", {})
         assert world.get("/apps/*") == json.loads(Adapter(core.state).handle(call).body)
-        events = read()
+        # Each request lets the scheduler advance, so the events are read last.
+        listed, events = world.deployments(), read()
         reported |= {each["taskId"]: each["taskStatus"] for each in events if "taskStatus" in each}
         ended |= {each["id"] for each in events if "id" in each}
         running = {task for task, state in reported.items() if state == "TASK_RUNNING"}
         assert running == {each["task_id"] for each in world.endpoints()}
-        assert started - ended <= {None, *world.deployments()}
+        assert started - ended <= {None, *listed}
 
     world.ok("PUT", "/apps", [app(each, "v3", instances=2) for each in "ab"], force=True)
     world.finish()
