@@ -13,9 +13,15 @@ from frameworks.jobs.marathon.api.calls import Call
 from mesos_py.errors import MesosPyError
 from mesos_py.security.caller import UNRESTRICTED
 from tests.kit.job_world.definitions import FULL_SERVICE, SECRETS
-from tests.kit.job_world.marathon import CHECKED, FULL_APP, Marathon, app
+from tests.kit.job_world.marathon import CHECKED, FULL_APP, PERSISTENT, Marathon, app
 from tests.property.jobs.test_inputs import AWKWARD, mutations, paths, replaced
 
+GROUP = {
+    "id": "shop",
+    "enforceRole": True,
+    "apps": [app("db")],
+    "groups": [{"id": "front", "dependencies": ["../db"], "apps": [app(dependencies=["/web"])]}],
+}
 REQUESTS = [
     ("POST", "/apps", FULL_APP),
     ("PUT", "/apps/web", FULL_APP),
@@ -26,6 +32,13 @@ REQUESTS = [
     ),
     ("PATCH", "/apps/web", {"version": "1"}),
     ("POST", "/tasks/delete", {"ids": ["a"]}),
+    ("POST", "/apps", app("b", readinessChecks=[{"portName": "default"}], backoffFactor=1)),
+    ("PUT", "/apps/web", PERSISTENT | {"role": "db"}),
+    ("POST", "/groups", GROUP),
+    ("PUT", "/groups", {"apps": [], "groups": [GROUP]}),
+    ("PUT", "/groups", {"scaleBy": 2}),
+    ("PUT", "/groups/shop", {"version": "1"}),
+    ("PATCH", "/groups", {"enforceRole": False}),
 ]
 
 
@@ -36,6 +49,8 @@ def check_request(method, path, body):
         assert status < 500
         assert world.shell.records == before
     read()
+    for version in world.get("/groups/versions"):
+        world.get(f"/groups/versions/{version}")
     for each in world.get("/apps")["apps"]:
         world.put(each, each["id"][1:], force=True)
         assert world.app(each["id"][1:])["version"] == each["version"]
@@ -84,6 +99,10 @@ def random_request(world, choose):
             ("PUT", "/apps", [body, body | {"id": "b"}], force),
             ("POST", f"{path}/restart", None, force),
             ("DELETE", path, None, force),
+            ("PUT", "/groups", {"apps": [body | {"id": choose("ab")}]}, force),
+            ("PUT", "/groups", {"apps": [body, app("b", dependencies=["a"])]}, force),
+            ("PUT", "/groups", {"scaleBy": choose([0, 0.5])}, force),
+            ("PUT", "/groups", {"version": choose(world.get("/groups/versions"))}, force),
             ("DELETE", f"/deployments/{choose(world.deployments() or 'x')}", None, force),
             ("POST", "/tasks/delete", {"ids": [task]}, force | {"scale": choose([True, False])}),
         ]
@@ -106,12 +125,13 @@ def test_replies_and_events_match_the_stored_jobs(seed):
         core = world.shell.load()
         call = Call(core, UNRESTRICTED, "GET", "/v2/apps/*", {})
         assert world.get("/apps/*") == json.loads(Adapter(core.state).handle(call).body)
-        events = read()
+        # Each request lets the scheduler advance, so the events are read last.
+        listed, events = world.deployments(), read()
         reported |= {each["taskId"]: each["taskStatus"] for each in events if "taskStatus" in each}
         ended |= {each["id"] for each in events if "id" in each}
         running = {task for task, state in reported.items() if state == "TASK_RUNNING"}
         assert running == {each["task_id"] for each in world.endpoints()}
-        assert started - ended <= {None, *world.deployments()}
+        assert started - ended <= {None, *listed}
 
     world.ok("PUT", "/apps", [app(each, "v3", instances=2) for each in "ab"], force=True)
     world.finish()

@@ -6,8 +6,17 @@ import math
 import posixpath
 from typing import Any, Final
 
+from frameworks.jobs.core.spec.backoff import MAX_FACTOR, MIN_DELAY_S
 from frameworks.jobs.core.spec.job import MAX_SERVICE_INSTANCES
-from frameworks.jobs.marathon.convert import containers, health, ports, tasks, validation
+from frameworks.jobs.marathon.convert import (
+    checks,
+    containers,
+    health,
+    ports,
+    tasks,
+    validation,
+    volumes,
+)
 from frameworks.jobs.marathon.convert.constraints import MAX_CONSTRAINTS, constraint, placement
 from frameworks.jobs.marathon.convert.report import Report
 from frameworks.jobs.marathon.convert.schema import (
@@ -35,11 +44,13 @@ READ_ONLY: Final = frozenset(
         *("tasks", "tasksStaged", "tasksRunning", "tasksHealthy", "tasksUnhealthy", "taskStats"),
     }
 )
-NO_PODS: Final = "pods are not supported; write one app for each container"
+NO_PODS: Final = "pods are not converted; write a job file with sidecars, or one app per container"
+BACKOFF_FIELDS: Final = ("backoffSeconds", "backoffFactor", "maxLaunchDelaySeconds")
 # Marathon extracts an entry of `uris` only if it has one of these suffixes.
 _ARCHIVES: Final = (".tgz", ".tar.gz", ".tbz2", ".tar.bz2", ".txz", ".tar.xz", ".zip")
 # The defaults of Marathon 1.4.
 _OLD_EXPUNGE_S: Final = (600, 604_800)
+_PINNED: Final = "ignored; an instance with a volume waits for its agent"
 _UPDATE_DEADLINE_S: Final = 600
 
 
@@ -61,7 +72,10 @@ def _uri(where: str, value: object, report: Report) -> Json | None:
 def _roles(where: str, value: object, report: Report) -> Any:
     roles = list_of(text)(where, value, report)
     if "*" not in roles:
-        reason = "jobs also use unreserved resources; select agents with a constraint"
+        reason = (
+            "jobs also use unreserved resources, so the app could run on any agent; "
+            "set role instead, and select the agents with a constraint"
+        )
         raise InvalidValue(where, ", ".join(roles), reason)
     if set(roles) != {"*"}:
         report.warn(where, "the job uses unreserved resources and those of its own role")
@@ -88,7 +102,7 @@ _DOCKER: Final[Table] = {
 _CONTAINER: Final[Table] = {
     "type": choice("DOCKER", "MESOS"),
     "docker": record(_DOCKER, keep=["portMappings"]),
-    "volumes": (containers.VOLUMES, []),
+    "volumes": (volumes.ENTRIES, []),
     "portMappings": ports.MAPPINGS,
     "image": refused("belongs in container.docker.image"),
     "appc": refused("is not supported; use a Docker image"),
@@ -104,7 +118,10 @@ _UPGRADE: Final[Table] = {
 }
 _RESIDENCY: Final[Table] = {
     "relaunchEscalationTimeoutSeconds": (integer(), 3600),
-    "taskLostBehavior": (choice("WAIT_FOREVER", "RELAUNCH_AFTER_TIMEOUT"), "WAIT_FOREVER"),
+    "taskLostBehavior": (
+        warned(choice("WAIT_FOREVER", "RELAUNCH_AFTER_TIMEOUT"), _PINNED, "WAIT_FOREVER"),
+        "WAIT_FOREVER",
+    ),
 }
 _CONSTRAINT: Final = constraint("UNIQUE", "CLUSTER", "GROUP_BY", "LIKE", "UNLIKE", "MAX_PER", "IS")
 _KILL_SELECTION: Final = warned(
@@ -125,27 +142,28 @@ _APP: Final[Table] = {
     "ports": ports.NUMBERS,
     "portDefinitions": ports.DEFINITIONS,
     "requirePorts": (boolean, False),
-    "healthChecks": (health.read_checks, []),
+    "healthChecks": (checks.read_health_checks, []),
     "constraints": (list_of(_CONSTRAINT, MAX_CONSTRAINTS), []),
     "dependencies": (list_of(text), []),
     "upgradeStrategy": (record(_UPGRADE), dict.fromkeys(_UPGRADE, 1.0)),
     "unreachableStrategy": (_unreachable, dict.fromkeys(_UNREACHABLE, 0)),
     "acceptedResourceRoles": _roles,
-    "backoffSeconds": (warned(integer(), tasks.FIXED_BACKOFF, 1), 1),
-    "backoffFactor": (warned(number(), tasks.FIXED_BACKOFF, 1.15), 1.15),
-    "maxLaunchDelaySeconds": (warned(integer(), tasks.FIXED_BACKOFF, 300, 3600), 300),
-    "taskRateLimit": warned(number(), tasks.FIXED_BACKOFF, 1),
+    "backoffSeconds": (integer(), 1),
+    "backoffFactor": (number(), 1.15),
+    "maxLaunchDelaySeconds": (integer(), 300),
+    "taskRateLimit": warned(number(), "ignored; use backoffSeconds", 1),
     "killSelection": (_KILL_SELECTION, "YOUNGEST_FIRST"),
-    "residency": warned(record(_RESIDENCY), "ignored; only a job's volume pins it to an agent"),
+    "residency": record(_RESIDENCY),
     "executor": (refused(tasks.NO_EXECUTORS, "//cmd"), ""),
     "executorResources": refused(tasks.NO_EXECUTORS),
-    "readinessChecks": refused("are not supported; the health check decides readiness"),
+    "readinessChecks": checks.READINESS_CHECKS,
     "check": refused("is not supported; use healthChecks"),
     "ipAddress": refused(containers.NO_NETWORKS),
     "resourceLimits": refused("are not supported; raise cpus and mem"),
     "storeUrls": refused("there is no artifact store; use fetch"),
     "tty": refused("jobs have no terminal", False, "false"),
     "containers": refused(NO_PODS),
+    **dict.fromkeys(("apps", "groups"), refused("belongs in a group; send groups to /v2/groups")),
     **dict.fromkeys(READ_ONLY, read_only),
 }
 _READ_APP: Final = record(_APP, keep=["ports", "portDefinitions"])
@@ -154,6 +172,8 @@ _SOURCES: Final = {
     "uris": "fetch",
     "image": "container.docker.image",
     "docker": "container.docker.parameters",
+    "network": "container.docker.parameters",
+    "volume": "container.volumes",
     "mounts": "container.volumes",
     "health": "healthChecks[0]",
     "update": "upgradeStrategy",
@@ -182,13 +202,17 @@ def read_app(raw: object, report: Report) -> Json:
     fetched = {each["uri"] for each in app["fetch"]}
     app["fetch"] += [each for each in app.pop("uris", ()) if each["uri"] not in fetched]
     ports.normalize(app, report)
+    if volumes.persistent(app) and isinstance(raw, dict):
+        app |= {key: usual for key, usual in volumes.APP_DEFAULTS.items() if not raw.get(key)}
+    elif "residency" in app:
+        report.warn("residency", "ignored; only a persistent volume pins an instance to its agent")
     return app
 
 
 def job_of(app: Json, report: Report) -> Json:
     """Return the job for an app in normal form."""
     container, unreachable = app.get("container", {}), app["unreachableStrategy"]
-    docker, volumes = container.get("docker", {}), container.get("volumes", [])
+    docker, (volume, mounts) = container.get("docker", {}), volumes.split(app, report)
     job = {
         "name": app["id"].removeprefix("/"),
         "type": "service",
@@ -198,8 +222,11 @@ def job_of(app: Json, report: Report) -> Json:
         **tasks.resources(app),
         "role": None if app.get("role") == "*" else app.get("role"),
         "user": tasks.user("user", app.get("user"), docker, report),
-        **containers.container_fields(docker, "container.volumes", volumes, report),
-        "network": "bridge" if ports.is_bridged(app) else None,
+        **containers.container_fields(docker, "container.volumes", mounts, report),
+        "volume": volume,
+        "network": containers.job_network(
+            "container.docker.parameters", docker, report, bridged=ports.is_bridged(app)
+        ),
         "ports": ports.job_ports(app),
         "uris": list(map(tasks.uri, app["fetch"])),
         "labels": app["labels"],
@@ -207,10 +234,14 @@ def job_of(app: Json, report: Report) -> Json:
         "after": list(dict.fromkeys(each.removeprefix("/") for each in app["dependencies"])),
         "kill_grace": tasks.duration(app.get("taskKillGracePeriodSeconds")),
         "replace_after": "never",
+        "backoff": _backoff(app, report),
     }
-    if unreachable != "disabled":
+    if volume and unreachable != "disabled":
+        report.warn("unreachableStrategy", _PINNED)
+    elif unreachable != "disabled":
         job["replace_after"] = tasks.duration(unreachable["inactiveAfterSeconds"] or None)
     tasks.add_variables(job, "env", app["env"], report)
+    app = app | {"healthChecks": checks.effective(app, job["ports"], report)}
     for check in app["healthChecks"]:
         job["health"] = health.job_health(check, job["ports"], report)
     ports.check_distinct(app, job["ports"], report)
@@ -218,11 +249,40 @@ def job_of(app: Json, report: Report) -> Json:
     return compact(job)
 
 
+def _backoff(app: Json, report: Report) -> Json:
+    def bounded(key: str, low: float, high: float) -> float:
+        value: float = min(max(app[key], low), high)
+        if value != app[key]:
+            report.warn(key, f"becomes {value}, the nearest value that a job allows")
+        return value
+
+    max_s = bounded("maxLaunchDelaySeconds", MIN_DELAY_S, tasks.MAX_SECONDS)
+    return {
+        "delay": f"{min(bounded('backoffSeconds', MIN_DELAY_S, math.inf), max_s)}s",
+        "factor": bounded("backoffFactor", 1, MAX_FACTOR),
+        "max_delay": f"{max_s}s",
+    }
+
+
+def strategy_of(instances: int, surge: int, unavailable: int) -> Json:
+    """Return the `upgradeStrategy` that a job's update limits stand for."""
+    count = max(1, instances)
+    return {
+        "minimumHealthCapacity": max(0, count - unavailable) / count,
+        "maximumOverCapacity": min(count, surge) / count,
+    }
+
+
 def _update(app: Json, job: Json, report: Report) -> Json:
-    count, strategy = app["instances"], app["upgradeStrategy"]
+    # A suspended app needs the limits that it will have when it runs again.
+    count, strategy = max(1, app["instances"]), app["upgradeStrategy"]
     # Without rounding, 100 * 0.07 exceeds 7.
     unavailable = count - math.ceil(round(count * strategy["minimumHealthCapacity"], 9))
     surge = math.floor(round(count * strategy["maximumOverCapacity"], 9))
+    if job["volume"]:
+        if surge:
+            report.warn("upgradeStrategy.maximumOverCapacity", "ignored with a persistent volume")
+        surge, unavailable = 0, max(1, unavailable)
     if not unavailable and (job["max_per"] or any("host" in port for port in job["ports"])):
         warning = "stops no instance first, so with a fixed port or a limit per attribute"
         report.warn("upgradeStrategy", f"{warning}, an update needs a spare agent")
