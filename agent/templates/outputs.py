@@ -21,6 +21,7 @@ from agent.templates.workers import Rendered
 from agent.volumes.secrets import SecretStore
 from mesos_py.builders.secrets import secret_volume
 from mesos_py.errors import Refused
+from mesos_py.formats import FORMAT_KEY, pop_format
 from mesos_py.model.images import has_image
 from mesos_py.model.templates import NONE, RESTART
 from mesos_py.v1 import types_pb2 as pb
@@ -74,6 +75,7 @@ class Outputs:
     def load(self) -> None:
         """Read the record that an earlier run of the agent wrote."""
         record: dict[str, Any] = json.loads(self._store.path_of(self._owner, _RECORD).read_bytes())
+        pop_format("the record of templates", record, FORMAT)
         self.variables, self._known = record["variables"], record["digests"]
         self._latest = list(self._known)
 
@@ -121,7 +123,7 @@ class Outputs:
         return self._store.path_of([self._container_id], file)
 
     def _record(self) -> bytes:
-        record = {"format": FORMAT, "digests": self._known, "variables": self.variables}
+        record = {FORMAT_KEY: FORMAT, "digests": self._known, "variables": self.variables}
         return json.dumps(record).encode()
 
 

@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
-from frameworks.jobs.cli.job_file import escaped, has_lines, toml_value
+from frameworks.jobs.cli.toml_output import escaped, has_lines, toml_value
 from mesos_py.base.human_units import format_size
 
 MAX_FILES: Final = 50

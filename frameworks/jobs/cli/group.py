@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
-from frameworks.jobs.cli import display, executing, job_file, volumes, waiting
+from frameworks.jobs.cli import display, executing, job_file, toml_output, volumes, waiting
 from frameworks.jobs.cli.connection import Json, complete_name, connect, job_path
 from frameworks.jobs.cli.explaining import Explainer
 from mesos_py.base.exit_codes import Exit
@@ -360,7 +360,7 @@ def export(session: _Session, name: str, version: int | None) -> None:
     query = {} if version is None else {"version": str(version)}
     reply = session.client.request("GET", job_path(name, "export"), query)
     # TOML is UTF-8 in every locale.
-    session.show(reply, lambda _: click.echo(job_file.as_toml(reply["job"]).encode(), nl=False))
+    session.show(reply, lambda _: click.echo(toml_output.as_toml(reply["job"]).encode(), nl=False))
 
 
 @command.command()

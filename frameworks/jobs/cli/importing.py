@@ -11,7 +11,7 @@ from typing import Final
 
 import click
 
-from frameworks.jobs.cli import display, job_file
+from frameworks.jobs.cli import display, job_file, toml_output
 from frameworks.jobs.cli.connection import Json
 from frameworks.jobs.marathon.convert.documents import Conversion
 from frameworks.jobs.marathon.convert.report import Report, without_indices
@@ -76,7 +76,7 @@ def _show_refusals(result: Conversion) -> None:
 
 def _as_toml(job: Json, report: Report, *, listed: bool = False) -> str:
     comments = "".join(f"# warning: {printable(each)}\n" for each in report.warnings)
-    return comments + job_file.as_toml(job, listed=listed)
+    return comments + toml_output.as_toml(job, listed=listed)
 
 
 def _write_files(result: Conversion, directory: Path, force: bool) -> None:

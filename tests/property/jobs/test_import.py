@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from frameworks.jobs.cli.job_file import as_toml
+from frameworks.jobs.cli.toml_output import as_toml
 from frameworks.jobs.core.spec import parse_job
 from frameworks.jobs.marathon.convert import apps
 from frameworks.jobs.marathon.convert.report import Report

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from distributed import Client
 
-from frameworks.jobs.cli.job_file import as_toml
+from frameworks.jobs.cli.toml_output import as_toml
 from tests.kit.agent import cgroup_host
 from tests.kit.dask_clusters import dask_cluster, names, unrepeatable
 from tests.kit.devices import FakeDevices, parse_probe, parse_probes

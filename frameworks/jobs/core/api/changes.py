@@ -14,6 +14,7 @@ from frameworks.jobs.core.control import (
     rollbacks,
     runs,
     scaling,
+    service_ports,
     triggers,
     updates,
     versions,
@@ -254,6 +255,7 @@ def rollback(s: State, caller: Caller, job: Job, body: Mapping[str, Any]) -> Out
         version = replace(version, owner=job.current.owner, revision=0)
     access.require_launch(s, caller, version)
     warnings += definitions.check_after(s, version)
+    warnings += service_ports.check(s, job, version)
     diff = definitions.diff(job.current, version)
     rollbacks.reject_current(s, job, target)
     outcome = install(s, caller, job, version, "rollback", is_rollback=True)

@@ -118,11 +118,16 @@ def matching(s: State, version: Version, names: Sequence[str]) -> Iterator[Job]:
 
 
 def _deploying_parents(s: State, job: Job) -> Iterator[Job]:
-    """Yield what a deployment from /v2 waits for. Marathon's dependencies only order steps."""
-    for parent in matching(s, job.current, job.spec.after):
-        update = None if parent.stopped else parent.update
-        if update is not None and (update.active or update.state == "failed"):
-            yield parent
+    """Yield the unfinished apps in earlier steps of the job's own deployment from /v2."""
+    own = job.update
+    assert own is not None
+    # A deployment that release 0.3.0 began has no steps.
+    for other in s.jobs.values() if own.step else matching(s, job.current, job.spec.after):
+        update = other.update
+        if update is None or update.deployment != own.deployment or 0 < own.step <= update.step:
+            continue
+        if update.step < 0 or (not other.stopped and (update.active or update.state == "failed")):
+            yield other
 
 
 def _service_problem(parent: Job | None, *, may_update: bool = False) -> str:

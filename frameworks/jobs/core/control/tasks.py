@@ -149,7 +149,7 @@ def _template_constants(version: Version, attempt: Attempt) -> str:
 
 def _instance_variables(version: Version, run: Run | None, attempt: Attempt) -> dict[str, str]:
     task, numbers = version.spec.task, list(map(str, attempt.ports))
-    env = compat_env.variables(version, attempt) | {
+    env = compat_env.variables(version, run, attempt) | {
         "MESOS_PY_JOB": version.spec.name,
         "MESOS_PY_INSTANCE": str(attempt.index),
         "HOST": attempt.host,

@@ -232,6 +232,7 @@ _JOB: Final = _table(
             | _all(_duration, "stable_for deadline")
             | {"promote": _lower, "rollback": _boolean}
         ),
+        "backoff": _table(_all(_duration, "delay max_delay") | {"factor": _number}),
         "gang": lambda value: _GANG(_boolean(value)),
         "schedule": lambda value: _SCHEDULE({"cron": value} if isinstance(value, str) else value),
     }

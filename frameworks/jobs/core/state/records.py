@@ -300,6 +300,10 @@ class Update:
     # that request, or 0 if it created the job.
     deployment: str = ""
     origin: int = 0
+    # The update waits for the lower steps of its deployment. Step -1 deletes the job.
+    step: int = field(default=0, metadata=FORMAT_5)
+    # The indices at which a Marathon app without a health check has exited with code 0.
+    finished: set[int] = field(default_factory=set, init=False)
     # The most instances that have counted, and when that number last grew.
     best: int = field(default=-1, init=False)
     progress_s: float = field(default=math.inf, init=False)

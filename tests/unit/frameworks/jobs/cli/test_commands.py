@@ -6,7 +6,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from frameworks.jobs.cli.job_file import as_toml, defaults
+from frameworks.jobs.cli.job_file import defaults
+from frameworks.jobs.cli.toml_output import as_toml
 
 
 def test_export_applies_unchanged_without_the_secrets(apply, cli, scheduler, tmp_path, monkeypatch):

@@ -6,7 +6,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from frameworks.jobs.cli import diffs
-from frameworks.jobs.cli.job_file import as_toml
+from frameworks.jobs.cli.toml_output import as_toml
 from frameworks.jobs.core.spec.spellings import clean
 
 TEXT = st.text("a'\"\\\n\r\t\x1b é")

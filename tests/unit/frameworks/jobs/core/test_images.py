@@ -4,7 +4,8 @@ import json
 
 import pytest
 
-from frameworks.jobs.cli.job_file import as_toml, read_requests
+from frameworks.jobs.cli.job_file import read_requests
+from frameworks.jobs.cli.toml_output import as_toml
 from frameworks.jobs.core.control.tasks import template_of
 from mesos_py.errors import InvalidValue
 from tests.kit.job_world.invariants import SECRET

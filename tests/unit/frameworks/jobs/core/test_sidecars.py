@@ -5,7 +5,7 @@ import tomllib
 
 import pytest
 
-from frameworks.jobs.cli.job_file import as_toml
+from frameworks.jobs.cli.toml_output import as_toml
 from frameworks.jobs.core.spec.task import parse_task
 from mesos_py.errors import InvalidValue
 from tests.kit.job_world.marathon import Marathon
