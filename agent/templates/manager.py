@@ -115,7 +115,7 @@ class Templates:
     def _recover(self, instance: _Instance) -> None:
         try:
             instance.outputs.load()
-        except (OSError, ValueError) as error:
+        except (OSError, ValueError, MesosPyError) as error:
             log.warning("template record is unreadable", task=instance.task.key[1], error=error)
         instance.task.executor.rendered_env = instance.outputs.variables
 
@@ -147,7 +147,7 @@ class Templates:
                 try:
                     problem = await self._in_thread(task, partial(outputs.update, results))
                     problem = await self._signal(instance) or problem
-                except (OSError, ValueError) as error:
+                except (OSError, ValueError, MesosPyError) as error:
                     problem = (
                         f"cannot store the rendered templates: {getattr(error, 'strerror', error)}"
                     )
