@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import signal
 import sys
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from statistics import median
 from typing import Final
+
+import psutil
 
 from bench.jobs import offer_probe
 from bench.jobs.common import TIMEOUT_S, apply, status, wait
@@ -40,7 +43,7 @@ class Readers:
     """A cluster of real agents, on which `jobs` services with `tasks` tasks in all read one job."""
 
     def __init__(self, running: Processes, agents: int, tasks: int, jobs: int) -> None:
-        self.address = running.daemon("master")[1]
+        self._master, self.address = running.daemon("master")
         for number in range(agents):
             slots = (tasks + BACKENDS) // agents + 2
             size = f"cpus:{slots};mem:{slots * 128};ports:[{20 + number}000-{20 + number}099]"
@@ -58,6 +61,19 @@ class Readers:
             apply(self._client, name=f"lb-{number}", command=_READER, templates=[template], **shape)
         wait("the readers", lambda: len(pids.read_text().split()) == tasks)
         self._pids = list(map(int, pids.read_text().split()))
+
+    def give_master_a_core(self) -> int:
+        """Move the master and its job scheduler to one core, and all else off it. Return it."""
+        own, *others = sorted(os.sched_getaffinity(0))
+        master = psutil.Process(self._master.pid)
+        masters = {master, *master.children()}
+        for process in psutil.Process().children(recursive=True):
+            with contextlib.suppress(psutil.NoSuchProcess, ProcessLookupError):
+                for thread in process.threads():
+                    os.sched_setaffinity(
+                        thread.id, [own] if process in masters else others or [own]
+                    )
+        return own
 
     def is_settled(self) -> bool:
         return all(j["state"] == "running" for j in self._client.request("GET", "/jobs")["jobs"])
@@ -113,6 +129,10 @@ def run(quick: bool) -> Result:
                 name: _offers_ms(running, readers.address, samples, each)
                 for name, each in {"rest": lambda: time.sleep(0.1), **actions}.items()
             }
+            pinned = ["taskset", "-c", str(readers.give_master_a_core())]
+            offers["changes, with a core for the master"] = _offers_ms(
+                running, readers.address, samples, readers.change, pinned
+            )
         label = f"{jobs} x {tasks // jobs} tasks"
         for name, each in times.items():
             result.rows.append(
@@ -122,7 +142,7 @@ def run(quick: bool) -> Result:
             note = f"99th percentile {percentile(each, 99):.0f} ms"
             row = f"{label}: an offer during {name}"
             result.rows.append(
-                Row(row, Spread.of(each), "ms", name != "changes", note=note, digits=0)
+                Row(row, Spread.of(each), "ms", "changes" not in name, note=note, digits=0)
             )
         worst_s = max(worst_s, *times["changes"])
         delay_ms = max(delay_ms, median(offers["changes"]) - median(offers["rest"]))
@@ -132,10 +152,14 @@ def run(quick: bool) -> Result:
 
 
 def _offers_ms(
-    running: Processes, master: str, samples: int, action: Callable[[], object]
+    running: Processes,
+    master: str,
+    samples: int,
+    action: Callable[[], object],
+    prefix: Sequence[str] = (),
 ) -> list[float]:
     """Time offers while `action` is repeated without a pause."""
-    argv = [sys.executable, "-m", offer_probe.__name__, master, str(samples)]
+    argv = [*prefix, sys.executable, "-m", offer_probe.__name__, master, str(samples)]
     with ThreadPoolExecutor(1) as pool:
         probe = pool.submit(running.run, "probe", argv, TIMEOUT_S)
         while not probe.done():

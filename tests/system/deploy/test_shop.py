@@ -19,9 +19,9 @@ from tests.kit.waiting import until
 pytestmark = pytest.mark.needs("root", "psql", "haproxy")
 
 EXAMPLE = Path(__file__).parents[3] / "examples/shop"
-# Only the first agent has the disk and the port for the database and the load balancer.
+# Only the first agent has the disk and the ports for the database and the load balancer.
 AGENTS = {
-    "127.0.64.1": "disk:4096;ports:[31070-31089]",
+    "127.0.64.1": "disk:4096;ports:[24640-24659]",
     "127.0.64.2": "disk:100;ports:[24600-24619]",
     "127.0.64.3": "disk:100;ports:[24620-24639]",
 }
@@ -31,7 +31,7 @@ LIMIT_S = 400
 
 
 def ask(method):
-    with contextlib.closing(http.client.HTTPConnection(FIRST, 31080, timeout=120)) as connection:
+    with contextlib.closing(http.client.HTTPConnection(FIRST, 24640, timeout=120)) as connection:
         connection.request(method, "/")
         reply = connection.getresponse()
         return reply.status, reply.getheader("X-Release"), reply.read()
@@ -88,6 +88,9 @@ def cluster(directory):
 
 def test_shop_loses_no_order_in_an_update_or_a_drain_and_keeps_its_data(cluster):
     shop = shutil.copytree(EXAMPLE, cluster.directory / "shop")
+    # Other tests use the default range of ports.
+    edit(shop / "lb.toml", "31080", "24640")
+    edit(shop / "db.toml", "31432", "24641")
     # Retries and checks would hide a stale endpoint.
     edit(shop / "haproxy.cfg.j2", "retries 3", "retries 0")
     edit(shop / "haproxy.cfg.j2", "default-server check", "default-server")
@@ -128,6 +131,7 @@ def test_shop_loses_no_order_in_an_update_or_a_drain_and_keeps_its_data(cluster)
     assert cluster.cli("job", "status", "shop/db", principal="bob").code != 0
 
     job("delete", "shop/db", "--wait")
+    edit(shop / "db.toml", ", host = 24641", "")
     job("apply", "shop")
     job("start", "shop/backup")
     until(lambda: status("backup")["last_result"] and ask("GET")[0] == 200, LIMIT_S)

@@ -307,6 +307,9 @@ class Placer:
     def _pick_ports(self, free: Resources, seed: str) -> list[int]:
         """Start at a pseudo-random port, so that a stale route rarely leads to another service."""
         spans = ranges.difference(free.ranges["ports"], self._fixed)
+        # Another job may be about to start, or to restart, on a port that it names.
+        unnamed = ranges.difference(spans, self._s.fixed_ports())
+        spans = unnamed if ranges.count(unnamed) >= max(1, self._dynamic) else spans
         skipped = zlib.crc32(seed.encode()) % max(1, ranges.count(spans))
         numbers = islice(chain(*(range(a, b + 1) for a, b in spans * 2)), skipped, None)
         if self._task.gang:

@@ -16,6 +16,7 @@ from frameworks.jobs.core.state.volumes import Locations
 from mesos_py.base.clock import Now
 from mesos_py.base.timers import Timers
 from mesos_py.errors import shortened
+from mesos_py.resources import ranges
 from mesos_py.security.caller import Caller, Login, Policy
 
 MAX_EVENTS: Final = 20
@@ -59,6 +60,7 @@ class State:
         self.started_s, self.resumed = now.monotonic_s, bool(self.jobs)
         self.clock_set_s = now.monotonic_s
         self._of_account: dict[Account, Framework] = {}
+        self._fixed_ports: ranges.Ranges | None = None
         self._pins: Counter[str] = Counter()
         # Distinguishes task IDs from those of any other process, even after a restore.
         self._nonce, self._launches = new_id(), 0
@@ -92,14 +94,26 @@ class State:
     def save(self, job: Job, part: store.Part | None = None) -> None:
         """Store a job's own record, or one of its parts."""
         self.journal.put(store.key_of(job, part), part or job)
-        job.endpoints = None
-        self.on_change(job, part)
+        self._on_record_change(job, part)
 
     def erase(self, job: Job, part: store.Part | None = None) -> None:
         """Delete a job's own record, or one of its parts."""
         self.journal.put(store.key_of(job, part), None)
+        self._on_record_change(job, part)
+
+    def _on_record_change(self, job: Job, part: store.Part | None) -> None:
         job.endpoints = None
+        if isinstance(part, Version) and part.spec.task.fixed_ports:
+            self._fixed_ports = None
         self.on_change(job, part)
+
+    def fixed_ports(self) -> ranges.Ranges:
+        """Return the host ports that any job names. Some may be from a replaced version."""
+        if self._fixed_ports is None:
+            served = (job for job in self.jobs.values() if "ports" in job.current.document)
+            named = (port for job in served for port in job.spec.task.fixed_ports)
+            self._fixed_ports = ranges.normalised((port, port) for port in named)
+        return self._fixed_ports
 
     def log(self, job: Job, message: str) -> None:
         """Add an event to a job's history, and store the job."""

@@ -271,3 +271,15 @@ def test_max_per_counts_an_unreachable_instance_that_is_not_replaced():
 
     assert len(world.launches()) == 1
     assert "max_per.rack = 1 is reached" in world.wait_reason()
+
+
+def test_free_choice_of_ports_takes_one_that_another_job_names_last():
+    world = World(1)
+    world.deploy(service("first", cpus=0.01, **HTTP))
+    named = 31000 + (world.endpoints()[0]["port"] == 31000)
+    world.apply(service("lb", instances=0, ports=[{"name": "http", "host": named}]))
+
+    world.deploy(service(instances=98, cpus=0.01, mem=32, **HTTP))
+    assert named not in {each["port"] for each in world.endpoints()}
+
+    assert world.deploy(service("last", cpus=0.01, **HTTP)) == "complete"
