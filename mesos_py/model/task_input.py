@@ -12,6 +12,8 @@ if TYPE_CHECKING:
 MAX_CHUNK_BYTES: Final = 1 << 20
 # The URI of an upload is this prefix and the SHA-256 of its archive.
 UPLOAD_PREFIX: Final = "upload:"
+# A file with an absolute path is unpacked below this folder of the sandbox, and mounted from there.
+MOUNTED_FILES: Final = ".mesos-py-files"
 DIGEST: Final = re.compile(r"[0-9a-f]{64}")
 # A command task with this label reads its stdin from WriteInput calls.
 STDIN_LABEL: Final = "mesos_py.stdin"

@@ -37,3 +37,8 @@ def reuse_response_buffers() -> None:
     glibc raises its mmap and trim thresholds when a larger block is freed (see mallopt(3)).
     """
     bytes(8 * MAX_RESPONSE_BYTES)
+
+
+def is_reserved_name(name: str) -> bool:
+    """Return whether the agent uses this name in a sandbox, for logs or for child sandboxes."""
+    return bool(re.fullmatch(r"std(out|err)(\.[0-9]+)?|tasks|containers", name))

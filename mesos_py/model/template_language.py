@@ -23,10 +23,19 @@ _IMPLICIT: Final = ("loop", "caller", "varargs", "kwargs", "self")
 
 
 class References(NamedTuple):
-    """The jobs that a template names, and those among them that must have a ready endpoint."""
+    """What a template names.
+
+    Attributes:
+        jobs: The jobs whose endpoints the template reads.
+        required: The jobs among them that must have a ready endpoint.
+        ports: Each job and port that are named together.
+        keys: The table, key and line of each use of `ports` or `secrets` that has no fallback.
+    """
 
     jobs: frozenset[str]
     required: frozenset[str]
+    ports: frozenset[tuple[str, str]]
+    keys: tuple[tuple[str, str, int], ...]
 
 
 class _Environment(SandboxedEnvironment):
@@ -75,18 +84,47 @@ def references_of(text: str) -> References:
     _check_names(found)
     lookups = {id(n): n for n in found if isinstance(n, nodes.Name) and n.name in _LOOKUPS}
     named: dict[str, set[str]] = {each: set() for each in _LOOKUPS}
+    ports = set()
     # A template may use `endpoint` for a loop variable.
     assigned = {each.name for each in lookups.values() if each.ctx != "load"}
     for call in (each for each in found if isinstance(each, nodes.Call)):
         if (function := lookups.pop(id(call.node), None)) is not None:
             match call.args:
-                case [nodes.Const(value=str(job)), *_]:
+                case [nodes.Const(value=str(job)), *rest]:
                     named[function.name].add(job)
+                    ports |= {(job, str(e.value)) for e in rest if isinstance(e, nodes.Const)}
                 case _:
                     raise _needs_literal(function)
     if stray := [each for each in lookups.values() if each.name not in assigned]:
         raise _needs_literal(stray[0])
-    return References(frozenset().union(*named.values()), frozenset(named["endpoint"]))
+    jobs = frozenset().union(*named.values())
+    return References(jobs, frozenset(named["endpoint"]), frozenset(ports), _keys_in(found))
+
+
+def _keys_in(found: list[nodes.Node]) -> tuple[tuple[str, str, int], ...]:
+    uses, guarded, tables = [], set(), {"ports", "secrets"}
+    for node in found:
+        match node:
+            case nodes.Test() | nodes.Filter(name="default" | "d"):
+                guarded.add(_key_of(node.node))
+            # The template has its own value of this name, or asks what is `in` the table.
+            case (
+                nodes.Name(name=name, ctx="store" | "param")
+                | nodes.Operand(expr=nodes.Name(name=name))
+            ):
+                tables.discard(name)
+            case _ if key := _key_of(node):
+                uses.append((*key, node.lineno))
+    return tuple(each for each in uses if each[0] in tables and each[:2] not in guarded)
+
+
+def _key_of(node: nodes.Node | None) -> tuple[str, str] | None:
+    match node:
+        case nodes.Getattr(node=nodes.Name(name=table), attr=key) if not hasattr(dict, key):
+            return table, key
+        case nodes.Getitem(node=nodes.Name(name=table), arg=nodes.Const(value=str(key))):
+            return table, key
+    return None
 
 
 def _needs_literal(function: nodes.Name) -> TemplateSyntaxError:

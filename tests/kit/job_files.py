@@ -13,9 +13,10 @@ files = [
 """
 
 
-def assert_files_reach_image(cluster, image):
+def assert_files_reach_image(cluster, image, user="root"):
+    job = f"{JOB}image = '{image}'\nuser = '{user}'"
     (cluster.directory / "site").mkdir()
-    for name, text in {"app": "A", "site/b": "B", "job.toml": f"{JOB}image = '{image}'"}.items():
+    for name, text in {"app": "A", "site/b": "B", "job.toml": job}.items():
         (cluster.directory / name).write_text(text)
     ended = cluster.cli("job", "apply", "--wait", "job.toml")
     assert ended.code == 0, ended

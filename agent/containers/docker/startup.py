@@ -6,6 +6,7 @@ import asyncio
 import os
 import time
 from collections.abc import Callable, Coroutine
+from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final, Protocol, TypeVar
 
@@ -19,6 +20,7 @@ from agent.containers.docker.request import CreateRequest
 from agent.containers.docker.retries import Attempts, retry_forever
 from agent.containers.docker.settings import DockerSettings
 from agent.containers.docker.users.provision import UserProvisioner
+from agent.containers.docker.users.shipped_files import move_out_of_reach
 from agent.containers.launcher import STOPPED
 from agent.core.resources.sandbox_paths import secrets_of
 from agent.core.state.effects import ContainerSpec
@@ -84,6 +86,9 @@ class ContainerStarter:
             await unless_killed(container, self._fetcher.run(spec, self._users.find, requester))
         # Create volume directories after fetching, because a source may be a fetched file.
         user = await asyncio.to_thread(self._make_sandbox, spec)
+        if translate.is_confined(self._settings, user.uid):
+            moved = await asyncio.to_thread(move_out_of_reach, self._work_dir, spec)
+            spec = replace(spec, container=moved)
         groups = tuple(user.switch[2]) if user.switch is not None else ()
         host = translate.HostContext(
             self._work_dir, user.uid, user.gid, groups, str(self.socket_dir)

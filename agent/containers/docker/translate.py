@@ -75,7 +75,7 @@ def create_request(
         **spec.command_environment,
     }
     request.config.update(_command(spec.command, has_init=dockerd.has_init))
-    confined = settings.isolate_users and settings.switch_user and host.uid != 0
+    confined = is_confined(settings, host.uid)
     if confined or (spec.command.user and settings.switch_user):
         _set_user(request, spec, host)
     _set_streams(request, spec, info)
@@ -119,6 +119,11 @@ def create_request(
     if confined:
         _confine(request, info, host)
     return request
+
+
+def is_confined(settings: DockerSettings, uid: int) -> bool:
+    """Return whether a user's containers must not act on the host as anyone else."""
+    return settings.isolate_users and settings.switch_user and uid != 0
 
 
 def _require_unprivileged(docker: Docker, network_mode: str) -> None:

@@ -338,6 +338,14 @@ class NestedContainers:
             raise _no_parent(names, "is a Docker container, which cannot have nested containers")
         if executor.pid is None:
             raise _no_parent(names, "has not started yet")
+        if (
+            (images := self._launcher.images)
+            and names[0] in images
+            and images.is_starting(names[0])
+        ):
+            raise _no_parent(
+                names, f"has not started yet; it is {executor.wait_reason or 'starting'}"
+            )
         return executor, nested.parent_context(self._s, executor)
 
     def _require_not_removed(self, names: ContainerPath) -> None:

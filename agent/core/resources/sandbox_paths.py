@@ -10,16 +10,14 @@ from dataclasses import dataclass
 from dataclasses import field as attribute
 from typing import Final
 
-from agent.core.state.records import CONTAINERS, TASKS
 from mesos_py.base.enums import name_of
 from mesos_py.errors import InvalidValue
 from mesos_py.model.images import has_image
+from mesos_py.model.task_output import is_reserved_name
 from mesos_py.v1 import types_pb2 as pb
 
 # Sanity limit on the number of path components.
 MAX_DEPTH: Final = 64
-# Sandbox entries that the agent manages: logs, rotated logs and child sandboxes.
-_RESERVED: Final = re.compile(rf"(std(out|err)(\.\d+)?|{TASKS}|{CONTAINERS})", re.ASCII)
 _VOLUME_NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,254}")
 _SANDBOX_PATH: Final = pb.Volume.Source.SandboxPath
 _NO_MOUNTS: Final = "mounts are only supported in containers with an image"
@@ -197,6 +195,6 @@ def split_relative_path(field: str, path: str) -> tuple[str, ...]:
 def split_link_path(field: str, container_path: str) -> tuple[str, ...]:
     """Split and validate a symlink's path, also rejecting names that the agent uses."""
     names = split_relative_path(field, container_path)
-    if _RESERVED.fullmatch(names[0]):
+    if is_reserved_name(names[0]):
         raise InvalidValue(field, container_path, "is reserved for the agent")
     return names

@@ -111,12 +111,17 @@ def _jobs_in(content: Json) -> list[tuple[str, Json]]:
 
 
 def _parents_first(jobs: list[Json]) -> list[str]:
-    sorter: TopologicalSorter[str] = TopologicalSorter()
-    for job in jobs:
-        after = job.get("after", [])
-        sorter.add(job["name"], *([after] if isinstance(after, str) else after))
+    from frameworks.jobs.core.spec import parse_job
+
+    specs = [parse_job(job) for job in jobs]
+    parents = {spec.name: list(spec.after) for spec in specs}
+    # Unlike `after`, templates may name each other in a cycle.
+    with contextlib.suppress(CycleError):
+        read = {s.name: {n for t in s.task.templates for n in t.jobs} - {s.name} for s in specs}
+        graph = {name: after + sorted(read[name]) for name, after in parents.items()}
+        return list(TopologicalSorter(graph).static_order())
     try:
-        return list(sorter.static_order())
+        return list(TopologicalSorter(parents).static_order())
     except CycleError as error:
         raise InvalidValue("after", " -> ".join(error.args[1][::-1]), "forms a cycle") from None
 
@@ -130,7 +135,8 @@ def _request(given: Json, file: str, strays: list[str]) -> tuple[Json, list[str]
         # A field that is in the wrong table may be the cause.
         others = (each for each in strays if not each.startswith(f"{error.field}."))
         reason = ". ".join([error.reason, *others])
-        raise InvalidValue(error.field, error.value, reason) from None
+        value = template_sources.source_at(given, error.field) or error.value
+        raise InvalidValue(error.field, value, reason) from None
     task, warnings = spec.task, strays + conversions
     if job.get("files") and "files_digest" not in job:
         from frameworks.jobs.cli.files import local

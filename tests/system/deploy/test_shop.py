@@ -19,7 +19,7 @@ from tests.kit.waiting import until
 pytestmark = pytest.mark.needs("root", "psql", "haproxy")
 
 EXAMPLE = Path(__file__).parents[3] / "examples/shop"
-# Only the first agent has the disk and the ports for the database and the load balancer.
+# Only the first agent has the disk for the database.
 AGENTS = {
     "127.0.64.1": "disk:4096;ports:[24640-24659]",
     "127.0.64.2": "disk:100;ports:[24600-24619]",
@@ -30,22 +30,22 @@ PASSWORD = "it's a secret"
 LIMIT_S = 400
 
 
-def ask(method):
-    with contextlib.closing(http.client.HTTPConnection(FIRST, 24640, timeout=120)) as connection:
+def ask(port, method):
+    with contextlib.closing(http.client.HTTPConnection(FIRST, port, timeout=120)) as connection:
         connection.request(method, "/")
         reply = connection.getresponse()
         return reply.status, reply.getheader("X-Release"), reply.read()
 
 
 @contextlib.contextmanager
-def customers():
+def customers(port):
     """Place orders from two threads, and yield the list of each order's status and release."""
     outcomes, done = [], threading.Event()
 
     def order():
         while not done.wait(0.02):
             try:
-                outcomes.append(ask("POST")[:2])
+                outcomes.append(ask(port, "POST")[:2])
             except (OSError, http.client.HTTPException) as error:
                 outcomes.append((repr(error), None))
 
@@ -88,9 +88,7 @@ def cluster(directory):
 
 def test_shop_loses_no_order_in_an_update_or_a_drain_and_keeps_its_data(cluster):
     shop = shutil.copytree(EXAMPLE, cluster.directory / "shop")
-    # Other tests use the default range of ports.
-    edit(shop / "lb.toml", "31080", "24640")
-    edit(shop / "db.toml", "31432", "24641")
+    edit(shop / "lb.toml", "cpus =", f'require.hostname = "{FIRST}"\ncpus =')
     # Retries and checks would hide a stale endpoint.
     edit(shop / "haproxy.cfg.j2", "retries 3", "retries 0")
     edit(shop / "haproxy.cfg.j2", "default-server check", "default-server")
@@ -106,8 +104,9 @@ def test_shop_loses_no_order_in_an_update_or_a_drain_and_keeps_its_data(cluster)
 
     job("apply", "shop")
     until(lambda: status("lb")["ready"], LIMIT_S)
+    port = status("lb")["tasks"][0]["ports"]["http"]
 
-    with customers() as outcomes:
+    with customers(port) as outcomes:
         until(lambda: outcomes)
         edit(shop / "app/server.py", 'RELEASE = "1"', 'RELEASE = "2"')
         # This release fails unless its migration has run first.
@@ -125,17 +124,16 @@ def test_shop_loses_no_order_in_an_update_or_a_drain_and_keeps_its_data(cluster)
         until(lambda: len(outcomes) > placed + 10)
 
     assert set(outcomes) == {(200, "1"), (200, "2")}
-    assert int(ask("GET")[2]) == len(outcomes)
+    assert int(ask(port, "GET")[2]) == len(outcomes)
     assert status("lb")["ended"] == status("db")["ended"] == []
     assert "POST / HTTP/1.1" in job("logs", "shop/web")
     assert cluster.cli("job", "status", "shop/db", principal="bob").code != 0
 
     job("delete", "shop/db", "--wait")
-    edit(shop / "db.toml", ", host = 24641", "")
     job("apply", "shop")
     job("start", "shop/backup")
-    until(lambda: status("backup")["last_result"] and ask("GET")[0] == 200, LIMIT_S)
+    until(lambda: status("backup")["last_result"] and ask(port, "GET")[0] == 200, LIMIT_S)
 
-    assert int(ask("GET")[2]) == len(outcomes)
+    assert int(ask(port, "GET")[2]) == len(outcomes)
     [dump] = (cluster.agents[0].work_dir / "volumes").rglob("*.sql")
     assert len(re.findall(r"^\d+\t", dump.read_text(), re.MULTILINE)) == len(outcomes)

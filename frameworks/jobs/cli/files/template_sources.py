@@ -21,6 +21,12 @@ def sources_of(job: Json) -> list[str]:
     return [each["source"] for each in _listed(job) if isinstance(each, dict) and "source" in each]
 
 
+def source_at(job: Json, field: str) -> str | None:
+    """Return the local file of the template that an error's field names, if there is one."""
+    found = (each for n, each in enumerate(_listed(job)) if field == f"templates[{n}]")
+    return next((each.get("source") for each in found if isinstance(each, dict)), None)
+
+
 def _listed(job: object) -> list[object]:
     given = job.get("templates", []) if isinstance(job, dict) else []
     return given if isinstance(given, list) else [given]

@@ -1,6 +1,6 @@
 """Warn when two owners' labels claim the same route of a load balancer.
 
-This is no refusal, because the owners may use separate load balancers.
+A collision only gives a warning, because the owners may use separate load balancers.
 """
 
 from __future__ import annotations

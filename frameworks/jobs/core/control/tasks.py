@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 
 from frameworks.jobs.core.control import compat_env
 from frameworks.jobs.core.spec import expansion
+from frameworks.jobs.core.spec.files import start_in_sandbox
 from frameworks.jobs.core.spec.job import BATCH
 from frameworks.jobs.core.spec.sidecars import Process
 from frameworks.jobs.core.spec.task import TaskSpec
@@ -56,6 +57,8 @@ def template_of(version: Version) -> TaskInfo:
         )
     if task.files:
         task.files.add_to(info)
+    if task.starts_in_sandbox:
+        start_in_sandbox(info)
     if has_image(task.container):
         _add_login(info.container.mesos.image, version)
     info.setup.extend(_process(each, version) for each in task.setup)

@@ -30,12 +30,9 @@ def check(job: Mapping[str, Any], task: TaskSpec) -> None:
             raise InvalidValue(where, text, "must use $NAME or ${NAME}, and $$ for a dollar sign")
         for name in Template(text).get_identifiers():
             if name not in known:
-                advice = (
-                    did_you_mean(name, known) or f"; use a template, or keep the text with $${name}"
-                )
-                raise InvalidValue(
-                    where, text, f"expand_variables has no value for ${name}{advice}"
-                )
+                advice = f"use a template or a shell command, or keep the text with $${name}"
+                hint = did_you_mean(name, known, 0.8) or f"; {advice}"
+                raise InvalidValue(where, text, f"expand_variables has no value for ${name}{hint}")
 
 
 def doubts(job: Mapping[str, Any], task: TaskSpec) -> Iterator[str]:

@@ -16,12 +16,10 @@ from mesos_py.builders import containers, tasks
 from mesos_py.config import fields
 from mesos_py.errors import InvalidValue
 from mesos_py.model.images import normalize_path
-from mesos_py.model.task_input import DIGEST, UPLOAD_PREFIX
+from mesos_py.model.task_input import DIGEST, MOUNTED_FILES, UPLOAD_PREFIX
 from mesos_py.v1.types_pb2 import TaskInfo, Volume
 
 DIGEST_FIELD: Final = "files_digest"
-# A file with an absolute path is unpacked below this folder of the sandbox, and mounted from there.
-MOUNTED: Final = ".mesos-py-files"
 _SANDBOX_IN_IMAGE: Final = "/mnt/mesos/sandbox"
 _MAX_ENTRIES: Final = 100
 
@@ -41,7 +39,7 @@ class Files(NamedTuple):
 
     digest: str
     mounts: tuple[str, ...]
-    starts_in_sandbox: bool
+    has_relative_paths: bool
 
     def add_to(self, info: TaskInfo) -> None:
         """Make a task fetch and mount the files. They replace fetched files of the same name."""
@@ -49,20 +47,23 @@ class Files(NamedTuple):
         for path in self.mounts:
             source = str(member_of(path))
             info.container.volumes.add(host_path=source, container_path=path, mode=Volume.RW)
-        if self.starts_in_sandbox:
-            parameters = info.container.docker.parameters
-            if all(each.key not in ("workdir", "w") for each in parameters):
-                parameters.add(key="workdir", value=_SANDBOX_IN_IMAGE)
+
+
+def start_in_sandbox(info: TaskInfo) -> None:
+    """Make the sandbox the working directory in a task's image, unless the job names another."""
+    parameters = info.container.docker.parameters
+    if all(each.key not in ("workdir", "w") for each in parameters):
+        parameters.add(key="workdir", value=_SANDBOX_IN_IMAGE)
 
 
 def member_of(path: str) -> PurePosixPath:
     """Return the name in the archive for a path in the task."""
-    return PurePosixPath(MOUNTED + path if path.startswith("/") else path)
+    return PurePosixPath(MOUNTED_FILES + path if path.startswith("/") else path)
 
 
 def path_of(member: str) -> str:
     """Return the path in the task for a name in the archive."""
-    return member.removeprefix(MOUNTED) if member.startswith(f"{MOUNTED}/") else member
+    return member.removeprefix(MOUNTED_FILES) if member.startswith(f"{MOUNTED_FILES}/") else member
 
 
 def parse_files(job: Mapping[str, Any]) -> Files | None:
@@ -79,9 +80,7 @@ def parse_files(job: Mapping[str, Any]) -> Files | None:
             raise InvalidValue(entry.field, entry.path, "is also a target in mounts")
     paths = {entry.path for entry in entries}
     mounts = {path for path in paths if path.startswith("/")}
-    # The image's own command may rely on the image's WORKDIR.
-    starts_in_sandbox = "image" in job and "command" in job and paths != mounts
-    return Files(digest, tuple(sorted(mounts)), starts_in_sandbox)
+    return Files(digest, tuple(sorted(mounts)), paths != mounts)
 
 
 def parse_entries(job: Mapping[str, Any]) -> tuple[FileEntry, ...]:

@@ -21,6 +21,7 @@ from mesos_py.builders import containers, tasks
 from mesos_py.config import fields
 from mesos_py.errors import InvalidValue
 from mesos_py.model.image_runtimes import Runtime, required_runtime
+from mesos_py.model.images import has_image
 from mesos_py.model.minimum_size import charged_size
 from mesos_py.model.task_input import DIGEST, UPLOAD_PREFIX
 from mesos_py.resources import Resources
@@ -72,6 +73,13 @@ class TaskSpec:
         if any(each.image for each in self.setup + self.sidecars):
             return Runtime.RUNC
         return required_runtime(self.container)
+
+    @property
+    def starts_in_sandbox(self) -> bool:
+        """Whether the job has an image, a command of its own and files in the sandbox.."""
+        has_files = any(each.path and each.path[0] != "/" for each in self.templates)
+        has_files |= self.files is not None and self.files.has_relative_paths
+        return has_files and self.command is not None and has_image(self.container)
 
     @property
     def fixed_ports(self) -> set[int]:

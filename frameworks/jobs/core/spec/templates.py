@@ -5,12 +5,18 @@ from __future__ import annotations
 import posixpath
 from collections.abc import Collection, Mapping
 from functools import lru_cache, partial
-from typing import Any, Final, NamedTuple
+from pathlib import PurePosixPath
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from frameworks.jobs.core.spec.paths import task_path
+from mesos_py.base.spelling import did_you_mean
 from mesos_py.config import fields
 from mesos_py.errors import InvalidValue, shortened
+from mesos_py.model.task_output import is_reserved_name
 from mesos_py.model.templates import MAX_TEMPLATES, MAX_TEXT_BYTES, NONE, RESTART, parse_on_change
+
+if TYPE_CHECKING:
+    from mesos_py.model.template_language import References
 
 MAX_JOBS: Final = 100
 _FIELDS: Final = ("text", "source", "path", "env", "on_change", "sidecar")
@@ -22,6 +28,7 @@ class Template(NamedTuple):
     Attributes:
         jobs: The jobs whose endpoints the template reads.
         required: The jobs among them without which the template cannot be rendered.
+        ports: Each job and port that the template names together.
     """
 
     text: str
@@ -31,6 +38,7 @@ class Template(NamedTuple):
     sidecar: str
     jobs: frozenset[str]
     required: frozenset[str]
+    ports: frozenset[tuple[str, str]]
 
     @property
     def name(self) -> str:
@@ -79,7 +87,7 @@ def _template(job: Mapping[str, Any], where: str, value: object) -> Template:
         )
     path = variable = ""
     if "path" in given:
-        path = posixpath.normpath(task_path(f"{where}.path", given["path"], job))
+        path = _file_path(job, f"{where}.path", given["path"])
     else:
         variable = fields.name(f"{where}.env", given["env"])
     text = fields.text(f"{where}.text", given["text"])
@@ -89,9 +97,34 @@ def _template(job: Mapping[str, Any], where: str, value: object) -> Template:
     sidecar = given.get("sidecar", "")
     if "sidecar" in given and all(each["name"] != sidecar for each in job.get("sidecars", ())):
         raise InvalidValue(f"{where}.sidecar", sidecar, "is not the name of one of the sidecars")
+    named = _references(where, path or variable, text)
+    _check_keys(job, where, path or variable, named)
     return Template(
-        text, path, variable, on_change, sidecar, *_references(where, path or variable, text)
+        text, path, variable, on_change, sidecar, named.jobs, named.required, named.ports
     )
+
+
+def _check_keys(job: Mapping[str, Any], where: str, name: str, named: References) -> None:
+    known = {
+        "ports": [each["name"] for each in job.get("ports", ())],
+        "secrets": [*job.get("secret_env", ()), *job.get("secret_files", ())],
+    }
+    for table, key, line in named.keys:
+        if key not in known[table]:
+            hint = did_you_mean(key, known[table])
+            raise InvalidValue(where, name, f"line {line}: the job's {table} lack {key!r}{hint}")
+
+
+def _file_path(job: Mapping[str, Any], where: str, value: object) -> str:
+    path = PurePosixPath(task_path(where, value, job))
+    if is_reserved_name(path.parts[0]):
+        raise InvalidValue(where, value, "is reserved for the agent")
+    volume = job.get("volume")
+    mount = volume.get("path") if isinstance(volume, dict) and "image" not in job else None
+    if mount and path.is_relative_to(mount):
+        reason = "can be inside the volume only with an image; copy it there in a set-up step"
+        raise InvalidValue(where, value, reason)
+    return str(path)
 
 
 def _on_change(where: str, given: Mapping[str, Any], *, is_batch: bool) -> str:
@@ -108,7 +141,7 @@ def _on_change(where: str, given: Mapping[str, Any], *, is_batch: bool) -> str:
 
 
 @lru_cache(maxsize=256)
-def _references(where: str, name: str, text: str) -> tuple[frozenset[str], frozenset[str]]:
+def _references(where: str, name: str, text: str) -> References:
     # Importing Jinja takes time that commands without templates should not spend.
     from jinja2 import TemplateSyntaxError
 

@@ -25,6 +25,10 @@ def check(s: State, version: Version) -> list[str]:
                 warnings.append(f"{where}: job {name!r} does not exist, so it has no endpoints")
             elif not spec.task.ports:
                 warnings.append(f"{where}: job {name!r} has no ports, so it has no endpoints")
+            else:
+                named = {port for job, port in template.ports if job == name}
+                for port in sorted(named - {each.name for each in spec.task.ports}):
+                    warnings.append(f"{where}: job {name!r} has no port {port!r}")
         if own in _reachable(s, version, template, lambda each: each.required):
             reason = f"would wait for an endpoint of {own!r} before {own!r} starts"
             raise InvalidValue(

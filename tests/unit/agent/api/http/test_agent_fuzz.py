@@ -85,7 +85,9 @@ async def test_fuzzed_operator_calls_never_cause_a_server_error(agent, seed):
                     body[rng.randrange(len(body))] = rng.randrange(256)
             status, reason = await agent.ask(bytes(body), {"Content-Type": media.value})
             seen.add(status)
-            assert status in (200, 400, 404, 413, 501), (media, body, reason)
+            # A changed byte can produce the one call that needs a streaming content type.
+            is_stream = status == 415 and b"ATTACH_CONTAINER_INPUT" in reason
+            assert is_stream or status in (200, 400, 404, 413, 501), (media, body, reason)
             assert status == 200 or reason.endswith(b"\n")
     assert {200, 400, 404, 501} <= seen
     assert agent.http._server.failures == 0

@@ -234,6 +234,10 @@ def test_templates_converge_after_random_faults(seed):
         ({"text": "{{ 1" + "+1" * 5000 + "}}"}, "nested more than 60"),
         ({"text": "{{ " + "1" * 5000 + "}}"}, "too many digits"),
         ({"text": "x" * 70_000}, "at most 65536"),
+        ({"text": "{{ ports.http }}"}, "line 1: the job's ports lack 'http'"),
+        ({"text": "{{ secrets['keys'] }}"}, "secrets lack 'keys'; did you mean 'key'?"),
+        ({"path": "stdout"}, "is reserved for the agent"),
+        ({"path": "data/f"}, "inside the volume only with an image"),
         ({"text": None}, "templates[0].text"),
         ({"path": "../f"}, "without '..'"),
         ({"path": "./key"}, "templates[0].path: 'key': is already set"),
@@ -250,7 +254,14 @@ def test_invalid_template_is_refused_with_its_field_or_line(changes, message):
     template = {k: v for k, v in ({"path": "f", "text": "x"} | changes).items() if v is not None}
 
     with pytest.raises(InvalidValue) as caught:
-        parse_job(batch(templates=[template], env={"A": "1"}, secret_files={"key": "k"}))
+        parse_job(
+            batch(
+                templates=[template],
+                env={"A": "1"},
+                secret_files={"key": "k"},
+                volume={"id": "v", "path": "data"},
+            )
+        )
 
     assert message in caught.value.message
 
@@ -261,3 +272,31 @@ def test_checking_a_template_evaluates_nothing():
     [template] = parse_job(service(templates=[{"path": "f", "text": text}])).task.templates
 
     assert (template.jobs, template.required) == ({"a"}, set())
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "{{ ports.x | default(1) }} {{ ports.items() | list }}",
+        "{% if ports.x is defined %}{{ ports.x }}{% endif %}",
+        "{% if 'x' in secrets %}{{ secrets.x }}{% endif %}",
+        "{% set ports = {'x': 1} %}{{ ports.x }}",
+    ],
+)
+def test_missing_port_or_secret_with_a_fallback_is_accepted(text):
+    assert parse_job(service(templates=[{"path": "f", "text": text}])).task.templates
+
+
+def test_unknown_port_of_another_job_gives_a_warning():
+    template = {"env": "X", "text": '{{ endpoint("web", "sql") }}'}
+
+    reply = balanced().apply(service("app", templates=[template]))
+
+    assert reply["warnings"] == ["templates[0]: job 'web' has no port 'sql'"]
+
+
+@pytest.mark.parametrize(("path", "expected"), [("f", True), ("/etc/f", False)])
+def test_command_in_an_image_starts_beside_a_relative_template(path, expected):
+    job = service(image="app", templates=[{"path": path, "text": ""}])
+
+    assert parse_job(job).task.starts_in_sandbox is expected

@@ -1,0 +1,47 @@
+"""Mount a job's files at absolute paths in the container of a confined user.
+
+dockerd follows links in the source of a mount, and the user could swap one into the sandbox at any
+time. Each source is therefore moved to a directory in which only the agent can replace it. That is
+the container's temporary directory, so the disk quota and the clean-up still cover the files.
+"""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+from typing import Final
+
+from agent.core.resources.sandbox_paths import split_relative_path
+from agent.core.state.effects import ContainerSpec
+from agent.os_level import sandbox, temp_dirs
+from mesos_py.errors import InvalidValue
+from mesos_py.model.task_input import MOUNTED_FILES
+from mesos_py.v1 import types_pb2 as pb
+
+_FIELD: Final = "container.volumes.host_path"
+
+
+def move_out_of_reach(work_dir: str, spec: ContainerSpec) -> pb.ContainerInfo:
+    """Move the files, and return the container with their new paths. Blocks.
+
+    Raises InvalidValue or OSError.
+    """
+    info = pb.ContainerInfo()
+    info.CopyFrom(spec.container or pb.ContainerInfo())
+    shipped = [each for each in info.volumes if each.host_path.startswith(f"{MOUNTED_FILES}/")]
+    directory = Path(work_dir, *temp_dirs.parts_of(spec.container_id))
+    if shipped:
+        directory.parent.mkdir(temp_dirs.SEARCHABLE, exist_ok=True)
+        directory.mkdir(temp_dirs.PRIVATE)
+    # A file must leave before the folder that contains it.
+    for number, volume in enumerate(sorted(shipped, key=lambda each: -len(each.host_path))):
+        *above, name = split_relative_path(_FIELD, volume.host_path)
+        with (
+            sandbox.open_root(work_dir) as root,
+            sandbox.closing(sandbox.open_directory(root, (*spec.sandbox, *above))) as parent,
+        ):
+            os.rename(name, moved := directory / str(number), src_dir_fd=parent)
+        if moved.is_symlink():
+            raise InvalidValue(_FIELD, volume.host_path, "is a link")
+        volume.host_path = str(moved)
+    return info
