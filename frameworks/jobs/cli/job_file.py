@@ -111,14 +111,18 @@ def _jobs_in(content: Json) -> list[tuple[str, Json]]:
 
 
 def _parents_first(jobs: list[Json]) -> list[str]:
-    from frameworks.jobs.core.spec import parse_job
+    from frameworks.jobs.core.spec import parse_job, templates
 
-    specs = [parse_job(job) for job in jobs]
-    parents = {spec.name: list(spec.after) for spec in specs}
+    parents, graph = {}, {}
+    for job in jobs:
+        spec = parse_job(job)
+        read = {name for each in templates.analyze(job, spec.task.templates) for name in each.jobs}
+        parents[spec.name], graph[spec.name] = (
+            spec.after,
+            [*spec.after, *sorted(read - {spec.name})],
+        )
     # Unlike `after`, templates may name each other in a cycle.
     with contextlib.suppress(CycleError):
-        read = {s.name: {n for t in s.task.templates for n in t.jobs} - {s.name} for s in specs}
-        graph = {name: after + sorted(read[name]) for name, after in parents.items()}
         return list(TopologicalSorter(graph).static_order())
     try:
         return list(TopologicalSorter(parents).static_order())
@@ -127,10 +131,11 @@ def _parents_first(jobs: list[Json]) -> list[str]:
 
 
 def _request(given: Json, file: str, strays: list[str]) -> tuple[Json, list[str]]:
-    from frameworks.jobs.core.spec import submissions
+    from frameworks.jobs.core.spec import submissions, templates
 
     try:
         job, spec, conversions = submissions.read(template_sources.with_texts(given, file))
+        templates.analyze(job, spec.task.templates)
     except InvalidValue as error:
         # A field that is in the wrong table may be the cause.
         others = (each for each in strays if not each.startswith(f"{error.field}."))

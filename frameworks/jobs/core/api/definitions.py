@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterable, Mapping
 from typing import Any, Final
 
 from frameworks.jobs.core.control.dependencies import find_parent, gates_of
-from frameworks.jobs.core.spec import JobSpec
+from frameworks.jobs.core.spec import JobSpec, templates
 from frameworks.jobs.core.spec.files import DIGEST_FIELD
 from frameworks.jobs.core.spec.job import BATCH, parse_role
 from frameworks.jobs.core.spec.volume import role_for
@@ -44,6 +44,10 @@ def version_from(
     version.registry_config = _registry_config(secrets, spec, (old or version).registry_config)
     unchanged = old.annotations if old is not None and old.document == version.document else {}
     version.annotations = body.get("annotations", unchanged)
+    version.template_jobs = tuple(
+        {name: name in each.required for name in sorted(each.jobs)}
+        for each in templates.analyze(version.document, spec.task.templates)
+    )
     _check_contents(version)
     _check_files(body, version, job)
     if job is not None:

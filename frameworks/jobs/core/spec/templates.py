@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import posixpath
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
 from functools import lru_cache, partial
 from pathlib import PurePosixPath
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
@@ -23,22 +23,13 @@ _FIELDS: Final = ("text", "source", "path", "env", "on_change", "sidecar")
 
 
 class Template(NamedTuple):
-    """A template for the file `path` or the `variable`.
-
-    Attributes:
-        jobs: The jobs whose endpoints the template reads.
-        required: The jobs among them without which the template cannot be rendered.
-        ports: Each job and port that the template names together.
-    """
+    """A template for the file `path` or the `variable`."""
 
     text: str
     path: str
     variable: str
     on_change: str
     sidecar: str
-    jobs: frozenset[str]
-    required: frozenset[str]
-    ports: frozenset[tuple[str, str]]
 
     @property
     def name(self) -> str:
@@ -46,9 +37,9 @@ class Template(NamedTuple):
         return self.path or self.variable
 
     @property
-    def follows_changes(self) -> bool:
-        """Whether a running task can be affected by a change of endpoints."""
-        return bool(self.jobs) and not (self.variable and self.on_change == NONE)
+    def is_fixed(self) -> bool:
+        """Whether a running task keeps its first output, whatever changes."""
+        return bool(self.variable) and self.on_change == NONE
 
 
 def parse_templates(job: Mapping[str, Any], variables: Collection[str]) -> tuple[Template, ...]:
@@ -69,6 +60,18 @@ def parse_templates(job: Mapping[str, Any], variables: Collection[str]) -> tuple
                 f"templates[{position}].{key}", each.name, "is already set by this job"
             )
         taken[key].add(each.name)
+    return found
+
+
+def analyze(job: Mapping[str, Any], templates: Sequence[Template]) -> list[References]:
+    """Parse the texts of a submitted job's templates. Raises InvalidValue with the line.
+
+    Parsing is slow, so stored jobs keep the result in `Version.template_jobs` instead.
+    """
+    found = []
+    for position, each in enumerate(templates):
+        found.append(_references(f"templates[{position}]", each.name, each.text))
+        _check_keys(job, f"templates[{position}]", each.name, found[-1])
     if (count := len({name for each in found for name in each.jobs})) > MAX_JOBS:
         raise InvalidValue("templates", f"{count} jobs", f"may name at most {MAX_JOBS}")
     return found
@@ -97,11 +100,7 @@ def _template(job: Mapping[str, Any], where: str, value: object) -> Template:
     sidecar = given.get("sidecar", "")
     if "sidecar" in given and all(each["name"] != sidecar for each in job.get("sidecars", ())):
         raise InvalidValue(f"{where}.sidecar", sidecar, "is not the name of one of the sidecars")
-    named = _references(where, path or variable, text)
-    _check_keys(job, where, path or variable, named)
-    return Template(
-        text, path, variable, on_change, sidecar, named.jobs, named.required, named.ports
-    )
+    return Template(text, path, variable, on_change, sidecar)
 
 
 def _check_keys(job: Mapping[str, Any], where: str, name: str, named: References) -> None:
@@ -140,7 +139,7 @@ def _on_change(where: str, given: Mapping[str, Any], *, is_batch: bool) -> str:
     return action
 
 
-@lru_cache(maxsize=256)
+@lru_cache(maxsize=MAX_TEMPLATES)
 def _references(where: str, name: str, text: str) -> References:
     # Importing Jinja takes time that commands without templates should not spend.
     from jinja2 import TemplateSyntaxError

@@ -13,6 +13,7 @@ from functools import cached_property
 from typing import Any, ClassVar, Final, NamedTuple
 
 from frameworks.jobs.core.spec import JobSpec, parse_job
+from frameworks.jobs.core.spec.templates import Template
 from frameworks.jobs.core.state.pace import Pace
 from mesos_py.scheduler.avoidance import NO_AGENTS, Avoidance
 from mesos_py.security.authorization.authorizer import Authorizer
@@ -31,6 +32,14 @@ class Account(NamedTuple):
     user: str
     # The GPU capability applies to a whole framework, and lets all its tasks fill GPU agents.
     gpus: bool
+
+
+class Read(NamedTuple):
+    """A job whose endpoints a template reads, and whether it must have a ready one."""
+
+    template: Template
+    job: str
+    is_required: bool
 
 
 @dataclass(eq=False)
@@ -60,6 +69,8 @@ class Version:
     # The names in `after` that are batch jobs for a service, or services for a batch job. They are
     # stored, so that deleting a service does not change what starts the runs of a batch job.
     gates: Sequence[str] = field(default=(), metadata=FORMAT_5)
+    # For each template, the jobs that it reads, and whether each must have a ready endpoint.
+    template_jobs: Sequence[dict[str, bool]] = field(default=(), metadata=FORMAT_5)
     # The ACLs against which the owner's rights were last checked, and what they denied.
     checked_by: Authorizer | None = field(default=None, init=False)
     denial: str = field(default="", init=False)
@@ -83,6 +94,14 @@ class Version:
     def has_trigger(self) -> bool:
         """Whether a schedule or parents start the runs of a batch job, and not `job apply`."""
         return bool(self.spec.schedule or self.parents)
+
+    @cached_property
+    def reads(self) -> list[Read]:
+        """Each use of a job's endpoints by a template."""
+        pairs = zip(
+            self.spec.task.templates if self.template_jobs else (), self.template_jobs, strict=True
+        )
+        return [Read(template, *each) for template, jobs in pairs for each in jobs.items()]
 
     def runs_like(self, other: Version) -> bool:
         """Return whether a task of one version can stand for a task of the other."""

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Set
+from collections.abc import Callable, Iterator
 
 from frameworks.jobs.core.spec.job import check_name
-from frameworks.jobs.core.spec.templates import Template
-from frameworks.jobs.core.state.records import Version
+from frameworks.jobs.core.spec.templates import analyze
+from frameworks.jobs.core.state.records import Read, Version
 from frameworks.jobs.core.state.state import State
 from frameworks.jobs.core.templates.inputs import visible
 from mesos_py.errors import InvalidValue
@@ -15,44 +15,40 @@ from mesos_py.model.templates import RESTART
 
 def check(s: State, version: Version) -> list[str]:
     """Refuse templates that would wait or restart forever. Return warnings about the others."""
-    warnings, own = [], version.spec.name
-    for position, template in enumerate(version.spec.task.templates):
+    own = version.spec.name
+    if first := _cycle(s, version, lambda each: each.is_required):
+        reason = f"would wait for an endpoint of {own!r} before {own!r} starts"
+        raise InvalidValue("templates", first, f"{reason}; use endpoints(), which may be empty")
+    if first := _cycle(s, version, lambda each: each.template.on_change == RESTART):
+        reason = f"each restart of {own!r} would change this template and cause another restart"
+        raise InvalidValue("templates", first, f'{reason}; set on_change to a signal or "none"')
+    return list(_warnings(s, version))
+
+
+def _warnings(s: State, version: Version) -> Iterator[str]:
+    for position, named in enumerate(analyze(version.document, version.spec.task.templates)):
         where = f"templates[{position}]"
-        for name in sorted(template.jobs):
+        for name in sorted(named.jobs):
             other = visible(s, version, check_name(where, name))
-            spec = version.spec if name == own else other.spec if other else None
+            spec = version.spec if name == version.spec.name else other.spec if other else None
             if spec is None:
-                warnings.append(f"{where}: job {name!r} does not exist, so it has no endpoints")
+                yield f"{where}: job {name!r} does not exist, so it has no endpoints"
             elif not spec.task.ports:
-                warnings.append(f"{where}: job {name!r} has no ports, so it has no endpoints")
+                yield f"{where}: job {name!r} has no ports, so it has no endpoints"
             else:
-                named = {port for job, port in template.ports if job == name}
-                for port in sorted(named - {each.name for each in spec.task.ports}):
-                    warnings.append(f"{where}: job {name!r} has no port {port!r}")
-        if own in _reachable(s, version, template, lambda each: each.required):
-            reason = f"would wait for an endpoint of {own!r} before {own!r} starts"
-            raise InvalidValue(
-                where, template.name, f"{reason}; use endpoints(), which may be empty"
-            )
-        if own in _reachable(s, version, template, _restarts_on):
-            reason = f"each restart of {own!r} would change this template and cause another restart"
-            raise InvalidValue(
-                where, template.name, f'{reason}; set on_change to a signal or "none"'
-            )
-    return warnings
+                ports = {port for job, port in named.ports if job == name}
+                for port in sorted(ports - {each.name for each in spec.task.ports}):
+                    yield f"{where}: job {name!r} has no port {port!r}"
 
 
-def _restarts_on(template: Template) -> Set[str]:
-    return template.jobs if template.on_change == RESTART else frozenset()
-
-
-def _reachable(
-    s: State, version: Version, first: Template, edges: Callable[[Template], Set[str]]
-) -> Iterator[str]:
-    queue, seen = list(edges(first)), set(edges(first))
-    while queue:
-        yield (name := queue.pop())
+def _cycle(s: State, version: Version, counts: Callable[[Read], bool]) -> str:
+    """Return the name of a template whose reads lead back to its own job, or ""."""
+    origins = {each.job: each.template.name for each in version.reads if counts(each)}
+    queue = list(origins)
+    for name in queue:
         job = visible(s, version, name)
-        for template in job.spec.task.templates if job else ():
-            queue += edges(template) - seen
-            seen.update(edges(template))
+        for each in filter(counts, job.current.reads if job else ()):
+            if each.job not in origins:
+                origins[each.job] = origins[name]
+                queue.append(each.job)
+    return origins.get(version.spec.name, "")

@@ -26,7 +26,7 @@ def visible(s: State, version: Version, name: str) -> Job | None:
 
 def endpoints_for(s: State, job: Job, version: Version) -> str:
     """Return `TaskTemplates.endpoints` for a version, and wake the job when that changes."""
-    names = sorted({name for each in version.spec.task.templates for name in each.jobs})
+    names = sorted({each.job for each in version.reads})
     pairs = (f"{json.dumps(name)}:{_read(s, job, version, name)}" for name in names)
     return "{" + ",".join(pairs) + "}"
 
@@ -48,11 +48,10 @@ def forget(s: State, job: Job) -> None:
 
 def obstacle(s: State, job: Job, version: Version) -> str:
     """Return why a version's templates cannot be rendered now, or an empty string."""
-    for template in version.spec.task.templates:
-        for name in sorted(template.required):
-            if _read(s, job, version, name) == _EMPTY:
-                state = "has no ready endpoint" if visible(s, version, name) else "does not exist"
-                return f"template {template.name!r}: job {name!r} {state}"
+    for template, name, is_required in version.reads:
+        if is_required and _read(s, job, version, name) == _EMPTY:
+            state = "has no ready endpoint" if visible(s, version, name) else "does not exist"
+            return f"template {template.name!r}: job {name!r} {state}"
     return TOO_LARGE if len(endpoints_for(s, job, version)) > MAX_ENDPOINT_BYTES else ""
 
 

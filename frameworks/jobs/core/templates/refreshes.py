@@ -25,7 +25,7 @@ _MESSAGE_BYTES: Final = 1024
 def send(s: State, job: Job) -> None:
     """Refresh the job's running tasks that may not have the current endpoints."""
     for revision, version in {each.revision: each for each in job.versions.values()}.items():
-        if not any(each.follows_changes for each in version.spec.task.templates):
+        if all(each.template.is_fixed for each in version.reads):
             continue
         live = (a for a in job.attempts.values() if a.revision == revision and a.confirmed)
         if running := [each for each in live if each.ran and not (each.lost_s or each.dying)]:
@@ -91,7 +91,7 @@ def on_message(s: State, framework: Framework, message: Event.Message) -> None:
 
 def describe_problems(job: Job) -> str:
     """Return a warning about running tasks whose templates are not up to date, or ""."""
-    if not any(each.document.get("templates") for each in job.versions.values()):
+    if not any(each.template_jobs for each in job.versions.values()):
         return ""
     found = [(a.index, a.rendering.problem) for a in job.attempts.values() if a.rendering]
     if not (found := [each for each in found if each[1]]):

@@ -4,7 +4,7 @@ import random
 
 import pytest
 
-from frameworks.jobs.core.spec import parse_job
+from frameworks.jobs.core.spec import parse_job, templates
 from mesos_py.errors import InvalidValue
 from tests.kit.job_world.world import HTTP, World, batch, service, system
 
@@ -14,6 +14,10 @@ BACKENDS = {
     "on_change": "HUP",
 }
 DATABASE = {"env": "DB", "text": '{{ endpoint("db") }}'}
+
+
+def analyze(job):
+    return templates.analyze(job, parse_job(job).task.templates)
 
 
 def addresses(world, name):
@@ -254,7 +258,7 @@ def test_invalid_template_is_refused_with_its_field_or_line(changes, message):
     template = {k: v for k, v in ({"path": "f", "text": "x"} | changes).items() if v is not None}
 
     with pytest.raises(InvalidValue) as caught:
-        parse_job(
+        analyze(
             batch(
                 templates=[template],
                 env={"A": "1"},
@@ -269,7 +273,7 @@ def test_invalid_template_is_refused_with_its_field_or_line(changes, message):
 def test_checking_a_template_evaluates_nothing():
     text = '{{ 9 ** (9 ** 99) }}{% for endpoint in endpoints("a") %}{{ endpoint }}{% endfor %}'
 
-    [template] = parse_job(service(templates=[{"path": "f", "text": text}])).task.templates
+    [template] = analyze(service(templates=[{"path": "f", "text": text}]))
 
     assert (template.jobs, template.required) == ({"a"}, set())
 
@@ -284,7 +288,7 @@ def test_checking_a_template_evaluates_nothing():
     ],
 )
 def test_missing_port_or_secret_with_a_fallback_is_accepted(text):
-    assert parse_job(service(templates=[{"path": "f", "text": text}])).task.templates
+    assert analyze(service(templates=[{"path": "f", "text": text}]))
 
 
 def test_unknown_port_of_another_job_gives_a_warning():
@@ -300,3 +304,23 @@ def test_command_in_an_image_starts_beside_a_relative_template(path, expected):
     job = service(image="app", templates=[{"path": path, "text": ""}])
 
     assert parse_job(job).task.starts_in_sandbox is expected
+
+
+def test_new_leader_and_rollback_need_not_parse_stored_templates(monkeypatch):
+    world = balanced()
+    world.deploy(service("lb", "v2"))
+    monkeypatch.delattr(templates, "_references")
+
+    world.fail_over()
+    world.post("lb", "rollback")
+    world.post("lb", "scale", instances=2)
+    world.post("lb", "restart")
+    world.post("web", "restart")
+    world.run_for(200)
+
+    assert rendered(world, "lb") == {addresses(world, "web")}
+
+
+def test_api_refuses_a_syntax_error():
+    with pytest.raises(InvalidValue, match="line 1"):
+        World(0).apply(service(templates=[{"path": "f", "text": "{{"}]))
