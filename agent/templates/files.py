@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import fcntl
 import os
 import signal
@@ -9,6 +10,11 @@ import stat
 import time
 from pathlib import Path
 from typing import Final
+
+from agent.core.resources.sandbox_paths import split_relative_path
+from agent.os_level import sandbox
+from mesos_py.base import syscalls
+from mesos_py.errors import InvalidValue
 
 _LEASE_TRIES: Final = 20
 _LEASE_PAUSE_S: Final = 0.002
@@ -34,6 +40,17 @@ def rewrite(path: Path, data: bytes) -> bool:
         file.write(data)
         file.truncate()
     return True
+
+
+def announce(work_dir: str, parts: tuple[str, ...], path: str) -> None:
+    """Tell programs that watch a folder of the sandbox `parts` that the file `path` was written.
+
+    The folder holds only a link or a mount point, so the write itself causes no event there.
+    """
+    with contextlib.suppress(OSError, InvalidValue), sandbox.open_root(work_dir) as root:
+        *above, name = split_relative_path("path", path)
+        with sandbox.closing(sandbox.open_directory(root, (*parts, *above))) as folder:
+            syscalls.mark_modified(folder, name)
 
 
 def _open(path: Path) -> int:

@@ -19,7 +19,6 @@ from agent.os_level.signalling.targets import Target, notify_if_handled
 from agent.sharing.threads import TenantThreads
 from agent.templates.outputs import Outputs
 from agent.templates.workers import Rendered, Workers
-from agent.volumes.secrets import SecretStore
 from mesos_py.errors import MesosPyError
 from mesos_py.model.sidecars import MAIN
 from mesos_py.model.stopping import SIGNALS
@@ -66,7 +65,6 @@ class Templates:
     def __init__(self, state: AgentState, containers: Containers, events: Events) -> None:
         """Take over the tasks of a restored `state`."""
         self._s, self._containers, self._events = state, containers, events
-        self._store = SecretStore(state.settings.work_dir)
         self._workers, self._threads = Workers(), TenantThreads("templates")
         self._instances: dict[str, _Instance] = {}
         # The user of each piece of work in progress.
@@ -108,7 +106,7 @@ class Templates:
 
     def _add(self, task: Task) -> _Instance:
         container_id = task.executor.container_id
-        instance = _Instance(task, Outputs(self._store, container_id, task.info))
+        instance = _Instance(task, Outputs(self._s.settings.work_dir, task))
         self._instances[container_id] = instance
         return instance
 

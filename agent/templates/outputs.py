@@ -16,7 +16,8 @@ from typing import Any, Final
 
 from agent.core.resources.sandbox_paths import SecretFile
 from agent.core.state.effects import ContainerSpec
-from agent.templates.files import rewrite
+from agent.core.state.records import Task
+from agent.templates.files import announce, rewrite
 from agent.templates.workers import Rendered
 from agent.volumes.secrets import SecretStore
 from mesos_py.builders.secrets import secret_volume
@@ -38,10 +39,11 @@ class Outputs:
         owed: The positions of the templates whose signal is still to be sent.
     """
 
-    def __init__(self, store: SecretStore, container_id: str, info: pb.TaskInfo) -> None:
-        self._store, self._container_id, self._info = store, container_id, info
-        self._templates = info.templates.templates
-        self._owner = container_id, "templates"
+    def __init__(self, work_dir: str, task: Task) -> None:
+        self._work_dir, self._store = work_dir, SecretStore(work_dir)
+        self._container_id, self._sandbox = task.executor.container_id, task.executor.sandbox
+        self._info, self._templates = task.info, task.info.templates.templates
+        self._owner = self._container_id, "templates"
         self._known: list[str] = []
         self._latest: list[str] = []
         self.variables: dict[str, str] = {}
@@ -93,6 +95,8 @@ class Outputs:
                 problem = problem or f"{error.message}; the last rendering stays"
                 continue
             is_new = template.on_change != RESTART and rewrite(self._path(position), data)
+            if is_new:
+                announce(self._work_dir, self._sandbox, template.path)
             self._latest[position] = _digest(data)
             is_new |= self._latest[position] != self._known[position]
             if is_new and template.on_change not in (RESTART, NONE):

@@ -27,6 +27,9 @@ _SYS_MOUNT_SETATTR: Final = 442
 _SYS_MEMFD_CREATE: Final = {"x86_64": 319, "aarch64": 279, "ppc64le": 360}
 _MFD_CLOEXEC: Final = 1
 _AT_FDCWD: Final = -100
+_AT_SYMLINK_NOFOLLOW: Final = 0x100
+_UTIME_NOW: Final = (1 << 30) - 1
+_UTIME_OMIT: Final = (1 << 30) - 2
 _AT_RECURSIVE: Final = 0x8000
 # Modes of `open_path`.
 RESOLVE_NO_SYMLINKS: Final = 0x04
@@ -96,6 +99,15 @@ def copy_file_range(
 def syncfs(fd: int) -> None:
     """Flush the file system that contains `fd` to disk. Raises OSError."""
     _checked(_libc.syncfs(fd))
+
+
+def mark_modified(directory: int, name: str) -> None:
+    """Set only the modification time of a file or link to now. Raises OSError.
+
+    inotify reports this as a write. `os.utime` sets both times, which gives only IN_ATTRIB.
+    """
+    times = struct.pack("4l", 0, _UTIME_OMIT, 0, _UTIME_NOW)
+    _checked(_libc.utimensat(directory, os.fsencode(name), times, _AT_SYMLINK_NOFOLLOW))
 
 
 def open_path(directory: int, path: str, resolve: int) -> int:

@@ -5,14 +5,13 @@ from __future__ import annotations
 import contextlib
 import os
 from collections.abc import Iterator, Mapping
-from pathlib import Path
 from typing import Final, NamedTuple
 
 from agent.os_level.signalling.process_facts import is_alive, is_init
 from agent.os_level.signalling.recipients import Pipes, handles, listeners_of
 from agent.os_level.stopping import Process, ProcessTable, is_relay, send
 
-_CHILDREN: Final = Path("/proc/thread-self/children")
+_CHILDREN: Final = "/proc/thread-self/children"
 
 
 class Target(NamedTuple):
@@ -88,7 +87,7 @@ def notify(target: Target, number: int) -> None:
 def notify_if_handled(target: Target, number: int) -> bool:
     """Act like `notify` if the program handles the signal, and return whether it does. Blocks."""
     # Reading only the task's own tree is much faster on a full host.
-    table = ProcessTable(target.pid if _CHILDREN.exists() else None)
+    table = ProcessTable(target.pid if os.access(_CHILDREN, os.F_OK) else None)
     ready = [each for each in _listeners(table, target, number) if handles(each, number)]
     for each in ready:
         send_quietly(each, number)

@@ -1,6 +1,7 @@
 """The processes that render templates, and the rewriting of rendered files."""
 
 import asyncio
+import ctypes
 import errno
 import json
 import os
@@ -150,3 +151,16 @@ def test_full_disk_leaves_the_old_content(tmp_path, monkeypatch):
     with pytest.raises(OSError, match="full"):
         files.rewrite(path, b"much longer")
     assert path.read_bytes() == b"old"
+
+
+def test_watcher_of_the_folder_gets_a_write_event_for_the_link(tmp_path):
+    (folder := tmp_path / "box/conf").mkdir(parents=True)
+    (folder / "targets").symlink_to(tmp_path / "elsewhere")
+    libc, in_modify = ctypes.CDLL(None), 2
+    with os.fdopen(libc.inotify_init1(os.O_NONBLOCK), "rb", 0) as events:
+        libc.inotify_add_watch(events.fileno(), bytes(folder), in_modify)
+
+        for path in ("conf/targets", "deleted/by/the/task", "/etc/absolute"):
+            files.announce(str(tmp_path), ("box",), path)
+
+        assert b"targets" in events.read(4096)
