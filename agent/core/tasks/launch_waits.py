@@ -37,11 +37,13 @@ def on_timer(s: AgentState, executor: Executor, now: Now) -> None:
     for task in executor.tasks.values():
         if task.state not in (pb.TASK_STARTING, pb.TASK_RUNNING) or executor.terminating:
             continue
-        reason = executor.wait_reason if task.state == pb.TASK_STARTING else ""
         last = task.status or pb.TaskStatus()
+        # An update replaces the last one, so it must repeat why the health check fails.
+        reason = executor.wait_reason if task.state == pb.TASK_STARTING else last.wait_reason
+        failure = last.message if last.HasField("healthy") and not last.healthy else None
         if (last.wait_reason, last.sidecar_exits) == (reason, executor.sidecar_exits):
             continue
         # Updates must not pile up while the scheduler is away.
         if not s.updates.waiting(task.key):
-            s.report(task, task.state, now, wait_reason=reason)
+            s.report(task, task.state, now, message=failure, wait_reason=reason)
         s.timers.set(("wait", executor.container_id), now.monotonic_s + REPORT_INTERVAL_S)

@@ -116,7 +116,9 @@ def _on_progress(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> No
         attempt.message = shortened(f"the last pause failed: {status.pause.message}", MAX_MESSAGE)
     elif status.reason != TaskStatus.REASON_RECONCILIATION or attempt.ready:
         attempt.message = "" if attempt.ready else shortened(status.message, MAX_MESSAGE)
-    attempt.message = attempt.message or shortened(status.sidecar_exits, MAX_MESSAGE)
+    if status.sidecar_exits not in attempt.message:
+        parts = filter(None, (attempt.message, status.sidecar_exits))
+        attempt.message = shortened("; ".join(parts), MAX_MESSAGE)
     attempt.ready_since_s = min(attempt.ready_since_s, s.now_s) if attempt.ready else math.inf
     attempt.was_ready |= attempt.ready
     if changed := before != (attempt.ran, attempt.healthy, attempt.dying, attempt.lost_s):

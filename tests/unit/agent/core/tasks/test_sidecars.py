@@ -7,6 +7,7 @@ from agent.core.state.records import Exit, Progress
 from agent.core.tasks.sidecars import spec_of
 from mesos_py import health_command, image_container
 from mesos_py.builders.tasks import command_info
+from mesos_py.model.job_requests import JOB_LABEL
 from mesos_py.v1 import types_pb2 as pb
 from tests.kit.agent.core import AgentWorld, command
 
@@ -97,3 +98,20 @@ def test_step_inherits_variables_and_workdir_but_no_entrypoint(world):
 def test_backoff_doubles_up_to_a_minute_and_resets_after_a_long_run():
     assert [backoff_s(each, 5) for each in (0, 1, 32, 60)] == [1, 2, 60, 60]
     assert backoff_s(60, 60) == 1
+
+
+@pytest.mark.parametrize("grace_s", [0, 600])
+@pytest.mark.parametrize("exits", ["", "crashed"])
+def test_supervisor_report_keeps_the_cause_of_a_failing_health_check(grace_s, exits):
+    world, labels = AgentWorld(), {"labels": [{"key": JOB_LABEL}]}
+    check = health_command("false", delay_s=0, grace_s=grace_s)
+    world.run(command("t", setup=[STEP], health_check=check, labels=labels))
+    world.started("t")
+    report(world, has_main_started=True)
+    world.probed("t", False, text="returned 404")
+
+    report(world, has_main_started=True, sidecar_exits=exits)
+
+    assert "returned 404" in world.last("t").message
+    assert bool(world.last("t").wait_reason) == bool(grace_s)
+    assert world.last("t").sidecar_exits == exits

@@ -9,7 +9,7 @@ from frameworks.jobs.cli.toml_output import as_toml
 from frameworks.jobs.core.spec.task import parse_task
 from mesos_py.errors import InvalidValue
 from tests.kit.job_world.marathon import Marathon
-from tests.kit.job_world.world import World, service, system
+from tests.kit.job_world.world import HTTP, World, service, system
 
 STEP = {"name": "init", "command": ["init", "db"], "env": {"A": "b"}, "timeout": "1m"}
 SIDECAR = {"name": "logs", "command": "ship", "kill_signal": "HUP"}
@@ -124,3 +124,16 @@ def test_marathon_edit_keeps_the_steps_and_sidecars():
     world.put({"cpus": 2}, "web", force=True)
 
     assert (world.definition()["setup"], world.definition()["sidecars"]) == ([STEP], [SIDECAR])
+
+
+def test_status_shows_both_a_failing_health_check_and_a_sidecar_crash(world, host):
+    health = {"http": "/", "grace": "5m"}
+    world.apply(POD | HTTP | {"command": "v1 healthy_s=999", "health": health})
+    world.run_for(5)
+    host.report_progress(has_main_started=True)
+    world.until(lambda: "has not passed yet" in world.wait_reason())
+
+    host.report_progress(has_main_started=True, sidecar_exits="crashed")
+    world.until(lambda: "crashed" in world.status()["tasks"][0]["message"])
+
+    assert "has not passed yet" in world.status()["tasks"][0]["message"]
