@@ -15,7 +15,7 @@ from typing import Final
 from frameworks.jobs.core import events
 from frameworks.jobs.core.control import attempts, jobs
 from frameworks.jobs.core.control import clock as wall_clock
-from frameworks.jobs.core.placement import adoption, claims, demand, repeats
+from frameworks.jobs.core.placement import adoption, claims, demand, ranks, repeats
 from frameworks.jobs.core.placement.placer import find_blocker, has_room
 from frameworks.jobs.core.spec.job import BATCH
 from frameworks.jobs.core.state.framework import Framework, Link
@@ -193,7 +193,9 @@ class JobScheduler:
     def _run_jobs(self) -> None:
         s = self.state
         self._run_timers(skip="declare")
-        for job in sorted(itertools.islice(s.dirty, JOBS_PER_ROUND), key=demand.precedence):
+        if due := list(itertools.islice(s.dirty, JOBS_PER_ROUND)):
+            ranks.inherit(s, due)
+        for job in sorted(due, key=demand.precedence):
             # An earlier job may have taken the room for which this one was woken.
             if (waker := s.dirty.pop(job)) is None or _may_fit(job, waker.room):
                 self._run_job(job)

@@ -51,6 +51,11 @@ def hold(s: State, job: Job, run: Run) -> str:
     return _first(s, job, _run_problems(s, job, run))
 
 
+def holds_update(gate: Job, job: Job) -> bool:
+    """Return whether a batch job in `after` keeps a service's update waiting."""
+    return bool(_batch_problem(gate))
+
+
 def failure(s: State, job: Job) -> str:
     """Describe a failed batch job that holds up this job's update or run, directly or not."""
     queue, known = [job], {job}

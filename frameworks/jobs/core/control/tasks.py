@@ -107,6 +107,9 @@ def template_for(job: Job, want: Want) -> TaskInfo:
         labels = labels._replace(service=job.name, min_ready=min_ready)
     elif run is not None and want.version.spec.task.gang:
         labels = labels._replace(gang=f"{job.task_prefix}{run.number}.{run.restarts}")
+    if job.inherited:
+        # With tasks that rank below their needs, two such jobs would keep preempting each other.
+        labels = labels._replace(service=job.name, priority=job.inherited.priority, pausable=False)
     labels.add_to(info)
     if want.endpoints:
         info.templates.endpoints = want.endpoints

@@ -20,9 +20,9 @@ from itertools import chain, groupby, islice
 from operator import attrgetter
 from typing import Final
 
-from frameworks.jobs.core.placement import gangs
+from frameworks.jobs.core.placement import gangs, ranks
 from frameworks.jobs.core.placement.placer import Placer
-from frameworks.jobs.core.spec.job import BATCH, SERVICE, SYSTEM
+from frameworks.jobs.core.spec.job import BATCH, SYSTEM
 from frameworks.jobs.core.spec.task import TaskSpec
 from frameworks.jobs.core.state.framework import Framework, Link
 from frameworks.jobs.core.state.records import Attempt, Job, Slot, Version, Want
@@ -54,8 +54,8 @@ _NO_AGENT: Final = {"placement": "see `mesos-py job status`"}
 
 def precedence(job: Job) -> tuple[int, bool, float, str]:
     """Sort jobs by priority, then services before batch jobs, and then the oldest first."""
-    if job.type != BATCH:
-        return -job.spec.priority, False, job.starved_s, job.name
+    if job.type != BATCH or job.inherited:
+        return -(job.inherited or job.spec).priority, False, job.starved_s, job.name
     runs = [want.run for want in job.wants if want.run] or job.active_runs
     since_s = (runs[0].queued_s or runs[0].start_s) if runs else math.inf
     return -job.spec.priority, True, since_s, job.name
@@ -105,7 +105,7 @@ def declare(s: State, framework: Framework) -> None:
 
 def _need_of(job: Job, version: Version, count: int = 1) -> Need:
     """Describe instances of a version, without the limits on their agents."""
-    spec, task = version.spec, version.spec.task
+    spec, task, rank = version.spec, version.spec.task, ranks.rank_of(job)
     per_agent, same, same_is_preferred = 0, "", False
     if task.gang:
         same, same_is_preferred = task.gang.attribute, bool(task.gang.prefer_same)
@@ -118,18 +118,13 @@ def _need_of(job: Job, version: Version, count: int = 1) -> Need:
         gang=task.gang is not None,
         per_agent=per_agent,
         max_task_s=spec.hard_limit_s,
-        priority=job.spec.priority,
-        service=job.type != BATCH,
+        priority=rank.priority,
+        service=rank.is_service,
         preemptible=job.spec.preemptible,
-        surge=job.type == SERVICE and 0 < job.instances <= len(_ready_indices(job)),
+        surge=not rank.is_urgent,
         same=same,
         same_is_preferred=same_is_preferred,
     )
-
-
-def _ready_indices(job: Job) -> set[int]:
-    """Return the indices that are ready, and that no drain is about to stop."""
-    return {each.index for each in job.attempts.values() if each.ready and not each.is_late}
 
 
 def _within(needs: list[Need], limit: int) -> Iterable[Need]:

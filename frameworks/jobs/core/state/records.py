@@ -34,6 +34,15 @@ class Account(NamedTuple):
     gpus: bool
 
 
+class Rank(NamedTuple):
+    """The standing of a job among its owner's work. A greater rank goes first."""
+
+    priority: int
+    is_service: bool
+    # Whether the service lacks ready instances. A mere update is not worth a long batch task.
+    is_urgent: bool = True
+
+
 class Read(NamedTuple):
     """A job whose endpoints a template reads, and whether it must have a ready one."""
 
@@ -417,6 +426,8 @@ class Job:
     awaited_s: float | None = field(default=None, init=False)
     # Since when it has had wants without launching anything.
     starved_s: float = field(default=math.inf, init=False)
+    # The rank that a batch job has while a service waits for it.
+    inherited: Rank | None = field(default=None, init=False)
     # When the latest of its tasks ended.
     freed_s: float = field(default=-math.inf, init=False)
     # Whether an instance may be revoked, or on an agent with a drain or scheduled maintenance.

@@ -36,6 +36,8 @@ class State:
             only because that framework saw free room.
         dependents: The jobs that wait for a change of each job, by its name.
         readers: The endpoints that templates have read of each job, and the jobs that read them.
+        gated: The services and system jobs whose updates wait for the jobs in `after`.
+        boosted: The batch jobs that have inherited the rank of a gated job.
         round: The number of completed rounds, whose writes are all durable.
         clock_set_s: The earliest monotonic time at which the wall clock's last jump can have been.
         resumed: Whether it started with stored jobs.
@@ -55,6 +57,8 @@ class State:
         self.dirty: dict[Job, Framework | None] = dict.fromkeys(self.jobs.values())
         self.dependents: dict[str, dict[Job, None]] = {}
         self.readers: dict[str, tuple[str, dict[Job, None]]] = {}
+        self.gated: list[Job] = []
+        self.boosted: list[Job] = []
         self.round = 0
         self.on_change: Callable[[Job, store.Part | None], None] = lambda job, part: None
         self.started_s, self.resumed = now.monotonic_s, bool(self.jobs)

@@ -118,3 +118,68 @@ def test_cycles_and_scheduled_children_of_batch_jobs_are_refused(stack):
         stack.apply(DB | {"after": "migrate"})
     with pytest.raises(InvalidValue, match="can wait only for services"):
         stack.apply(batch(after="migrate", schedule={"every": "60s"}))
+
+
+def fill(world, run_s=200000, **fields):
+    world.apply(batch(command=f"run_s={run_s}", instances=50, **fields))
+    world.run_for(600)
+    return world
+
+
+def preempted(world):
+    return len(world.launches("work")) - len(world.alive("work"))
+
+
+@pytest.mark.parametrize("priority", [0, 5])
+@pytest.mark.parametrize("gang", [False, True])
+def test_chain_of_batch_jobs_inherits_the_rank_of_its_service(priority, gang):
+    world = fill(World(1), priority=priority)
+    world.apply(batch("dump", gang=gang))
+    world.apply(batch("migrate", after="dump"))
+    world.run_for(100)
+    assert not world.launches("dump")
+    world.apply(service(after="migrate", priority=priority))
+    world.fail_over()
+    world.until(lambda: world.alive("web"), within_s=600)
+
+    world.post("dump", "start")
+    world.run_for(600)
+    assert len(world.launches("dump")) == 1
+
+
+def test_migration_for_a_ready_service_takes_the_next_free_cpu_without_preempting(stack):
+    fill(stack, run_s=1000)
+    release(stack, "m2 run_s=5", "v2")
+    stack.run_for(300)
+    assert not preempted(stack)
+    stack.until(lambda: stack.commands("web") == ["v2"])
+
+
+def test_awaited_batch_jobs_do_not_preempt_each_other():
+    world = fill(World(1, 1))
+    for name in "ab":
+        world.apply(batch(name, "run_s=200"))
+    world.apply(service(after=["a", "b"]))
+    world.until(lambda: world.alive("web"), within_s=900)
+    assert len(world.launches("a")) == len(world.launches("b")) == 1
+
+
+def test_migration_does_not_preempt_its_database():
+    world = World(1, 1)
+    world.deploy(DB)
+    world.apply(batch("migrate", after="db"))
+    world.apply(service(after="migrate", priority=10))
+    world.run_for(600)
+    assert world.launches() == world.alive("db")
+
+
+@pytest.mark.parametrize("cause", ["other user", "deleted"])
+def test_batch_job_inherits_nothing_from_a_foreign_or_deleted_service(cause):
+    world = fill(World(1))
+    world.apply(batch("migrate", schedule={"every": "60s"}))
+    world.apply(service(after="migrate", **({"user": "bob"} if cause == "other user" else {})))
+    world.run_for(5)
+    if cause == "deleted":
+        world.delete("web")
+    world.run_for(600)
+    assert not preempted(world)

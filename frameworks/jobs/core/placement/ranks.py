@@ -1,0 +1,86 @@
+"""Rank an owner's jobs, with priority inheritance along `after`.
+
+A batch job for which a service waits takes that service's rank. Otherwise a migration would queue
+behind batch work that the service itself could preempt.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+
+from frameworks.jobs.core.control import dependencies
+from frameworks.jobs.core.spec.job import BATCH, SERVICE
+from frameworks.jobs.core.state.records import Job, Rank, Version
+from frameworks.jobs.core.state.state import State
+
+
+def rank_of(job: Job) -> Rank:
+    """Return the rank with which a job's instances wait and launch."""
+    return job.inherited or _own_rank(job)
+
+
+def _own_rank(job: Job) -> Rank:
+    is_up = job.type == SERVICE and 0 < job.instances <= len(_ready_indices(job))
+    return Rank(job.spec.priority, job.type != BATCH, is_urgent=not is_up)
+
+
+def _ready_indices(job: Job) -> set[int]:
+    """Return the indices that are ready, and that no drain is about to stop."""
+    return {each.index for each in job.attempts.values() if each.ready and not each.is_late}
+
+
+def inherit(s: State, changed: Iterable[Job]) -> None:
+    """Update the inherited ranks before a round, and wake the jobs whose rank changes."""
+    s.gated = list(filter(_is_gated, dict.fromkeys((*s.gated, *changed))))
+    ranks = dict(_inherited_ranks(s))
+    for job in (*s.boosted, *ranks):
+        if job.inherited != ranks.get(job) and s.jobs.get(job.name) is job:
+            job.inherited = ranks.get(job)
+            s.wake(job)
+    s.boosted = list(ranks)
+
+
+def _is_gated(job: Job) -> bool:
+    return job.update is not None and job.update.state == "waiting" and bool(job.spec.after)
+
+
+def _inherited_ranks(s: State) -> Iterator[tuple[Job, Rank]]:
+    # The highest rank reaches each job first, so one visit is enough.
+    seen: set[Job] = set()
+    for service in sorted(s.gated, key=_own_rank, reverse=True):
+        rank, queue = _own_rank(service), [service]
+        for child in queue:
+            for job in _own_jobs(s, child, child.spec.after):
+                if job in seen or not _is_awaited(child, job):
+                    continue
+                seen.add(job)
+                queue.append(job)
+                if job.type == BATCH and (capped := _capped(s, job, rank)) > _own_rank(job):
+                    yield job, capped
+
+
+def _is_awaited(child: Job, parent: Job) -> bool:
+    """Return whether a waiting job depends on a run of the parent, or of the parent's ancestors."""
+    if parent.type != BATCH:
+        return _is_gated(parent)
+    if parent.stopped or (parent.spec.paused and not parent.active_runs):
+        return False
+    if child.type != BATCH:
+        return dependencies.holds_update(parent, child)
+    return not child.active_runs or bool(parent.active_runs) or parent.last_result != "succeeded"
+
+
+def _capped(s: State, job: Job, rank: Rank) -> Rank:
+    """Lower a rank, so that a batch job cannot preempt a service without which it cannot launch."""
+    needed = _own_jobs(s, job, (*job.spec.after, *(each.job for each in job.current.reads)))
+    priorities = [each.spec.priority for each in needed if each.type != BATCH]
+    return rank._replace(priority=min([rank.priority, *priorities]))
+
+
+def _own_jobs(s: State, job: Job, names: Iterable[str]) -> Iterator[Job]:
+    found = filter(None, map(s.jobs.get, names))
+    return (each for each in found if _have_same_owner(each.current, job.current))
+
+
+def _have_same_owner(one: Version, other: Version) -> bool:
+    return one.owner == other.owner and (one.owner is not None or one.user == other.user)
