@@ -8,7 +8,7 @@ from typing import Any, Final, NamedTuple
 
 from frameworks.jobs.core.api import access, changes, definitions, routing_labels
 from frameworks.jobs.core.control import rights, service_ports
-from frameworks.jobs.core.placement import adoption, repeats
+from frameworks.jobs.core.placement import adoption, ranks, repeats
 from frameworks.jobs.core.scheduler import JobScheduler
 from frameworks.jobs.core.spec import JobSpec
 from frameworks.jobs.core.state.records import Job, Version
@@ -83,6 +83,7 @@ def check(
     if changes.is_current(job, version):
         return Proposal(job, version, warnings, 0)
     warnings += template_checks.check(s, version)
+    warnings += filter(None, [ranks.describe_split(s, version)])
     if (limits := scheduler.grace_limits) is not None and "kill_grace" in version.document:
         warnings += filter(None, [grace_warning("kill_grace", spec.kill_grace_s, limits)])
     access.require_space(s, job, version, pending)

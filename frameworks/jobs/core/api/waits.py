@@ -8,7 +8,7 @@ from itertools import islice
 from typing import Any, Final
 
 from frameworks.jobs.core.control import stuck, triggers
-from frameworks.jobs.core.placement import gangs
+from frameworks.jobs.core.placement import gangs, ranks
 from frameworks.jobs.core.placement.placer import Placer
 from frameworks.jobs.core.spec.job import SYSTEM
 from frameworks.jobs.core.state.records import Job, Slot, Wait, Want
@@ -105,6 +105,9 @@ def _others(s: State, job: Job) -> Iterator[Wait]:
         if any(slot.instance in filled for want in job.wants for slot in want.slots):
             hint = "set update.unavailable = 1 and no canary to replace instances in place"
             yield Wait(0, [], f"there is no room for an additional instance; {hint}")
+    is_starved = job.wants and s.now_s > job.starved_s + _HINT_S
+    if is_starved and (split := ranks.describe_split(s, job.current, job.inherited)):
+        yield Wait(0, [], split)
     if job.type == SYSTEM and job.matching_agents == 0 and not job.stopped:
         task = job.spec.task
         needs = [task.runtime.description] if task.runtime else []

@@ -10,7 +10,8 @@ from collections.abc import Iterable, Iterator
 
 from frameworks.jobs.core.control import dependencies
 from frameworks.jobs.core.spec.job import BATCH, SERVICE
-from frameworks.jobs.core.state.records import Job, Rank, Version
+from frameworks.jobs.core.spec.volume import DEFAULT_ROLE
+from frameworks.jobs.core.state.records import Account, Job, Rank, Version
 from frameworks.jobs.core.state.state import State
 
 
@@ -77,10 +78,31 @@ def _capped(s: State, job: Job, rank: Rank) -> Rank:
     return rank._replace(priority=min([rank.priority, *priorities]))
 
 
+def describe_split(s: State, version: Version, inherited: Rank | None = None) -> str:
+    """Warn if the default role of volumes separates a job from batch work that it outranks.
+
+    The master compares ranks only within a role, and cannot reserve disk for the role "*".
+    """
+    spec, roles = version.spec, {"*", DEFAULT_ROLE}
+    rank = inherited or Rank(spec.priority, spec.type != BATCH)
+    across = (e for e in s.frameworks.values() if {e.account.role, version.role} == roles)
+    own = (each for each in across if _have_same_owner(each.account, version.account))
+    for job in dict.fromkeys(job for each in own for job in each.tasks.values()):
+        is_rival = job.type == BATCH and job.name not in (spec.name, *spec.after)
+        if is_rival and job.current.role != version.role and rank_of(job) < rank:
+            return (
+                f"role: this job in role {version.role!r} has no precedence over your batch job "
+                f"{job.name!r} in role {job.current.role!r}, so it may wait for hours on a full "
+                f"cluster; a job that declares a volume cannot use role '*', so write "
+                f'role = "{DEFAULT_ROLE}" in your other jobs too, which restarts them'
+            )
+    return ""
+
+
 def _own_jobs(s: State, job: Job, names: Iterable[str]) -> Iterator[Job]:
     found = filter(None, map(s.jobs.get, names))
-    return (each for each in found if _have_same_owner(each.current, job.current))
+    return (each for each in found if _have_same_owner(each.current.account, job.current.account))
 
 
-def _have_same_owner(one: Version, other: Version) -> bool:
+def _have_same_owner(one: Account, other: Account) -> bool:
     return one.owner == other.owner and (one.owner is not None or one.user == other.user)

@@ -263,3 +263,20 @@ def test_invalid_declaration_names_the_field(job, field):
     with pytest.raises(InvalidValue) as error:
         World(0).apply(job)
     assert error.value.field == field
+
+
+def test_service_behind_batch_work_of_the_default_role_gets_advice_that_works():
+    world, advice = World(1), 'write role = "volumes"'
+    array = batch(command="run_s=200000", instances=50)
+    assert advice not in str(world.apply(db(), dry_run=True)["warnings"])
+    world.apply(array)
+    world.run_for(600)
+    assert advice not in str(world.apply(db(user="bob"), dry_run=True)["warnings"])
+
+    assert advice in str(world.apply(db())["warnings"])
+    world.run_for(60)
+    assert advice in str(world.status("db")["waits"])
+
+    world.apply(array | {"role": "volumes"})
+    world.until(lambda: world.alive("db"))
+    assert advice in str(world.apply(service())["warnings"])
