@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import astuple, dataclass, field, replace
 from typing import Any
 
@@ -10,6 +10,7 @@ from frameworks.common import job_fields
 from frameworks.jobs.core.api import access, definitions, effects, volumes
 from frameworks.jobs.core.control import (
     attempts,
+    dependencies,
     jobs,
     rollbacks,
     runs,
@@ -132,7 +133,12 @@ def starts_run(job: Job, new: Version) -> bool:
         return False
     if job.active_runs:
         return all(supersedes_runs(job.versions[run.version], new) for run in job.active_runs)
-    if not job.runs or supersedes_runs(job.current, new) or job.spec.paused:
+    # After a rollback, the latest result belongs to another version.
+    if (
+        not dependencies.has_run_current(job)
+        or supersedes_runs(job.current, new)
+        or job.spec.paused
+    ):
         return True
     if job.runs[max(job.runs)].state == "succeeded":
         return False
@@ -317,6 +323,20 @@ def delete(s: State, caller: Caller, job: Job, body: Mapping[str, Any]) -> Outco
         return Outcome(changed=False)
     job.deleting = True
     jobs.stop(s, job, _by("deleted", caller))
-    children = (each for each in access.visible_jobs(s, caller) if job.name in each.spec.after)
-    warnings = [f"job {each.name!r} names this job in after" for each in children]
+    others = (each for each in access.visible_jobs(s, caller) if not each.deleting)
+    warnings = [text for each in others for text in _describe_uses(each, job.name)]
     return Outcome(warnings=warnings + volumes.kept(s, job))
+
+
+def _describe_uses(job: Job, name: str) -> Iterator[str]:
+    """Yield a warning for each way in which a job depends on the job of this name."""
+    if name in job.spec.after:
+        yield f"job {job.name!r} names this job in after"
+    # Until an update or a run ends, tasks of an earlier version may have to start.
+    versions_in_use = [job.current, *(job.versions[run.version] for run in job.active_runs)]
+    if job.type != BATCH and job.stable is not None:
+        versions_in_use.append(job.stable)
+    if reads := [each for version in versions_in_use for each in version.reads if each.job == name]:
+        template, _, is_required = max(reads, key=lambda each: each.is_required)
+        text = f"job {job.name!r} reads this job's endpoints in template {template.name!r}"
+        yield text + ", so its new tasks will wait" * is_required

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Final
 
+from frameworks.jobs.core.control import rollbacks
 from frameworks.jobs.core.spec.job import BATCH
 from frameworks.jobs.core.state.records import Job, Run, Version
 from frameworks.jobs.core.state.state import State
@@ -53,7 +54,14 @@ def hold(s: State, job: Job, run: Run) -> str:
 
 def holds_update(gate: Job, job: Job) -> bool:
     """Return whether a batch job in `after` keeps a service's update waiting."""
-    return bool(_batch_problem(gate))
+    return bool(_batch_problem(gate)) and not _is_restart(job)
+
+
+def _is_restart(job: Job) -> bool:
+    """Return whether an update only replaces the instances of the release that already runs."""
+    if job.update is None or job.update.fresh or (stable := job.stable) is None:
+        return False
+    return rollbacks.same_release(stable, job.current)
 
 
 def failure(s: State, job: Job) -> str:
@@ -93,7 +101,8 @@ def _update_problems(s: State, job: Job) -> Iterator[tuple[str, str]]:
     is_deployment = job.update is not None and job.update.deployment
     if is_deployment:
         yield from ((each.name, "is being deployed") for each in _deploying_parents(s, job))
-    for name in job.spec.after:
+    passed = gates_of(s, job.current) if _is_restart(job) else ()
+    for name in (each for each in job.spec.after if each not in passed):
         if (parent := find_parent(s, job.current, name)) is not None and parent.type == BATCH:
             yield name, _batch_problem(parent)
         elif not is_deployment:

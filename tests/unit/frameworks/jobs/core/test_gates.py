@@ -183,3 +183,50 @@ def test_batch_job_inherits_nothing_from_a_foreign_or_deleted_service(cause):
         world.delete("web")
     world.run_for(600)
     assert not preempted(world)
+
+
+@pytest.fixture
+def rolled_back(stack):
+    release(stack, "m2 run_s=5 code=1", "v2")
+    stack.finish_run("migrate")
+    stack.post("web", "rollback")
+    stack.finish_update()
+    return stack
+
+
+@pytest.mark.parametrize("migration", ["failed", "rolled back", "deleted"])
+def test_restart_of_the_stable_version_waits_for_no_migration(rolled_back, migration):
+    if migration == "rolled back":
+        rolled_back.post("migrate", "rollback")
+    elif migration == "deleted":
+        rolled_back.delete("migrate")
+    rolled_back.post("web", "restart")
+    assert rolled_back.finish_update() == "complete"
+    assert len(rolled_back.launches("web")) == 2
+
+
+def test_restart_does_not_let_a_new_version_skip_its_migration(rolled_back):
+    rolled_back.apply(service(command="v2", after="migrate"))
+    rolled_back.post("web", "restart")
+    rolled_back.run_for(100)
+    assert rolled_back.commands("web") == ["v1"]
+
+
+def test_apply_runs_a_rolled_back_migration_once(rolled_back):
+    rolled_back.post("migrate", "rollback")
+    for _ in range(2):
+        assert rolled_back.apply(batch("migrate", "m1 run_s=5", after="db"))["run"] == 3
+        assert rolled_back.finish_run("migrate")["state"] == "succeeded"
+
+
+def test_delete_warns_about_template_readers_but_not_about_jobs_being_deleted(stack):
+    stack.deploy(service("leaving", after="db", drain="1m", **HTTP))
+    for name, function in (("one", "endpoint"), ("all", "endpoints")):
+        stack.apply(service(name, templates=[{"path": "c", "text": f"{{{{ {function}('db') }}}}"}]))
+    stack.delete("leaving")
+    assert sorted(stack.delete("db")["warnings"]) == [
+        "job 'all' reads this job's endpoints in template 'c'",
+        "job 'migrate' names this job in after",
+        "job 'one' reads this job's endpoints in template 'c', so its new tasks will wait",
+    ]
+    assert "leaving" in stack.names()
