@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import signal
 from collections.abc import Callable
+from pathlib import Path
 from typing import Final
 
 from agent.containers.images.runtime import ImageRuntime
@@ -54,4 +55,5 @@ def build_plan(
         sidecars=[program(sidecars.spec_of(spec, each), each) for each in task.sidecars],
         main=program(spec, pb.TaskProcess(name=MAIN)),
         grace_s=_DEFAULT_GRACE_S if grace_s is None else grace_s,
+        cgroups=[str(Path(each).parent) for each in request_for(spec)["enter"]],
     )

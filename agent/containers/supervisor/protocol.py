@@ -46,6 +46,8 @@ class Plan(TypedDict):
     main: Program
     # The time until SIGKILL in stops that the supervisor begins itself.
     grace_s: float
+    # The directories of the task's cgroups.
+    cgroups: list[str]
 
 
 class Report(TypedDict, total=False):

@@ -35,6 +35,8 @@ _REPORT_RETRY_S: Final = 1.0
 _MAX_SLEEP_S: Final = 3600.0
 # The wait status of timeout(1).
 _TIMED_OUT: Final = 124 << 8
+# The wait status after SIGKILL, and the one with which a shell or runc passes that on.
+_KILLED: Final = (signal.SIGKILL, (128 + signal.SIGKILL) << 8)
 
 
 def backoff_s(previous_s: float, ran_s: float) -> float:
@@ -44,9 +46,21 @@ def backoff_s(previous_s: float, ran_s: float) -> float:
     return min(max(2 * previous_s, _MIN_BACKOFF_S), _MAX_BACKOFF_S)
 
 
+def count_oom_kills(cgroups: list[str]) -> int:
+    """Return the number of OOM kills in the task, or 0 without a memory cgroup."""
+    for directory in cgroups:
+        for name in ("memory.events", "memory.oom_control"):
+            with contextlib.suppress(OSError, ValueError):
+                words = read_file(f"{directory}/{name}").split()
+                return int(words[words.index(b"oom_kill") + 1])
+    return 0
+
+
 class _Sidecar:
-    def __init__(self, child: Child) -> None:
+    def __init__(self, child: Child, oom_kills: int) -> None:
         self.child = child
+        # The task's count before this run of the sidecar began.
+        self.oom_kills = oom_kills
         self.exit_count, self.last_exit = 0, ""
         self.backoff_s, self.restart_s = 0.0, math.inf
 
@@ -120,7 +134,8 @@ class Supervisor:
             if not self._may_start():
                 return
             self._report["wait_reason"] = f"starting sidecar {program['name']!r}"
-            self._sidecars.append(_Sidecar(self._children.start(program)))
+            oom_kills = count_oom_kills(self._plan["cgroups"])
+            self._sidecars.append(_Sidecar(self._children.start(program), oom_kills))
             self._wait_for_start(self._sidecars[-1].child)
 
     def _run_main(self) -> None:
@@ -180,6 +195,7 @@ class Supervisor:
         """Restart a sidecar whose backoff is over, or begin the backoff of one that has exited."""
         now_s = time.monotonic()
         if sidecar.restart_s <= now_s:
+            sidecar.oom_kills = count_oom_kills(self._plan["cgroups"])
             sidecar.child, sidecar.restart_s = self._children.start(sidecar.child.program), math.inf
         child = sidecar.child
         if not child.has_ended or sidecar.restart_s < math.inf:
@@ -188,6 +204,8 @@ class Supervisor:
         sidecar.restart_s = now_s + sidecar.backoff_s
         sidecar.exit_count += 1
         text = f"sidecar {child.name!r} {child.describe_end()}"
+        if child.status in _KILLED and count_oom_kills(self._plan["cgroups"]) > sidecar.oom_kills:
+            text += " after an out-of-memory kill: sidecars share the task's mem limit"
         sidecar.last_exit = f"{text} (restart {sidecar.exit_count})"
         exits = (each.last_exit for each in self._sidecars)
         self._report["sidecar_exits"] = "; ".join(filter(None, exits))

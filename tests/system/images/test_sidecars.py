@@ -96,3 +96,26 @@ def test_command_check_enters_a_bridged_network_after_an_agent_restart(here, tmp
         host.cluster.agents[0].start()
 
         until(lambda: host.status("pod")["tasks"][0]["ready"])
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("has_image", [False, True])
+def test_only_an_oom_kill_of_a_sidecar_names_the_memory_limit(here, tmp_path, registry, has_image):
+    fields = {"image": registry.push("base")} if has_image else {}
+    hog = "[ -e once ] && exit 137; : >once; a=x; while :; do a=$a$a; done"
+    with stopping_host(tmp_path, fields, FLAGS | cgroup_host.FLAGS) as host:
+        apply(
+            host,
+            mem="128MB",
+            sidecars=[{"name": "hog", "command": hog}],
+            command=f"echo up; {awaiting('done')}",
+        )
+        printed(host, "up")
+        stderr = sandbox_file(host, "stderr")
+        until(lambda: stderr.read_text().count("restarting") >= 2)
+        sandbox_file(host, "done").touch()
+        ended(host)
+
+        first, second, *_ = stderr.read_text().split("restarting")
+        assert "out-of-memory kill" in first
+        assert "out-of-memory kill" not in second

@@ -2,7 +2,7 @@
 
 import pytest
 
-from agent.containers.supervisor.server import backoff_s
+from agent.containers.supervisor.server import backoff_s, count_oom_kills
 from agent.core.state.records import Exit, Progress
 from agent.core.tasks.sidecars import spec_of
 from mesos_py import health_command, image_container
@@ -115,3 +115,11 @@ def test_supervisor_report_keeps_the_cause_of_a_failing_health_check(grace_s, ex
     assert "returned 404" in world.last("t").message
     assert bool(world.last("t").wait_reason) == bool(grace_s)
     assert world.last("t").sidecar_exits == exits
+
+
+@pytest.mark.parametrize("name", ["memory.events", "memory.oom_control"])
+def test_oom_kills_are_counted_on_both_cgroup_versions(tmp_path, name):
+    cgroups = [str(tmp_path / "cpu"), str(tmp_path)]
+    assert count_oom_kills(cgroups) == 0
+    (tmp_path / name).write_text("oom_kill_disable 0\noom 3\noom_kill 2\n")
+    assert count_oom_kills(cgroups) == 2
