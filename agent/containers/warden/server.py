@@ -367,7 +367,10 @@ class Warden:
     ) -> None:
         nested_id = request["id"]
         if not self._processes.leader_alive(container_id):
-            text = "the parent container has exited or was not started by this warden"
+            text = (
+                "the parent container has exited or was not started by this warden; if the task "
+                "is still running, start it again, for a service with `mesos-py job restart`"
+            )
             self._replies.append(["unprobed", nested_id, text])
         elif nested_id in self._processes:
             self._replies.append(

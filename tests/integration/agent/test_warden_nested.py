@@ -57,7 +57,9 @@ def test_parent_container_exit_is_reported_after_its_nested_containers(warden):
     for name in ("c1..a", "c1..b"):
         assert warden.has_received("probed", name)
     warden.send(within("c1..c", "c1", "true"))
-    assert warden.receive("unprobed", "c1..c").startswith("the parent container has exited")
+    refusal = warden.receive("unprobed", "c1..c")
+    assert refusal.startswith("the parent container has exited")
+    assert "`mesos-py job restart`" in refusal
 
 
 def test_nested_container_launch_failure_is_reported(warden, tmp_path):
