@@ -19,6 +19,8 @@ from mesos_py.uploads import packing
 
 # These differ between two checkouts of the same commit.
 _ALWAYS_EXCLUDED: Final = (".git", ".hg", ".svn", "__pycache__", ".DS_Store")
+# As in Linux.
+_MAX_LINK_DEPTH: Final = 40
 
 
 def scan(job: Json, file: str) -> list[packing.Entry]:
@@ -86,13 +88,44 @@ def _check_paths(job: Json, members: dict[str, packing.Entry]) -> None:
     for name in sorted(parents & members.keys()):
         if not members[name].info.isdir():
             raise InvalidValue("files", path_of(name), "is both a file and another entry's folder")
+    for path, field in _other_paths(job).items():
+        if (name := str(member_of(path))) in members or (name in parents and path[0] != "/"):
+            raise InvalidValue("files", path, f"is also a path in {field}; exclude or move it")
+
+
+def _other_paths(job: Json) -> dict[str, str]:
+    """Return the paths that other fields create in the task, each with its field."""
     taken = dict.fromkeys(job.get("secret_files", ()), "secret_files")
     taken |= {each["path"]: "templates" for each in job.get("templates", ()) if "path" in each}
     if isinstance(volume := job.get("volume"), dict) and "path" in volume:
         taken[volume["path"]] = "volume"
-    for path, field in taken.items():
-        if (name := str(member_of(path))) in members or (name in parents and path[0] != "/"):
-            raise InvalidValue("files", path, f"is also a path in {field}; exclude or move it")
+    return taken
+
+
+def dangling_links(job: Json, entries: list[packing.Entry]) -> list[str]:
+    """Describe the links in an archive whose targets the job does not provide."""
+    links = {PurePosixPath(e.info.name): e.info.linkname for e in entries if e.info.issym()}
+    if not links:
+        return []
+    others = set(map(member_of, _other_paths(job)))
+    known = others | {PurePosixPath(each.info.name) for each in entries}
+    known |= {parent for each in known for parent in each.parents}
+    return [
+        f"{path_of(str(link))} -> {text}"
+        for link, text in links.items()
+        if (target := _resolve(link, links)) is None
+        or (target not in known and others.isdisjoint(target.parents))
+    ]
+
+
+def _resolve(path: PurePosixPath, links: dict[PurePosixPath, str]) -> PurePosixPath | None:
+    """Follow the links of an archive. Return None for a loop."""
+    for _ in range(_MAX_LINK_DEPTH):
+        if (link := next((each for each in (path, *path.parents) if each in links), None)) is None:
+            return path
+        # Packing allows ".." only at the start of a target, so normalizing is safe.
+        path = PurePosixPath(os.path.normpath(link.parent / links[link] / path.relative_to(link)))
+    return None
 
 
 def _inode(path: Path | int) -> tuple[int, int] | None:

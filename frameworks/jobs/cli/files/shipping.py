@@ -90,6 +90,12 @@ class Shipper:
         if (size := packing.size_of(entries)) > limit:
             reason = f"is more than {format_size(limit)}, the master's --upload-max-size"
             raise InvalidValue("files", format_size(size), reason)
+        if links := local.dangling_links(job, entries):
+            more = f" (and {len(links) - 1} more)" if len(links) > 1 else ""
+            display.say(
+                f"warning: job {job['name']}: files: the target of link {links[0]}{more} "
+                "is not shipped; add the target to files, or exclude the link"
+            )
         archive = archives.pack(self._stack, entries, lambda _: None)
         return self._archives.setdefault(archive.digest, archive)
 

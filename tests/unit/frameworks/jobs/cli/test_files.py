@@ -167,3 +167,18 @@ def test_shipped_toml_file_is_not_applied_with_its_directory(apply, cli, schedul
     apply(f"files = '{source}'")
     assert cli("job", "apply", "jobs").out.startswith(UNCHANGED)
     assert sorted(scheduler.state.jobs) == ["a", "b"]
+
+
+@pytest.mark.parametrize(
+    ("target", "warnings"),
+    [
+        *((each, 1) for each in ("../unlisted", "link", "here/missing")),
+        *((each, 0) for each in ("../app.py", "..", "here/a.ini", "../data/later")),
+    ],
+)
+def test_apply_warns_about_a_link_whose_target_is_not_shipped(apply, target, warnings):
+    write({"unlisted": ""})
+    Path("jobs/conf/here").symlink_to(".")
+    Path("jobs/conf/link").symlink_to(target)
+    ended = apply(FILES + 'volume = { id = "v", path = "data", size = 10 }')
+    assert (ended.code, ended.err.count(f"link conf/link -> {target}")) == (0, warnings)
