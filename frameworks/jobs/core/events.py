@@ -107,18 +107,7 @@ def _on_progress(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> No
     _track_pause(s, job, attempt, status)
     if status.reason == TaskStatus.REASON_CONTAINER_LIMITATION:
         s.log(job, f"instance {attempt.index}: {shortened(status.message, MAX_MESSAGE)}")
-    attempt.wait_reason = shortened(status.wait_reason, MAX_MESSAGE)
-    if attempt.wait_reason:
-        attempt.message = attempt.wait_reason
-    elif attempt.paused:
-        attempt.message = shortened(status.pause.message, MAX_MESSAGE)
-    elif status.pause.message and attempt.ready:
-        attempt.message = shortened(f"the last pause failed: {status.pause.message}", MAX_MESSAGE)
-    elif status.reason != TaskStatus.REASON_RECONCILIATION or attempt.ready:
-        attempt.message = "" if attempt.ready else shortened(status.message, MAX_MESSAGE)
-    if status.sidecar_exits not in attempt.message:
-        parts = filter(None, (attempt.message, status.sidecar_exits))
-        attempt.message = shortened("; ".join(parts), MAX_MESSAGE)
+    _set_message(attempt, status)
     attempt.ready_since_s = min(attempt.ready_since_s, s.now_s) if attempt.ready else math.inf
     attempt.was_ready |= attempt.ready
     if changed := before != (attempt.ran, attempt.healthy, attempt.dying, attempt.lost_s):
@@ -131,6 +120,22 @@ def _on_progress(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> No
     if filled or before[-1] != attempt.lost_s:
         s.demand_changed(framework)
     attempt.confirmed, attempt.reported = True, status.state
+
+
+def _set_message(attempt: Attempt, status: TaskStatus) -> None:
+    """Set what `job status` says about a live attempt."""
+    attempt.wait_reason = shortened(status.wait_reason, MAX_MESSAGE)
+    if attempt.wait_reason:
+        attempt.message = attempt.wait_reason
+    elif attempt.paused:
+        attempt.message = shortened(status.pause.message, MAX_MESSAGE)
+    elif status.pause.message and attempt.ready:
+        attempt.message = shortened(f"the last pause failed: {status.pause.message}", MAX_MESSAGE)
+    elif status.reason != TaskStatus.REASON_RECONCILIATION or attempt.ready:
+        attempt.message = "" if attempt.ready else shortened(status.message, MAX_MESSAGE)
+    if status.sidecar_exits not in attempt.message:
+        parts = filter(None, (attempt.message, status.sidecar_exits))
+        attempt.message = shortened("; ".join(parts), MAX_MESSAGE)
 
 
 def _track_pause(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> None:
