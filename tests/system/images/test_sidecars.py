@@ -5,7 +5,7 @@ import pytest
 from tests.kit.agent import cgroup_host
 from tests.kit.images import FLAGS, NEEDS
 from tests.kit.registry import Registry
-from tests.kit.sidecars import IDLE, SidecarContract, apply, ended, printed, sandbox_file
+from tests.kit.sidecars import IDLE, SidecarContract, apply, awaiting, ended, printed, sandbox_file
 from tests.kit.stopping import stopping_host
 from tests.kit.waiting import until
 
@@ -102,8 +102,10 @@ def test_command_check_enters_a_bridged_network_after_an_agent_restart(here, tmp
 @pytest.mark.parametrize("has_image", [False, True])
 def test_only_an_oom_kill_of_a_sidecar_names_the_memory_limit(here, tmp_path, registry, has_image):
     fields = {"image": registry.push("base")} if has_image else {}
-    hog = "[ -e once ] && exit 137; : >once; a=x; while :; do a=$a$a; done"
-    with stopping_host(tmp_path, fields, FLAGS | cgroup_host.FLAGS) as host:
+    flags = FLAGS | cgroup_host.FLAGS | {"isolation": "cgroups"}
+    # The string grows to 256 MB.
+    hog = "[ -e once ] && exit 137; : >once; a=x" + "; a=$a$a" * 28
+    with stopping_host(tmp_path, fields, flags) as host:
         apply(
             host,
             mem="128MB",

@@ -220,7 +220,7 @@ def test_apply_runs_a_rolled_back_migration_once(rolled_back):
 
 
 def test_delete_warns_about_template_readers_but_not_about_jobs_being_deleted(stack):
-    stack.deploy(service("leaving", after="db", drain="1m", **HTTP))
+    stack.deploy(service("leaving", after="db", drain="60s", **HTTP))
     for name, function in (("one", "endpoint"), ("all", "endpoints")):
         stack.apply(service(name, templates=[{"path": "c", "text": f"{{{{ {function}('db') }}}}"}]))
     stack.delete("leaving")
@@ -230,3 +230,16 @@ def test_delete_warns_about_template_readers_but_not_about_jobs_being_deleted(st
         "job 'one' reads this job's endpoints in template 'c', so its new tasks will wait",
     ]
     assert "leaving" in stack.names()
+
+
+def test_drain_treats_an_awaited_migration_as_batch_work(stack):
+    release(stack, "m2 run_s=500", "v2")
+    stack.run_for(5)
+    stack.alive("migrate")[0].exit(1)
+    stack.finish_run("migrate")
+    stack.post("migrate", "start")
+    stack.run_for(5)
+    [task] = stack.alive("migrate")
+    stack.drain(task.host, 3600)
+    stack.until(lambda: stack.is_drained(task.host), within_s=120)
+    stack.until(lambda: stack.commands("web") == ["v2"], within_s=900)

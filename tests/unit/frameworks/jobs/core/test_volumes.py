@@ -265,7 +265,8 @@ def test_invalid_declaration_names_the_field(job, field):
     assert error.value.field == field
 
 
-def test_service_behind_batch_work_of_the_default_role_gets_advice_that_works():
+@pytest.mark.parametrize("remedy", ["role", "guarantee"])
+def test_service_behind_batch_work_of_the_default_role_gets_advice_that_works(remedy):
     world, advice = World(1), 'write role = "volumes"'
     array = batch(command="run_s=200000", instances=50)
     assert advice not in str(world.apply(db(), dry_run=True)["warnings"])
@@ -277,6 +278,9 @@ def test_service_behind_batch_work_of_the_default_role_gets_advice_that_works():
     world.run_for(60)
     assert advice in str(world.status("db")["waits"])
 
-    world.apply(array | {"role": "volumes"})
+    if remedy == "role":
+        world.apply(array | {"role": "volumes"})
+    else:
+        world.set_role("volumes", guarantees={"cpus": 1, "mem": 1024})
     world.until(lambda: world.alive("db"))
-    assert advice in str(world.apply(service())["warnings"])
+    assert (advice in str(world.apply(service())["warnings"])) == (remedy == "role")
