@@ -70,7 +70,7 @@ def install(
     """
     old = job.current if job.versions else None
     resumes = job.stopped and resume
-    runs_now = cause == "apply" and starts_run(job, version)
+    runs_now = cause == "apply" and starts_run(s, job, version)
     warnings = consequences(s, job, version, may_run=cause == "apply")
     if is_new := not is_current(job, version):
         count = len(job.versions)
@@ -126,19 +126,18 @@ def supersedes_runs(old: Version, new: Version) -> bool:
     return differs and not (new.has_trigger or spec.paused)
 
 
-def starts_run(job: Job, new: Version) -> bool:
+def starts_run(s: State, job: Job, new: Version) -> bool:
     """Return whether applying a version starts a run."""
     spec = new.spec
     if job.type != BATCH or new.has_trigger or spec.paused:
         return False
     if job.active_runs:
         return all(supersedes_runs(job.versions[run.version], new) for run in job.active_runs)
-    # After a rollback, the latest result belongs to another version.
-    if (
-        not dependencies.has_run_current(job)
-        or supersedes_runs(job.current, new)
-        or job.spec.paused
-    ):
+    if not job.runs or supersedes_runs(job.current, new) or job.spec.paused:
+        return True
+    # After a rollback, a service's next update would wait for a run of the restored version.
+    services = (e for e in s.jobs.values() if e.type != BATCH and e.current.owner == new.owner)
+    if not dependencies.has_run_current(job) and any(job.name in e.spec.after for e in services):
         return True
     if job.runs[max(job.runs)].state == "succeeded":
         return False
@@ -176,7 +175,7 @@ def consequences(s: State, job: Job, new: Version, *, may_run: bool = True) -> l
     if is_current(job, new):
         return warnings
     is_idle = job.type == BATCH and not (job.active_runs or new.has_trigger)
-    if is_idle and not (new.spec.paused or (may_run and starts_run(job, new))):
+    if is_idle and not (new.spec.paused or (may_run and starts_run(s, job, new))):
         warnings.append("this version starts no run; `job start` starts one")
     return warnings + effects.delays(s, job, new, ending)
 

@@ -167,3 +167,15 @@ def test_apply_that_replaces_a_run_is_not_reported_as_unchanged():
     change = world.apply(batch())
 
     assert (change["changed"], change["run"], change["restarts"]) == (True, 3, 1)
+
+
+def test_unchanged_file_does_not_run_a_rolled_back_batch_job_that_no_service_follows():
+    world = World(1)
+    for command in ("v1 run_s=1", "v2 run_s=1"):
+        world.apply(batch(command=command))
+        world.finish_run()
+    world.post("work", "rollback")
+
+    world.apply(batch(command="v1 run_s=1"))
+
+    assert len(world.runs()) == 2
