@@ -8,8 +8,8 @@ from typing import Final, NamedTuple
 
 from master.allocator.needs import ORDINARY
 from master.allocator.scheduler.entitlement import may_round_up
-from master.allocator.scheduler.model import Model
-from master.allocator.scheduler.policy import Pool
+from master.allocator.scheduler.model import Model, Site
+from master.allocator.scheduler.policy import Pool, Spent
 from master.allocator.scheduler.reach import Mask
 from master.allocator.scheduler.rights import Claim
 from master.allocator.scheduler.units import CHEAP_S, Survey
@@ -22,6 +22,8 @@ from mesos_py.victims import VictimPolicy
 # In a large cluster, a search reads this many agents, and a pass this many different samples.
 _SAMPLE_SIZE: Final = 500
 _MAX_SAMPLES: Final = 8
+# The obstacles that time alone removes, the shorter one first.
+_DELAYS: Final = ("early", "protected")
 
 
 class Preemption(NamedTuple):
@@ -52,6 +54,8 @@ class Preemptor:
         self.is_round = settings.is_round and not model.policy.is_paused
         self.budget = Budget()
         self.wake_s = math.inf
+        # Trials for `explain` must not use up the searches of later needs.
+        self._trial_budget = Budget()
         self._model = model
         self._vacancies = vacancies
         self._surveys: dict[tuple[Mask, int], Survey] = {}
@@ -113,9 +117,36 @@ class Preemptor:
             # A kill would first repay the loans, which the need gets within minutes anyway.
             sites = [s for s in sites if not s.borrowed or model.reserved_seats(wait, s)]
         search = Search(model, wait, claim, self.budget, victim_policy)
-        placed, victims = search.run([s for s in sites if not model.is_declined(wait, s)], count)
+        sites = [s for s in sites if not model.is_declined(wait, s)]
+        placed, victims = search.run(sites, count)
         verdict.victims += victims
+        if self.settings.is_thorough and self.is_round and not placed:
+            unit_count = count if wait.need.gang else 1
+            self._drop_false_delays(wait, verdict, claim, sites, unit_count)
+            if _is_scattered(wait, sites):
+                claim.obstacles.add("scattered")
         return placed
+
+    def _drop_false_delays(
+        self, wait: Wait, verdict: Verdict, claim: Claim, sites: Sequence[Site], count: int
+    ) -> None:
+        """Remove each delay from a claim's obstacles if the unit would still be blocked after it.
+
+        A claim records a delay as soon as one task is too early to preempt. The unit may need more
+        victims than their owner can lose, so the search is repeated as if the delay were over.
+        """
+        model, budget, victim_policy = self._model, self._trial_budget, self.settings.victim_policy
+        for number, delay in enumerate(_DELAYS, start=1):
+            if delay not in claim.obstacles or victim_policy is None:
+                continue
+            trial = Claim(model, wait, verdict, is_round=True, waived=_DELAYS[:number])
+            mark, budget.spent = model.mark(), Spent()
+            placed, _ = Search(model, wait, trial, budget, victim_policy).run(sites, count)
+            model.undo(mark)
+            if placed or budget.is_exceeded:
+                return
+            claim.obstacles.remove(delay)
+            claim.obstacles |= trial.obstacles
 
     def _promising(self, wait: Wait, verdict: Verdict, mask: Mask) -> Sequence[str]:
         """Return `_agents`, or only those with ending tasks if no kind of task may be preempted.
@@ -173,3 +204,12 @@ class Preemptor:
                 agent_ids, ends_s, roster, lambda a: model.policy.pool_of(a).name
             )
         return self._surveys[mask, size]
+
+
+def _is_scattered(wait: Wait, sites: Sequence[Site]) -> bool:
+    """Return whether a resource is free on several agents, but none has enough for a task."""
+    for name, milli in wait.size.items():
+        pieces = [free for site in sites if (free := site.spare.get(name, 0)) > 0]
+        if len(pieces) > 1 and max(pieces) < milli:
+            return True
+    return False

@@ -165,6 +165,8 @@ def _why_not_preempted(done: Pass, wait: Wait, verdict: Verdict) -> str:
         return f"{within}, but the tasks in its way have a guarantee or precedence"
     else:
         text = f"{within}, but preempting the tasks in its way would take their users below theirs"
+        if "scattered" in verdict.refusals:
+            text += ", and the free resources are scattered in pieces that are too small for it"
     return f"{text} (a guarantee or ownership would start it at once)"
 
 

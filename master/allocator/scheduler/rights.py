@@ -85,17 +85,25 @@ class Claim:
     """
 
     def __init__(
-        self, model: Model, wait: Wait, standing: Standing | None, *, is_round: bool
+        self,
+        model: Model,
+        wait: Wait,
+        standing: Standing | None,
+        *,
+        is_round: bool,
+        waived: Collection[str] = (),
     ) -> None:
         """Create a claim. Outside of a round, it may only keep the notices that it has.
 
         `standing` is None for the units for which an earlier pass has already chosen victims.
+        `waived` names the delays, "early" or "protected", that a trial for `explain` ignores.
         """
         self._model = model
         self._policy = model.policy
         self._wait = wait
         self._entitled_s = min(wait.entitled_s, model.now_s)
         self._is_round = is_round
+        self._waived = waived
         self._is_confirming = standing is None
         self._is_entitled = standing is None or standing.is_entitled
         self._is_guaranteed = standing is None or standing.is_guaranteed
@@ -299,6 +307,8 @@ class Claim:
 
     def _has_come(self, time_s: float) -> bool:
         """Return whether a protection has ended, and otherwise ask for a pass when it does."""
+        if "protected" in self._waived:
+            return True
         if self._model.now_s < time_s:
             self.wake_s = min(self.wake_s, time_s)
             self.obstacles.add("protected")
@@ -342,7 +352,7 @@ class Claim:
         self, unit: Unit, pool: Pool, since_s: float, *, is_guaranteed: bool = False
     ) -> bool:
         """Return whether the claim is old enough, and this pass may give new notices."""
-        if self._has_notice(unit):
+        if self._has_notice(unit) or "early" in self._waived:
             return True
         due_s = self._policy.due_s(pool, self._wait, since_s, is_guaranteed=is_guaranteed)
         if self._policy.terms(pool, unit.first.role).is_prompt:

@@ -183,3 +183,44 @@ def test_need_is_explained_right_after_the_last_framework_of_another_role_has_le
     h.remove_framework("late")
     (text,) = h.why("f")
     assert "job" in text
+
+
+def fragmented(agents, cpus=0.3, cost=0.0, **options):
+    """Return a harness in which `hog` leaves a remainder of each agent, and `f` needs 1 CPU."""
+    h = cluster(*["cpus:4"] * agents, **options)
+    for agent_id in h.agents:
+        hog(h, agent_id, f"cpus:{cpus}", int(4 / cpus), cost=cost)
+    h.framework("f", "r", needs=(need("cpus:1", role="r"),))
+    return h
+
+
+@pytest.mark.parametrize("cost", [0.0, None], ids=["preemptible", "protected"])
+@pytest.mark.parametrize(("agents", "cpus"), [(10, 0.3), (10, 1.7), (4, 0.3)])
+def test_reason_names_fragmentation_and_promises_no_preemption(agents, cpus, cost):
+    # With four agents, `hog` may lose two tasks, but the need takes three.
+    h = fragmented(agents, cpus, cost, revocation_patience_s=5.0)
+    for step_s in (0.0, 10.0, 13 * 3600.0):
+        h.advance(step_s)
+        assert "below theirs, and the free resources are scattered" in why(h)
+        assert not victims(h.open)
+
+
+def test_reason_gives_the_remaining_wait_if_preemption_will_overcome_fragmentation():
+    h = fragmented(2, cost=None)
+    assert "until it has waited another 12 h" in why(h)
+    h.advance(12 * 3600.0)
+    assert why(h).endswith("3 tasks are being preempted for it")
+
+
+def test_guarantee_preempts_on_a_fragmented_cluster_as_the_reason_advises():
+    h = fragmented(10, policies={"r": RolePolicy(guarantee={"cpus": 1000})})
+    assert why(h).endswith("3 tasks are being preempted for it")
+
+
+@pytest.mark.parametrize("wanted", [need("cpus:2"), need("cpus:1", 2, gang=True)])
+def test_reason_announces_no_preemption_if_the_cheap_tasks_are_too_few(wanted):
+    h = cluster("cpus:4", revocation_patience_s=5.0)
+    hog(h, "a0", "cpus:1", 3, cost=None)
+    hog(h, "a0", "cpus:1", 1)
+    h.framework("f", needs=(wanted,))
+    assert "not cheap to preempt until it has waited another 12 h" in why(h)
