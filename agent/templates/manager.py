@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import asyncio
 from collections import defaultdict
-from collections.abc import Callable, Coroutine, Mapping
+from collections.abc import Coroutine, Mapping
 from dataclasses import dataclass
 from functools import partial
-from typing import Final, Protocol, TypeVar
+from typing import Final, Protocol
 
 from agent.containers.events import ContainerEvents
 from agent.containers.launcher import STOPPED
@@ -16,7 +16,7 @@ from agent.core.state.effects import ContainerSpec, ExecutorKey, RefreshTemplate
 from agent.core.state.records import Task
 from agent.core.tasks import templates
 from agent.os_level.signalling.targets import Target, notify_if_handled
-from agent.sharing.threads import TenantThreads
+from agent.templates.batches import Batches
 from agent.templates.outputs import Outputs
 from agent.templates.workers import Rendered, Workers
 from mesos_py.errors import MesosPyError
@@ -25,7 +25,6 @@ from mesos_py.model.stopping import SIGNALS
 from mesos_py.model.templates import EXECUTOR_ID, Refresh, Result, encode
 from mesos_py.telemetry import logs
 
-T = TypeVar("T")
 log = logs.get("agent.templates")
 
 # A program that is starting or reloading may need a moment to install its signal handler.
@@ -65,7 +64,7 @@ class Templates:
     def __init__(self, state: AgentState, containers: Containers, events: Events) -> None:
         """Take over the tasks of a restored `state`."""
         self._s, self._containers, self._events = state, containers, events
-        self._workers, self._threads = Workers(), TenantThreads("templates")
+        self._workers, self._batches = Workers(), Batches()
         self._instances: dict[str, _Instance] = {}
         # The user of each piece of work in progress.
         self._running: dict[asyncio.Task[None], str] = {}
@@ -122,7 +121,9 @@ class Templates:
         self._events.container_waiting(spec.container_id, "rendering its templates")
         try:
             results = await self._render(task, task.info.templates.endpoints)
-            spec = await self._in_thread(task, partial(instance.outputs.add_to, spec, results))
+            spec = await self._batches.run(
+                task.user, partial(instance.outputs.add_to, spec, results)
+            )
         except MesosPyError as error:
             failure = error.message
         except OSError as error:
@@ -143,8 +144,7 @@ class Templates:
                 instance.pending = None
                 results = await self._render(task, refresh.endpoints)
                 try:
-                    problem = await self._in_thread(task, partial(outputs.update, results))
-                    problem = await self._signal(instance) or problem
+                    problem = await self._deliver(instance, results)
                 except (OSError, ValueError, MesosPyError) as error:
                     problem = (
                         f"cannot store the rendered templates: {getattr(error, 'strerror', error)}"
@@ -160,11 +160,14 @@ class Templates:
         values = templates.values_of(self._s, task) | {"endpoints": endpoints}
         return await self._workers.render(task.user, texts, values)
 
-    async def _signal(self, instance: _Instance) -> str:
-        """Send the owed signals, and return a problem if the program has no handler."""
-        executor, loop = instance.task.executor, asyncio.get_running_loop()
+    async def _deliver(self, instance: _Instance, results: list[Rendered]) -> str:
+        """Write the files and send the signals. Return a problem, such as a missing handler."""
+        executor, outputs = instance.task.executor, instance.outputs
+        loop = asyncio.get_running_loop()
 
         def send(targets: Mapping[str, Target] | None, name: str, sidecar: str) -> bool:
+            if executor.terminating:
+                return True  # A reload must not disturb a shutdown.
             if targets is not None:
                 target = targets.get(sidecar or MAIN)
                 return target is not None and notify_if_handled(target, SIGNALS[name])
@@ -172,13 +175,14 @@ class Templates:
             loop.call_soon_threadsafe(self._containers.notify, executor.container_id, name)
             return True
 
-        problem = ""
+        def work(targets: Mapping[str, Target] | None) -> str:
+            problem = outputs.update(results)
+            return outputs.send_signals(partial(send, targets)) or problem
+
         for pause_s in (*_SIGNAL_PAUSES_S, 0):
-            if not instance.outputs.owed or executor.terminating:
-                return ""
             targets = self._containers.signal_targets(executor.container_id)
-            work = partial(instance.outputs.send_signals, partial(send, targets))
-            if not (problem := await self._in_thread(instance.task, work)) or instance.pending:
+            problem = await self._batches.run(instance.task.user, partial(work, targets))
+            if not outputs.owed or instance.pending:
                 break
             await asyncio.sleep(pause_s)
         return problem
@@ -201,9 +205,6 @@ class Templates:
         self._sweep = None
         users = {each.task.user for each in self._instances.values()}
         await self._workers.close(keep=users.union(self._running.values()))
-
-    def _in_thread(self, task: Task, work: Callable[[], T]) -> asyncio.Future[T]:
-        return asyncio.shield(asyncio.wrap_future(self._threads.submit(hash(task.user), work)))
 
     def _spawn(self, work: Coroutine[None, None, None], user: str = "") -> asyncio.Task[None]:
         running = asyncio.create_task(work)
