@@ -65,6 +65,7 @@ def assert_launches_nothing(cluster, admin, reason):
     until(lambda: [each.state for each in live_tasks(cluster)] == [TASK_RUNNING] * 2)
     victim = live_tasks(cluster)[0]
     cluster.operator.kill_task(victim.framework_id.value, victim.task_id.value)
+    until(lambda: all(each.task_id != victim.task_id for each in live_tasks(cluster)))
     until(lambda: reason in str(admin.request("GET", "/jobs/web")["waits"]))
     assert len(live_tasks(cluster)) == 1
 
