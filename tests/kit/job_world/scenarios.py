@@ -274,6 +274,10 @@ def check_deletion(world):
         with contextlib.suppress(NotFound):
             world.delete(name)
     _wait(world, lambda _, name: f"{name} is not deleted")
+    # A volume outlives its job, and so does the record of its agent.
+    for volume in world.volumes():
+        with contextlib.suppress(NotFound):
+            world.request("POST", "/volumes:forget", {key: volume[key] for key in ("id", "role")})
     world.run_for(600)
     left = [*world.alive(), *world.shell.records, *world.core.cluster.frameworks]
     require(set(left) <= {"jobs/format"}, "bounded", "left after deletion:", left)

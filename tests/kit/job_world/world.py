@@ -128,6 +128,9 @@ class World(Cluster):
     def names(self):
         return [job["name"] for job in self._peek("/jobs")["jobs"]]
 
+    def volumes(self):
+        return self._peek("/volumes")["volumes"]
+
     def orphans(self):
         return {each["task_id"] for each in self._peek("/jobs")["orphans"]}
 
