@@ -92,9 +92,9 @@ def _job_files(directory: Path) -> tuple[list[str], list[str]]:
 
 
 def _shipped_by(job: Json, file: str) -> list[str]:
-    from frameworks.jobs.core.spec import files, submissions
+    from frameworks.jobs.core.spec import files, intake
 
-    document = submissions.read(template_sources.with_texts(job, file)).document
+    document = intake.read(template_sources.with_texts(job, file)).document
     entries = files.parse_entries(document)
     return [
         *(each.source for each in entries),
@@ -131,10 +131,10 @@ def _parents_first(jobs: list[Json]) -> list[str]:
 
 
 def _request(given: Json, file: str, strays: list[str]) -> tuple[Json, list[str]]:
-    from frameworks.jobs.core.spec import submissions, templates
+    from frameworks.jobs.core.spec import intake, templates
 
     try:
-        job, spec, conversions = submissions.read(template_sources.with_texts(given, file))
+        job, spec, conversions = intake.read(template_sources.with_texts(given, file))
         templates.analyze(job, spec.task.templates)
     except InvalidValue as error:
         # A field that is in the wrong table may be the cause.

@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from frameworks.jobs.core.spec import submissions
+from frameworks.jobs.core.spec import intake
 from mesos_py.errors import Conflict, InvalidValue, NotFound, TooLarge
 from tests.kit.job_world.definitions import FULL_JOBS, SECRETS
 from tests.kit.job_world.world import World, batch, service
@@ -90,9 +90,9 @@ def check_request(path, body):
 @given(JSON | st.sampled_from(FULL_JOBS).flatmap(mutations))
 def test_any_document_yields_a_spec_or_invalid_value(document):
     with contextlib.suppress(InvalidValue):
-        clean, spec, _ = submissions.read(document)
-        submissions.doubts(clean, spec)
-        assert submissions.read(clean) == (clean, spec, [])
+        clean, spec, _ = intake.read(document)
+        intake.doubts(clean, spec)
+        assert intake.read(clean) == (clean, spec, [])
 
 
 def test_unchanged_requests_are_applied_without_harming_another_job():
@@ -115,7 +115,7 @@ def test_every_awkward_value_in_every_field_is_applied_or_refused(path, body):
             changed = replaced(body, field, value)
             try:
                 if field[:1] == ("job",):
-                    submissions.read(changed["job"])
+                    intake.read(changed["job"])
             except InvalidValue:
                 continue
             check_request(path, changed)

@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from frameworks.jobs.core.spec import submissions
+from frameworks.jobs.core.spec import intake
 from frameworks.jobs.marathon.api.adapter import Adapter
 from frameworks.jobs.marathon.api.calls import Call
 from mesos_py.errors import MesosPyError
@@ -64,7 +64,7 @@ def check_service(job):
         return
     for each in world.get("/apps")["apps"]:
         world.put(each, each["id"][1:], force=True)
-        assert world.definition(job["name"]) == submissions.read(job).document
+        assert world.definition(job["name"]) == intake.read(job).document
 
 
 @given(st.sampled_from(REQUESTS), st.data())

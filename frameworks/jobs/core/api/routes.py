@@ -20,7 +20,7 @@ from frameworks.jobs.core.api.changes import Outcome
 from frameworks.jobs.core.api.views import Json
 from frameworks.jobs.core.placement import adoption
 from frameworks.jobs.core.scheduler import JobScheduler
-from frameworks.jobs.core.spec import submissions
+from frameworks.jobs.core.spec import intake
 from frameworks.jobs.core.state import store
 from frameworks.jobs.core.state.records import Job
 from frameworks.jobs.core.state.state import State
@@ -158,7 +158,7 @@ def _endpoints(s: State, caller: Caller, query: Mapping[str, str]) -> Json | lis
 
 
 def _apply(scheduler: JobScheduler, caller: Caller, body: Json) -> Json:
-    document, spec, conversions = submissions.read(body.get("job"))
+    document, spec, conversions = intake.read(body.get("job"))
     s, body = scheduler.state, body | {"job": document}
     is_dry = fields.boolean("dry_run", body.get("dry_run", False))
     existing, job = s.jobs.get(spec.name), proposals.job_for(s, caller, spec)
@@ -167,7 +167,7 @@ def _apply(scheduler: JobScheduler, caller: Caller, body: Json) -> Json:
     _check_state(job, body)
     proposal = proposals.check(scheduler, caller, job, spec, body)
     version, warnings = proposal.version, proposal.warnings
-    warnings += conversions + submissions.doubts(document, spec)
+    warnings += conversions + intake.doubts(document, spec)
     is_new = not changes.is_current(job, version)
     details = {
         "created": existing is None,

@@ -2,7 +2,7 @@
 
 import pytest
 
-from frameworks.jobs.core.spec import parse_job, spellings, submissions
+from frameworks.jobs.core.spec import intake, parse_job, spellings
 from mesos_py.builders.containers import rlimit_info
 from mesos_py.errors import InvalidValue
 from mesos_py.resources import Resources
@@ -20,7 +20,7 @@ from tests.kit.job_world.world import World, batch
 def test_tiny_job_is_charged_the_minimum_with_a_warning(asked, charged, warning):
     spec = parse_job(document := batch(**asked))
     assert spec.task.size == Resources.parse(charged)
-    assert submissions.doubts(document, spec)[0].startswith(warning)
+    assert intake.doubts(document, spec)[0].startswith(warning)
 
 
 @pytest.mark.parametrize("unlimited", ["unlimited", "Infinity", -1, "-1:-1"])
