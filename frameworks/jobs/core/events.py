@@ -11,6 +11,7 @@ from frameworks.jobs.core.control.rollout import is_movable
 from frameworks.jobs.core.placement import volumes
 from frameworks.jobs.core.placement.demand import precedence
 from frameworks.jobs.core.spec.job import BATCH
+from frameworks.jobs.core.state import results
 from frameworks.jobs.core.state.framework import Framework, Link
 from frameworks.jobs.core.state.records import Attempt, Job, Revocation
 from frameworks.jobs.core.state.state import MAX_MESSAGE, State
@@ -170,26 +171,32 @@ def _on_end(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> None:
     attempts.remove(s, job, attempt)
     if attempt.is_revoked and states.is_preempted(status):
         attempt.stopping = ""  # The master stopped it, and its status says for whom.
-    status = _with_cause(s, attempt, status)
+    reported, status = status, _with_cause(s, attempt, status)
     is_dropped = status.state == states.TASK_DROPPED and not outcomes.is_handed_back(status)
     if is_dropped and (problem := volumes.creation_failure(s, job, attempt)):
         # Each failed operation makes the agent register again, so retries need a backoff.
         status = TaskStatus(state=states.TASK_FAILED, message=problem)
     attempt.reported = status.state
-    text = " ".join(status.message.split()) or outcomes.describe_status(status)
+    text = attempt.note or " ".join(status.message.split()) or outcomes.describe_status(status)
     if outcomes.is_maintenance(status):
         text = f"Its agent was drained or stopped: {text}"
     attempt.message = f"{shortened(text, MAX_MESSAGE)} (on {agent_name(attempt.host)})"
     exited = status.HasField("exit_status") or status.state == states.TASK_FINISHED
     code = int(outcomes.code_of(status)) if exited or status is _TIMED_OUT else None
     attempts.record_end(s, job, attempt, _ENDINGS.get(status.state, "lost"), code)
+    if status is _TIMED_OUT and reported.HasField("exit_status"):
+        status = TaskStatus(exit_status=reported.exit_status)
+        status.MergeFrom(_TIMED_OUT)
     if outcomes.is_handed_back(status):
         # Give the view time to show that the agent takes no tasks.
         job.pace.not_before_s = s.now_s + ELSEWHERE_S
     if (run := gangs.run_of(job, attempt)) is not None:
         gangs.on_end(s, job, run, attempt, status)
+    elif attempt.is_requeued:
+        attempts.retry(s, job, attempt, attempt.failures)
     elif not attempt.stopping:
         (runs if job.type == BATCH else services).on_end(s, job, attempt, status)
+    results.record(s, job, attempt, status)
     if job.type != BATCH:
         vacancies.keep_place(s, job, attempt)
 

@@ -2,22 +2,23 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import Final
 
 from frameworks.jobs.core.api import volumes
 from frameworks.jobs.core.control import rights
 from frameworks.jobs.core.spec.job import SERVICE, check_label_size
-from frameworks.jobs.core.state import store
+from frameworks.jobs.core.state import ledger, store
 from frameworks.jobs.core.state.records import Job, Version
 from frameworks.jobs.core.state.state import State
+from frameworks.jobs.core.state.submission import Submission
 from mesos_py.base.human_units import format_size
 from mesos_py.errors import Forbidden, NotFound, TooLarge
 from mesos_py.security.authorization.actions import Action
 from mesos_py.security.caller import Caller, concealed
 
 MAX_FRAMEWORKS_PER_OWNER: Final = 100
-MIN_JOB_BYTES: Final = 4096
+MIN_JOB_BYTES: Final = store.MIN_JOB_BYTES
 INSTANCE_BYTES: Final = 300
 
 
@@ -49,6 +50,10 @@ def find(s: State, caller: Caller, name: str) -> Job:
     if job is None or not may_view(caller, job.current.user):
         if s.rewind.hold:
             raise NotFound("job", name, f"not found; {s.rewind.hold}")
+        for each in reversed(s.ledger.all.values()):
+            if each.job == name and may_view(caller, each.user):
+                hint = f"`mesos-py job submissions {each.number}` shows its result"
+                raise NotFound("job", name, f"not found, because it was deleted; {hint}")
         raise NotFound("job", name)
     return job
 
@@ -85,7 +90,8 @@ def _charged_bytes(s: State, job: Job, version: Version) -> int:
 
 def exceeded_limit(s: State, job: Job, version: Version, size: int) -> tuple[str, int] | None:
     """Return whose limit a job at a version exceeds with `size` more bytes, and that limit."""
-    others = {j: _charged_bytes(s, j, j.current) for j in s.jobs.values() if j is not job}
+    charged_jobs = (each for each in s.jobs.values() if each is not job and each.is_charged)
+    others = {each: _charged_bytes(s, each, each.current) for each in charged_jobs}
     size, owner = size + _charged_bytes(s, job, version), version.owner
     shared = s.journal.total_bytes - s.journal.job_bytes.total()
     if shared + sum(others.values()) + size > store.MAX_BYTES:
@@ -130,6 +136,26 @@ def require_space(
         check_label_size(stable.spec, version.spec.instances, f"version {stable.number}'s")
     promised = sum(pending.values())
     require_bytes(s, job, version, promised + len(store.encode(version)))
+    require_framework(s, version, pending)
+
+
+def require_queue_space(s: State, submission: Submission, version: Version) -> None:
+    """Require room for another active submission."""
+    size, used = ledger.charge_for(submission, version) + s.files.growth(version), s.ledger.active
+    for whose, total, limit in (
+        (submission.payer, used.by_owner[submission.payer], ledger.MAX_OWNER_ACTIVE_BYTES),
+        ("all owners", used.total, ledger.MAX_ACTIVE_BYTES),
+    ):
+        if total + size > limit:
+            text = (
+                f"job: {submission.name!r}: needs {format_size(size)}, but the active submissions "
+                f"of {whose} may store {format_size(limit)}; wait until some have ended"
+            )
+            raise TooLarge(text, field="job", value=submission.name, limit=limit)
+
+
+def require_framework(s: State, version: Version, pending: Iterable[Version] = ()) -> None:
+    """Require that the owner has the framework for a version, or may have another."""
     if s.find_framework(version) is None:
         accounts = {each.account for each in s.frameworks.values()}
         accounts.update(each.account for each in pending)

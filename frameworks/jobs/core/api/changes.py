@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from dataclasses import astuple, dataclass, field, replace
-from typing import Any
+from typing import Any, Final
 
 from frameworks.common import job_fields
 from frameworks.jobs.core.api import access, definitions, effects, volumes
@@ -24,9 +24,12 @@ from frameworks.jobs.core.spec.job import BATCH, SERVICE
 from frameworks.jobs.core.state.records import Job, Version
 from frameworks.jobs.core.state.state import State
 from frameworks.jobs.core.state.store import encode
+from frameworks.jobs.core.submissions import reruns
 from mesos_py.config import fields
 from mesos_py.errors import Conflict, InvalidValue, NotFound
 from mesos_py.security.caller import Caller
+
+MAX_REQUEST_IDS: Final = 8
 
 
 @dataclass(slots=True)
@@ -93,6 +96,12 @@ def install(
     return outcome
 
 
+def remember(s: State, job: Job, request_id: str, result: list[Any]) -> None:
+    """Store what a request led to, so that a repetition changes nothing."""
+    job.requests = dict([*job.requests.items(), (request_id, result)][-MAX_REQUEST_IDS:])
+    s.save(job)
+
+
 def finish(s: State, caller: Caller, job: Job, action: str, outcome: Outcome) -> None:
     """Audit a change, and end its atomic write."""
     if outcome.changed:
@@ -100,6 +109,7 @@ def finish(s: State, caller: Caller, job: Job, action: str, outcome: Outcome) ->
         caller.record(f"job_{action}", job=job.name, owner=version.owner, version=version.number)
     s.pin_uploads(job)
     s.journal.seal()
+    reruns.void_results(s, job)
 
 
 def _install_service(
@@ -215,11 +225,12 @@ def resume_job(s: State, caller: Caller, job: Job) -> None:
     """Let a stopped job run again."""
     job.stopped = False
     _skip_past_times(s, job)
-    s.log(job, _by("started", caller))
+    s.log(job, by("started", caller))
     s.wake(job)
 
 
-def _by(what: str, caller: Caller) -> str:
+def by(what: str, caller: Caller) -> str:
+    """Describe an action together with its principal."""
     return what if caller.principal is None else f"{what} by {caller.principal}"
 
 
@@ -301,7 +312,7 @@ def promote(s: State, caller: Caller, job: Job, body: Mapping[str, Any]) -> Outc
     ready = sum(a.ready and a.revision == job.current.revision for a in job.attempts.values())
     if ready < (wanted := min(job.spec.update.canary, job.instances)):
         raise Conflict(f"job {job.name!r}: only {ready} of {wanted} canaries are ready")
-    updates.enter(s, job, "rolling", _by("promoted", caller))
+    updates.enter(s, job, "rolling", by("promoted", caller))
     return Outcome()
 
 
@@ -309,9 +320,9 @@ def stop(s: State, caller: Caller, job: Job, body: Mapping[str, Any]) -> Outcome
     """Stop a job's instances and schedule, and keep its definition."""
     grace_s = None if body.get("grace") is None else job_fields.duration("grace", body["grace"])
     if changed := not job.stopped:
-        jobs.stop(s, job, _by("stopped", caller))
+        jobs.stop(s, job, by("stopped", caller))
     if grace_s is not None and job.attempts:
-        attempts.hurry(s, job, grace_s)
+        attempts.hurry(s, job, grace_s, job.attempts.values())
         changed = True
     return Outcome(changed)
 
@@ -321,7 +332,7 @@ def delete(s: State, caller: Caller, job: Job, body: Mapping[str, Any]) -> Outco
     if job.deleting:
         return Outcome(changed=False)
     job.deleting = True
-    jobs.stop(s, job, _by("deleted", caller))
+    jobs.stop(s, job, by("deleted", caller))
     others = (each for each in access.visible_jobs(s, caller) if not each.deleting)
     warnings = [text for each in others for text in _describe_uses(each, job.name)]
     return Outcome(warnings=warnings + volumes.kept(s, job))

@@ -21,10 +21,17 @@ from mesos_py.config import fields
 from mesos_py.errors import InvalidValue, TooLarge
 
 MAX_DEFINITION_BYTES: Final = 64 * 1024
+# A submission may carry a script and a login environment, and usually has only one version.
+MAX_SUBMISSION_BYTES: Final = 256 * 1024
 
 
 def version_from(
-    body: Mapping[str, Any], spec: JobSpec, job: Job | None, author: str | None, default_user: str
+    body: Mapping[str, Any],
+    spec: JobSpec,
+    job: Job | None,
+    author: str | None,
+    default_user: str,
+    max_bytes: int = MAX_DEFINITION_BYTES,
 ) -> Version:
     """Build the version that an apply asks for. `author` becomes the owner of an anonymous job."""
     old = job.current if job is not None else None
@@ -48,7 +55,7 @@ def version_from(
         {name: name in each.required for name in sorted(each.jobs)}
         for each in templates.analyze(version.document, spec.task.templates)
     )
-    _check_contents(version)
+    _check_contents(version, max_bytes)
     _check_files(body, version, job)
     if job is not None:
         same = (each for each in reversed(job.versions.values()) if each.runs_like(version))
@@ -125,7 +132,7 @@ def _check_files(body: Mapping[str, Any], version: Version, job: Job | None) -> 
         raise InvalidValue(DIGEST_FIELD, digest, reason)
 
 
-def _check_contents(version: Version) -> None:
+def _check_contents(version: Version, limit: int) -> None:
     for name, value in version.secret_env.items():
         secret_variable(name, value)
     for path, data in version.secret_files.items():
@@ -133,7 +140,7 @@ def _check_contents(version: Version) -> None:
             b64decode(data, validate=True)
         except ValueError:
             raise InvalidValue(f"secrets.files.{path}", "***", "must be base64") from None
-    if (size := len(encode(version))) > (limit := MAX_DEFINITION_BYTES):
+    if (size := len(encode(version))) > limit:
         text = f"job: {size} bytes: a definition with its secrets may have at most {limit}"
         raise TooLarge(text, field="job", value=size, limit=limit)
 

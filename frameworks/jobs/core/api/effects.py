@@ -17,6 +17,7 @@ _FIXED_AT_LAUNCH: Final = {
     "pausable": "pausable",
     "timeout": "timeout_s",
     "timeout_notice": "timeout_notice",
+    "preemption_signal": "preemption_signal",
     "spread": "spread",
     "labels": "labels",
 }

@@ -82,12 +82,19 @@ def check(
     warnings += routing_labels.collisions(s, job, version) + [NOT_DURABLE] * (not scheduler.durable)
     if changes.is_current(job, version):
         return Proposal(job, version, warnings, 0)
-    warnings += template_checks.check(s, version)
+    warnings += advice(scheduler, version)
+    access.require_space(s, job, version, pending)
+    return Proposal(job, version, warnings, access.growth(s, job, version))
+
+
+def advice(scheduler: JobScheduler, version: Version) -> list[str]:
+    """Check a new version's templates, and warn about settings that the cluster will not honour."""
+    s, spec = scheduler.state, version.spec
+    warnings = template_checks.check(s, version)
     warnings += filter(None, [ranks.describe_split(s, version)])
     if (limits := scheduler.grace_limits) is not None and "kill_grace" in version.document:
         warnings += filter(None, [grace_warning("kill_grace", spec.kill_grace_s, limits)])
-    access.require_space(s, job, version, pending)
-    return Proposal(job, version, warnings, access.growth(s, job, version))
+    return warnings
 
 
 def _runs_without_owner(s: State, job: Job) -> bool:

@@ -13,10 +13,12 @@ from frameworks.jobs.core.api import (
     endpoints,
     proposals,
     starting,
+    submissions,
     views,
     volumes,
 )
 from frameworks.jobs.core.api.changes import Outcome
+from frameworks.jobs.core.api.inputs import body_of, number_of, query_of
 from frameworks.jobs.core.api.views import Json
 from frameworks.jobs.core.placement import adoption
 from frameworks.jobs.core.scheduler import JobScheduler
@@ -25,11 +27,11 @@ from frameworks.jobs.core.state import store
 from frameworks.jobs.core.state.records import Job
 from frameworks.jobs.core.state.state import State
 from mesos_py.config import fields
-from mesos_py.errors import Conflict, InvalidValue, NotFound
+from mesos_py.errors import Conflict, NotFound
 from mesos_py.security.authorization.actions import Action
 from mesos_py.security.caller import UNRESTRICTED, Caller
 
-MAX_REQUEST_IDS: Final = 8
+MAX_REQUEST_IDS: Final = changes.MAX_REQUEST_IDS
 
 _Change: TypeAlias = Callable[[State, Caller, Job, Mapping[str, Any]], Outcome]
 _OPEN_TO_OWNER: Final = (("GET", ""), ("POST", "stop"), ("DELETE", ""))
@@ -39,7 +41,7 @@ _CHANGES: Final[dict[tuple[str, str], tuple[_Change, tuple[str, ...]]]] = {
     ("POST", "restart"): (changes.restart, ()),
     ("POST", "promote"): (changes.promote, ()),
     ("POST", "rollback"): (changes.rollback, ("version",)),
-    ("POST", "start"): (starting.start, ("env", "scheduled_time", "repeat")),
+    ("POST", "start"): (starting.start, ("env", "scheduled_time", "repeat", "failed")),
     ("POST", "stop"): (changes.stop, ("grace",)),
     ("DELETE", ""): (changes.delete, ()),
 }
@@ -52,60 +54,43 @@ def handle(
     path: str,
     query: Mapping[str, str],
     body: object,
+    scope: int | None = None,
 ) -> Json | list[Json]:
     """Answer a request for a path below /jobs/v1. Raises MesosPyError.
 
-    The reply must not be sent until the writes of the next round are durable.
+    The reply must not be sent until the writes of the next round are durable. `scope` is the number
+    of the submission to which the caller's credential is confined.
     """
     s = scheduler.state
     scheduler.read_clock()
+    if scope is not None or f"{path}/".startswith("/submissions/"):
+        return submissions.handle(scheduler, caller, method, path, query, body, scope)
     if (method, path) == ("GET", "/endpoints"):
-        return _endpoints(s, caller, _query(query, "job", "port", "after", "format"))
+        return _endpoints(s, caller, query_of(query, "job", "port", "after", "format"))
     name, _, action = path.removeprefix("/jobs/").partition(":")
     is_job = path.startswith("/jobs/")
     own = s.jobs.get(name) if (method, action) in _OPEN_TO_OWNER else None
     own = own if own is not None and access.is_own(caller, own) else None
     if is_job and method == "GET" and action in ("", "history", "export"):
         return _read(s, caller, own or access.find(s, caller, name), action, query)
-    _query(query)
+    query_of(query)
     if (method, path) == ("GET", "/jobs"):
         return _list(s, caller)
     if (method, path) == ("POST", "/jobs"):
-        given = _body(body, "job", "secrets", "defaults", "dry_run", "files_user")
+        given = body_of(body, "job", "secrets", "defaults", "dry_run", "files_user")
         return _apply(scheduler, caller, given)
     if (method, path) == ("GET", "/volumes"):
         return volumes.listing(s, caller)
     if (method, path) == ("POST", "/volumes:forget"):
-        return volumes.forget(s, caller, _body(body, "id", "role"))
+        return volumes.forget(s, caller, body_of(body, "id", "role"))
     if not is_job or (method, action) not in _CHANGES:
         raise NotFound("route", f"{method} /jobs/v1{path}")
     change, keys = _CHANGES[method, action]
-    given, job = _body(body, *keys), own or access.find_to_change(s, caller, name)
+    given, job = body_of(body, *keys), own or access.find_to_change(s, caller, name)
     if repeated := _repeated(job, given):
         return repeated
     _check_state(job, given, allow_deleting=method == "DELETE" or action == "stop")
     return _finish(s, caller, job, action or "delete", given, change(s, caller, job, given))
-
-
-def _query(query: Mapping[str, str], *keys: str) -> Mapping[str, str]:
-    if not keys:
-        fields.refuse(query, query, "this route takes no parameters")
-    return fields.table("query", dict(query), keys, prefix="")
-
-
-def _body(body: object, *keys: str) -> Json:
-    body = {} if body is None else body
-    # Errors must not show the values, which may be misplaced secrets.
-    masked = dict.fromkeys(body, "...") if isinstance(body, dict) else "..."
-    fields.table("body", masked, (*keys, "if_version", "request_id"), prefix="")
-    given = {key: value for key, value in fields.table("body", body).items() if value is not None}
-    if "request_id" in given and len(fields.name("request_id", given["request_id"])) > 64:
-        raise InvalidValue("request_id", given["request_id"], "must have at most 64 characters")
-    return given
-
-
-def _number(text: str) -> object:
-    return int(text) if text.isdecimal() and len(text) < 20 else text
 
 
 def _list(s: State, caller: Caller) -> Json:
@@ -117,7 +102,7 @@ def _list(s: State, caller: Caller) -> Json:
     visible = set(access.visible_jobs(s, caller))
     jobs = (j for _, j in sorted(s.jobs.items()) if j in visible or access.is_own(caller, j))
     return {
-        "jobs": [views.summary(s, job) for job in jobs],
+        "jobs": [views.summary(s, job) for job in jobs if _is_listed(job)],
         "orphans": [
             {"task_id": task_id, "framework_id": framework.id, "agent_id": agent_id}
             | hints.get(task_id, {})
@@ -125,22 +110,28 @@ def _list(s: State, caller: Caller) -> Json:
             if access.may_view(caller, framework.account.user)
             for task_id, agent_id in framework.orphans.items()
         ],
-        "storage": {"bytes": s.journal.total_bytes, "limit": store.MAX_BYTES},
+        "storage": {"bytes": s.stored_bytes(), "limit": store.MAX_BYTES},
         **({"warning": s.rewind.hold} if s.rewind.hold else {}),
     }
 
 
+def _is_listed(job: Job) -> bool:
+    """Return False for the idle jobs of unnamed submissions, of which there may be thousands."""
+    submission = job.submission
+    return submission is None or submission.is_named or bool(job.attempts) or job.is_charged
+
+
 def _read(s: State, caller: Caller, job: Job, action: str, query: Mapping[str, str]) -> Json:
     if not action:
-        limit = _number(_query(query, "limit").get("limit", "1000"))
+        limit = number_of(query_of(query, "limit").get("limit", "1000"))
         return views.status(s, job, fields.integer("limit", limit, 0, 1_000_000))
     # An earlier version may have run as another user.
     visible = [each for each in job.versions.values() if access.may_view(caller, each.user)]
     if action == "history":
-        _query(query)
+        query_of(query)
         return views.history(job, visible)
-    number = _query(query, "version").get("version", str(job.current.number))
-    if (version := changes.stored_version(job, _number(number))) not in visible:
+    number = query_of(query, "version").get("version", str(job.current.number))
+    if (version := changes.stored_version(job, number_of(number))) not in visible:
         raise NotFound("version", number)
     return {"version": version.number, "job": version.document}
 
@@ -207,9 +198,7 @@ def _repeated(job: Job, body: Json) -> Json | None:
 def _finish(s: State, caller: Caller, job: Job, action: str, body: Json, outcome: Outcome) -> Json:
     number = job.current.number
     if outcome.changed and "request_id" in body:
-        recent = [*job.requests.items(), (body["request_id"], [number, outcome.run])]
-        job.requests = dict(recent[-MAX_REQUEST_IDS:])
-        s.save(job)
+        changes.remember(s, job, body["request_id"], [number, outcome.run])
     changes.finish(s, caller, job, action, outcome)
     return _reply(job, number, outcome)
 

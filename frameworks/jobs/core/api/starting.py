@@ -17,6 +17,7 @@ from frameworks.jobs.core.spec.task import parse_variables
 from frameworks.jobs.core.state.records import Job, Run
 from frameworks.jobs.core.state.state import State
 from frameworks.jobs.core.state.store import encode
+from frameworks.jobs.core.submissions import reruns
 from mesos_py.config import fields
 from mesos_py.errors import Conflict, InvalidValue, NotFound
 from mesos_py.security.caller import Caller
@@ -38,8 +39,11 @@ def start(s: State, caller: Caller, job: Job, body: Mapping[str, Any]) -> Outcom
     if job.type != BATCH:
         if env:
             raise InvalidValue("env", min(env), "applies only to a batch job")
-        fields.refuse(body, (_FIELD, "repeat"), "applies only to a batch job")
+        fields.refuse(body, (_FIELD, "repeat", "failed"), "applies only to a batch job")
         return changes.install(s, caller, job, job.current, "apply", resume=True)
+    if fields.boolean("failed", body.get("failed", False)):
+        fields.refuse(body, ("env", _FIELD, "repeat"), "cannot be combined with failed")
+        return _rerun_failed(s, caller, job)
     if (held := repeats.held_runs(s, job)) and not (env or body.keys() & {_FIELD, "repeat"}):
         return _continue(s, job, held)
     time_s, warnings = None, []
@@ -63,6 +67,28 @@ def start(s: State, caller: Caller, job: Job, body: Mapping[str, Any]) -> Outcom
     return Outcome(run=run.number, warnings=warnings, details={_FIELD: run.scheduled_s})
 
 
+def _rerun_failed(s: State, caller: Caller, job: Job) -> Outcome:
+    if (run := job.last_run) is None:
+        raise Conflict(f"job {job.name!r} has no runs")
+    if chosen := reruns.unsuccessful(job, run):
+        rerun(s, caller, job, run, chosen)
+    warnings = [] if chosen else [f"run {run.number} has no failed indices"]
+    details: dict[str, object] = {_FIELD: run.scheduled_s, "count": chosen.bit_count()}
+    return Outcome(bool(chosen), run.number, warnings, details)
+
+
+def rerun(s: State, caller: Caller, job: Job, run: Run, chosen: int) -> None:
+    """Check that an index set of ended indices may run again, and queue those indices."""
+    reruns.check(job, run, chosen)
+    if job.is_over and not job.is_as_submitted:
+        access.require_bytes(s, job, job.current, 0)
+    if run.submission is not None and run.submission.end_s is not None:
+        access.require_queue_space(s, run.submission, job.current)
+    reruns.rerun(s, job, run, chosen)
+    if job.stopped:
+        changes.resume_job(s, caller, job)
+
+
 def _continue(s: State, job: Job, held: list[Run]) -> Outcome:
     """Continue the runs that a restore has held, instead of adding a run."""
     repeats.release(s, job)
@@ -75,7 +101,7 @@ def _continue(s: State, job: Job, held: list[Run]) -> Outcome:
 def _check_run(s: State, job: Job, env: dict[str, str]) -> None:
     if (size := len(encode(env))) > MAX_RUN_ENV_BYTES:
         raise InvalidValue("env", f"{size} bytes", f"must be at most {MAX_RUN_ENV_BYTES}")
-    if env:
+    if env or not job.is_charged:
         access.require_bytes(s, job, job.current, size)
     if secret := env.keys() & job.current.secret_env.keys():
         raise InvalidValue("env", min(secret), "is also in secret_env")

@@ -26,6 +26,7 @@ def summary(s: State, job: Job) -> Json:
     return {
         "name": job.name,
         "type": job.type,
+        "submission": job.submission and job.submission.number,
         "owner": version.owner,
         "role": version.role,
         "user": version.user,

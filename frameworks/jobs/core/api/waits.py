@@ -11,6 +11,7 @@ from frameworks.jobs.core.control import stuck, triggers
 from frameworks.jobs.core.placement import gangs, ranks
 from frameworks.jobs.core.placement.placer import Placer
 from frameworks.jobs.core.spec.job import SYSTEM
+from frameworks.jobs.core.state import index_sets
 from frameworks.jobs.core.state.records import Job, Slot, Wait, Want
 from frameworks.jobs.core.state.state import State
 from mesos_py.base.local_hosts import agent_name
@@ -46,7 +47,7 @@ def describe(s: State, job: Job) -> list[dict[str, Any]]:
     unplaced = (wait for want in job.wants for wait in _unplaced(s, job, want))
     groups: dict[tuple[int, str], list[tuple[int, int]]] = {}
     held = [Wait(0, [], s.rewind.hold)] if s.rewind.hold else []
-    for run, indices, reason in (
+    for run, indices, reason, _ in (
         *held,
         *unplaced,
         *job.waits,
@@ -74,7 +75,7 @@ def _unplaced(s: State, job: Job, want: Want) -> Iterator[Wait]:
         kind = slot if want.version.spec.task.volume else slot._replace(instance=0)
         kinds.setdefault(kind, []).append((slot.instance, slot.instance))
     if want.more:
-        kinds.setdefault(Slot(want.more[0]), []).append((want.more[0], want.more[-1]))
+        kinds.setdefault(Slot(want.more[0]), []).extend(index_sets.ranges_in(want.more))
     framework = s.find_framework(want.version)
     if want.version.denial:
         reasons = dict.fromkeys(kinds, want.version.denial)

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import math
+from collections.abc import Callable, Iterable
 from typing import Any, Final
 
+from frameworks.jobs.core.state import index_sets
 from frameworks.jobs.core.state.framework import Framework
 from frameworks.jobs.core.state.records import Attempt, Job, Retry
 from frameworks.jobs.core.state.state import State
@@ -36,19 +38,21 @@ def is_due(s: State, job: Job, wall_s: float, max_sleep_s: float = math.inf) -> 
 
 def stop(s: State, job: Job, attempt: Attempt, reason: str) -> None:
     """Withdraw an attempt from discovery. `tend` kills it after the drain time."""
-    if not attempt.stopping or attempt.is_revoked:
+    if not attempt.stopping or attempt.is_revoked or attempt.is_requeued:
         attempt.stopping, attempt.stopped_round = reason, s.round
         s.save(job, attempt)
         s.journal.seal()
         s.wake(job)
 
 
-def tend(s: State, job: Job) -> None:
+def tend(s: State, job: Job, on_given_up: Callable[[State, Job, Attempt], None]) -> None:
     """Kill the attempts that have drained, and give up those that are lost for too long."""
     for attempt in [each for each in job.attempts.values() if each.lost_s or each.stopping]:
         if attempt.lost_s:
             if may_give_up(s, job, attempt):
                 _give_up(s, job, attempt)
+                on_given_up(s, job, attempt)
+                s.journal.seal()
         elif attempt.stopped_round == s.round:
             # The drain time starts when the withdrawal is stored, and so becomes visible.
             s.wake(job)
@@ -74,9 +78,9 @@ def _kill_when_drained(s: State, job: Job, attempt: Attempt) -> None:
         kill(framework, attempt.task_id, attempt.agent_id, grace_s, spec.kill_signal)
 
 
-def hurry(s: State, job: Job, grace_s: float) -> None:
-    """Kill a stopped job's attempts without their drain time, and allow them at most `grace_s`."""
-    for each in job.attempts.values():
+def hurry(s: State, job: Job, grace_s: float, stopped: Iterable[Attempt]) -> None:
+    """Kill stopped attempts without their drain time, and allow them at most `grace_s`."""
+    for each in stopped:
         each.max_grace_s, each.kill_s, each.kill_sent = grace_s, s.now_s, False
     s.wake(job)
 
@@ -100,7 +104,7 @@ def kill(
 
 def may_give_up(s: State, job: Job, attempt: Attempt) -> bool:
     """Return whether the wait for a lost attempt is over."""
-    if job.deleting:
+    if job.deleting or _is_cancelled(job, attempt):
         return True
     if (wait_s := job.spec.replace_after_s) == math.inf:
         # An agent that the master has forgotten cannot be marked gone.
@@ -111,6 +115,14 @@ def may_give_up(s: State, job: Job, attempt: Attempt) -> bool:
     return attempt.confirmed and is_due(s, job, attempt.lost_s + wait_s)
 
 
+def _is_cancelled(job: Job, attempt: Attempt) -> bool:
+    """Return whether an attempt belongs to a submission's index that nothing will replace."""
+    run = job.runs.get(attempt.run)
+    if run is None or run.submission is None or run.submission.cancel_s is None:
+        return False
+    return run.end_s is not None or index_sets.has(index_sets.unpack(run.cancelled), attempt.index)
+
+
 def _give_up(s: State, job: Job, attempt: Attempt) -> None:
     framework = s.frameworks[attempt.framework_id]
     s.set_stale(framework, attempt.task_id, attempt.agent_id)
@@ -119,9 +131,6 @@ def _give_up(s: State, job: Job, attempt: Attempt) -> None:
     attempt.message = f"{agent_name(attempt.host)} is unreachable"
     remove(s, job, attempt)
     record_end(s, job, attempt, "lost", None)
-    if not job.version_of(attempt).spec.task.gang:
-        retry(s, job, attempt, attempt.failures)
-    s.journal.seal()
 
 
 def remove(s: State, job: Job, attempt: Attempt) -> None:
@@ -159,7 +168,7 @@ def record_end(s: State, job: Job, attempt: Attempt, state: str, code: int | Non
 
 def retry(s: State, job: Job, attempt: Attempt, failures: int, delay_s: float = 0.0) -> None:
     """Let the index of a removed attempt run again. A service needs a record only for failures."""
-    if attempt.stopping or not (attempt.run or failures):
+    if (attempt.stopping and not attempt.is_requeued) or not (attempt.run or failures):
         return
     record = Retry(
         attempt.run, attempt.revision, attempt.index, failures, agent_id=attempt.agent_id

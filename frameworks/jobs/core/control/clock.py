@@ -12,6 +12,7 @@ from typing import Final
 from frameworks.jobs.core.state.records import Job, Run
 from frameworks.jobs.core.state.state import State
 from mesos_py.base.clock import Now
+from mesos_py.scheduler.retry import RetryPolicy
 
 # The two clocks are not read at the same instant, and NTP slews the wall clock.
 _MIN_JUMP_S: Final = 2.0
@@ -61,7 +62,7 @@ def limit_stored_times(s: State) -> None:
                 s.save(job, attempt)
                 s.journal.seal()
         for run in _timed_runs(job):
-            end_s = latest_s + job.spec.retry_policy.max_delay_s
+            end_s = latest_s + RetryPolicy().max_delay_s
             if max(run.start_s, run.end_s or 0) > latest_s or run.not_before_s > end_s:
                 run.start_s = min(run.start_s, latest_s)
                 run.end_s = run.end_s and min(run.end_s, latest_s)
@@ -74,4 +75,4 @@ def limit_stored_times(s: State) -> None:
 
 def _timed_runs(job: Job) -> list[Run]:
     """Return the runs whose times decide something. The others are only history."""
-    return job.active_runs if job.spec.delete_after_s is None else list(job.runs.values())
+    return list(job.runs.values()) if "delete_after" in job.current.document else job.active_runs

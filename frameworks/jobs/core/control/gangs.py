@@ -13,6 +13,7 @@ import math
 from typing import Final
 
 from frameworks.jobs.core.control import attempts
+from frameworks.jobs.core.state import results
 from frameworks.jobs.core.state.records import Attempt, Job, Run, Slot, Wait, Want
 from frameworks.jobs.core.state.rewind import UNKNOWN_RESULT
 from frameworks.jobs.core.state.state import State
@@ -22,7 +23,7 @@ from mesos_py.scheduler.gang_verdict import Verdict, new_verdict
 from mesos_py.scheduler.outcomes import is_fault
 from mesos_py.v1.types_pb2 import TaskStatus
 
-_UNREACHABLE: Final = TaskStatus(state=TASK_UNREACHABLE)
+UNREACHABLE: Final = TaskStatus(state=TASK_UNREACHABLE)
 
 
 def run_of(job: Job, attempt: Attempt) -> Run | None:
@@ -46,7 +47,7 @@ def on_end(s: State, job: Job, run: Run, attempt: Attempt, status: TaskStatus) -
         leader_decides = spec.task.gang.until_leader_exits and attempt.index == 0
         completes = leader_decides or run.succeeded == run.instances
     ran = attempt.ran or status.HasField("exit_status")
-    retry = spec.retry_policy.after(status, run.failures, ran=ran)
+    retry = spec.retry_after(status, run.failures, ran=ran)
     current = None if is_intact else Verdict(run.verdict)
     verdict = new_verdict(current, status, retry, failures=run.failures, completes_gang=completes)
     if verdict is None:
@@ -61,6 +62,7 @@ def on_end(s: State, job: Job, run: Run, attempt: Attempt, status: TaskStatus) -
         run.not_before_s = s.now.wall_s + retry.delay_s if retry and retry.delay_s else 0.0
         if is_fault(status):
             job.suspects[attempt.agent_id] = s.now_s
+    results.record_verdict(s, job, run, attempt, status)
     abort(s, job, run)
 
 
@@ -87,7 +89,7 @@ def check_lost(s: State, job: Job) -> None:
         is_final = attempt.confirmed and job.spec.replace_after_s == math.inf
         if is_final or attempts.may_give_up(s, job, attempt):
             attempt.message = f"{agent_name(attempt.host)} is unreachable"
-            on_end(s, job, run, attempt, _UNREACHABLE)
+            on_end(s, job, run, attempt, UNREACHABLE)
 
 
 def settle(s: State, job: Job, run: Run) -> str:

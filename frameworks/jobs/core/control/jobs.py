@@ -16,7 +16,8 @@ from frameworks.jobs.core.control import (
 from frameworks.jobs.core.control.rollout import HasRoom
 from frameworks.jobs.core.control.scaling import FindBlocker
 from frameworks.jobs.core.spec.job import BATCH
-from frameworks.jobs.core.state.records import Job
+from frameworks.jobs.core.state import results
+from frameworks.jobs.core.state.records import Attempt, Job
 from frameworks.jobs.core.state.state import State
 from frameworks.jobs.core.state.store import Part
 from frameworks.jobs.core.templates import inputs
@@ -26,7 +27,7 @@ def reconcile(s: State, job: Job, has_room: HasRoom, find_blocker: FindBlocker) 
     """Stop the attempts that the job should not have, and set `job.wants` to those it lacks."""
     service_ports.backfill(s, job)
     gangs.check_lost(s, job)
-    attempts.tend(s, job)
+    attempts.tend(s, job, _on_given_up)
     evictions.review(s, job)
     if job.stopped:
         job.wants, job.waits = [], []
@@ -40,11 +41,28 @@ def reconcile(s: State, job: Job, has_room: HasRoom, find_blocker: FindBlocker) 
         services.reconcile(s, job, has_room, find_blocker)
     versions.prune(s, job)
     if not job.deleting and _has_expired(s, job):
-        job.deleting = True
-        stop(s, job, "expired")
+        expire(s, job)
     s.pin_uploads(job)
-    if job.deleting and not job.attempts:
+    # The end of a submission is derived from its run, so it must be stored first.
+    is_recorded = job.submission is None or job.submission.end_s is not None
+    if job.deleting and not job.attempts and is_recorded:
         _delete(s, job)
+
+
+def _on_given_up(s: State, job: Job, attempt: Attempt) -> None:
+    spec = job.version_of(attempt).spec
+    if not spec.task.gang:
+        if spec.rerun or attempt.stopping:
+            attempts.retry(s, job, attempt, attempt.failures)
+        else:
+            runs.on_end(s, job, attempt, gangs.UNREACHABLE)
+    results.record(s, job, attempt, gangs.UNREACHABLE)
+
+
+def expire(s: State, job: Job) -> None:
+    """Have a job that is over deleted."""
+    job.deleting = True
+    stop(s, job, "expired")
 
 
 def stop(s: State, job: Job, reason: str) -> None:
@@ -82,6 +100,7 @@ def _delete(s: State, job: Job) -> None:
     for part in (current, job.update, None):
         s.erase(job, part)
     del s.jobs[job.name]
+    s.files.release(job)
     s.sweep_frameworks_of(job)
     s.dirty.pop(job, None)
     inputs.forget(s, job)

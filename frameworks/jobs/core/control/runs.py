@@ -6,6 +6,7 @@ from collections import Counter
 from typing import Final
 
 from frameworks.jobs.core.control import attempts, dependencies, dependents, gangs, parents
+from frameworks.jobs.core.state import index_sets
 from frameworks.jobs.core.state.pace import MAX_CLAIMS
 from frameworks.jobs.core.state.records import Attempt, Job, Run, Slot, Wait, Want
 from frameworks.jobs.core.state.rewind import UNKNOWN_RESULT
@@ -34,7 +35,8 @@ def add(s: State, job: Job, state: str, cause: str) -> Run:
     if len(job.runs) >= MAX_RUNS:
         # The job's children need its last result.
         kept = job.last_run
-        oldest = next(r for r in job.runs.values() if r.end_s is not None and r is not kept)
+        ended = (r for r in job.runs.values() if r.end_s is not None and r.submission is None)
+        oldest = next(each for each in ended if each is not kept)
         s.erase(job, job.runs.pop(oldest.number))
     job.runs[run.number] = run
     s.save(job, run)
@@ -64,6 +66,9 @@ def start(s: State, job: Job, cause: str, time_s: float | None = None) -> Run:
 def end(s: State, job: Job, run: Run, state: str, message: str = "") -> None:
     """End a run. The next round stops its remaining attempts."""
     run.state, run.end_s, run.message = state, s.now.wall_s, message or run.message
+    if state != "succeeded" and run.succeeded and not job.versions[run.version].spec.task.gang:
+        # A later rerun must be able to tell these indices from the ones that succeeded.
+        run.cancelled = index_sets.pack(index_sets.unpack(run.cancelled) | under_way(job, run))
     if state == "succeeded":
         job.last_success_s = s.now.wall_s
         if not (version := job.versions[run.version]).stable:
@@ -74,15 +79,23 @@ def end(s: State, job: Job, run: Run, state: str, message: str = "") -> None:
     s.wake(job)
 
 
+def under_way(job: Job, run: Run) -> int:
+    """Return the index set of a run's attempts and retries."""
+    live = [each.index for each in job.attempts.values() if each.run == run.number]
+    return index_sets.of(live + [r.index for r in job.retries.values() if r.run == run.number])
+
+
 def settle(s: State, job: Job) -> None:
     """Stop the members of aborted gangs, and end the runs that have a result."""
     for run in job.active_runs:
         if job.versions[run.version].spec.task.gang and (result := gangs.settle(s, job, run)):
             job.last_result = result
             end(s, job, run, result)
+        elif run.cancelled and run.ended_count == run.instances:
+            _finish(s, job, run)
         elif (reason := _failure_limit(job, run)) and not job.has_tasks(run):
             job.last_result = "failed"
-            left = run.instances - run.succeeded - run.failed
+            left = run.instances - run.ended_count
             summary = f"{reason}, so {left} of {run.instances} indices were left out"
             end(s, job, run, "failed", f"{summary}; {run.message}")
 
@@ -114,7 +127,7 @@ def reconcile(s: State, job: Job) -> None:
         if job.spec.after and (
             reason := parents.hold(s, job, run) or dependencies.hold(s, job, run)
         ):
-            _withhold(job, run, reason)
+            withhold(job, run, reason)
             if run.has_begun and not was_held:
                 _log_overlap(s, job, run)
         if was_held or run.held:
@@ -135,14 +148,12 @@ def _predecessor(s: State, job: Job, run: Run, leftovers: list[Attempt]) -> str:
     return dependents.obstacle(s, job)
 
 
-def _withhold(job: Job, run: Run, reason: str) -> None:
+def withhold(job: Job, run: Run, reason: str, cause: str = "dependency") -> None:
     """Turn the run's want into a wait. Its running tasks continue."""
     run.held = True
     for want in [each for each in job.wants if each.run is run]:
         job.wants.remove(want)
-        indices = [(slot.instance, slot.instance) for slot in want.slots]
-        more = [(want.more[0], want.more[-1])] if want.more else []
-        job.waits.append(Wait(run.number, indices + more, reason))
+        job.waits.append(Wait(run.number, want.indices, reason, cause))
 
 
 def _log_overlap(s: State, job: Job, run: Run) -> None:
@@ -184,12 +195,11 @@ def _plan(s: State, job: Job, run: Run, live: int) -> None:
         allowed, reason = len(due), f"{len(retries)} indices are waiting for a retry"
     if limit := _failure_limit(job, run):
         allowed, reason = 0, limit
-    fresh = range(run.next_index, run.instances)[: max(0, allowed - len(due))]
+    fresh = run.fresh[: max(0, allowed - len(due))]
     held = [(index, index) for index in due[allowed:]]
-    if (first_held := run.next_index + len(fresh)) < run.instances:
-        held.append((first_held, run.instances - 1))
+    held += index_sets.to_ranges(run.fresh_set(fresh[-1] + 1 if fresh else 0))
     if held:
-        job.waits.append(Wait(run.number, held, reason))
+        job.waits.append(Wait(run.number, held, reason, "limit"))
     if slots := [Slot(index) for index in (*due[:allowed], *fresh[:MAX_CLAIMS])]:
         job.wants.append(Want(version, run, slots, fresh[MAX_CLAIMS:]))
 
@@ -216,12 +226,12 @@ def on_end(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> None:
     run = job.runs.get(attempt.run)
     if run is None or run.end_s is not None:
         return
-    policy = job.versions[run.version].spec.retry_policy
+    spec = job.versions[run.version].spec
     ran = attempt.ran or status.HasField("exit_status")
     if status.state == TASK_FINISHED:
         run.succeeded += 1
         run.avoidance.succeeded(attempt.index, attempt.agent_id)
-    elif again := policy.after(status, attempt.failures, ran=ran):
+    elif again := spec.retry_after(status, attempt.failures, ran=ran):
         if again.failures > attempt.failures:
             s.count(job, "failures")
             run.avoidance.failed(attempt.index, attempt.agent_id, s.now_s + again.delay_s)
@@ -232,9 +242,17 @@ def on_end(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> None:
             run.message = run.message or UNKNOWN_RESULT
         _fail_index(run, attempt)
         s.count(job, "failures", not is_maintenance(status))
-    run.progress_s = s.now_s
+    run.progress_s, attempt.is_counted = s.now_s, True
     s.save(job, run)
-    if run.succeeded + run.failed == run.instances:
+    if run.ended_count == run.instances:
+        _finish(s, job, run)
+
+
+def _finish(s: State, job: Job, run: Run) -> None:
+    if run.cancelled and not run.failed:
+        count = run.instances - run.succeeded
+        end(s, job, run, "stopped", f"{count} of {run.instances} indices were cancelled")
+    else:
         job.last_result = "failed" if run.failed else "succeeded"
         end(s, job, run, job.last_result)
 
@@ -246,3 +264,5 @@ def _fail_index(run: Run, attempt: Attempt) -> None:
         pairs = [(low, high) for low, high in run.failed_indices]
         merged = ranges.normalised([*pairs, (attempt.index, attempt.index)])
         run.failed_indices = [list(pair) for pair in merged]
+    else:
+        run.unlisted = index_sets.pack(index_sets.unpack(run.unlisted) | 1 << attempt.index)

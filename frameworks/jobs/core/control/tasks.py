@@ -14,11 +14,13 @@ from frameworks.jobs.core.spec.sidecars import Process
 from frameworks.jobs.core.spec.task import TaskSpec
 from frameworks.jobs.core.state.records import Attempt, Job, Run, Version, Want
 from frameworks.jobs.core.state.rewind import PORTS_LABEL, REVISION_LABEL
+from mesos_py.builders.secrets import secret_variable
 from mesos_py.builders.tasks import command_info, command_task
 from mesos_py.model.image_digests import (
     pin,
 )
 from mesos_py.model.images import has_image
+from mesos_py.model.job_credentials import TOKEN_VARIABLE
 from mesos_py.model.job_requests import JOB_LABEL
 from mesos_py.model.stopping import ordered_stop
 from mesos_py.model.task_output import PIPED_LABEL, needs_pipes
@@ -116,6 +118,8 @@ def template_for(job: Job, want: Want) -> TaskInfo:
     if run is not None:
         has_peers = run.instances > 1 or want.version.spec.task.gang is not None
         pin(info.container, run.image_digest, has_peers=has_peers)
+        if run.submission is not None and (token := run.submission.token):
+            info.command.environment.variables.append(secret_variable(TOKEN_VARIABLE, token))
     if spec.preemptible:
         info.revocation_cost = 0
     return info
@@ -173,6 +177,9 @@ def _run_variables(version: Version, run: Run, attempt: Attempt) -> dict[str, st
         "MESOS_PY_RUN": str(run.number),
         "MESOS_PY_ATTEMPT": str(run.restarts if version.spec.task.gang else attempt.failures),
     }
+    if (submission := run.submission) is not None:
+        restarts = run.restarts if version.spec.task.gang else submission.restarts(attempt.index)
+        env |= {"MESOS_PY_SUBMISSION": str(submission.number), "MESOS_PY_RESTARTS": str(restarts)}
     if run.scheduled_s is not None:
         time = datetime.fromtimestamp(run.scheduled_s, UTC)
         env["MESOS_PY_SCHEDULED_TIME"] = f"{time:%Y-%m-%dT%H:%M:%SZ}"

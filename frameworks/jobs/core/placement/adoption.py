@@ -278,16 +278,17 @@ def _as_batch_task(s: State, job: Job, orphan: Orphan) -> Attempt | None:
     version = job.versions[run.version]
     if version.spec.task.gang or index >= min(run.instances, run.next_index + runs.MAX_RETRYING):
         return None
-    if index < run.next_index and (run.number, version.revision, index) not in job.retries:
+    if not run.is_fresh(index) and (run.number, version.revision, index) not in job.retries:
         same = [a for a in job.attempts.values() if (a.run, a.index) == (run.number, index)]
         if not same or any(_is_alive(s, a) or a.start_s >= orphan.start_s for a in same):
             return None
     while run.next_index <= index:
         # The results of the indices in between are lost, so they must not count as finished.
         retry = Retry(run.number, version.revision, run.next_index)
-        job.retries[retry.slot] = retry
+        if run.selects(retry.index):
+            job.retries[retry.slot] = retry
+            s.save(job, retry)
         run.next_index += 1
-        s.save(job, retry)
         s.save(job, run)
         s.journal.seal()
     return _attempt(orphan, version, index)

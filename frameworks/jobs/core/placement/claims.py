@@ -237,6 +237,9 @@ def _commit_gang(
     # Stored last, so that a restart discards an incomplete set of members.
     run.next_index, run.message, want.slots = run.instances, "", []
     s.save(job, run)
+    if run.submission is not None:
+        run.submission.hosts = [each.host for each in members]
+        s.ledger.save(run.submission)
     link.commits.add(transaction, [each.task_id for each in members], claimed)
     link.session.commit(transaction.message)
     demand.on_commit(s, framework)
@@ -301,7 +304,7 @@ def _take_index(s: State, job: Job, want: Want, attempt: Attempt) -> None:
     while run is not None and run.next_index <= index:
         passed, run.next_index = run.next_index, run.next_index + 1
         s.save(job, run)
-        if passed < index:
+        if passed < index and run.selects(passed):
             # An index whose volume is busy can be overtaken, and must not count as finished.
             retry = Retry(run.number, version.revision, passed)
             job.retries[retry.slot] = retry

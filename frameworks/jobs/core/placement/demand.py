@@ -5,9 +5,10 @@ The master matches what a framework holds to its needs by amount and in order, s
 1. The running tasks, under the name "running".
 2. The tasks of unanswered commits. Once launched, they cannot be mistaken for an older job's.
 3. The waiting instances and vacancies, by `precedence`.
+4. The submissions that wait behind others of their shape, under the name "queued submissions".
 
-The last two kinds are named after their jobs. The master keeps a need's waiting time and booking by
-its name and size, and lets only tasks with that name in their need label take the booking.
+The second and third kinds are named after their jobs. The master keeps a need's waiting time and
+booking by its name and size, and only tasks with that name in their need label take the booking.
 """
 
 from __future__ import annotations
@@ -52,13 +53,19 @@ _MERGE_KEY: Final = attrgetter(
 _NO_AGENT: Final = {"placement": "see `mesos-py job status`"}
 
 
-def precedence(job: Job) -> tuple[int, bool, float, str]:
+def precedence(job: Job) -> tuple[int, bool, float, int, str]:
     """Sort jobs by priority, then services before batch jobs, and then the oldest first."""
     if job.type != BATCH or job.inherited:
-        return -(job.inherited or job.spec).priority, False, job.starved_s, job.name
+        return -(job.inherited or job.spec).priority, False, job.starved_s, 0, job.name
     runs = [want.run for want in job.wants if want.run] or job.active_runs
     since_s = (runs[0].queued_s or runs[0].start_s) if runs else math.inf
-    return -job.spec.priority, True, since_s, job.name
+    return (
+        -job.spec.priority,
+        True,
+        since_s,
+        job.submission.number if job.submission else 0,
+        job.name,
+    )
 
 
 def on_commit(s: State, framework: Framework) -> None:
@@ -94,6 +101,7 @@ def declare(s: State, framework: Framework) -> None:
             if not own:
                 size = want.version.spec.task.size
                 reported.append(Need(job.name, size, len(want), attributes=_NO_AGENT))
+    waiting += _backlog(s, waiting)
     held = total_needs(_running(framework, link), _committed(framework, link), _MAX_NEEDS)
     needs = chain(held, _within(waiting, _MAX_NEEDS - len(held)))
     link.session.request(total_needs({}, needs, _MAX_NEEDS, MAX_BYTES // 2))
@@ -101,6 +109,17 @@ def declare(s: State, framework: Framework) -> None:
     framework.prompt_declare_s = s.now_s + items * PAUSE_PER_ITEM_S
     framework.declare_s = max(framework.prompt_declare_s, s.now_s + RESTATE_S)
     framework.review_s = max(framework.declare_s, s.now_s + REVIEW_S) if names_agents else math.inf
+
+
+def _backlog(s: State, waiting: list[Need]) -> Iterable[Need]:
+    """Return a need for each line of submissions that is longer than its front."""
+    found = {}
+    for need in waiting:
+        if not need.gang and (job := s.jobs.get(need.name)) is not None:
+            line, count = s.shape_lines.backlog(job)
+            if count and line not in found:
+                found[line] = replace(need, name="queued submissions", count=count)
+    return found.values()
 
 
 def _need_of(job: Job, version: Version, count: int = 1) -> Need:

@@ -20,6 +20,8 @@ _HELD: Final = (
 )
 # The end of an orphan wakes no job.
 _POLL_S: Final = 2.0
+# The submissions that a rewind has forgotten may have put their numbers in the names of files.
+_LOST_NUMBERS: Final = 1_000_000
 
 
 def on_rewind(s: State, rewind: Restoration) -> None:
@@ -36,6 +38,8 @@ def on_rewind(s: State, rewind: Restoration) -> None:
             _hold(s, job, active[-1])
         s.journal.seal()
         s.wake(job)
+    if s.ledger.next_number > 1:
+        s.ledger.skip_numbers(_LOST_NUMBERS)
     # Written last, so that a restart repeats an incomplete pass.
     s.rewind.id = rewind.id
     s.journal.put(REWIND_KEY, rewind.id)
@@ -82,7 +86,7 @@ def _is_accounted_for(job: Job, run: Run) -> bool:
     """Return whether every index without a result is running, so that no result was lost."""
     own = (each for each in job.attempts.values() if each.run == run.number and each.confirmed)
     running = {each.index for each in own if not (each.lost_s or each.stopping or each.dying)}
-    return run.succeeded + run.failed + len(running) == run.instances
+    return run.ended_count + len(running) == run.instances
 
 
 def withhold(s: State, job: Job) -> None:

@@ -34,6 +34,7 @@ _MEANINGS: Final = {
         "timeout": "time time_limit walltime",
         "retries": "retry max_retries backoff_limit",
         "max_failures": "max_failed_indexes fail_fast",
+        "rerun": "requeue",
         "parallel": "parallelism",
         "after": "depends_on dependencies",
         "wait_for_dependents": "wait_for_downstream",
@@ -62,7 +63,7 @@ _MAX_PLAIN_MB: Final = 2**24
 _UNKNOWN: Final = "is not a known field"
 
 
-class Submission(NamedTuple):
+class Definition(NamedTuple):
     """A valid definition in its clean form, and warnings about its conversion to that form."""
 
     document: dict[str, Any]
@@ -70,11 +71,11 @@ class Submission(NamedTuple):
     warnings: list[str]
 
 
-def read(given: object) -> Submission:
+def read(given: object) -> Definition:
     """Validate a definition as people type it. Raises InvalidValue naming the field."""
     document, warnings = spellings.clean(given)
     try:
-        return Submission(document, parse_job(document), warnings)
+        return Definition(document, parse_job(document), warnings)
     except InvalidValue as error:
         raise InvalidValue(error.field, error.value, _reason(error)) from None
 

@@ -22,7 +22,9 @@ from mesos_py.errors import InvalidValue
 from mesos_py.model.stopping import DEFAULT_GRACE_S, Notice, parse_notice, stop_signal_name
 from mesos_py.model.task_units import check_priority, is_short
 from mesos_py.scheduler.needs import MIN_TIME_LIMIT_S
-from mesos_py.scheduler.retry import RetryPolicy
+from mesos_py.scheduler.outcomes import never_arrived
+from mesos_py.scheduler.retry import Retry, RetryPolicy
+from mesos_py.v1.types_pb2 import TaskStatus
 
 SERVICE: Final = "service"
 SYSTEM: Final = "system"
@@ -38,6 +40,7 @@ _SERVICE_FIELDS: Final = ("ports", "health", "drain", "update", "backoff")
 _BATCH_FIELDS: Final = (
     *("parallel", "retries", "timeout", "schedule", "paused", "delete_after"),
     *("gang", "preemptible", "pausable", "timeout_notice", "wait_for_dependents", "max_failures"),
+    *("rerun", "preemption_signal"),
 )
 _COUNTED_FIELDS: Final = ("instances", "max_per", "spread", "replace_after")
 FIELDS: Final = (
@@ -103,6 +106,9 @@ class JobSpec:
     wait_for_dependents: bool = False
     max_failures: int = MAX_BATCH_INSTANCES
     backoff: Backoff = DEFAULT_BACKOFF
+    rerun: bool = True
+    # Empty for `kill_signal`.
+    preemption_signal: str = ""
 
     @property
     def pausable_by_default(self) -> bool:
@@ -118,6 +124,14 @@ class JobSpec:
     def retry_policy(self) -> RetryPolicy:
         """The rules for repeating a batch task."""
         return RetryPolicy(self.retries, restartable=self.replace_after_s < math.inf)
+
+    def retry_after(self, status: TaskStatus, failures: int, *, ran: bool) -> Retry | None:
+        """Return how to repeat an ended batch task, or None if its index has ended."""
+        retry = self.retry_policy.after(status, failures, ran=ran)
+        was_interrupted = retry is not None and retry.failures == failures
+        if was_interrupted and not (self.rerun or never_arrived(status, ran=ran)):
+            return None
+        return retry
 
 
 def parse_job(document: object) -> JobSpec:
@@ -156,7 +170,9 @@ def parse_job(document: object) -> JobSpec:
         priority=check_priority("priority", job.get("priority", 0)),
         preemptible=fields.boolean("preemptible", job.get("preemptible", False)),
         pausable=fields.boolean("pausable", job["pausable"]) if "pausable" in job else None,
-        kill_signal=_kill_signal(job),
+        kill_signal=_stop_signal(job, "kill_signal"),
+        preemption_signal=_stop_signal(job, "preemption_signal"),
+        rerun=fields.boolean("rerun", job.get("rerun", True)),
         timeout_notice=_notice(job, timeout_s),
         wait_for_dependents=fields.boolean(
             "wait_for_dependents", job.get("wait_for_dependents", False)
@@ -233,8 +249,8 @@ def _optional_duration(job: Mapping[str, Any], key: str, min_s: float) -> float 
     return job_fields.duration(key, job[key], min_s) if key in job else None
 
 
-def _kill_signal(job: Mapping[str, Any]) -> str:
-    return stop_signal_name("kill_signal", job["kill_signal"]) if "kill_signal" in job else ""
+def _stop_signal(job: Mapping[str, Any], key: str) -> str:
+    return stop_signal_name(key, job[key]) if key in job else ""
 
 
 def _notice(job: Mapping[str, Any], timeout_s: float | None) -> Notice | None:

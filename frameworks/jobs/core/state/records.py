@@ -6,6 +6,7 @@ afresh after a restart, and their times are monotonic.
 
 from __future__ import annotations
 
+import bisect
 import math
 from collections.abc import Sequence
 from dataclasses import dataclass, field
@@ -14,7 +15,9 @@ from typing import Any, ClassVar, Final, NamedTuple
 
 from frameworks.jobs.core.spec import JobSpec, parse_job
 from frameworks.jobs.core.spec.templates import Template
+from frameworks.jobs.core.state import index_sets
 from frameworks.jobs.core.state.pace import Pace
+from frameworks.jobs.core.state.submission import Submission, payer_of
 from mesos_py.scheduler.avoidance import NO_AGENTS, Avoidance
 from mesos_py.security.authorization.authorizer import Authorizer
 
@@ -22,6 +25,11 @@ ACTIVE_UPDATES: Final = ("waiting", "canary", "awaiting_promotion", "rolling", "
 # The metadata of a stored field that format 5 added. The field needs a plain `default`, which is
 # not written.
 FORMAT_5: Final = {"format": 5}
+
+
+def task_prefix_of(name: str, job_id: str) -> str:
+    """Return the start of a job's task IDs."""
+    return f"{name.replace('/', '_')}.{job_id}."
 
 
 class Account(NamedTuple):
@@ -80,6 +88,8 @@ class Version:
     gates: Sequence[str] = field(default=(), metadata=FORMAT_5)
     # For each template, the jobs that it reads, and whether each must have a ready endpoint.
     template_jobs: Sequence[dict[str, bool]] = field(default=(), metadata=FORMAT_5)
+    # The keys of the `secret_files` that have records of their own, by path.
+    shared_files: dict[str, str] | None = field(default=None, metadata=FORMAT_5)
     # The ACLs against which the owner's rights were last checked, and what they denied.
     checked_by: Authorizer | None = field(default=None, init=False)
     denial: str = field(default="", init=False)
@@ -93,6 +103,11 @@ class Version:
     def account(self) -> Account:
         """The key of the framework that runs this version."""
         return Account(self.owner, self.role, self.user, "gpus" in self.spec.task.size.scalars)
+
+    @property
+    def payer(self) -> str:
+        """The party whose storage budget this version uses."""
+        return payer_of(self.owner, self.user)
 
     @property
     def parents(self) -> list[str]:
@@ -158,6 +173,8 @@ class Attempt:
 
     # The start of `stopping` if the attempt was withdrawn only because of a revocation.
     REVOKED: ClassVar[str] = "Preempted: "
+    # The value of `stopping` if the attempt's index is to run again.
+    REQUEUED: ClassVar[str] = "requeued"
 
     task_id: str
     framework_id: str
@@ -190,6 +207,10 @@ class Attempt:
     deadline_s: float | None = None
     # Whether it must be replaced because the output of a template has changed.
     outdated: bool = field(default=False, metadata=FORMAT_5)
+    # What the task has given as the reason for its failure.
+    note: str = field(default="", metadata=FORMAT_5)
+    # Whether its end is among the successes or failures of its run.
+    is_counted: bool = field(default=False, init=False)
     rendering: Rendering | None = field(default=None, init=False)
     # Whether the master has paused it, the length of its pauses, and when that length was
     # reported. Reconciliation restores these fields.
@@ -219,6 +240,11 @@ class Attempt:
     def is_revoked(self) -> bool:
         """Whether it was withdrawn for a revocation, which the master may still call off."""
         return self.stopping.startswith(self.REVOKED) and not self.kill_sent
+
+    @property
+    def is_requeued(self) -> bool:
+        """Whether it is being stopped so that its index runs again."""
+        return self.stopping == self.REQUEUED
 
     @property
     def ready(self) -> bool:
@@ -258,7 +284,7 @@ class Retry:
 
 @dataclass(eq=False, slots=True)
 class Run:
-    """A run of a batch job. An index below `next_index` without an attempt or retry is finished."""
+    """A run of a batch job. An index that is not `fresh` and has no attempt or retry has ended."""
 
     number: int
     version: int
@@ -292,6 +318,12 @@ class Run:
     premature: bool = field(default=False, metadata=FORMAT_5)
     # The first image digest that one of its tasks reported, to which later tasks are pinned.
     image_digest: str = field(default="", metadata=FORMAT_5)
+    # Packed `index_sets`: the indices that `next_index` visits or None for all, the failed ones
+    # that `failed_indices` omits, and those that were cancelled or cut short by the run's end.
+    selection: str | None = field(default=None, metadata=FORMAT_5)
+    unlisted: str = field(default="", metadata=FORMAT_5)
+    cancelled: str = field(default="", metadata=FORMAT_5)
+    submission: Submission | None = field(default=None, init=False)
     # Whether the job's events already say that a task ran another digest.
     is_mixed: bool = field(default=False, init=False)
     avoidance: Avoidance = field(default_factory=Avoidance, init=False)
@@ -305,6 +337,32 @@ class Run:
     def has_begun(self) -> bool:
         """Whether it has launched a task."""
         return bool(self.next_index or self.verdict or self.restarts)
+
+    @property
+    def fresh(self) -> Sequence[int]:
+        """The indices that have not had their turn, in ascending order."""
+        if self.selection is None:
+            return range(self.next_index, self.instances)
+        selected = index_sets.members(self.selection)
+        return selected[bisect.bisect_left(selected, self.next_index) :]
+
+    def fresh_set(self, start: int = 0) -> int:
+        """Return the fresh indices from `start` on, as an index set."""
+        ahead = index_sets.span(max(start, self.next_index), self.instances)
+        return ahead if self.selection is None else ahead & index_sets.unpack(self.selection)
+
+    def selects(self, index: int) -> bool:
+        """Return whether `next_index` stops at an index."""
+        return self.selection is None or index_sets.has(index_sets.unpack(self.selection), index)
+
+    def is_fresh(self, index: int) -> bool:
+        """Return whether an index has not had its turn."""
+        return index >= self.next_index and self.selects(index)
+
+    @property
+    def ended_count(self) -> int:
+        """The number of indices that succeeded, failed or were cancelled."""
+        return self.succeeded + self.failed + index_sets.unpack(self.cancelled).bit_count()
 
 
 @dataclass(eq=False, slots=True)
@@ -365,14 +423,14 @@ class Want:
     version: Version
     run: Run | None
     slots: list[Slot]
-    more: range = range(0)
+    more: Sequence[int] = range(0)
     # What their templates read, as in `TaskTemplates.endpoints`.
     endpoints: str = ""
 
     @property
     def indices(self) -> list[tuple[int, int]]:
         """All indices, as inclusive ranges."""
-        more = [(self.more[0], self.more[-1])] if self.more else []
+        more = index_sets.ranges_in(self.more)
         return [(slot.instance, slot.instance) for slot in self.slots] + more
 
     def __len__(self) -> int:
@@ -385,6 +443,8 @@ class Wait(NamedTuple):
     run: int
     indices: Sequence[tuple[int, int]]
     reason: str
+    # The `cause` that a submission's pending index shows.
+    cause: str = "held"
 
 
 @dataclass(eq=False, slots=True)
@@ -418,6 +478,7 @@ class Job:
     attempts: dict[str, Attempt] = field(default_factory=dict, init=False)
     retries: dict[tuple[int, int, int], Retry] = field(default_factory=dict, init=False)
     update: Update | None = field(default=None, init=False)
+    submission: Submission | None = field(default=None, init=False)
     # The outcome of the latest round.
     wants: list[Want] = field(default_factory=list, init=False)
     waits: list[Wait] = field(default_factory=list, init=False)
@@ -474,7 +535,26 @@ class Job:
     @property
     def task_prefix(self) -> str:
         """The start of the job's task IDs."""
-        return f"{self.name.replace('/', '_')}.{self.id}."
+        return task_prefix_of(self.name, self.id)
+
+    @property
+    def is_over(self) -> bool:
+        """Whether the job has ended, and only waits for its `delete_after`."""
+        is_idle = self.runs and not (self.attempts or self.active_runs)
+        return bool(is_idle) and "delete_after" in self.current.document
+
+    @property
+    def is_charged(self) -> bool:
+        """Whether the job counts towards the limits of the job store.
+
+        Ended jobs and unchanged submissions have budgets of their own.
+        """
+        return not (self.is_as_submitted or self.is_over)
+
+    @property
+    def is_as_submitted(self) -> bool:
+        """Whether the job is a submission that has no further version or run."""
+        return self.submission is not None and len(self.versions) == len(self.runs) == 1
 
     def is_pausable(self, version: Version) -> bool:
         """Return whether the master may pause a new task of a version."""

@@ -8,10 +8,14 @@ from collections.abc import Callable, Mapping
 from typing import Final
 
 from frameworks.jobs.core.state import store
+from frameworks.jobs.core.state.budget import Budget
 from frameworks.jobs.core.state.framework import Framework
+from frameworks.jobs.core.state.ledger import Ledger
+from frameworks.jobs.core.state.lines import Lines
 from frameworks.jobs.core.state.records import Account, Job, Version
 from frameworks.jobs.core.state.rewind import Rewind
 from frameworks.jobs.core.state.room import Room
+from frameworks.jobs.core.state.shared_files import SharedFiles
 from frameworks.jobs.core.state.volumes import Locations
 from mesos_py.base.clock import Now
 from mesos_py.base.timers import Timers
@@ -24,6 +28,18 @@ MAX_MESSAGE: Final = 400
 # How long the cell stays watched after its last use.
 WATCH_LINGER_S: Final = 10.0
 SWEEP_S: Final = 10.0
+# How many waiting submissions compete for resources: of one shape, and of one framework.
+SHAPE_WIDTH: Final = 16
+FRAMEWORK_WIDTH: Final = 400
+
+
+def _turn_after_restart(job: Job) -> tuple[float, ...]:
+    """Sort services first, then submissions in the order of their queue, and then ended jobs."""
+    if job.is_over:
+        return 2, max(run.end_s or 0.0 for run in job.runs.values())
+    if job.submission is None or job.attempts:
+        return (0,)
+    return 1, -job.current.document.get("priority", 0), job.submission.number
 
 
 class State:
@@ -31,6 +47,8 @@ class State:
 
     Attributes:
         jobs: The jobs by name.
+        ended: The charges for the jobs that are over.
+        shape_lines, framework_lines: The waiting submissions; see `submissions.admission`.
         frameworks: The frameworks by ID.
         dirty: The jobs to look at in the next rounds, in order. One with a framework was woken
             only because that framework saw free room.
@@ -50,11 +68,17 @@ class State:
         self.policy, self.new_id, self.now = policy, new_id, now
         self.jobs = {job.name: job for job in store.load_jobs(records)}
         self.journal = store.Journal(records)
+        self.ledger = Ledger(records, self.journal, self.jobs)
+        self.files = SharedFiles(records, self.journal, self.ledger.active, self.jobs.values())
+        self.ended: Budget[Job] = Budget()
+        self.shape_lines = Lines(SHAPE_WIDTH, self.wake)
+        self.framework_lines = Lines(FRAMEWORK_WIDTH, self.wake)
         self.volumes = Locations(records)
         self.rewind = Rewind(records)
         self.frameworks: dict[str, Framework] = {}
         self.timers: Timers[tuple[str, str]] = Timers()
-        self.dirty: dict[Job, Framework | None] = dict.fromkeys(self.jobs.values())
+        in_turn = sorted(self.jobs.values(), key=_turn_after_restart)
+        self.dirty: dict[Job, Framework | None] = dict.fromkeys(in_turn)
         self.dependents: dict[str, dict[Job, None]] = {}
         self.readers: dict[str, tuple[str, dict[Job, None]]] = {}
         self.gated: list[Job] = []
@@ -67,7 +91,7 @@ class State:
         self._fixed_ports: ranges.Ranges | None = None
         self._pins: Counter[str] = Counter()
         # Distinguishes task IDs from those of any other process, even after a restore.
-        self._nonce, self._launches = new_id(), 0
+        self.nonce, self._launches = new_id(), 0
         self._restore(records)
 
     def _restore(self, records: Mapping[str, bytes]) -> None:
@@ -107,9 +131,16 @@ class State:
 
     def _on_record_change(self, job: Job, part: store.Part | None) -> None:
         job.endpoints = None
+        if job.submission is not None:
+            self.ledger.touch(job.submission)
         if isinstance(part, Version) and part.spec.task.fixed_ports:
             self._fixed_ports = None
         self.on_change(job, part)
+
+    def stored_bytes(self) -> int:
+        """Return the size of the records that count towards the limit of the job store."""
+        exempt = (job for job in self.jobs.values() if not job.is_charged)
+        return self.journal.total_bytes - sum(self.journal.job_bytes[job.id] for job in exempt)
 
     def fixed_ports(self) -> ranges.Ranges:
         """Return the host ports that any job names. Some may be from a replaced version."""
@@ -146,7 +177,7 @@ class State:
     def new_task_id(self, job: Job, run: int, index: int) -> str:
         """Return an ID that no task has had."""
         self._launches += 1
-        return f"{job.task_prefix}{run}.{index}.{self._nonce}{self._launches:x}"
+        return f"{job.task_prefix}{run}.{index}.{self.nonce}{self._launches:x}"
 
     def owner_of(self, version: Version) -> Caller:
         """Return the owner's current rights."""

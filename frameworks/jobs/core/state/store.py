@@ -10,6 +10,7 @@ from functools import cache
 from typing import Any, Final, TypeAlias
 
 from frameworks.jobs.core.state.records import Attempt, Job, Retry, Run, Update, Version
+from frameworks.jobs.core.state.submission import Submission
 from mesos_py.errors import InvalidValue
 
 FORMAT: Final = 5
@@ -21,13 +22,17 @@ _JOB_FILE_FORMATS: Final = {
     **dict.fromkeys(("kill_signal", "timeout_notice", "wait_for_dependents", "max_failures"), 5),
     **dict.fromkeys(("rlimits", "files", "templates", "expand_variables", "setup", "sidecars"), 5),
     **dict.fromkeys(("backoff", "volume.size", "health.follow_redirects"), 5),
+    **dict.fromkeys(("rerun", "preemption_signal"), 5),
 }
 FORMAT_KEY: Final = "jobs/format"
 JOB: Final = "jobs/job/"
 FRAMEWORK: Final = "jobs/framework/"
 STALE: Final = "jobs/stale/"
 UPLOAD: Final = "jobs/upload/"
+SUBMISSIONS: Final = "jobs/submissions/"
+SHARED_FILE: Final = f"{SUBMISSIONS}file/"
 
+MIN_JOB_BYTES: Final = 4096
 MAX_BYTES: Final = 32 * 1024 * 1024
 MAX_OWNER_BYTES: Final = 8 * 1024 * 1024
 # Changes are merged into one write up to this size, which is well within the registry's limit.
@@ -70,6 +75,9 @@ def encode(record: object) -> bytes:
     if dataclasses.is_dataclass(record):
         defaults = _defaults(kind).items()
         record = {k: value for k, default in defaults if (value := getattr(record, k)) != default}
+        if shared := record.get("shared_files"):
+            files = record["secret_files"].items()
+            record["secret_files"] = {path: data for path, data in files if path not in shared}
     return json.dumps(record, ensure_ascii=False, separators=(",", ":")).encode()
 
 
@@ -80,10 +88,14 @@ def load_jobs(records: Mapping[str, bytes]) -> list[Job]:
         reason = f"this release reads formats up to {FORMAT}; upgrade the master"
         raise InvalidValue(FORMAT_KEY, found.decode(errors="replace"), reason)
     jobs: dict[str, Job] = {}
+    shared_file = cache(lambda key: records[key].decode())
     for key in sorted(key for key in records if key.startswith(JOB)):
         job_id, *path = key.removeprefix(JOB).split("/")
         try:
             values = json.loads(records[key])
+            if path[:1] == ["version"] and "shared_files" in values:
+                for name, file_key in dict(values["shared_files"]).items():
+                    values["secret_files"][name] = shared_file(file_key)
             if path:
                 _add_part(jobs[job_id], path[0], values)
             else:
@@ -123,6 +135,8 @@ def _format_of(record: object) -> int:
         for each in _newer_fields(kind)
         if getattr(record, each.name) != each.default
     ]
+    if isinstance(record, Submission):
+        used.append(5)
     if isinstance(record, Version):
         for key, value in record.document.items():
             inner = [f"{key}.{each}" for each in value] if isinstance(value, dict) else []
@@ -149,6 +163,7 @@ class Journal:
 
     Attributes:
         changes: The number of sealed groups.
+        total_bytes: The stored size of everything but the records under SUBMISSIONS.
         job_bytes: The stored size of each job, by ID.
     """
 
@@ -169,6 +184,15 @@ class Journal:
     def put(self, key: str, record: object) -> None:
         """Store a record, or delete the key if it is None."""
         self._group[key] = record
+
+    def write(self, key: str, record: object) -> None:
+        """Store or delete a record, and seal."""
+        self.put(key, record)
+        self.seal()
+
+    def size_of(self, key: str) -> int:
+        """Return the sealed size of a record with its key, or 0 if it does not exist."""
+        return self._sizes.get(key, 0)
 
     def seal(self) -> None:
         """Mark the current state as one from which a restart can continue."""
@@ -200,7 +224,8 @@ class Journal:
         growth = size - self._sizes.pop(key, 0)
         if size:
             self._sizes[key] = size
-        self.total_bytes += growth
+        if not key.startswith(SUBMISSIONS):
+            self.total_bytes += growth
         if key.startswith(JOB):
             job_id = key.split("/")[2]
             self.job_bytes[job_id] += growth

@@ -113,7 +113,7 @@ class GroupStore:
         counts = Counter(each.owner for each in {**self.current(), **changes}.values() if each)
         if any(counts[each.owner] > MAX_GROUPS for each in added):
             raise TooLarge(f"groups: one owner may declare {MAX_GROUPS}", limit=MAX_GROUPS)
-        if s.journal.total_bytes + sum(len(store.encode(each)) for each in added) > store.MAX_BYTES:
+        if s.stored_bytes() + sum(len(store.encode(each)) for each in added) > store.MAX_BYTES:
             raise TooLarge("groups: the storage for jobs is full", limit=store.MAX_BYTES)
 
     def replace(

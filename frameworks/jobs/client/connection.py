@@ -1,4 +1,4 @@
-"""A blocking client for the jobs API (docs/reference/jobs-api.md)."""
+"""A blocking connection to the jobs API (docs/reference/jobs-api.md)."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import random
 import time
 import uuid
 from collections.abc import Mapping
-from typing import Any
+from typing import Any, Self
 
 from mesos_py.election.base import ELECTION_TIMEOUT_S, Backoff
 from mesos_py.errors import Unavailable, UnsupportedProtocol
@@ -16,7 +16,7 @@ from mesos_py.security.identity import Identity
 from mesos_py.v1 import operator_pb2 as op
 
 
-class JobClient:
+class Connection:
     """A client that follows the leading master. Not thread-safe; use it as a context manager.
 
     Args:
@@ -41,7 +41,7 @@ class JobClient:
         self._retry_s = election_timeout_s
         self._has_connected = False
 
-    def __enter__(self) -> JobClient:
+    def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *_: object) -> None:

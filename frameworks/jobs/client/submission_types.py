@@ -1,0 +1,75 @@
+"""Submissions as the client returns them. See docs/reference/submissions-api.md."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Literal, NamedTuple, TypeAlias
+
+State: TypeAlias = Literal["pending", "running", "stopping", "succeeded", "failed", "cancelled"]
+
+
+@dataclass(frozen=True, slots=True)
+class Dependency:
+    """A submission, or one of its indices, that has to end in a certain way."""
+
+    number: int
+    outcome: Literal["success", "failure", "any"] = "success"
+    index: int | None = None
+
+
+class Receipt(NamedTuple):
+    """The number of a new submission, and the name of its job."""
+
+    number: int
+    job: str
+    warnings: Sequence[str]
+
+
+@dataclass(slots=True)
+class Record:
+    """The state or result of one index."""
+
+    index: int
+    state: State
+    cause: str | None = None
+    exit_code: int | None = None
+    signal: int | None = None
+    hosts: Sequence[str] = ()
+    task_id: str | None = None
+    start_time: float | None = None
+    end_time: float | None = None
+    restarts: int = 0
+    message: str = ""
+
+
+@dataclass(slots=True)
+class Submission:
+    """A one-off job. Its index N has the number `number + N`."""
+
+    number: int
+    name: str
+    job: str
+    role: str
+    user: str
+    state: State
+    count: int
+    resources: Mapping[str, float]
+    submit_time: float
+    owner: str | None = None
+    members: int = 1
+    timeout: float | None = None
+    end_time: float | None = None
+    message: str = ""
+    details: Mapping[str, str] = field(default_factory=dict)
+    after: Sequence[Dependency] = ()
+    records: list[Record] = field(default_factory=list)
+    counts: Mapping[State, int] = field(default_factory=dict)
+
+
+class Listing(NamedTuple):
+    """Submissions in ascending order, the revision for a long poll, and the master's time."""
+
+    submissions: list[Submission]
+    revision: str
+    time: float

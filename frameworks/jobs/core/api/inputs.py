@@ -1,0 +1,33 @@
+"""Validate the parts that requests have in common. Functions raise InvalidValue."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from frameworks.jobs.core.api.views import Json
+from mesos_py.config import fields
+from mesos_py.errors import InvalidValue
+
+
+def query_of(query: Mapping[str, str], *keys: str) -> Mapping[str, str]:
+    """Return a query that has no other parameters than `keys`."""
+    if not keys:
+        fields.refuse(query, query, "this route takes no parameters")
+    return fields.table("query", dict(query), keys, prefix="")
+
+
+def body_of(body: object, *keys: str) -> Json:
+    """Return a body that has no other fields than `keys` and the common ones, without nulls."""
+    body = {} if body is None else body
+    # Errors must not show the values, which may be misplaced secrets.
+    masked = dict.fromkeys(body, "...") if isinstance(body, dict) else "..."
+    fields.table("body", masked, (*keys, "if_version", "request_id"), prefix="")
+    given = {key: value for key, value in fields.table("body", body).items() if value is not None}
+    if "request_id" in given and len(fields.name("request_id", given["request_id"])) > 64:
+        raise InvalidValue("request_id", given["request_id"], "must have at most 64 characters")
+    return given
+
+
+def number_of(text: str) -> object:
+    """Convert digits to an integer, and leave other text for `fields` to refuse."""
+    return int(text) if text.isdecimal() and len(text) < 20 else text

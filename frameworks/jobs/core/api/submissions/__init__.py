@@ -1,0 +1,38 @@
+"""The routes under /jobs/v1/submissions."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from frameworks.jobs.core.api.inputs import query_of
+from frameworks.jobs.core.api.submissions import actions, queries, submitting
+from frameworks.jobs.core.api.views import Json
+from frameworks.jobs.core.scheduler import JobScheduler
+from mesos_py.errors import NotFound
+from mesos_py.security.caller import Caller
+
+
+def handle(
+    scheduler: JobScheduler,
+    caller: Caller,
+    method: str,
+    path: str,
+    query: Mapping[str, str],
+    body: object,
+    scope: int | None,
+) -> Json:
+    """Answer a request. With `scope`, refuse all that does not concern that submission."""
+    s = scheduler.state
+    number, _, action = path.removeprefix("/submissions/").partition(":")
+    if (method, path) == ("GET", "/submissions"):
+        return queries.listing(s, caller, query, scope)
+    is_action = method == "POST" and path.startswith("/submissions/") and action in actions.ALL
+    if scope is not None and not (is_action and number == str(scope)):
+        raise queries.out_of_scope(caller, f"{method} {path}", scope)
+    if is_action:
+        query_of(query)
+        return actions.handle(s, caller, number, action, body)
+    if (method, path) == ("POST", "/submissions"):
+        query_of(query)
+        return submitting.submit(scheduler, caller, body)
+    raise NotFound("route", f"{method} /jobs/v1{path}")

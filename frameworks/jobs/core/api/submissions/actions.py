@@ -1,0 +1,163 @@
+"""The requests that cancel, requeue, signal or annotate the indices of a submission."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable
+from typing import Final, NamedTuple
+
+from frameworks.common import job_fields
+from frameworks.jobs.core.api import access, changes, starting
+from frameworks.jobs.core.api.inputs import body_of, number_of
+from frameworks.jobs.core.api.submissions import queries
+from frameworks.jobs.core.api.views import Json
+from frameworks.jobs.core.control import attempts, gangs
+from frameworks.jobs.core.state import index_sets
+from frameworks.jobs.core.state.records import Attempt, Job
+from frameworks.jobs.core.state.state import MAX_MESSAGE, State
+from frameworks.jobs.core.state.submission import RUN, Submission
+from frameworks.jobs.core.submissions import cancelling, reruns
+from frameworks.jobs.core.submissions.progress import ENDED, Progress
+from mesos_py.config import fields
+from mesos_py.errors import Conflict, InvalidValue, NotFound, shortened
+from mesos_py.model.stopping import signal_name
+from mesos_py.resources import ranges
+from mesos_py.security.authorization.actions import Action
+from mesos_py.security.caller import Caller, concealed
+
+_RANGE: Final = re.compile(r" *([0-9]{1,9})(?:-([0-9]{1,9}))? *")
+
+
+class _Call(NamedTuple):
+    s: State
+    caller: Caller
+    body: Json
+    progress: Progress
+    job: Job | None
+    indices: list[int]
+
+    def in_state(self, *states: str) -> list[int]:
+        return [index for index in self.indices if self.progress.state_of(index) in states]
+
+    def tasks(self) -> list[Attempt]:
+        """Return the attempts at the chosen indices, which for a gang are all its members."""
+        if self.progress.is_gang and self.job is not None:
+            return [each for each in self.job.attempts.values() if each.run == RUN]
+        return list(filter(None, map(self.progress.live.get, self.indices)))
+
+
+def handle(s: State, caller: Caller, number: str, action: str, given: object) -> Json:
+    """Apply an action, and return how many indices it has affected."""
+    change, keys = ALL[action]
+    body = body_of(given, "indices", *keys)
+    fields.refuse(body, ("if_version",), "does not apply to a submission")
+    submission = _find(s, caller, number)
+    job, request_id = s.ledger.job_of(submission), body.get("request_id", "")
+    if job is not None and request_id in job.requests:
+        return {"count": job.requests[request_id][-1]}
+    indices = _indices(body, submission.count)
+    reply = change(_Call(s, caller, body, Progress(s, submission), job, indices))
+    if job is not None and reply["count"]:
+        # The master sends a signal after this round, so a repeated request must send it again.
+        if request_id and action != "signal":
+            changes.remember(s, job, request_id, [job.current.number, RUN, reply["count"]])
+        changes.finish(s, caller, job, action, changes.Outcome())
+    return reply
+
+
+def _find(s: State, caller: Caller, number: str) -> Submission:
+    unknown = NotFound("submission", number)
+    found = s.ledger.all.get(fields.integer("number", number_of(number), 1, queries.MAX_NUMBER))
+    if found is None:
+        raise unknown
+    is_visible = queries.may_view(caller, found.owner, found.user)
+    with concealed(is_visible, unknown):
+        caller.require(Action.TEARDOWN_FRAMEWORKS, found.owner)
+        if (job := s.ledger.job_of(found)) is not None:
+            # An anonymous job gets an owner when somebody applies it.
+            access.require_control(caller, job)
+    if not is_visible:
+        raise unknown
+    return found
+
+
+def _indices(body: Json, count: int) -> list[int]:
+    text, pairs = fields.text("indices", body.get("indices", f"0-{count - 1}")), []
+    for part in text.split(","):
+        if (match := _RANGE.fullmatch(part)) is None:
+            raise InvalidValue("indices", text, "must be numbers and ranges, such as 2-5,9")
+        low, high = int(match[1]), int(match[2] or match[1])
+        if not low <= high < count:
+            raise InvalidValue("indices", part, f"must be ascending, and from 0 to {count - 1}")
+        pairs.append((low, high))
+    return list(ranges.numbers(ranges.normalised(pairs)))
+
+
+def _cancel(call: _Call) -> Json:
+    s, job, run, body = call.s, call.job, call.progress.run, call.body
+    grace_s = job_fields.duration("grace", body["grace"]) if "grace" in body else None
+    active = call.in_state("pending", "running", "stopping")
+    if job is None or not active:
+        return {"count": 0}
+    reason = changes.by("cancelled", call.caller)
+    if run is not None and len(call.indices) == call.progress.submission.count:
+        cancelling.cancel_all(s, job, reason)
+    elif run is not None:
+        cancelling.cancel(s, job, index_sets.of(active), reason)
+    if grace_s is not None:
+        attempts.hurry(s, job, grace_s, call.tasks())
+    return {"count": len(active)}
+
+
+def _requeue(call: _Call) -> Json:
+    s, job, number = call.s, call.job, call.progress.submission.number
+    only_failed = fields.boolean("failed", call.body.get("failed", False))
+    if job is None or job.deleting:
+        raise Conflict(f"submission {number}: its definition has been deleted; submit it again")
+    run = job.runs[RUN]
+    access.require_launch(s, call.caller, reruns.version_for(job, run))
+    cancelled = index_sets.unpack(run.cancelled)
+    # A program that requeues itself on its stop signal must not undo a cancellation.
+    if any(run.end_s or index_sets.has(cancelled, each.index) for each in call.tasks()):
+        raise Conflict(f"submission {number} is being stopped; wait until its tasks have ended")
+    ended = call.in_state("failed", "cancelled") if only_failed else call.in_state(*ENDED)
+    live = [] if only_failed else call.tasks()
+    if call.progress.is_gang and run.end_s is None:
+        if live or ended:
+            gangs.restart(s, job, run, Attempt.REQUEUED)
+        return {"count": int(bool(live or ended))}
+    whole_gang = index_sets.span(0, run.instances) if call.progress.is_gang else 0
+    if chosen := ended and (whole_gang or index_sets.of(ended)):
+        reruns.check(job, run, chosen)
+    for each in live:
+        attempts.stop(s, job, each, Attempt.REQUEUED)
+    if chosen:
+        starting.rerun(s, call.caller, job, run, chosen)
+    return {"count": len(ended) + len(live)}
+
+
+def _signal(call: _Call) -> Json:
+    """Name the tasks to signal. The master sends the signal before it passes on the reply."""
+    name = signal_name("signal", call.body.get("signal"))
+    running = [each for each in call.tasks() if each.ran]
+    count = min(1, len(running)) if call.progress.is_gang else len(running)
+    return {"count": count, "signal": name, "tasks": [[a.framework_id, a.task_id] for a in running]}
+
+
+def _note(call: _Call) -> Json:
+    text = " ".join(fields.text("message", call.body.get("message")).split())
+    for each in (tasks := call.tasks()):
+        assert call.job is not None
+        each.note = shortened(text, MAX_MESSAGE)
+        call.s.save(call.job, each)
+        call.s.journal.seal()
+    return {"count": min(len(tasks), len(call.indices))}
+
+
+# The handler and its own input fields, by action.
+ALL: Final[dict[str, tuple[Callable[[_Call], Json], tuple[str, ...]]]] = {
+    "cancel": (_cancel, ("grace",)),
+    "requeue": (_requeue, ("failed",)),
+    "signal": (_signal, ("signal",)),
+    "note": (_note, ("message",)),
+}

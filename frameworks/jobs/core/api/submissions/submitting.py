@@ -1,0 +1,136 @@
+"""The request that makes a submission. Its cost does not depend on the number of jobs."""
+
+from __future__ import annotations
+
+import re
+from functools import partial
+from typing import Any, Final
+
+from frameworks.jobs.core.api import access, changes, definitions, dry_run, proposals
+from frameworks.jobs.core.api.inputs import body_of
+from frameworks.jobs.core.api.submissions import queries
+from frameworks.jobs.core.api.views import Json
+from frameworks.jobs.core.scheduler import JobScheduler
+from frameworks.jobs.core.spec import intake
+from frameworks.jobs.core.spec.job import BATCH, check_name
+from frameworks.jobs.core.state import shared_files, store
+from frameworks.jobs.core.state.records import Job, Version
+from frameworks.jobs.core.state.state import State
+from frameworks.jobs.core.state.submission import Submission
+from frameworks.jobs.core.submissions import conditions, endings
+from mesos_py.config import fields
+from mesos_py.errors import Conflict, InvalidValue
+from mesos_py.model.job_credentials import TOKEN_VARIABLE
+from mesos_py.security.caller import Caller
+
+DELETE_AFTER: Final = "7d"
+MAX_NAME: Final = 1024
+MAX_DETAILS_BYTES: Final = 32 * 1024
+MAX_DEPENDENCIES: Final = 4096
+_MAX_STEM: Final = 40
+_KEYS: Final = (
+    *("job", "secrets", "defaults", "files_user", "dry_run"),
+    *("job_name", "after", "details", "credential"),
+)
+
+
+def submit(scheduler: JobScheduler, caller: Caller, given: object) -> Json:
+    """Check and store a submission, and return its number."""
+    s, body = scheduler.state, body_of(given, *_KEYS)
+    fields.refuse(body, ("if_version",), "does not apply to a submission")
+    if (known := s.ledger.made_by(caller.principal, body.get("request_id", ""))) is not None:
+        return {"number": known.number, "job": known.job, "warnings": []}
+    name, (document, spec, warnings) = _read(s, body)
+    job = proposals.job_for(s, caller, spec)
+    version = definitions.version_from(
+        body | {"job": document},
+        spec,
+        None,
+        caller.principal,
+        scheduler.default_user,
+        definitions.MAX_SUBMISSION_BYTES,
+    )
+    access.require_launch(s, caller, version)
+    shared_files.mark(version)
+    submission = _record(s, caller, body, name, job, version)
+    warnings += intake.doubts(document, spec) + proposals.advice(scheduler, version)
+    warnings += [proposals.NOT_DURABLE] * (not scheduler.durable)
+    access.require_framework(s, version)
+    access.require_queue_space(s, submission, version)
+    if fields.boolean("dry_run", body.get("dry_run", False)):
+        count, reason = dry_run.unplaced(s, job, version)
+        plan = {"unplaced": count, "unplaced_reason": reason, "user": version.user}
+        return plan | {"warnings": warnings + dry_run.unknown_attributes(s, version)}
+    s.files.hold(job, version)
+    outcome = proposals.install(s, caller, proposals.Proposal(job, version, warnings, 0))
+    s.ledger.add(submission, job)
+    endings.activate(s, submission)
+    changes.finish(s, caller, job, "apply", outcome)
+    return {"number": submission.number, "job": job.name, "warnings": outcome.warnings}
+
+
+def _read(s: State, body: Json) -> tuple[str, intake.Definition]:
+    """Return the submission's name, and the definition of its job under a unique name."""
+    given = fields.table("job", body.get("job"))
+    fields.choice("type", given.get("type", BATCH), BATCH)
+    triggers = ("schedule", "paused", "wait_for_dependents")
+    fields.refuse(given, triggers, "does not apply to a submission; use `mesos-py job apply`")
+    fields.refuse(given, ("after",), "names jobs, but a submission waits for other submissions")
+    if len(name := fields.name("name", given.get("name", "job"))) > MAX_NAME:
+        raise InvalidValue("name", name, f"must have at most {MAX_NAME} characters")
+    if "job_name" in body:
+        if (job_name := check_name("job_name", body["job_name"])) in s.jobs:
+            raise Conflict(f"job_name: {job_name!r}: a job of this name exists")
+    else:
+        stem = re.sub(r"[^A-Za-z0-9_.-]+", "_", name).strip("_.-")[:_MAX_STEM] or "job"
+        job_name = f"{stem}-{s.ledger.next_number}"
+        while job_name in s.jobs:
+            job_name = f"{stem}-{s.new_id()}"
+    own = {"name": job_name, "type": BATCH}
+    return name, intake.read(
+        given | own | {"delete_after": given.get("delete_after", DELETE_AFTER)}
+    )
+
+
+def _record(
+    s: State, caller: Caller, body: Json, name: str, job: Job, version: Version
+) -> Submission:
+    spec, task = version.spec, version.spec.task
+    details = fields.texts("details", body.get("details", {}))
+    if (size := len(store.encode(details))) > MAX_DETAILS_BYTES:
+        raise InvalidValue("details", f"{size} bytes", f"must be at most {MAX_DETAILS_BYTES}")
+    has_token = fields.boolean("credential", body.get("credential", False))
+    if has_token and TOKEN_VARIABLE in (*task.env, *task.secret_env):
+        raise InvalidValue("env", TOKEN_VARIABLE, "is set by the scheduler")
+    dependency = partial(_dependency, s, caller)
+    return Submission(
+        number=s.ledger.next_number,
+        name=name,
+        job=job.name,
+        job_id=job.id,
+        owner=version.owner,
+        role=version.role,
+        user=version.user,
+        submit_s=round(s.now.wall_s, 3),
+        resources={key: milli / 1000 for key, milli in task.size.scalars.items()},
+        count=1 if task.gang else spec.instances,
+        members=spec.instances if task.gang else 1,
+        timeout_s=spec.timeout_s,
+        details=details or None,
+        request_id=body.get("request_id", ""),
+        is_named="job_name" in body,
+        after=fields.items("after", body.get("after", []), MAX_DEPENDENCIES, dependency),
+        token="" if has_token else None,
+    )
+
+
+def _dependency(s: State, caller: Caller, where: str, value: object) -> tuple[Any, ...]:
+    given = fields.table(where, value, ("number", "index", "outcome"))
+    number = fields.integer(f"{where}.number", given.get("number"), 1, queries.MAX_NUMBER)
+    parent = s.ledger.all.get(number)
+    if parent is None or not queries.may_view(caller, parent.owner, parent.user):
+        raise InvalidValue(f"{where}.number", number, "is not the number of a submission")
+    if (index := given.get("index")) is not None:
+        index = fields.integer(f"{where}.index", index, 0, parent.count - 1)
+    outcome = given.get("outcome", "success")
+    return number, index, fields.choice(f"{where}.outcome", outcome, *conditions.OUTCOMES)

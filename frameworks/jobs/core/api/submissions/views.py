@@ -1,0 +1,126 @@
+"""The JSON views of submissions. Keys without a value are left out, because lists are long."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from frameworks.jobs.core.api import waits
+from frameworks.jobs.core.api.views import Json
+from frameworks.jobs.core.state.records import Attempt, Job, task_prefix_of
+from frameworks.jobs.core.state.state import State
+from frameworks.jobs.core.state.submission import Submission
+from frameworks.jobs.core.submissions.progress import Progress
+from mesos_py.base.local_hosts import agent_name
+
+# An explanation looks at every agent.
+_MAX_EXPLAINED: Final = 20
+
+
+def _present(view: Json) -> Json:
+    return {key: value for key, value in view.items() if value is not None}
+
+
+class Viewer:
+    """The builder of one reply."""
+
+    def __init__(self, s: State) -> None:
+        self._s, self._explained = s, 0
+
+    def submission(self, submission: Submission, indices: range | None) -> Json:
+        """Return a submission with the records of some indices, or with None only their counts."""
+        progress = Progress(self._s, submission)
+        view = _header(submission)
+        view["state"] = progress.state
+        cause, view["message"] = "", submission.message
+        if progress.job is not None and progress.run is not None:
+            cause, view["message"] = self._wait(progress.job)
+        if indices is None:
+            view["counts"] = progress.counts()
+        else:
+            view["records"] = [_record(progress, index, cause) for index in indices]
+        return view
+
+    def _wait(self, job: Job) -> tuple[str, str]:
+        """Return why the pending indices wait, as a cause and a sentence."""
+        if not job.wants:
+            if job.waits:
+                return job.waits[-1].cause, job.waits[-1].reason
+            return "backoff" if job.retries else "queue", ""
+        self._explained += 1
+        described = waits.describe(self._s, job) if self._explained <= _MAX_EXPLAINED else None
+        return "resources", described[0]["reason"] if described else "waits for resources"
+
+
+def _header(submission: Submission) -> Json:
+    view = {
+        "number": submission.number,
+        "name": submission.name,
+        "job": submission.job,
+        "role": submission.role,
+        "user": submission.user,
+        "count": submission.count,
+        "resources": submission.resources,
+        "submit_time": submission.submit_s,
+    }
+    if submission.owner is not None:
+        view["owner"] = submission.owner
+    if submission.members > 1:
+        view["members"] = submission.members
+    if submission.timeout_s is not None:
+        view["timeout"] = submission.timeout_s
+    if submission.end_s is not None:
+        view["end_time"] = submission.end_s
+    if submission.details:
+        view["details"] = submission.details
+    if submission.after:
+        view["after"] = [{"number": n, "index": i, "outcome": o} for n, i, o in submission.after]
+    return view
+
+
+def _record(progress: Progress, index: int, wait_cause: str) -> Json:
+    submission, state = progress.submission, progress.state_of(index)
+    view: Json = {"index": index, "state": state}
+    result, restarts = submission.results.get(index), submission.restarts(index)
+    if progress.is_gang and progress.run is not None:
+        restarts = progress.run.restarts
+    if (attempt := progress.live.get(index)) is not None:
+        view |= _live(submission, attempt)
+    elif state == "pending":
+        view["cause"] = wait_cause
+    elif result is None or result.state == "pending":
+        view |= _without_task(submission)
+    else:
+        restarts = result.restarts
+        view |= _present({"exit_code": result.exit_code, "signal": result.signal}) | {
+            "cause": result.cause,
+            "hosts": list(submission.hosts or [result.host]),
+            "task_id": task_prefix_of(submission.job, submission.job_id) + result.task,
+            "start_time": result.start_s,
+            "end_time": result.end_s,
+            "message": result.message,
+        }
+    if restarts:
+        view["restarts"] = restarts
+    return view
+
+
+def _live(submission: Submission, attempt: Attempt) -> Json:
+    cause, message = None, attempt.stopping or attempt.message
+    if attempt.lost_s:
+        cause, message = "unreachable", f"{agent_name(attempt.host)} is unreachable"
+    elif attempt.paused or not attempt.ran:
+        cause = "paused" if attempt.paused else "starting"
+    return _present({"cause": cause}) | {
+        "hosts": list(submission.hosts or [attempt.host]),
+        "task_id": attempt.task_id,
+        "start_time": attempt.start_s,
+        "message": message,
+    }
+
+
+def _without_task(submission: Submission) -> Json:
+    """Describe an index that was cancelled while it waited."""
+    return _present({"end_time": submission.cancel_s or submission.end_s}) | {
+        "cause": submission.cancel_cause,
+        "message": submission.cancel_message or submission.message,
+    }

@@ -1,0 +1,43 @@
+"""Running totals of the storage that each owner uses, so that a check needs no scan."""
+
+from __future__ import annotations
+
+from collections import Counter, OrderedDict
+from typing import Generic, TypeVar
+
+K = TypeVar("K")
+
+
+class Budget(Generic[K]):
+    """Charges in bytes, which each owner keeps in the order of their arrival."""
+
+    def __init__(self) -> None:
+        self.total = 0
+        self.by_owner: Counter[str] = Counter()
+        self._charges: dict[str, OrderedDict[K, int]] = {}
+        self._owners: dict[K, str] = {}
+
+    def __contains__(self, key: K) -> bool:
+        return key in self._owners
+
+    def add(self, owner: str, key: K, size: int) -> None:
+        """Charge an owner for a key, in place of any earlier charge for that key."""
+        self.discard(key)
+        self._owners[key] = owner
+        self._charges.setdefault(owner, OrderedDict())[key] = size
+        self.by_owner[owner] += size
+        self.total += size
+
+    def discard(self, key: K) -> None:
+        """Remove the charge for a key, if there is one."""
+        if (owner := self._owners.pop(key, None)) is None:
+            return
+        size = self._charges[owner].pop(key)
+        self.by_owner[owner] -= size
+        self.total -= size
+        if not self._charges[owner]:
+            del self._charges[owner], self.by_owner[owner]
+
+    def oldest(self, owner: str | None = None) -> K:
+        """Return the oldest key of an owner, by default of the owner with the largest total."""
+        return next(iter(self._charges[owner or self.by_owner.most_common(1)[0][0]]))

@@ -1,0 +1,173 @@
+"""All submissions, active and ended, with their indexes and budgets."""
+
+from __future__ import annotations
+
+import bisect
+import json
+from collections.abc import Iterator, Mapping
+from typing import Final
+
+from frameworks.jobs.core.state import store
+from frameworks.jobs.core.state.budget import Budget
+from frameworks.jobs.core.state.records import Job, Version
+from frameworks.jobs.core.state.submission import RUN, Result, Submission
+from mesos_py.errors import InvalidValue
+from mesos_py.model.job_credentials import credential_key
+
+MAX_ACTIVE_BYTES: Final = 256 * 1024 * 1024
+MAX_OWNER_ACTIVE_BYTES: Final = 64 * 1024 * 1024
+MAX_HISTORY_BYTES: Final = 64 * 1024 * 1024
+# What an active submission is charged for the future result of each index.
+RESULT_BYTES: Final = 256
+_NEXT_KEY: Final = f"{store.SUBMISSIONS}next"
+_RECORD: Final = f"{store.SUBMISSIONS}record/"
+# Marks a submission whose results are being deleted, which takes several writes.
+_FORGOTTEN: Final = "forgotten"
+
+
+def _key(number: int, index: int | None = None) -> str:
+    return f"{_RECORD}{number:012}" + ("" if index is None else f"/{index}")
+
+
+def charge_for(submission: Submission, version: Version) -> int:
+    """Return what an active submission is charged, without its shared files."""
+    stored = len(store.encode(submission)) + len(store.encode(version))
+    return max(store.MIN_JOB_BYTES, stored + RESULT_BYTES * submission.count)
+
+
+def _attach(job: Job, submission: Submission | None) -> None:
+    job.submission = submission
+    if RUN in job.runs:
+        job.runs[RUN].submission = submission
+
+
+class Ledger:
+    """The submissions by number, in ascending order.
+
+    Attributes:
+        active: The charges for active submissions by number, and for shared files by key.
+        history: The charges for ended submissions.
+        waiters: The jobs that wait for a number and an index, or None for the whole submission.
+    """
+
+    def __init__(
+        self, records: Mapping[str, bytes], journal: store.Journal, jobs: Mapping[str, Job]
+    ) -> None:
+        """Load the submissions and attach them to their jobs. Raises InvalidValue."""
+        self._journal, self._jobs = journal, jobs
+        self.next_number = int(records.get(_NEXT_KEY, b"1"))
+        self.all = _load(records)
+        self.active: Budget[int | str] = Budget()
+        self.history: Budget[int] = Budget()
+        self.waiters: dict[tuple[int, int | None], dict[Job, None]] = {}
+        self._numbers = list(self.all)
+        self._requests = {(e.owner, e.request_id): e for e in self.all.values() if e.request_id}
+        self._changes = 0
+        for each in sorted(self.all.values(), key=lambda each: each.end_s or 0):
+            if (job := self.job_of(each)) is not None:
+                _attach(job, each)
+            if each.state == _FORGOTTEN:
+                self.forget(each)
+            else:
+                self.recharge(each)
+
+    def job_of(self, submission: Submission) -> Job | None:
+        """Return a submission's job, unless that has been deleted."""
+        job = self._jobs.get(submission.job)
+        return job if job is not None and job.id == submission.job_id else None
+
+    def containing(self, number: int) -> Submission | None:
+        """Return the submission that has this number, or whose index has."""
+        position = bisect.bisect_right(self._numbers, number)
+        found = self.all[self._numbers[position - 1]] if position else None
+        return found if found is not None and number < found.number + found.count else None
+
+    def size_of(self, submission: Submission) -> int:
+        """Return the stored size of a submission without its results."""
+        return self._journal.size_of(_key(submission.number))
+
+    def made_by(self, owner: str | None, request_id: str) -> Submission | None:
+        """Return the submission that an earlier request made."""
+        return self._requests.get((owner, request_id))
+
+    def take_waiters(self, submission: Submission) -> dict[Job, None]:
+        """Remove and return the jobs that wait for a submission or for any of its indices."""
+        indices = (None, *range(submission.count)) if self.waiters else ()
+        return {j: None for i in indices for j in self.waiters.pop((submission.number, i), ())}
+
+    def add(self, submission: Submission, job: Job) -> None:
+        """Add the submission with the next number."""
+        self.all[submission.number] = submission
+        self._numbers.append(submission.number)
+        if submission.request_id:
+            self._requests[submission.owner, submission.request_id] = submission
+        self.skip_numbers(submission.count)
+        _attach(job, submission)
+
+    def skip_numbers(self, count: int) -> None:
+        """Keep later submissions from getting the next numbers."""
+        self.next_number += count
+        self._journal.put(_NEXT_KEY, self.next_number)
+
+    def touch(self, submission: Submission) -> None:
+        """Tell long polls that a submission has changed."""
+        submission.stamp = self._changes = self._changes + 1
+
+    def save(self, submission: Submission, index: int | None = None) -> None:
+        """Store a submission's own record, or the result of an index."""
+        record = submission if index is None else submission.results[index]
+        self._journal.put(_key(submission.number, index), record)
+        self.touch(submission)
+
+    def set_token(self, submission: Submission, token: str) -> None:
+        """Replace the token of a submission's tasks, and the record that the master checks."""
+        if submission.token:
+            self._journal.put(credential_key(submission.token), None)
+        if token:
+            record = {"number": submission.number, "owner": submission.owner}
+            self._journal.put(credential_key(token), record)
+        submission.token = token
+        self.save(submission)
+
+    def recharge(self, submission: Submission) -> None:
+        """Move a submission to the budget that its state calls for. An end must be sealed."""
+        number, job = submission.number, self.job_of(submission)
+        self.active.discard(number)
+        self.history.discard(number)
+        if submission.end_s is not None:
+            size = sum(map(self._journal.size_of, _keys_of(submission)))
+            self.history.add(submission.payer, number, size)
+        elif job is not None:
+            self.active.add(submission.payer, number, charge_for(submission, job.current))
+
+    def forget(self, submission: Submission) -> None:
+        """Delete an ended submission and its results."""
+        submission.state = _FORGOTTEN
+        self._journal.write(_key(submission.number), submission)
+        for key in _keys_of(submission):
+            self._journal.write(key, None)
+        del self.all[submission.number]
+        del self._numbers[bisect.bisect_left(self._numbers, submission.number)]
+        self._requests.pop((submission.owner, submission.request_id), None)
+        self.history.discard(submission.number)
+        if (job := self.job_of(submission)) is not None:
+            _attach(job, None)
+
+
+def _keys_of(submission: Submission) -> Iterator[str]:
+    return (_key(submission.number, index) for index in (*submission.results, None))
+
+
+def _load(records: Mapping[str, bytes]) -> dict[int, Submission]:
+    found: dict[int, Submission] = {}
+    for key in sorted(key for key in records if key.startswith(_RECORD)):
+        number, _, index = key.removeprefix(_RECORD).partition("/")
+        try:
+            values = json.loads(records[key])
+            if index:
+                found[int(number)].results[int(index)] = Result(**values)
+            else:
+                found[int(number)] = Submission(**values)
+        except (KeyError, TypeError, ValueError):
+            raise InvalidValue("registry", key, "is not a valid submission record") from None
+    return found

@@ -1,0 +1,67 @@
+"""Ordered lines of waiting jobs, of which only the first few are at the front."""
+
+from __future__ import annotations
+
+import bisect
+from collections import Counter
+from collections.abc import Callable, Hashable
+from typing import NamedTuple
+
+from frameworks.jobs.core.state.records import Job
+
+
+class Place(NamedTuple):
+    """A job's line, its sort key, and how many tasks it wants."""
+
+    line: Hashable
+    order: tuple[int, int]
+    tasks: int
+
+
+class Lines:
+    """Lines whose fronts have `width` jobs. `wake` gets each job that another moves in or out."""
+
+    def __init__(self, width: int, wake: Callable[[Job], None]) -> None:
+        self.width, self._wake = width, wake
+        self._lines: dict[Hashable, list[Job]] = {}
+        self._places: dict[Job, Place] = {}
+        self._tasks: Counter[Hashable] = Counter()
+
+    def _position(self, place: Place) -> int:
+        line = self._lines[place.line]
+        return bisect.bisect_left(line, place.order, key=lambda job: self._places[job].order)
+
+    def enter(self, job: Job, place: Place) -> bool:
+        """Put a job in its place, and return whether that is at the front."""
+        if (old := self._places.get(job)) is not None and old[:2] != place[:2]:
+            self.leave(job)
+            old = None
+        line = self._lines.setdefault(place.line, [])
+        self._places[job] = place
+        self._tasks[place.line] += place.tasks - (old.tasks if old else 0)
+        position = self._position(place)
+        if old is None:
+            line.insert(position, job)
+            if position < self.width < len(line):
+                self._wake(line[self.width])
+        return position < self.width
+
+    def leave(self, job: Job) -> None:
+        """Take a job out of its line, if it is in one."""
+        if (place := self._places.get(job)) is None:
+            return
+        line, position = self._lines[place.line], self._position(place)
+        del line[position], self._places[job]
+        self._tasks[place.line] -= place.tasks
+        if not line:
+            del self._lines[place.line], self._tasks[place.line]
+        elif position < self.width <= len(line):
+            self._wake(line[self.width - 1])
+
+    def backlog(self, job: Job) -> tuple[Hashable, int]:
+        """Return a job's line, and how many tasks wait behind the front of that line."""
+        place = self._places.get(job)
+        if place is None or len(line := self._lines[place.line]) <= self.width:
+            return None, 0
+        in_front = sum(self._places[each].tasks for each in line[: self.width])
+        return place.line, self._tasks[place.line] - in_front

@@ -1,0 +1,73 @@
+"""Record how the attempts of a submission end."""
+
+from __future__ import annotations
+
+from frameworks.jobs.core.state.records import Attempt, Job, Run
+from frameworks.jobs.core.state.state import State
+from frameworks.jobs.core.state.submission import Result
+from mesos_py.model import task_states
+from mesos_py.scheduler import outcomes
+from mesos_py.scheduler.gang_verdict import Verdict
+from mesos_py.v1.types_pb2 import TaskStatus
+
+
+def record(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> None:
+    """Store the result of a removed attempt, once it is decided whether the index runs again."""
+    if (run := job.runs.get(attempt.run)) is None or run.submission is None:
+        return
+    if job.version_of(attempt).spec.task.gang:
+        # Any other end of a gang comes with a verdict.
+        if attempt.index == 0 and run.state == "stopped":
+            _store(s, job, attempt, status, "cancelled", "cancelled")
+    elif (attempt.run, attempt.revision, attempt.index) in job.retries and run.end_s is None:
+        cause = "requeued" if attempt.is_requeued else _cause_of(status)
+        _store(s, job, attempt, status, "pending", cause)
+    elif attempt.stopping or (run.state == "stopped" and not attempt.is_counted):
+        _store(s, job, attempt, status, "cancelled", "cancelled")
+    else:
+        state = "succeeded" if status.state == task_states.TASK_FINISHED else "failed"
+        _store(s, job, attempt, status, state, _cause_of(status))
+
+
+def record_verdict(s: State, job: Job, run: Run, attempt: Attempt, status: TaskStatus) -> None:
+    """Store the result of the member that has decided the verdict of a gang."""
+    if run.submission is not None:
+        is_final = run.verdict in (Verdict.SUCCEEDED, Verdict.FAILED)
+        _store(s, job, attempt, status, run.verdict if is_final else "pending", _cause_of(status))
+
+
+def _store(
+    s: State, job: Job, attempt: Attempt, status: TaskStatus, state: str, cause: str
+) -> None:
+    run, ended = job.runs[attempt.run], status.exit_status
+    assert run.submission is not None
+    if state == "pending" and outcomes.never_arrived(status, ran=attempt.ran):
+        return
+    is_gang = job.version_of(attempt).spec.task.gang is not None
+    index = 0 if is_gang else attempt.index
+    task = attempt.task_id.removeprefix(job.task_prefix)
+    result = Result(task, attempt.host, attempt.start_s, round(s.now.wall_s, 3), state, cause)
+    result.restarts = run.restarts if is_gang else run.submission.restarts(index)
+    if state != "succeeded":
+        result.exit_code = ended.exit_code if ended.HasField("exit_code") else None
+        result.signal = ended.signal if ended.HasField("signal") else None
+        result.message = (cause == "cancelled" and attempt.stopping) or attempt.message
+    run.submission.results[index] = result
+    s.ledger.save(run.submission, index)
+    s.dirty.update(s.ledger.waiters.pop((run.submission.number, index), {}))
+
+
+def _cause_of(status: TaskStatus) -> str:
+    if status.state == task_states.TASK_FINISHED:
+        return "exit"
+    if outcomes.is_overdue(status):
+        return "timeout"
+    if status.reason == TaskStatus.REASON_CONTAINER_LIMITATION_MEMORY:
+        return "memory"
+    if task_states.is_preempted(status):
+        return "preempted"
+    if not outcomes.is_fault(status):
+        return "lost"
+    if status.state == task_states.TASK_KILLED:
+        return "killed"
+    return "exit" if status.HasField("exit_status") else "error"

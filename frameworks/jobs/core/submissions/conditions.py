@@ -1,0 +1,60 @@
+"""Hold a submission until the submissions in its `after` have ended as it requires."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from frameworks.jobs.core.control import runs
+from frameworks.jobs.core.state.records import Job
+from frameworks.jobs.core.state.state import State
+from frameworks.jobs.core.state.submission import RUN
+from frameworks.jobs.core.submissions import cancelling
+from frameworks.jobs.core.submissions.progress import ENDED, Progress
+
+# The states that meet each outcome.
+OUTCOMES: Final = {"success": ("succeeded",), "failure": ("failed", "cancelled"), "any": ENDED}
+_VERBS: Final = {"success": "succeed", "failure": "fail", "any": "end"}
+
+
+def withhold(s: State, job: Job) -> None:
+    """Hold, release or cancel a submission with dependencies."""
+    submission, run = job.submission, job.runs.get(RUN)
+    if submission is None or not submission.after:
+        return
+    if run is None or run.end_s is not None:
+        _stop_waiting(s, job)
+        return
+    unmet = []
+    for number, index, outcome in submission.after:
+        # A submission that has left the history did not cancel this one when it ended.
+        if (parent := s.ledger.all.get(number)) is None:
+            continue
+        state = parent.state if index is None else Progress(s, parent).state_of(index)
+        if state not in ENDED:
+            s.ledger.waiters.setdefault((number, index), {})[job] = None
+            unmet.append((number, index, outcome))
+        elif state not in OUTCOMES[outcome]:
+            fact = f"it {'was ' * (state == 'cancelled')}{state}"
+            reason = f"needs {_describe(number, index, outcome)}, but {fact}"
+            cancelling.cancel_all(s, job, reason, "dependency")
+            runs.withhold(job, run, reason)
+            _stop_waiting(s, job)
+            return
+    if unmet:
+        others = f", and for {len(unmet) - 1} more" * (len(unmet) > 1)
+        job.waits = []
+        runs.withhold(job, run, f"waits for {_describe(*unmet[0])}{others}")
+    else:
+        submission.after = ()
+        s.ledger.save(submission)
+
+
+def _describe(number: int, index: int | None, outcome: str) -> str:
+    part = "" if index is None else f"index {index} of "
+    return f"{part}submission {number} to {_VERBS[outcome]}"
+
+
+def _stop_waiting(s: State, job: Job) -> None:
+    assert job.submission is not None
+    for number, index, _ in job.submission.after:
+        s.ledger.waiters.get((number, index), {}).pop(job, None)

@@ -1,0 +1,82 @@
+"""Record the end of a submission, and keep ended work within its budgets.
+
+An ended job keeps its definition until its `delete_after`, so that it can run again. A submission's
+results stay for longer, as the history. Neither counts against new work. Instead, the oldest
+entries make room, starting with the owner who stores the most.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from frameworks.jobs.core.control import jobs
+from frameworks.jobs.core.state import ledger, shared_files, store
+from frameworks.jobs.core.state.records import Job, Run
+from frameworks.jobs.core.state.state import State
+from frameworks.jobs.core.state.submission import RUN, Submission
+from mesos_py.model.job_credentials import TOKEN_PREFIX
+
+# An ID has 32 random bits.
+_IDS_PER_TOKEN: Final = 8
+
+
+def activate(s: State, submission: Submission) -> None:
+    """Store a new or requeued submission as active."""
+    submission.end_s, submission.state, submission.message = None, "", ""
+    submission.cancel_s, submission.cancel_cause, submission.cancel_message = None, "cancelled", ""
+    if submission.token is not None:
+        random = "".join(s.new_id() for _ in range(_IDS_PER_TOKEN))
+        s.ledger.set_token(submission, TOKEN_PREFIX + random)
+    s.ledger.save(submission)
+    s.ledger.recharge(submission)
+
+
+def settle(s: State, job: Job) -> None:
+    """End a submission whose last task has gone, and charge a job that is over to its budget."""
+    submission, run = job.submission, job.runs.get(RUN)
+    is_open = submission is not None and submission.end_s is None
+    if is_open and run is not None and run.end_s is not None and not job.has_tasks(run):
+        _end(s, job, run)
+    if job.deleting or not job.is_over:
+        s.ended.discard(job)
+    else:
+        _keep_definition(s, job)
+
+
+def _end(s: State, job: Job, run: Run) -> None:
+    submission = run.submission
+    assert submission is not None
+    submission.end_s, submission.message = round(s.now.wall_s, 3), run.message
+    submission.state = "cancelled" if run.state == "stopped" else run.state
+    if submission.token:
+        s.ledger.set_token(submission, "")
+    s.ledger.save(submission)
+    s.journal.seal()
+    s.ledger.recharge(submission)
+    s.dirty.update(s.ledger.take_waiters(submission))
+    s.shape_lines.leave(job)
+    s.framework_lines.leave(job)
+    if job.deleting:
+        s.wake(job)
+    history = s.ledger.history
+    while history.total > ledger.MAX_HISTORY_BYTES and history.oldest() != submission.number:
+        s.ledger.forget(s.ledger.all[history.oldest()])
+
+
+def _keep_definition(s: State, job: Job) -> None:
+    version, ended = job.current, s.ended
+    s.journal.seal()
+    size = s.journal.job_bytes[job.id] + sum(map(len, shared_files.contents(version).values()))
+    ended.add(version.payer, job, max(store.MIN_JOB_BYTES, size))
+    while version.owner is not None and ended.by_owner[version.payer] > store.MAX_OWNER_BYTES:
+        _displace(s, ended.oldest(version.payer))
+    while ended.total > store.MAX_BYTES:
+        _displace(s, ended.oldest())
+
+
+def _displace(s: State, job: Job) -> None:
+    s.ended.discard(job)
+    # A request may have started the job again since its last round.
+    if job.is_over:
+        jobs.expire(s, job)
+        s.journal.seal()
