@@ -5,7 +5,7 @@ The master matches what a framework holds to its needs by amount and in order, s
 1. The running tasks, under the name "running".
 2. The tasks of unanswered commits. Once launched, they cannot be mistaken for an older job's.
 3. The waiting instances and vacancies, by `precedence`.
-4. The submissions that wait behind others of their shape, under the name "queued submissions".
+4. The submissions that wait behind others of their shape.
 
 The second and third kinds are named after their jobs. The master keeps a need's waiting time and
 booking by its name and size, and only tasks with that name in their need label take the booking.
@@ -14,8 +14,9 @@ booking by its name and size, and only tasks with that name in their need label 
 from __future__ import annotations
 
 import math
+import zlib
 from collections import Counter, defaultdict
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Hashable, Iterable, Iterator
 from dataclasses import replace
 from itertools import chain, groupby, islice
 from operator import attrgetter
@@ -111,15 +112,22 @@ def declare(s: State, framework: Framework) -> None:
     framework.review_s = max(framework.declare_s, s.now_s + REVIEW_S) if names_agents else math.inf
 
 
-def _backlog(s: State, waiting: list[Need]) -> Iterable[Need]:
-    """Return a need for each line of submissions that is longer than its front."""
-    found = {}
+def _backlog(s: State, waiting: list[Need]) -> list[Need]:
+    """Return a need for each line of submissions that is longer than its front.
+
+    The master serves an owner's oldest need first, but only the front can take a booking. The name
+    of this need therefore changes with the front, which keeps the need the youngest of its line.
+    """
+    fronts: defaultdict[Hashable, list[Need]] = defaultdict(list)
     for need in waiting:
-        if not need.gang and (job := s.jobs.get(need.name)) is not None:
-            line, count = s.shape_lines.backlog(job)
-            if count and line not in found:
-                found[line] = replace(need, name="queued submissions", count=count)
-    return found.values()
+        if not need.gang and (job := s.jobs.get(need.name)) and (line := s.shape_lines.of(job)):
+            fronts[line].append(need)
+    found = []
+    for line, front in fronts.items():
+        if count := s.shape_lines.backlog(line):
+            digest = zlib.crc32(" ".join(each.name for each in front).encode())
+            found.append(replace(front[-1], name=f"queued submissions {digest:08x}", count=count))
+    return found
 
 
 def _need_of(job: Job, version: Version, count: int = 1) -> Need:

@@ -58,10 +58,11 @@ class Lines:
         elif position < self.width <= len(line):
             self._wake(line[self.width - 1])
 
-    def backlog(self, job: Job) -> tuple[Hashable, int]:
-        """Return a job's line, and how many tasks wait behind the front of that line."""
-        place = self._places.get(job)
-        if place is None or len(line := self._lines[place.line]) <= self.width:
-            return None, 0
-        in_front = sum(self._places[each].tasks for each in line[: self.width])
-        return place.line, self._tasks[place.line] - in_front
+    def of(self, job: Job) -> Hashable:
+        """Return a job's line, or None."""
+        return self._places[job].line if job in self._places else None
+
+    def backlog(self, line: Hashable) -> int:
+        """Return how many tasks wait behind the front of a line."""
+        front = self._lines[line][: self.width]
+        return self._tasks[line] - sum(self._places[each].tasks for each in front)
