@@ -16,7 +16,7 @@ from __future__ import annotations
 import math
 import zlib
 from collections import Counter, defaultdict
-from collections.abc import Collection, Hashable, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from dataclasses import replace
 from itertools import chain, groupby, islice
 from operator import attrgetter
@@ -102,7 +102,7 @@ def declare(s: State, framework: Framework) -> None:
             if not own:
                 size = want.version.spec.task.size
                 reported.append(Need(job.name, size, len(want), attributes=_NO_AGENT))
-    waiting += _backlog(s, waiting)
+    waiting += list(_backlog(s, framework, link, waiting))
     held = total_needs(_running(framework, link), _committed(framework, link), _MAX_NEEDS)
     needs = chain(held, _within(waiting, _MAX_NEEDS - len(held)))
     link.session.request(total_needs({}, needs, _MAX_NEEDS, MAX_BYTES // 2))
@@ -112,22 +112,27 @@ def declare(s: State, framework: Framework) -> None:
     framework.review_s = max(framework.declare_s, s.now_s + REVIEW_S) if names_agents else math.inf
 
 
-def _backlog(s: State, waiting: list[Need]) -> list[Need]:
-    """Return a need for each line of submissions that is longer than its front.
+def _backlog(s: State, framework: Framework, link: Link, waiting: list[Need]) -> Iterator[Need]:
+    """Yield a need for each line of submissions that is longer than its front.
 
     The master serves an owner's oldest need first, but only the front can take a booking. The name
     of this need therefore changes with the front, which keeps the need the youngest of its line.
     """
-    fronts: defaultdict[Hashable, list[Need]] = defaultdict(list)
+    lines, committing = s.shape_lines, {each.job for each in link.commits}
+    # A front that is just launching has no waiting need. If its backlog vanished for that moment,
+    # the resources that were preempted for the backlog would go back to their victims.
+    framework.backlogs = {
+        line: need
+        for line, need in framework.backlogs.items()
+        if any(job in s.dirty or job.name in committing for job in lines.front(line))
+    }
     for need in waiting:
-        if not need.gang and (job := s.jobs.get(need.name)) and (line := s.shape_lines.of(job)):
-            fronts[line].append(need)
-    found = []
-    for line, front in fronts.items():
-        if count := s.shape_lines.backlog(line):
-            digest = zlib.crc32(" ".join(each.name for each in front).encode())
-            found.append(replace(front[-1], name=f"queued submissions {digest:08x}", count=count))
-    return found
+        if not need.gang and (job := s.jobs.get(need.name)) and (line := lines.of(job)):
+            framework.backlogs[line] = need
+    for line, need in framework.backlogs.items():
+        if count := lines.backlog(line):
+            digest = zlib.crc32(" ".join(j.id for j in lines.front(line) if j.wants).encode())
+            yield replace(need, name=f"queued submissions {digest:08x}", count=count)
 
 
 def _need_of(job: Job, version: Version, count: int = 1) -> Need:

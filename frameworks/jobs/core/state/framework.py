@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping
+from collections.abc import Hashable, Mapping
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
@@ -11,6 +11,7 @@ from frameworks.common.open_commits import OpenCommits
 from frameworks.jobs.core.state.records import Account, Job
 from frameworks.jobs.core.state.room import Room
 from mesos_py.base.clock import Clock
+from mesos_py.scheduler.needs import Need
 from mesos_py.scheduler.session import SchedulerSession
 from mesos_py.v1.types_pb2 import FrameworkInfo
 from mesos_py.version import VERSION
@@ -79,6 +80,8 @@ class Framework:
     review_s: float = math.inf
     # The jobs whose needs cover only some of their waiting instances.
     partly_declared: set[Job] = field(default_factory=set)
+    # A need from the front of each line of submissions, which also describes the rest of the line.
+    backlogs: dict[Hashable, Need] = field(default_factory=dict)
 
     @property
     def room(self) -> Room | None:

@@ -37,9 +37,9 @@ class Lines:
             self.leave(job)
             old = None
         line = self._lines.setdefault(place.line, [])
-        self._places[job] = place
-        self._tasks[place.line] += place.tasks - (old.tasks if old else 0)
         position = self._position(place)
+        self._places[job] = place = place._replace(tasks=0) if position < self.width else place
+        self._tasks[place.line] += place.tasks - (old.tasks if old else 0)
         if old is None:
             line.insert(position, job)
             if position < self.width < len(line):
@@ -62,7 +62,10 @@ class Lines:
         """Return a job's line, or None."""
         return self._places[job].line if job in self._places else None
 
+    def front(self, line: Hashable) -> list[Job]:
+        """Return the first jobs of a line."""
+        return self._lines.get(line, [])[: self.width]
+
     def backlog(self, line: Hashable) -> int:
-        """Return how many tasks wait behind the front of a line."""
-        front = self._lines[line][: self.width]
-        return self._tasks[line] - sum(self._places[each].tasks for each in front)
+        """Return the tasks of the jobs that were behind the front when they last entered."""
+        return self._tasks[line]

@@ -6,7 +6,7 @@ from unittest.mock import Mock
 import pytest
 
 from frameworks.jobs.core.api import proposals
-from mesos_py.errors import Forbidden, NotFound
+from mesos_py.errors import Forbidden, InvalidValue, NotFound
 from mesos_py.security.authorization.acl_file import parse_acls
 from mesos_py.security.authorization.actions import OBJECT_KEY, Action
 from tests.kit.job_world.marathon import Marathon, app
@@ -165,3 +165,35 @@ def test_template_gets_no_endpoint_of_a_job_that_its_owner_may_not_see(world, ac
     assert reply["warnings"] == ["templates[0]: job 'web' does not exist, so it has no endpoints"]
     assert world.alive("late")[0].info.templates.endpoints == '{"web":[]}'
     assert world.alive("lb")[0].rendered == ["0"]
+
+
+def submit(world, user="first", **body):
+    return world.request("POST", "/submissions", {"job": {"command": "x", "user": user}, **body})
+
+
+@pytest.mark.parametrize("action", VIEW)
+def test_hidden_submission_cannot_be_listed_cancelled_or_awaited(world, action):
+    submit(world)
+    act_without(world, action)
+    assert world.request("GET", "/submissions")["submissions"] == []
+    with pytest.raises(NotFound):
+        world.request("POST", "/submissions/1:cancel", {})
+    with pytest.raises(InvalidValue, match="is not the number of a submission"):
+        submit(world, "second", after=[{"number": 1}])
+
+
+@pytest.mark.parametrize("action", ["cancel", "requeue", "signal", "note"])
+def test_control_of_a_submission_needs_the_right_to_stop_its_owner(world, action):
+    submit(world)
+    act_without(world, Action.TEARDOWN_FRAMEWORKS, on="ann")
+    with pytest.raises(Forbidden):
+        world.request("POST", f"/submissions/1:{action}", {})
+
+
+def test_submit_and_requeue_need_the_right_to_launch(world):
+    submit(world)
+    act_without(world, Action.RUN_TASKS)
+    with pytest.raises(Forbidden):
+        submit(world)
+    with pytest.raises(Forbidden):
+        world.request("POST", "/submissions/1:requeue", {})
