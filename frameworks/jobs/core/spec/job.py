@@ -22,7 +22,7 @@ from mesos_py.errors import InvalidValue
 from mesos_py.model.stopping import DEFAULT_GRACE_S, Notice, parse_notice, stop_signal_name
 from mesos_py.model.task_units import check_priority, is_short
 from mesos_py.scheduler.needs import MIN_TIME_LIMIT_S
-from mesos_py.scheduler.outcomes import never_arrived
+from mesos_py.scheduler.outcomes import is_fault, is_overdue, never_arrived
 from mesos_py.scheduler.retry import Retry, RetryPolicy
 from mesos_py.v1.types_pb2 import TaskStatus
 
@@ -128,7 +128,7 @@ class JobSpec:
     def retry_after(self, status: TaskStatus, failures: int, *, ran: bool) -> Retry | None:
         """Return how to repeat an ended batch task, or None if its index has ended."""
         retry = self.retry_policy.after(status, failures, ran=ran)
-        was_interrupted = retry is not None and retry.failures == failures
+        was_interrupted = not (is_fault(status) or is_overdue(status))
         if was_interrupted and not (self.rerun or never_arrived(status, ran=ran)):
             return None
         return retry
