@@ -90,7 +90,11 @@ def grace_warning(field: str, grace_s: float, limits: GraceLimits) -> str:
 
 
 def ordered_stop(
-    signal: str = "", *, after_s: float | None = None, notice: Notice | None = None
+    signal: str = "",
+    *,
+    after_s: float | None = None,
+    notice: Notice | None = None,
+    preemption_signal: str = "",
 ) -> KillPolicy.Stop:
     """Build the `stop` of a kill policy, with which the program gets the signal before its workers.
 
@@ -98,11 +102,14 @@ def ordered_stop(
         signal: The signal. Defaults to the image's `STOPSIGNAL`, or else SIGTERM.
         after_s: The run time after which the agent stops the task, which ends as overdue.
         notice: A signal ahead of `after_s`.
+        preemption_signal: Replaces `signal` on a preemption, a drain or the agent's shutdown.
 
     Raises:
         InvalidValue: A signal is unknown, or the notice is not within `after_s`.
     """
     stop = KillPolicy.Stop(signal=stop_signal_name("signal", signal) if signal else None)
+    if preemption_signal:
+        stop.preemption_signal = stop_signal_name("preemption_signal", preemption_signal)
     if after_s is not None:
         stop.after.nanoseconds = int(after_s * 1e9)
     if notice is not None:
@@ -121,6 +128,8 @@ def check_kill_policy(policy: KillPolicy) -> None:
         times |= {"stop.after": stop.after, "stop.notice_after": stop.notice_after}
         if stop.signal:
             stop_signal_name("kill_policy.stop.signal", stop.signal)
+        if stop.preemption_signal:
+            stop_signal_name("kill_policy.stop.preemption_signal", stop.preemption_signal)
         if stop.notice_signal or stop.HasField("notice_after"):
             field = "kill_policy.stop.notice_signal"
             notice_signal_name(field, stop.notice_signal)

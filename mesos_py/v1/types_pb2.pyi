@@ -1817,15 +1817,20 @@ class KillPolicy(_message.Message):
         AFTER_FIELD_NUMBER: _builtins.int
         NOTICE_SIGNAL_FIELD_NUMBER: _builtins.int
         NOTICE_AFTER_FIELD_NUMBER: _builtins.int
+        PREEMPTION_SIGNAL_FIELD_NUMBER: _builtins.int
         signal: _builtins.str
         """A name such as "SIGINT". Default: the image's STOPSIGNAL, or else SIGTERM."""
         notice_signal: _builtins.str
         """A signal for the program, and the run time after which to send it."""
+        preemption_signal: _builtins.str
+        """Replaces `signal` if a command task is preempted, or its agent is drained or shut down. A
+        kill request with a `stop` replaces both signals.
+        """
         @_builtins.property
         def after(self) -> Global___DurationInfo:
             """The run time after which the agent stops the task, with its grace period. The task ends with
             REASON_MAX_COMPLETION_TIME_REACHED. The master plans only with `max_completion_time`, which
-            should therefore be this time plus the grace period. This field and the following ones are
+            should therefore be this time plus the grace period. This field and the next two are
             for command tasks, and are ignored in a kill request.
             """
 
@@ -1838,17 +1843,22 @@ class KillPolicy(_message.Message):
             after: Global___DurationInfo | None = ...,
             notice_signal: _builtins.str | None = ...,
             notice_after: Global___DurationInfo | None = ...,
+            preemption_signal: _builtins.str | None = ...,
         ) -> None: ...
-        _HasFieldArgType: _TypeAlias = _typing.Literal["_notice_signal", b"_notice_signal", "_signal", b"_signal", "after", b"after", "notice_after", b"notice_after", "notice_signal", b"notice_signal", "signal", b"signal"]  # noqa: Y015
+        _HasFieldArgType: _TypeAlias = _typing.Literal["_notice_signal", b"_notice_signal", "_preemption_signal", b"_preemption_signal", "_signal", b"_signal", "after", b"after", "notice_after", b"notice_after", "notice_signal", b"notice_signal", "preemption_signal", b"preemption_signal", "signal", b"signal"]  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["_notice_signal", b"_notice_signal", "_signal", b"_signal", "after", b"after", "notice_after", b"notice_after", "notice_signal", b"notice_signal", "signal", b"signal"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["_notice_signal", b"_notice_signal", "_preemption_signal", b"_preemption_signal", "_signal", b"_signal", "after", b"after", "notice_after", b"notice_after", "notice_signal", b"notice_signal", "preemption_signal", b"preemption_signal", "signal", b"signal"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         _WhichOneofReturnType__notice_signal: _TypeAlias = _typing.Literal["notice_signal"]  # noqa: Y015
         _WhichOneofArgType__notice_signal: _TypeAlias = _typing.Literal["_notice_signal", b"_notice_signal"]  # noqa: Y015
+        _WhichOneofReturnType__preemption_signal: _TypeAlias = _typing.Literal["preemption_signal"]  # noqa: Y015
+        _WhichOneofArgType__preemption_signal: _TypeAlias = _typing.Literal["_preemption_signal", b"_preemption_signal"]  # noqa: Y015
         _WhichOneofReturnType__signal: _TypeAlias = _typing.Literal["signal"]  # noqa: Y015
         _WhichOneofArgType__signal: _TypeAlias = _typing.Literal["_signal", b"_signal"]  # noqa: Y015
         @_typing.overload
         def WhichOneof(self, oneof_group: _WhichOneofArgType__notice_signal) -> _WhichOneofReturnType__notice_signal | None: ...
+        @_typing.overload
+        def WhichOneof(self, oneof_group: _WhichOneofArgType__preemption_signal) -> _WhichOneofReturnType__preemption_signal | None: ...
         @_typing.overload
         def WhichOneof(self, oneof_group: _WhichOneofArgType__signal) -> _WhichOneofReturnType__signal | None: ...
 

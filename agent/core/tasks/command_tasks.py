@@ -65,12 +65,25 @@ def shutdown_grace_s(s: AgentState, executor: Executor) -> float:
 
 
 def _terminate(s: AgentState, executor: Executor, grace_s: float, now: Now) -> None:
+    if not executor.terminating:
+        for task in executor.tasks.values():
+            _use_preemption_signal(s, task)
     first = not executor.killed
     executor.killed = True
     if first and executor.pid is not None and executor.cause is None:
         for task in list(executor.tasks.values()):
             _report_killing(s, task, now)
     s.terminate(executor, grace_s, now)
+
+
+def _use_preemption_signal(s: AgentState, task: Task) -> None:
+    """Make the preemption signal the stop signal, if the cluster is interrupting the task."""
+    name, cause = (task.kill or task.info.kill_policy).stop.preemption_signal, task.kill_cause
+    is_preempted = cause is not None and cause.reason == pb.TaskStatus.REASON_CONTAINER_PREEMPTED
+    if name and (is_preempted or s.drain is not None or s.stop is not None):
+        # Stored, so that a restarted agent continues the stop with the same signal.
+        task.kill = pb.KillPolicy(stop=pb.KillPolicy.Stop(signal=name))
+        s.journal.task(task)
 
 
 def _task_grace_s(task: Task, default_s: float) -> float:

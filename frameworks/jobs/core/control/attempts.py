@@ -13,7 +13,9 @@ from frameworks.jobs.core.state.state import State
 from mesos_py.base.local_hosts import agent_name
 from mesos_py.model.stopping import ordered_stop
 from mesos_py.model.task_states import TASK_UNKNOWN
+from mesos_py.scheduler.gang_verdict import Verdict
 from mesos_py.v1.scheduler_pb2 import Call
+from mesos_py.v1.types_pb2 import KillPolicy
 
 MAX_ENDED: Final = 10
 # Per framework. A forgotten task that returns is listed as an orphan.
@@ -75,7 +77,19 @@ def _kill_when_drained(s: State, job: Job, attempt: Attempt) -> None:
         attempt.kill_sent = True
         framework = s.frameworks[attempt.framework_id]
         grace_s = min(spec.kill_grace_s, attempt.max_grace_s)
-        kill(framework, attempt.task_id, attempt.agent_id, grace_s, spec.kill_signal)
+        kill(framework, attempt.task_id, attempt.agent_id, grace_s, _stop_for(job, attempt))
+
+
+def _stop_for(job: Job, attempt: Attempt) -> KillPolicy.Stop:
+    """Choose the signals of the scheduler's own kill, which replace those of the launch."""
+    spec, run = job.version_of(attempt).spec, job.runs.get(attempt.run)
+    if run is None or run.end_s or not run.verdict or run.message == Attempt.REQUEUED:
+        return ordered_stop(spec.kill_signal)
+    if run.verdict == Verdict.RESTART:
+        # Another member of the gang was interrupted.
+        return ordered_stop(spec.preemption_signal or spec.kill_signal)
+    # A member may have failed because the gang is being preempted. The master tells the agent.
+    return ordered_stop(spec.kill_signal, preemption_signal=spec.preemption_signal)
 
 
 def hurry(s: State, job: Job, grace_s: float, stopped: Iterable[Attempt]) -> None:
@@ -90,15 +104,15 @@ def kill(
     task_id: str,
     agent_id: str,
     grace_s: float | None = None,
-    signal: str = "",
+    stop: KillPolicy.Stop | None = None,
 ) -> None:
-    """Queue a kill on a subscribed framework. `signal` applies only together with `grace_s`."""
+    """Queue a kill on a subscribed framework. `stop` applies only together with `grace_s`."""
     assert framework.link is not None
     call = Call.Kill()
     call.task_id.value, call.agent_id.value = task_id, agent_id
     if grace_s is not None:
         call.kill_policy.grace_period.nanoseconds = int(grace_s * 1e9)
-        call.kill_policy.stop.CopyFrom(ordered_stop(signal))
+        call.kill_policy.stop.CopyFrom(stop or ordered_stop())
     framework.link.session.kill(call)
 
 

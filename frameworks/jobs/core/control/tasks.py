@@ -47,7 +47,12 @@ def template_of(version: Version) -> TaskInfo:
         secret_env=version.secret_env,
         secret_files={path: b64decode(data) for path, data in version.secret_files.items()},
         max_completion_s=spec.hard_limit_s,
-        stop=ordered_stop(spec.kill_signal, after_s=spec.timeout_s, notice=spec.timeout_notice),
+        stop=ordered_stop(
+            spec.kill_signal,
+            after_s=spec.timeout_s,
+            notice=spec.timeout_notice,
+            preemption_signal=spec.preemption_signal,
+        ),
     )
     for each in task.templates:
         info.templates.templates.add(

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cached_property, partial
 from typing import Any, Final
 
@@ -60,11 +60,18 @@ class TaskSpec:
     gang: Gang | None
     setup: tuple[Process, ...]
     sidecars: tuple[Process, ...]
+    # Not compared, because a new signal is no reason to restart tasks.
+    has_preemption_signal: bool = field(compare=False)
 
     @cached_property
     def features(self) -> tuple[str, ...]:
         """The entries of `AgentInfo.task_features` that an agent needs for this task."""
-        used = {"setup": self.setup, "sidecars": self.sidecars, "templates": self.templates}
+        used = {
+            "setup": self.setup,
+            "sidecars": self.sidecars,
+            "templates": self.templates,
+            "preemption_signal": self.has_preemption_signal,
+        }
         return tuple(name for name, value in used.items() if value)
 
     @cached_property
@@ -130,6 +137,7 @@ def parse_task(job: Mapping[str, Any]) -> TaskSpec:
         gang=parse_gang(job.get("gang", False), network),
         setup=setup,
         sidecars=sidecars,
+        has_preemption_signal="preemption_signal" in job,
     )
 
 

@@ -193,3 +193,32 @@ def test_kill_with_a_long_grace_cannot_carry_a_task_past_its_time_limit():
 
     assert signals(world) == ["stop SIGINT", "SIGKILL"]
     assert world.last("t").state == pb.TASK_KILLED
+
+
+def preempt(world, **fields):
+    [(framework_id, task_id)] = world.core.state.tasks
+    kill = Event.KillTask(reason=pb.TaskStatus.REASON_CONTAINER_PREEMPTED, **fields)
+    kill.framework_id.value, kill.task_id.value = framework_id, task_id
+    world.master(Event(type=Event.KILL_TASK, kill_task=kill))
+
+
+@pytest.mark.parametrize(
+    ("cause", "expected"),
+    [
+        (preempt, "SIGUSR2"),
+        (drain, "SIGUSR2"),
+        (stop_agent, "SIGUSR2"),
+        (lambda world: world.kill("t"), "SIGINT"),
+        (lambda world: world.advance(101), "SIGINT"),
+        (AgentWorld.shut_down_framework, "SIGINT"),
+        # A cancellation during the notice of a preemption.
+        (lambda world: preempt(world, kill_policy={"stop": ordered_stop("INT")}), "SIGINT"),
+    ],
+)
+def test_preemption_signal_is_sent_only_if_the_first_cause_is_an_interruption(cause, expected):
+    world = running(ordered_stop("INT", after_s=100, preemption_signal="USR2"), max_s=130)
+
+    cause(world)
+    preempt(world)
+
+    assert signals(world) == [f"stop {expected}"]

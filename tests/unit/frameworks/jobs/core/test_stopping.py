@@ -2,9 +2,11 @@
 
 import pytest
 
+from agent.core.state.effects import KillContainer, Signal
 from frameworks.jobs.core.spec import parse_job
 from mesos_py.errors import InvalidValue
 from mesos_py.v1.types_pb2 import GraceLimits
+from tests.kit.job_world.hosts import Host
 from tests.kit.job_world.world import World, batch, service
 
 
@@ -80,3 +82,51 @@ def test_apply_warns_about_a_grace_period_that_the_master_would_shorten():
     [warning] = world.apply(service(kill_grace="2h"))["warnings"]
 
     assert warning.startswith("kill_grace is 2h, but the master allows at most 1h")
+
+
+def preempt_one_task(world):
+    world.apply(batch("urgent", "forever", cpus=4, priority=1))
+
+
+@pytest.mark.parametrize(
+    ("rerun", "cause", "expected"),
+    [
+        (True, preempt_one_task, "SIGUSR2"),
+        (False, preempt_one_task, "SIGUSR2"),
+        (True, lambda world: world.request("POST", "/submissions/1:cancel", {}), "SIGINT"),
+        (True, lambda world: world.request("POST", "/submissions/1:requeue", {}), "SIGINT"),
+        (True, lambda world: world.alive()[0].exit(1), "SIGINT"),
+    ],
+)
+def test_gang_gets_its_preemption_signal_only_on_a_preemption(monkeypatch, rerun, cause, expected):
+    sent, run = set(), Host._run
+
+    def record(host, effect):
+        if isinstance(effect, KillContainer) and effect.signal is Signal.TERM:
+            sent.add(effect.stop_signal)
+        run(host, effect)
+
+    monkeypatch.setattr(Host, "_run", record)
+    world, job = World(), batch(command="forever", instances=3, cpus=4, gang=True, rerun=rerun)
+    job |= {"kill_signal": "INT", "preemption_signal": "USR2"}
+    world.request("POST", "/submissions", {"job": job})
+    world.run_for(5)
+    members = world.alive()
+
+    cause(world)
+
+    world.until(lambda: not any(each.alive for each in members))
+    assert sent == {expected}
+
+
+def test_job_with_a_preemption_signal_waits_for_an_agent_that_supports_it():
+    world = World(0)
+    host = world.add_host(4)
+    world.run_for(1)
+    host.advertise_features()
+    world.run_for(5)
+
+    world.apply(batch(preemption_signal="USR2"))
+    world.run_for(5)
+
+    assert "preemption_signal" in world.wait_reason("work")
