@@ -247,6 +247,7 @@ class MasterDaemon:
             if flags.hostname is None and not covers(self._hostname) and covers(ip):
                 # HTTP clients are redirected to the host name.
                 self._hostname = ip
+        guard.job_login = self._leader_state.job_login
         guard.on_acls_changed(self._acls_changed)
         guard.start()
 

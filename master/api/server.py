@@ -24,7 +24,8 @@ from master.jobs.host import JobHost, realm_for
 from master.uploads.service import UploadService
 from mesos_py.base.address import Address, MasterAddress
 from mesos_py.errors import MesosPyError, NotLeader
-from mesos_py.security.caller import Caller
+from mesos_py.model import job_credentials
+from mesos_py.security.caller import Caller, Login
 from mesos_py.security.grpc_calls import LoginFirst, interrupted_if_revoked, require_caller
 from mesos_py.security.guard import Guard, Realm
 from mesos_py.transport import health, rpc
@@ -82,6 +83,12 @@ class LeaderState:
     def not_leader(self) -> NotLeader:
         return NotLeader(None if self.detected is None else str(self.detected))
 
+    def job_login(self, token: str) -> Login:
+        """Return the login of a job token. A standby knows no tokens, and raises NotLeader."""
+        if self.jobs is None:
+            raise self.not_leader()
+        return self.jobs.login_for(token)
+
     def other_leader_http(self) -> Address | None:
         """Return the leader's HTTP address, or None if it is unknown or is this master."""
         leader = self._detected
@@ -122,10 +129,12 @@ class LeaderState:
 
 
 @contextlib.asynccontextmanager
-async def serving(guard: Guard, context: Context, realm: Realm) -> AsyncIterator[Caller]:
+async def serving(
+    guard: Guard, context: Context, realm: Realm, *, for_jobs: bool = False
+) -> AsyncIterator[Caller]:
     """Serve a call that needs a login if `realm` or the operator API does."""
     protected = realm if realm in guard.realms else Realm.OPERATOR
-    caller = await require_caller(guard, protected, context)
+    caller = await require_caller(guard, protected, context, for_jobs=for_jobs)
     try:
         with interrupted_if_revoked(guard, caller):
             yield caller
@@ -209,9 +218,11 @@ class OperatorRouter(operator_pb2_grpc.OperatorServiceServicer):
             return await self._uploads.read_chunk(request, caller)
 
     async def CallJobs(self, request: jobs_pb2.Request, context: Context) -> jobs_pb2.Response:
-        async with self._leading(context, realm_for(self._guard, request.method)) as (_, caller):
-            assert self._leader_state.jobs is not None
-            return await self._leader_state.jobs.forward(caller, request)
+        realm = realm_for(self._guard, request.method)
+        async with serving(self._guard, context, realm, for_jobs=True) as caller:
+            if (jobs := self._leader_state.jobs) is None:
+                raise self._leader_state.not_leader()
+            return await jobs.forward(caller, request)
 
     @contextlib.asynccontextmanager
     async def _leading(
@@ -286,7 +297,9 @@ class GrpcServer:
 
             self.server = self._builtin = Http2Server(self.fair_queue, guard)
         else:
-            self.server = rpc.new_server(LoginFirst(partial(guard.grpc_caller, Realm.OPERATOR)))
+            identify = partial(guard.grpc_caller, Realm.OPERATOR)
+            by_method = {job_credentials.GRPC_METHOD: partial(identify, for_jobs=True)}
+            self.server = rpc.new_server(LoginFirst(identify, by_method))
 
     def bind(self, ip: str, port: int) -> int:
         """Bind the server and return its port. Raises like `rpc.bind`."""

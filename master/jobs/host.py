@@ -17,16 +17,17 @@ from master.api.stream_handler import StreamHandler
 from master.core.state.registry import JOBS
 from master.core.tasks.kills import grace_limits
 from master.flags import MasterFlags
-from master.jobs import rewind
+from master.jobs import credentials, rewind, signals
 from master.jobs.child import Child
 from master.jobs.requests import Requests
 from master.jobs.streams import OwnerStreams
 from mesos_py.election.base import Backoff
 from mesos_py.errors import Conflict, InvalidValue, MesosPyError, Unauthenticated, Unavailable
+from mesos_py.model.job_credentials import PROBE_PATH
 from mesos_py.model.job_requests import content_of, json_response, make_request
 from mesos_py.security.authorization.acl_file import dump_acls
 from mesos_py.security.authorization.authorizer import Authorizer
-from mesos_py.security.caller import Caller
+from mesos_py.security.caller import Caller, Login
 from mesos_py.security.guard import Guard, Realm
 from mesos_py.telemetry import logs
 from mesos_py.v1.jobs_pb2 import Input, Output, Request, Response
@@ -39,6 +40,7 @@ _MAX_RESTART_S: Final = 10.0
 _STABLE_S: Final = 60.0
 _ENDED: Final = "the leadership has ended; the outcome is unknown"
 _LIST_JOBS: Final = make_request("GET", "/jobs")
+_PROBE: Final = make_request("GET", PROBE_PATH)
 _NO_JOBS: Final[dict[str, object]] = {"jobs": [], "orphans": []}
 # Dashboards and scrapers poll these, which must not start a process on a cluster without jobs.
 _EMPTY_LISTINGS: Final[tuple[tuple[Request, object], ...]] = (
@@ -108,6 +110,10 @@ class JobHost:
             else:
                 log.warning("--jobs off: stored jobs keep their tasks, but launch no more")
 
+    def login_for(self, token: str) -> Login:
+        """Return the login of a job token. Raises MesosPyError."""
+        return credentials.login_for(self._cluster, token)
+
     async def request(
         self,
         caller: Caller,
@@ -126,6 +132,10 @@ class JobHost:
             error = Unauthenticated("changing jobs requires a login on this cluster")
             self._guard.reject(caller.peer, error.message)
             raise error
+        credentials.check_path(caller, request)
+        if request == _PROBE:
+            await self._confirm_lease()
+            return json_response({"number": caller.login.scope})
         if not self.enabled:
             raise Conflict("jobs are disabled on this master (--jobs off)")
         if not self.is_started:
@@ -138,7 +148,11 @@ class JobHost:
             if (content := self._empty_listing(request)) is not None:
                 return json_response(content)
             self._start()
-        return await self._requests.submit(caller, request)
+        response = await self._requests.submit(caller, request)
+        if signals.is_granted(request, response):
+            await self._confirm_lease()
+            return signals.send(self._cluster, response)
+        return response
 
     def _empty_listing(self, request: Request) -> object:
         """Return the reply of a cluster without jobs, or None if that takes the scheduler."""

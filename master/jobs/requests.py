@@ -13,7 +13,7 @@ from mesos_py.model.job_requests import AFTER, MAX_BODY_BYTES, error_response
 from mesos_py.security.caller import UNRESTRICTED, Caller
 from mesos_py.v1.jobs_pb2 import Input, Output, Request, Response
 
-# Per principal. Anonymous callers count as one.
+# Per principal. Anonymous callers count as one, and so do all job tokens of one owner.
 MAX_REQUESTS: Final = 64
 MAX_POLLS: Final = 1024
 # The method, path and query.
@@ -40,7 +40,7 @@ class Requests:
         _check_size(request)
         # After a failover, all event streams send their first request at once.
         is_poll = (AFTER in request.query or request.path == _EVENTS) and not request.body
-        key = (caller is UNRESTRICTED, caller.principal, is_poll)
+        key = (caller is UNRESTRICTED, caller.principal, caller.login.scope is None, is_poll)
         limit, what = (MAX_POLLS, "long polls") if is_poll else (MAX_REQUESTS, "requests")
         if self._open[key] >= limit:
             raise Unavailable(f"{caller} already has {limit} {what} open; try again")
@@ -50,6 +50,7 @@ class Requests:
             request=request,
             principal=caller.principal,
             login_method=caller.login.method,
+            scope=caller.login.scope,
             peer=caller.peer,
             unrestricted=caller is UNRESTRICTED,
         )

@@ -32,7 +32,7 @@ class Access:
         action: A permission to require. Handlers check those that depend on the request.
         target: The object of `action`.
         write_realm: The realm for methods other than GET and HEAD, if it differs.
-        identify: Replaces `Guard.caller` on routes that accept proxied requests.
+        identify: Replaces `Guard.caller` on routes that accept proxied requests or job tokens.
     """
 
     realm: Realm | None

@@ -7,8 +7,21 @@ from typing import Final
 
 TOKEN_VARIABLE: Final = "MESOS_PY_JOB_TOKEN"
 TOKEN_PREFIX: Final = "job-"
+# The only gRPC method that accepts a job token.
+GRPC_METHOD: Final = "/mesos_py.v1.operator.OperatorService/CallJobs"
+# Below /jobs/v1. The leader itself answers it, so that a token's holder can find the leader.
+PROBE_PATH: Final = "/credential"
 
 
 def credential_key(token: str) -> str:
     """Return the registry key of a valid token. Its JSON record has `number` and `owner`."""
     return "jobs/submissions/token/" + hashlib.sha256(token.encode(errors="replace")).hexdigest()
+
+
+def job_token_in(authorization: str | None) -> str | None:
+    """Return the bearer token of an Authorization value, if it has the form of a job token."""
+    if not isinstance(authorization, str):
+        return None
+    scheme, _, value = authorization.strip().partition(" ")
+    token = value.strip()
+    return token if scheme.lower() == "bearer" and token.startswith(TOKEN_PREFIX) else None

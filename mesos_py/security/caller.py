@@ -26,7 +26,7 @@ class Login(NamedTuple):
     """An authenticated principal and the credentials that proved it."""
 
     principal: str | None = None
-    # "certificate", "token", "basic", "cram-md5", JOB_LOGIN, or "" if anonymous.
+    # "certificate", "token", "basic", "cram-md5", JOB_LOGIN, JOB_TOKEN_LOGIN, or "" if anonymous.
     method: str = ""
     # Digest of the token or secret.
     digest: bytes = b""
@@ -35,11 +35,15 @@ class Login(NamedTuple):
     expires_s: float = float("inf")
     # The certification path, starting with the client certificate.
     path: tuple[PathEntry, ...] = ()
+    # The number of the submission to which a job token is confined.
+    scope: int | None = None
 
 
 ANONYMOUS: Final = Login()
 # The login method of the job scheduler, which acts for a job's owner without credentials.
 JOB_LOGIN: Final = "job"
+# The login method of a task that presents the token of its submission.
+JOB_TOKEN_LOGIN: Final = "job-token"
 
 
 @dataclass(slots=True)
@@ -127,6 +131,8 @@ class Caller:
     def _audit(self, outcome: str, action: str, details: dict[str, object]) -> None:
         if (audit := self.policy.audit) is not None:
             who = {"principal": self.principal, "login": self.login.method, "peer": self.peer}
+            if self.login.scope is not None:
+                details = {"scope": self.login.scope, **details}
             audit({"outcome": outcome, "action": action, **who, **details})
 
 

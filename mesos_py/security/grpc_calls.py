@@ -4,24 +4,27 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
 from typing import Any, TypeAlias
 
 import grpc.aio
 
-from mesos_py.errors import Forbidden, InvalidValue, Refused, Unauthenticated
+from mesos_py.errors import Forbidden, InvalidValue, MesosPyError, Refused, Unauthenticated
 from mesos_py.security.caller import Caller
 from mesos_py.security.guard import Guard, Realm
 from mesos_py.transport import rpc
 
 Context: TypeAlias = grpc.aio.ServicerContext[Any, Any]
+Identify: TypeAlias = Callable[[Context], object]
 
 
-async def require_caller(guard: Guard, realm: Realm, context: Context) -> Caller:
-    """Identify the peer of a call, or fail the call with UNAUTHENTICATED."""
+async def require_caller(
+    guard: Guard, realm: Realm, context: Context, *, for_jobs: bool = False
+) -> Caller:
+    """Identify the peer of a call, or fail the call with the error of `Guard.caller`."""
     try:
-        return guard.grpc_caller(realm, context)
-    except Unauthenticated as error:
+        return guard.grpc_caller(realm, context, for_jobs=for_jobs)
+    except MesosPyError as error:
         await rpc.abort(context, error)
 
 
@@ -32,9 +35,13 @@ class LoginFirst(grpc.aio.ServerInterceptor):
     streamed one to flow control. The two look the same on the wire.
     """
 
-    def __init__(self, identify: Callable[[Context], object]) -> None:
-        """Create the interceptor. `identify` raises Unauthenticated to reject a call."""
+    def __init__(self, identify: Identify, by_method: Mapping[str, Identify] | None = None) -> None:
+        """Create the interceptor. `identify` raises MesosPyError to reject a call.
+
+        `by_method` replaces `identify` for the methods with these paths.
+        """
         self._identify = identify
+        self._by_method = by_method or {}
 
     async def intercept_service(
         self, continuation: Callable[[Any], Awaitable[Any]], handler_call_details: Any
@@ -42,12 +49,15 @@ class LoginFirst(grpc.aio.ServerInterceptor):
         handler = await continuation(handler_call_details)
         if handler is None or handler.request_streaming:
             return handler
+        identify = self._by_method.get(handler_call_details.method, self._identify)
 
         async def unary(_: object, context: Context) -> Any:
-            return await handler.unary_unary(await self._request(context), context)
+            return await handler.unary_unary(await self._request(identify, context), context)
 
         async def stream(_: object, context: Context) -> AsyncIterator[Any]:
-            async for response in handler.unary_stream(await self._request(context), context):
+            async for response in handler.unary_stream(
+                await self._request(identify, context), context
+            ):
                 yield response
 
         codecs = handler.request_deserializer, handler.response_serializer
@@ -55,10 +65,10 @@ class LoginFirst(grpc.aio.ServerInterceptor):
             return grpc.stream_stream_rpc_method_handler(stream, *codecs)
         return grpc.stream_unary_rpc_method_handler(unary, *codecs)
 
-    async def _request(self, context: Context) -> Any:
+    async def _request(self, identify: Identify, context: Context) -> Any:
         try:
-            self._identify(context)
-        except Unauthenticated as error:
+            identify(context)
+        except MesosPyError as error:
             await rpc.abort(context, error)
         request = await context.read()
         if request is grpc.aio.EOF:

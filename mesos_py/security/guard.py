@@ -18,9 +18,10 @@ from typing import TYPE_CHECKING, Any, Final
 
 from mesos_py.base.address import readable_peer
 from mesos_py.errors import InvalidValue, Unauthenticated
+from mesos_py.model.job_credentials import job_token_in
 from mesos_py.security.audit import AuditLog
 from mesos_py.security.authenticator import Authenticator, PeerCertificate
-from mesos_py.security.caller import Caller, Policy
+from mesos_py.security.caller import Caller, Login, Policy
 from mesos_py.security.flags import DaemonSecurityFlags, SecurityFlags
 from mesos_py.security.identity import Identity
 from mesos_py.security.policy.contents import Rules
@@ -126,6 +127,8 @@ class Guard:
         self.failed_logins = 0
         # Why the last attempt to renew this server's certificate failed.
         self.renewal_error = ""
+        # On a master, returns the login of a job token or raises MesosPyError.
+        self.job_login: Callable[[str], Login] | None = None
 
     # --- Life cycle ------------------------------------------------------------------------------
 
@@ -256,22 +259,40 @@ class Guard:
         return self.tls.identity if self.tls is not None else Identity()
 
     def caller(
-        self, realm: Realm | None, header: str | None, certificate: bytes | None, peer: str
+        self,
+        realm: Realm | None,
+        header: str | None,
+        certificate: bytes | None,
+        peer: str,
+        *,
+        for_jobs: bool = False,
     ) -> Caller:
         """Identify a peer from its Authorization header and verified certificate.
 
         `certificate` is a PEM chain, or a single certificate in DER form.
-        Raises Unauthenticated if `realm` requires a login and there is no valid one.
+        Raises Unauthenticated if `realm` requires a login and there is no valid one. With
+        `for_jobs`, job tokens are accepted too, and the errors of `job_login` pass through.
         """
         try:
             parsed = self._read_certificate(certificate) if certificate else None
+            required = realm in self.realms
+            job = self._job_login_of(header) if for_jobs and required else None
+            # This rejects a revoked certificate even if it comes with a job token.
             login = self._authenticator.login(
-                header, parsed, required=realm in self.realms, now_s=time.time()
+                header, parsed, required=required and job is None, now_s=time.time()
             )
         except Unauthenticated as error:
             self.reject(peer, error.message, error.fields.get("principal"))
             raise
+        if job is not None:
+            login = login._replace(principal=job.principal, method=job.method, scope=job.scope)
         return Caller(self.policy, login, peer)
+
+    def _job_login_of(self, header: str | None) -> Login | None:
+        if self.job_login is None or (token := job_token_in(header)) is None:
+            return None
+        # An operator may have given an ordinary token the same prefix.
+        return None if digest_of(token) in self._authenticator.tokens else self.job_login(token)
 
     def read_ahead(self, certificate: bytes) -> bytes:
         """Return an equal `certificate` that `caller` need not parse and verify again.
@@ -288,7 +309,11 @@ class Guard:
         return parse_peer(encoded)
 
     def grpc_caller(
-        self, realm: Realm | None, context: grpc.aio.ServicerContext[Any, Any]
+        self,
+        realm: Realm | None,
+        context: grpc.aio.ServicerContext[Any, Any],
+        *,
+        for_jobs: bool = False,
     ) -> Caller:
         """Identify the peer of a gRPC call. Raises like `caller`."""
         certificate = None
@@ -296,9 +321,8 @@ class Guard:
             properties: Mapping[str, Any] = context.auth_context()
             if own := properties.get("x509_pem_cert"):
                 certificate = b"".join((*own, *properties.get("x509_pem_cert_chain", ())))
-        return self.caller(
-            realm, grpc_authorization(context), certificate, readable_peer(context.peer())
-        )
+        header, peer = grpc_authorization(context), readable_peer(context.peer())
+        return self.caller(realm, header, certificate, peer, for_jobs=for_jobs)
 
     @property
     def has_secrets(self) -> bool:

@@ -225,12 +225,15 @@ class Input(_message.Message):
         LOGIN_METHOD_FIELD_NUMBER: _builtins.int
         PEER_FIELD_NUMBER: _builtins.int
         UNRESTRICTED_FIELD_NUMBER: _builtins.int
+        SCOPE_FIELD_NUMBER: _builtins.int
         id: _builtins.int
         principal: _builtins.str
         login_method: _builtins.str
         peer: _builtins.str
         unrestricted: _builtins.bool
         """The master itself is asking, so no ACLs apply."""
+        scope: _builtins.int
+        """The number of the submission to which the caller's job token is confined."""
         @_builtins.property
         def request(self) -> Global___Request: ...
         def __init__(
@@ -242,14 +245,20 @@ class Input(_message.Message):
             login_method: _builtins.str = ...,
             peer: _builtins.str = ...,
             unrestricted: _builtins.bool = ...,
+            scope: _builtins.int | None = ...,
         ) -> None: ...
-        _HasFieldArgType: _TypeAlias = _typing.Literal["_principal", b"_principal", "principal", b"principal", "request", b"request"]  # noqa: Y015
+        _HasFieldArgType: _TypeAlias = _typing.Literal["_principal", b"_principal", "_scope", b"_scope", "principal", b"principal", "request", b"request", "scope", b"scope"]  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["_principal", b"_principal", "id", b"id", "login_method", b"login_method", "peer", b"peer", "principal", b"principal", "request", b"request", "unrestricted", b"unrestricted"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["_principal", b"_principal", "_scope", b"_scope", "id", b"id", "login_method", b"login_method", "peer", b"peer", "principal", b"principal", "request", b"request", "scope", b"scope", "unrestricted", b"unrestricted"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         _WhichOneofReturnType__principal: _TypeAlias = _typing.Literal["principal"]  # noqa: Y015
         _WhichOneofArgType__principal: _TypeAlias = _typing.Literal["_principal", b"_principal"]  # noqa: Y015
+        _WhichOneofReturnType__scope: _TypeAlias = _typing.Literal["scope"]  # noqa: Y015
+        _WhichOneofArgType__scope: _TypeAlias = _typing.Literal["_scope", b"_scope"]  # noqa: Y015
+        @_typing.overload
         def WhichOneof(self, oneof_group: _WhichOneofArgType__principal) -> _WhichOneofReturnType__principal | None: ...
+        @_typing.overload
+        def WhichOneof(self, oneof_group: _WhichOneofArgType__scope) -> _WhichOneofReturnType__scope | None: ...
 
     @_typing.final
     class Reported(_message.Message):

@@ -10,6 +10,7 @@ from typing import Any, Self
 
 from mesos_py.election.base import ELECTION_TIMEOUT_S, Backoff
 from mesos_py.errors import Unavailable, UnsupportedProtocol
+from mesos_py.model.job_credentials import PROBE_PATH, job_token_in
 from mesos_py.model.job_requests import AFTER, LONG_POLL_S, content_of, make_request
 from mesos_py.operator import OperatorClient
 from mesos_py.security.identity import Identity
@@ -40,6 +41,10 @@ class Connection:
         self.identity = self._operator.identity
         self._retry_s = election_timeout_s
         self._has_connected = False
+        self._has_job_token = bool(job_token_in(self.identity.headers().get("Authorization")))
+        if self._has_job_token:
+            # The operator client awaits an election with a call that a job token does not allow.
+            self._has_connected, self._operator.election_timeout_s = True, 0.0
 
     def __enter__(self) -> Self:
         return self
@@ -87,4 +92,7 @@ class Connection:
 
     def _find_leader(self) -> None:
         """Make a quick call that only a leader answers, to skip unresponsive masters early."""
-        self._operator.execute(op.Call(type=op.Call.GET_WEIGHTS))
+        if self._has_job_token:
+            self._operator.call_jobs(make_request("GET", PROBE_PATH))
+        else:
+            self._operator.execute(op.Call(type=op.Call.GET_WEIGHTS))

@@ -120,7 +120,8 @@ def response_for(result: object) -> Response:
 def poll_key(forwarded: Input.Forwarded) -> bytes:
     """Return what a principal's equal polls have in common."""
     rights = bytes((forwarded.unrestricted, forwarded.HasField("principal")))
-    return rights + forwarded.request.SerializeToString(deterministic=True)
+    scope = forwarded.scope.to_bytes(8)
+    return rights + scope + forwarded.request.SerializeToString(deterministic=True)
 
 
 def _is_unchanged(forwarded: Input.Forwarded, result: object) -> bool:

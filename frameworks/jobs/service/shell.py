@@ -119,7 +119,9 @@ class Shell:
         if forwarded.unrestricted:
             return UNRESTRICTED
         principal = forwarded.principal if forwarded.HasField("principal") else None
-        return Caller(self._policy, Login(principal, forwarded.login_method), forwarded.peer)
+        scope = forwarded.scope if forwarded.HasField("scope") else None
+        login = Login(principal, forwarded.login_method, scope=scope)
+        return Caller(self._policy, login, forwarded.peer)
 
     def _dispatch(self, caller: Caller, request: Request, is_marathon: bool) -> object:
         method, path, query = request.method, request.path, dict(request.query)
@@ -129,7 +131,8 @@ class Shell:
             return self._marathon.handle(call)
         if not path.startswith(f"{PREFIX}/"):
             raise NotFound("path", path)
-        return api.handle(self._core, caller, method, path.removeprefix(PREFIX), query, body)
+        path = path.removeprefix(PREFIX)
+        return api.handle(self._core, caller, method, path, query, body, caller.login.scope)
 
 
 def _decode(body: bytes) -> object:

@@ -6,14 +6,16 @@ from typing import Final
 
 from aiohttp import web
 
-from master.api.http.leader import require_jobs
+from master.api.http.leader import not_leading, require_jobs
 from master.api.server import LeaderState
 from master.jobs.host import realm_for
-from mesos_py.errors import InvalidValue, MesosPyError
+from mesos_py.errors import InvalidValue, MesosPyError, NotLeader
 from mesos_py.http import access
 from mesos_py.http.error_responses import HttpRefusal, not_allowed
 from mesos_py.http.server import HttpServer, Routes, refusal
 from mesos_py.model.job_requests import MAX_BODY_BYTES, PREFIX, error_response, raw_request
+from mesos_py.security.caller import Caller
+from mesos_py.security.guard import Realm, peer_chain
 from mesos_py.v1.jobs_pb2 import Response
 
 _METHODS: Final = ("GET", "POST", "DELETE")
@@ -34,9 +36,20 @@ class JobsApi:
     def add_to(self, routes: Routes) -> None:
         """Register the routes."""
         required = access.Access(
-            realm_for(self._server.guard, "GET"), write_realm=realm_for(self._server.guard, "POST")
+            realm_for(self._server.guard, "GET"),
+            write_realm=realm_for(self._server.guard, "POST"),
+            identify=self._identify,
         )
         routes.add(PREFIX, self._answer, access=required, refuse=_refuse)
+
+    def _identify(self, request: web.Request, realm: Realm | None) -> Caller:
+        """Identify the caller as other routes do, but also accept a job token."""
+        guard, header = self._server.guard, request.headers.get("Authorization")
+        certificate = peer_chain(request.transport) if guard.tls is not None else None
+        try:
+            return guard.caller(realm, header, certificate, request.remote or "", for_jobs=True)
+        except NotLeader:
+            raise not_leading(self._leader_state, request) from None
 
     async def _answer(self, request: web.Request) -> web.StreamResponse:
         jobs = require_jobs(self._leader_state, request)

@@ -27,24 +27,25 @@ def require_leading(leader_state: LeaderState, request: web.Request) -> Streams:
     """
     if leader_state.streams is not None:
         return leader_state.streams
-    raise _not_leading(leader_state, request)
+    raise not_leading(leader_state, request)
 
 
 def require_operator(leader_state: LeaderState, request: web.Request) -> OperatorService:
     """Return the current term's operator service. Raises like `require_leading`."""
     if leader_state.operator is not None:
         return leader_state.operator
-    raise _not_leading(leader_state, request)
+    raise not_leading(leader_state, request)
 
 
 def require_jobs(leader_state: LeaderState, request: web.Request) -> JobHost:
     """Return the current term's job scheduler. Raises like `require_leading`."""
     if leader_state.jobs is not None:
         return leader_state.jobs
-    raise _not_leading(leader_state, request)
+    raise not_leading(leader_state, request)
 
 
-def _not_leading(leader_state: LeaderState, request: web.Request) -> HttpRefusal:
+def not_leading(leader_state: LeaderState, request: web.Request) -> HttpRefusal:
+    """Build the redirect to the leader, or a 503 if no leader is known or ready."""
     leader = leader_state.other_leader_http()
     if leader is not None:
         return redirect(leader, str(request.rel_url.raw_path_qs))

@@ -19,7 +19,8 @@ from master.api.http2.stream import Receiver, Stream, StreamTransport
 from master.api.http2.tls import TlsLayer
 from master.api.runtime.fair_queue import FairQueue
 from master.api.stream_handler import Streams
-from mesos_py.errors import Unauthenticated
+from mesos_py.errors import MesosPyError
+from mesos_py.model import job_credentials
 from mesos_py.security.guard import Guard, Realm
 from mesos_py.v1 import agent_pb2, scheduler_pb2
 
@@ -175,8 +176,14 @@ class Http2Server:
         authorization = headers.get("authorization")
         try:
             # Authenticate before any message is buffered or decompressed.
-            caller = self._guard.caller(realm or Realm.OPERATOR, authorization, certificate, peer)
-        except Unauthenticated as error:
+            caller = self._guard.caller(
+                realm or Realm.OPERATOR,
+                authorization,
+                certificate,
+                peer,
+                for_jobs=path == job_credentials.GRPC_METHOD,
+            )
+        except MesosPyError as error:
             stream.finish(trailer_of(error))
             return None
         if realm is None:

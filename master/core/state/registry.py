@@ -103,6 +103,10 @@ class Registry:
         message.ParseFromString(value)
         return message
 
+    def get(self, key: str) -> bytes | None:
+        """Return an unparsed record, or None if the key is absent."""
+        return self._records.get(key)
+
     def __contains__(self, key: str) -> bool:
         return key in self._records
 

@@ -1,7 +1,9 @@
 """Leader failover on a secure cluster whose ZooKeeper uses TLS and a password."""
 
+import contextlib
 import datetime
 import getpass
+import http.client
 import os
 import re
 import shutil
@@ -9,6 +11,7 @@ import shutil
 import psutil
 import pytest
 
+from frameworks.jobs.client.connection import Connection
 from mesos_py.errors import Forbidden
 from mesos_py.model.task_states import TASK_FINISHED
 from mesos_py.operator import OperatorClient
@@ -18,6 +21,7 @@ from mesos_py.uploads import Upload
 from mesos_py.v1.transfer_pb2 import PutUploadRequest
 from tests.kit.cluster import LOOPBACK, Daemon
 from tests.kit.framework import Framework, pid_of
+from tests.kit.local import LIMIT_S
 from tests.kit.security import SecureCluster
 from tests.kit.waiting import gone, until
 from tests.kit.zookeeper import NEEDS, Ensemble
@@ -34,6 +38,7 @@ class TwoMasters(SecureCluster):
         self.zookeeper = Ensemble(directory / "zookeeper", identity=identity)
         flags = {"front": standby_front, "hostname": "localhost", "first_offer_timeout": "0s"}
         flags |= {"security_dir": str(self._name_only_identity()), "zk_session_timeout": "4s"}
+        flags["http_port_file"] = str(directory / "standby.http")
         self.standby = Daemon("master", "standby", directory, flags)
         self.masters.append(self.standby)
 
@@ -163,3 +168,28 @@ def test_secure_master_warns_when_the_zookeeper_url_has_no_password(tmp_path):
             assert "can pose as the leader" in cluster.master.start().log
         finally:
             cluster.master.stop()
+
+
+@pytest.mark.extended
+def test_job_token_is_redirected_by_a_standby_and_survives_a_failover(cluster, tmp_path):
+    cluster.start_agent("a", registration_backoff="100ms")
+    command = f"cd {tmp_path}; echo $MESOS_PY_JOB_TOKEN > new; mv new token; exec sleep 600"
+    body = {"job": {"command": command, "user": getpass.getuser()}, "credential": True}
+    with Connection(cluster.address, cluster.identity("carol")) as owner:
+        number = owner.request("POST", "/submissions", body=body)["number"]
+    until((tmp_path / "token").exists, LIMIT_S)
+    header = f"Bearer {(tmp_path / 'token').read_text().strip()}"
+    holder = cluster.identity("guest").with_authorization(header)
+
+    port, context = int((tmp_path / "standby.http").read_text()), cluster.anonymous().ssl_context()
+    with contextlib.closing(http.client.HTTPSConnection("localhost", port, context=context)) as web:
+        web.request("GET", "/jobs/v1/credential", headers=holder.headers())
+        assert web.getresponse().status == 307
+    standby = f"localhost:{cluster.standby.port}"
+    with Connection(standby, holder, election_timeout_s=LIMIT_S) as job:
+        assert job.request("GET", "/credential") == {"number": number}
+
+    cluster.master.kill()
+
+    with Connection(standby, holder, election_timeout_s=LIMIT_S) as job:
+        assert job.request("POST", f"/submissions/{number}:cancel") == {"count": 1}

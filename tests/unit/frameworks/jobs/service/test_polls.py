@@ -21,9 +21,9 @@ class Scene:
         self.now_s += self.cost_s
         return {"revision": self.revision}
 
-    def poll(self, number, principal="ann", **query):
+    def poll(self, number, principal="ann", scope=None, **query):
         request = make_request("GET", "/endpoints", {"after": "a", **query})
-        forwarded = Input.Forwarded(id=number, request=request, principal=principal)
+        forwarded = Input.Forwarded(id=number, request=request, principal=principal, scope=scope)
         return self.polls.join(forwarded) or self.polls.hold(forwarded, self.handle(forwarded))
 
     def change(self, revision):
@@ -69,3 +69,10 @@ def test_expensive_polls_of_one_principal_do_not_hold_up_another():
     scene.poll(100, "bob")
     scene.cost_s = 0.1
     assert scene.change("b") == [[0], [100]]
+
+
+def test_poll_with_a_job_token_does_not_share_the_reply_of_its_owner():
+    scene = Scene()
+    for number, scope in enumerate((None, 1, 2)):
+        assert scene.poll(number, scope=scope)
+    assert scene.change("b") == [[0], [1], [2]]

@@ -1,0 +1,56 @@
+"""Send the signals of submissions. The job scheduler authorizes the request and picks the tasks."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from master.core.state.cluster import Cluster
+from master.core.tasks import kills
+from mesos_py.errors import Conflict, MesosPyError, Unavailable
+from mesos_py.model.job_requests import PREFIX, content_of, error_response, json_response
+from mesos_py.model.task_states import is_terminal
+from mesos_py.v1.jobs_pb2 import Request, Response
+
+_MAX_NAMED_TASKS: Final = 20
+
+
+def is_granted(request: Request, response: Response) -> bool:
+    """Return whether the scheduler has answered a request with tasks to signal."""
+    path = request.path
+    is_signal = path.startswith(f"{PREFIX}/submissions/") and path.endswith(":signal")
+    return is_signal and response.status == 200
+
+
+def send(c: Cluster, response: Response) -> Response:
+    """Signal the tasks that the scheduler's reply lists, and return the reply for the client."""
+    reply = content_of(response)
+    sent, errors = 0, []
+    for framework_id, task_id in reply.pop("tasks", ()):
+        try:
+            sent += _send_one(c, framework_id, task_id, reply["signal"])
+        except MesosPyError as error:
+            errors.append(error)
+    if errors:
+        return error_response(_failure(reply["signal"], sent, errors))
+    return json_response(reply | {"count": min(reply["count"], sent)})
+
+
+def _send_one(c: Cluster, framework_id: str, task_id: str, name: str) -> bool:
+    """Signal a task, or return False if the task has just ended. Raises MesosPyError."""
+    framework = c.frameworks.get(framework_id)
+    if framework is None or (task := framework.tasks.get(task_id)) is None:
+        raise Unavailable(f"task {task_id!r}: its agent is not registered")
+    if is_terminal(task.state):
+        return False
+    kills.send_signal(c, task, name)
+    return True
+
+
+def _failure(name: str, sent: int, errors: list[MesosPyError]) -> MesosPyError:
+    reasons = [each.message for each in errors[:_MAX_NAMED_TASKS]]
+    if unnamed := len(errors) - len(reasons):
+        reasons.append(f"and {unnamed} more")
+    text = f"{name} was sent to {sent} of {sent + len(errors)} tasks: {'; '.join(reasons)}"
+    # Clients repeat a request after Unavailable, which must not signal any task twice.
+    may_repeat = not sent and all(isinstance(each, Unavailable) for each in errors)
+    return Unavailable(text) if may_repeat else Conflict(text)
