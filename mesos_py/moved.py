@@ -10,6 +10,9 @@ from typing import Final
 
 # Old path -> current path. Programs and stored pickles use these, so never remove an entry.
 MOVED: Final = {
+    "frameworks.common.demand": "mesos_py.pools.core.demand",
+    "frameworks.common.executor_pool": "mesos_py.pools.core.executor_pool",
+    "frameworks.common.pool": "mesos_py.pools.core.pool",
     "frameworks.common.task_outcomes": "mesos_py.scheduler.outcomes",
     "frameworks.mapreduce.data.inputs": "frameworks.mapreduce.data.input.listing",
     "frameworks.rdd.approximate": "frameworks.rdd.api.approximate",
@@ -19,6 +22,11 @@ MOVED: Final = {
     "frameworks.rdd.rdd": "frameworks.rdd.api.rdd",
     "frameworks.rdd.status": "frameworks.rdd.api.status",
     "frameworks.rdd.threads": "frameworks.rdd.api.threads",
+    "frameworks.runtime.core_thread": "mesos_py.pools.core_thread",
+    "frameworks.runtime.exit_status": "mesos_py.pools.exit_status",
+    "frameworks.runtime.job_certificate": "mesos_py.pools.job_certificate",
+    "frameworks.runtime.pool_scheduler": "mesos_py.pools.pool_scheduler",
+    "frameworks.runtime.task_secrets": "mesos_py.pools.task_secrets",
     "mesos_py.address": "mesos_py.base.address",
     "mesos_py.amounts": "mesos_py.resources.scalars",
     "mesos_py.cli.agents": "mesos_py.cli.commands.cluster.agents",

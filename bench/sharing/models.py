@@ -10,10 +10,10 @@ from typing import ClassVar, Final
 
 from bench.processes import BenchFailed
 from bench.sharing.workload import IDLE_S, TASK_MEM_MB, Job
-from frameworks.common.demand import WAITING, DemandReporter
 from frameworks.torque.engine import HOLD_S, REFUSE_S
 from master.simulator.cluster import VirtualCluster, VirtualFramework
 from master.simulator.replay.scenario import count_fitting
+from mesos_py.pools.core.demand import WAITING, DemandReporter
 from mesos_py.resources import Resources
 from mesos_py.scheduler.needs import AskedBack, Need, asked_back, requests_of
 from mesos_py.v1 import types_pb2 as pb

@@ -10,9 +10,9 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Final
 
-from frameworks.common.executor_pool import ExecutorPool, ExecutorSize, PoolCommands
-from frameworks.common.pool import Phase, PoolRules
 from mesos_py import TASK_FINISHED, TASK_KILLING, AskedBack, Backoff, TaskStatus
+from mesos_py.pools.core.executor_pool import ExecutorPool, ExecutorSize, PoolCommands
+from mesos_py.pools.core.pool import Phase, PoolRules
 
 MAX_WORKERS: Final = 2000
 # Long enough for an engine to restart a worker's process within its task.

@@ -19,7 +19,6 @@ from distributed.utils import NoOpAwaitable
 from tornado.ioloop import IOLoop, PeriodicCallback
 from tornado.iostream import IOStream
 
-from frameworks.common.executor_pool import ExecutorSize
 from frameworks.common.worker_pool import WorkerView
 from frameworks.dask import settings, worker
 from frameworks.dask.advice import Advice
@@ -27,8 +26,9 @@ from frameworks.dask.program import WorkerProgram
 from frameworks.dask.sizing import MB, Sizing, whole_number
 from frameworks.runtime.addresses import own_address
 from frameworks.runtime.elastic_workers import ElasticWorkers, WorkerCommand, resolve_master
-from frameworks.runtime.task_secrets import is_secure
 from mesos_py.errors import InvalidValue, MesosPyError
+from mesos_py.pools.core.executor_pool import ExecutorSize
+from mesos_py.pools.task_secrets import is_secure
 from mesos_py.security.defaults import default_master
 from mesos_py.security.identity import Identity
 from mesos_py.telemetry import logs

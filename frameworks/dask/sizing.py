@@ -10,9 +10,9 @@ from typing import Final
 from dask.utils import parse_bytes
 from distributed.deploy.utils import nprocesses_nthreads
 
-from frameworks.common.executor_pool import ExecutorSize
 from frameworks.common.worker_pool import MAX_WORKERS
 from mesos_py.errors import InvalidValue
+from mesos_py.pools.core.executor_pool import ExecutorSize
 from mesos_py.resources.scalars import NAME
 
 MB: Final = 2**20

@@ -23,9 +23,9 @@ from frameworks.mpi.ranks import wrap_proxy, wrap_rank
 from frameworks.mpi.requests import ProxyRequests
 from frameworks.mpi.settings import Settings
 from frameworks.runtime.addresses import own_address
-from frameworks.runtime.task_secrets import add_secrets
 from mesos_py import MesosPyError, TaskInfo, TaskStatus, UnitLabels, command_task
 from mesos_py.base.local_hosts import agent_name
+from mesos_py.pools.task_secrets import add_secrets
 
 # Timeout for the launcher to produce its proxy commands, generous for overloaded machines. Offers
 # may expire meanwhile; the runner checks them again before launching.

@@ -211,11 +211,11 @@ def build_settings(master: str, options: dict[str, Any]) -> Settings:
     from frameworks.mpi.backends.named import BACKENDS
     from frameworks.mpi.files import validate_paths
     from frameworks.mpi.settings import Settings
-    from frameworks.runtime.task_secrets import is_secure
     from mesos_py import Resources, docker_container
     from mesos_py.base.ids import check_role
     from mesos_py.cli.uri_option import uri_of
     from mesos_py.model.task_units import check_priority
+    from mesos_py.pools.task_secrets import is_secure
     from mesos_py.scheduler.needs import MIN_TIME_LIMIT_S
     from mesos_py.security.identity import Identity
 

@@ -24,8 +24,8 @@ from typing import Final
 
 from frameworks.mpi import download
 from frameworks.runtime.addresses import is_loopback
-from frameworks.runtime.job_certificate import JobCertificate
 from mesos_py import CommandInfo, InvalidValue, uri
+from mesos_py.pools.job_certificate import JobCertificate
 from mesos_py.security.tokens import new_token
 
 # Socket timeout for stalled clients.

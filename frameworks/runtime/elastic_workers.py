@@ -10,9 +10,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
-from frameworks.common.executor_pool import ExecutorSize, LaunchExecutor, LostExecutor
 from frameworks.common.worker_pool import WorkerPool, WorkerView
-from frameworks.runtime.pool_scheduler import PoolScheduler
 from mesos_py import (
     TASK_FAILED,
     FrameworkInfo,
@@ -26,6 +24,8 @@ from mesos_py import (
 from mesos_py.config import textfiles
 from mesos_py.constraints import can_run
 from mesos_py.operator import OperatorClient
+from mesos_py.pools.core.executor_pool import ExecutorSize, LaunchExecutor, LostExecutor
+from mesos_py.pools.pool_scheduler import PoolScheduler
 from mesos_py.security.defaults import default_master, default_user
 from mesos_py.security.identity import Identity
 from mesos_py.telemetry import logs

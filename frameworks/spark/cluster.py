@@ -12,10 +12,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, Self
 
-from frameworks.common.executor_pool import ExecutorSize
 from frameworks.runtime.addresses import is_loopback, own_address
 from frameworks.runtime.elastic_workers import ElasticWorkers, WorkerCommand, default_python
-from frameworks.runtime.task_secrets import is_secure
 from frameworks.spark import worker
 from frameworks.spark.core import containers, settings
 from frameworks.spark.core.replies import Application
@@ -24,6 +22,8 @@ from frameworks.spark.installation import Installation
 from frameworks.spark.standalone import SparkMaster
 from mesos_py.base.local_hosts import is_local_agent
 from mesos_py.errors import MesosPyError, Unavailable
+from mesos_py.pools.core.executor_pool import ExecutorSize
+from mesos_py.pools.task_secrets import is_secure
 from mesos_py.security.defaults import default_role
 from mesos_py.security.identity import Identity
 from mesos_py.telemetry import logs

@@ -15,13 +15,13 @@ from pathlib import Path
 from typing import Final
 from urllib.parse import urlencode
 
-from frameworks.runtime.exit_status import describe_exit
 from frameworks.runtime.java_properties import format_properties
 from frameworks.runtime.private_files import create_log, write_private
 from frameworks.runtime.tether import tethered
 from frameworks.spark.core import replies, settings
 from frameworks.spark.installation import Installation
 from mesos_py.errors import InvalidValue, MesosPyError, Unavailable
+from mesos_py.pools.exit_status import describe_exit
 
 LOG_FILE: Final = "spark-master.log"
 _CONF_FILE: Final = "spark-master.conf"

@@ -11,8 +11,6 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
-from frameworks.common.demand import DemandReporter
-from frameworks.common.pool import Member, Phase, Pool, held_needs
 from frameworks.torque.backend import Backend, BatchError
 from frameworks.torque.cluster import (
     NO_LIMIT,
@@ -31,6 +29,8 @@ from frameworks.torque.options import TorqueOptions
 from frameworks.torque.state_file import NodeEntry, WrapperState
 from frameworks.torque.views import NodeView, View
 from mesos_py import Need, Offer, Resources, Room, TaskStatus
+from mesos_py.pools.core.demand import DemandReporter
+from mesos_py.pools.core.pool import Member, Phase, Pool, held_needs
 from mesos_py.scheduler.outcomes import describe_status, has_ended, is_fault
 from mesos_py.scheduler.retry import Backoff
 from mesos_py.telemetry import logs

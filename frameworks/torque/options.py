@@ -6,8 +6,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Literal
 
-from frameworks.common.pool import PoolRules
 from mesos_py import InvalidValue
+from mesos_py.pools.core.pool import PoolRules
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

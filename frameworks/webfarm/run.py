@@ -12,7 +12,6 @@ from collections.abc import AsyncGenerator, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final, cast
 
-from frameworks.common.demand import DemandReporter
 from frameworks.webfarm.cluster_queries import ClusterQueries
 from frameworks.webfarm.core.balancer import Balancer, Reading
 from frameworks.webfarm.core.farm import Action, Farm, FarmRules, Instance
@@ -45,6 +44,7 @@ from mesos_py.model.task_states import (
     TASK_KILLING,
     TASK_RUNNING,
 )
+from mesos_py.pools.core.demand import DemandReporter
 from mesos_py.resources.usable import usable
 from mesos_py.scheduler.outcomes import code_of, is_framework_removed, is_unhealthy
 from mesos_py.telemetry import logs

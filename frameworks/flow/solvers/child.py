@@ -10,7 +10,7 @@ from multiprocessing import Pipe
 from typing import Final
 
 from frameworks.flow.core.network import Network, Solution
-from frameworks.runtime.exit_status import describe_exit
+from mesos_py.pools.exit_status import describe_exit
 
 _EXIT_S: Final = 5.0
 

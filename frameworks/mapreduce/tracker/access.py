@@ -11,9 +11,9 @@ from pathlib import Path
 
 from aiohttp import web
 
-from frameworks.runtime.task_secrets import is_secure
 from mesos_py.errors import InvalidValue
 from mesos_py.http import access as http_access
+from mesos_py.pools.task_secrets import is_secure
 from mesos_py.security.authorization import actions
 from mesos_py.security.exposure import exposure_warning
 from mesos_py.security.flags import POLICY_DIR, SecurityFlags

@@ -9,7 +9,6 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
-from frameworks.common.demand import DemandReporter
 from frameworks.mapreduce.core.scheduler import SchedulerCore
 from frameworks.mapreduce.core.state.effects import (
     AttemptOutcome,
@@ -57,7 +56,6 @@ from frameworks.mapreduce.tracker.state.store import (
 )
 from frameworks.mapreduce.tracker.statuses import attempt_outcome, lacks_result
 from frameworks.mapreduce.tracker.workers import Workers, prefix, worker_config
-from frameworks.runtime.task_secrets import is_secure
 from mesos_py import (
     TASK_FINISHED,
     TASK_RUNNING,
@@ -70,6 +68,8 @@ from mesos_py import (
     short_name,
 )
 from mesos_py.errors import InvalidValue
+from mesos_py.pools.core.demand import DemandReporter
+from mesos_py.pools.task_secrets import is_secure
 from mesos_py.telemetry import logs
 
 log = logs.get("mapreduce.tracker")

@@ -27,7 +27,6 @@ from frameworks.mapreduce.tracker.state.directory import StateDirectory
 from frameworks.mapreduce.tracker.state.store import Store, Summary
 from frameworks.mapreduce.tracker.term import LeaderTerm
 from frameworks.mapreduce.tracker.wire import TrackerInfo
-from frameworks.runtime.core_thread import CoreThread
 from mesos_py import FrameworkID, FrameworkInfo, SchedulerDriver, __version__
 from mesos_py.election import ELECTION_TIMEOUT_S
 from mesos_py.errors import (
@@ -40,6 +39,7 @@ from mesos_py.errors import (
     Superseded,
     Unavailable,
 )
+from mesos_py.pools.core_thread import CoreThread
 from mesos_py.scheduler.outcomes import is_framework_removed
 from mesos_py.telemetry import logs
 

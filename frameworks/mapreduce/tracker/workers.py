@@ -11,8 +11,8 @@ from frameworks.mapreduce.model.codec import encode
 from frameworks.mapreduce.tracker.options import TrackerOptions
 from frameworks.mapreduce.tracker.state.store import Store, WorkerConfig
 from frameworks.runtime.sandbox_access import CA_VARIABLE, TOKEN_VARIABLE, authorities_of
-from frameworks.runtime.task_secrets import add_secrets, is_secure
 from mesos_py import ExecutorInfo, Resources, TaskInfo, custom_executor, executor_task
+from mesos_py.pools.task_secrets import add_secrets, is_secure
 from mesos_py.resources.usable import take_any
 
 MODULE: Final = "frameworks.mapreduce.worker"

@@ -10,8 +10,8 @@ from typing import Final, Literal
 
 from frameworks.mapreduce.model.job import Split
 from frameworks.mapreduce.model.work import Counters, Failure
-from frameworks.runtime.exit_status import describe_exit
 from mesos_py.errors import InvalidValue, MesosPyError, shortened
+from mesos_py.pools.exit_status import describe_exit
 
 Blame = Literal["program", "data", "fetch", "place", "job"]
 

@@ -14,13 +14,6 @@ import time
 from collections.abc import Mapping
 from typing import Final
 
-from frameworks.common.executor_pool import (
-    ExecutorPool,
-    ExecutorSize,
-    LaunchExecutor,
-    LostExecutor,
-)
-from frameworks.common.pool import PoolRules
 from frameworks.rdd import properties
 from frameworks.rdd.compat import importer
 from frameworks.rdd.driver.backend import BlockServer, Listener
@@ -36,9 +29,6 @@ from frameworks.rdd.protocol.messages import FromDriver, FromExecutor, Hello, Sh
 from frameworks.rdd.protocol.transport import TLS_NAME
 from frameworks.runtime import sandbox_access
 from frameworks.runtime.addresses import address_of, own_address
-from frameworks.runtime.job_certificate import JobCertificate
-from frameworks.runtime.pool_scheduler import PoolScheduler
-from frameworks.runtime.task_secrets import add_secrets, is_secure
 from mesos_py import (
     FrameworkInfo,
     MasterInfo,
@@ -50,6 +40,16 @@ from mesos_py import (
 )
 from mesos_py.base.local_hosts import LOOPBACK, is_local_agent
 from mesos_py.constraints import can_run
+from mesos_py.pools.core.executor_pool import (
+    ExecutorPool,
+    ExecutorSize,
+    LaunchExecutor,
+    LostExecutor,
+)
+from mesos_py.pools.core.pool import PoolRules
+from mesos_py.pools.job_certificate import JobCertificate
+from mesos_py.pools.pool_scheduler import PoolScheduler
+from mesos_py.pools.task_secrets import add_secrets, is_secure
 from mesos_py.security.defaults import default_role, default_user
 from mesos_py.security.identity import Identity
 from mesos_py.security.tokens import new_token

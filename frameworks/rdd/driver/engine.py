@@ -44,8 +44,8 @@ from frameworks.rdd.driver.job_handle import (
 from frameworks.rdd.protocol.block_files import name_and_size
 from frameworks.rdd.protocol.messages import AddFiles, BlockId, FromExecutor, Hello
 from frameworks.rdd.ui.server import StatusServer
-from frameworks.runtime.core_thread import CoreThread
 from mesos_py.errors import Conflict, InvalidValue, Unavailable
+from mesos_py.pools.core_thread import CoreThread
 from mesos_py.telemetry import logs
 
 if TYPE_CHECKING:

@@ -21,9 +21,9 @@ from frameworks.rdd.protocol.block_channels import Channels
 from frameworks.rdd.protocol.block_files import FileRange
 from frameworks.rdd.protocol.messages import BlockId, FromDriver, FromExecutor, Hello
 from frameworks.rdd.protocol.version import version_mismatch
-from frameworks.runtime.job_certificate import JobCertificate
 from mesos_py.base.address import readable_peer
 from mesos_py.errors import MesosPyError, Unavailable
+from mesos_py.pools.job_certificate import JobCertificate
 from mesos_py.telemetry import logs
 from mesos_py.transport import rpc
 

@@ -18,8 +18,8 @@ from frameworks.rdd.protocol.messages import (
     LocateBlocks,
     Locations,
 )
-from frameworks.runtime.job_certificate import JobCertificate
 from mesos_py.errors import Unavailable
+from mesos_py.pools.job_certificate import JobCertificate
 from mesos_py.transport import rpc
 
 

@@ -42,9 +42,9 @@ from frameworks.rdd.protocol.messages import (
     TaskEnded,
 )
 from frameworks.runtime import exit_status
-from frameworks.runtime.job_certificate import JobCertificate
 from mesos_py.base import syscalls
 from mesos_py.errors import MesosPyError, Unavailable
+from mesos_py.pools.job_certificate import JobCertificate
 from mesos_py.telemetry import logs
 from mesos_py.transport import rpc
 

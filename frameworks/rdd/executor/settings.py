@@ -12,9 +12,9 @@ from typing import Any, Final
 from frameworks.rdd import properties
 from frameworks.rdd.protocol.version import IMPLICIT_VERSION, PROTOCOL_VERSION, version_mismatch
 from frameworks.runtime.addresses import own_address
-from frameworks.runtime.job_certificate import JobCertificate
 from frameworks.runtime.sandbox_access import SandboxAccess
 from mesos_py.errors import InvalidValue
+from mesos_py.pools.job_certificate import JobCertificate
 
 VARIABLE: Final = "MESOS_PY_RDD_EXECUTOR"
 SECRET_VARIABLE: Final = "MESOS_PY_RDD_SECRET"

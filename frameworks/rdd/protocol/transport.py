@@ -12,7 +12,7 @@ import grpc
 import grpc.aio
 
 from frameworks.rdd.protocol import wire
-from frameworks.runtime.job_certificate import JobCertificate
+from mesos_py.pools.job_certificate import JobCertificate
 from mesos_py.transport import rpc
 
 TLS_NAME: Final = "rdd.mesos-py.invalid"

@@ -8,13 +8,13 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final
 
-from frameworks.common.executor_pool import ExecutorSize
 from frameworks.common.properties import Property
 from frameworks.common.spark_types import BYTES, DOUBLE, MEBIBYTES
 from frameworks.common.worker_pool import MAX_WORKERS
 from frameworks.spark.core import containers
 from mesos_py.config import types
 from mesos_py.errors import InvalidValue
+from mesos_py.pools.core.executor_pool import ExecutorSize
 
 MB: Final = 2**20
 # The heap of the worker daemon, and its share of the task with its launcher and the JVM's overhead.

@@ -11,10 +11,10 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from typing import Final, Literal
 
-from frameworks.common.pool import Member, Phase, Pool, PoolRules, held_needs
 from frameworks.webfarm.core.balancer import Mode, Reading, Slot
 from frameworks.webfarm.core.rollout import Rollout
 from mesos_py import Need, Resources
+from mesos_py.pools.core.pool import Member, Phase, Pool, PoolRules, held_needs
 
 # Stride through the free ports, so that successive launches try different ones.
 _PORT_STRIDE: Final = 7

@@ -18,7 +18,6 @@ from unittest.mock import Mock
 import grpc
 import pytest
 
-from frameworks.common.executor_pool import LaunchExecutor
 from frameworks.mapreduce.client.remote import RemoteClient
 from frameworks.mapreduce.tracker.access import TrackerAccess, configure
 from frameworks.mapreduce.tracker.options import TrackerOptions
@@ -34,11 +33,12 @@ from frameworks.rdd.protocol import transport, wire
 from frameworks.rdd.protocol.messages import Shutdown
 from frameworks.rdd.ui.server import StatusServer
 from frameworks.runtime.fetching import Fetcher, FetchError
-from frameworks.runtime.job_certificate import JobCertificate
 from frameworks.runtime.private_files import write_with_master
 from frameworks.runtime.sandbox_access import SandboxAccess, authorities_of
 from mesos_py import Offer
 from mesos_py.errors import Forbidden, InvalidValue, MesosPyError, Unauthenticated, Unavailable
+from mesos_py.pools.core.executor_pool import LaunchExecutor
+from mesos_py.pools.job_certificate import JobCertificate
 from mesos_py.resources import Resources
 from mesos_py.security.authority import Authority
 from mesos_py.security.authorization import grants

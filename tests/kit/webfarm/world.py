@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 
-from frameworks.common.pool import Phase
 from frameworks.webfarm.core.balancer import Mode, Reading, Slot
 from frameworks.webfarm.core.farm import Action, Farm, FarmRules, Instance
 from frameworks.webfarm.core.rollout import Rollout
 from mesos_py import Resources
+from mesos_py.pools.core.pool import Phase
 
 EACH = Resources.of(cpus=1, mem=64)
 

@@ -3,8 +3,8 @@
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule
 
-from frameworks.common.pool import Phase, Pool, PoolRules
 from mesos_py import Resources
+from mesos_py.pools.core.pool import Phase, Pool, PoolRules
 
 SIZE = Resources.of(cpus=1)
 AGENTS = st.sampled_from(["a", "b", "c"])

@@ -11,13 +11,13 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import Final
 
-from frameworks.common.demand import WAITING
 from frameworks.common.fairness import JobQueue
 from frameworks.mapreduce.core.allocation.retries import (
     avoided_by_retries,
 )
 from frameworks.mapreduce.core.state.jobs import Job, Phase
 from frameworks.mapreduce.core.state.scheduler_state import State
+from mesos_py.pools.core.demand import WAITING
 from mesos_py.scheduler.needs import Need
 
 # These keep a request far below the master's size limit.

@@ -1,5 +1,5 @@
-from frameworks.common.demand import DECLARE_EVERY_S, REFRESH_EVERY_S, DemandReporter
 from mesos_py import Need, Resources
+from mesos_py.pools.core.demand import DECLARE_EVERY_S, REFRESH_EVERY_S, DemandReporter
 
 
 def needs(count):

@@ -2,14 +2,6 @@ from typing import Any
 
 import pytest
 
-from frameworks.common.executor_pool import (
-    MAX_FAILED_STARTS,
-    ExecutorPool,
-    ExecutorSize,
-    LostExecutor,
-    PoolCommands,
-)
-from frameworks.common.pool import PoolRules
 from mesos_py import (
     TASK_FAILED,
     TASK_KILLED,
@@ -23,6 +15,14 @@ from mesos_py import (
     TaskState,
     TaskStatus,
 )
+from mesos_py.pools.core.executor_pool import (
+    MAX_FAILED_STARTS,
+    ExecutorPool,
+    ExecutorSize,
+    LostExecutor,
+    PoolCommands,
+)
+from mesos_py.pools.core.pool import PoolRules
 
 SHAPE = ExecutorSize(slots=2, mem_mb=900, overhead_mb=100)
 

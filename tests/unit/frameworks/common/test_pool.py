@@ -1,7 +1,7 @@
 import pytest
 
-from frameworks.common.pool import Backoff, Member, Phase, Pool, PoolRules
 from mesos_py import InvalidValue, Resources
+from mesos_py.pools.core.pool import Backoff, Member, Phase, Pool, PoolRules
 
 SIZE = Resources.of(cpus=1, mem=64)
 

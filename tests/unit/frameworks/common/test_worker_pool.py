@@ -2,7 +2,6 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from frameworks.common.executor_pool import ExecutorSize
 from frameworks.common.worker_pool import (
     ABSENT_S,
     LINGER_S,
@@ -21,6 +20,7 @@ from mesos_py import (
     Resources,
     TaskStatus,
 )
+from mesos_py.pools.core.executor_pool import ExecutorSize
 
 
 class Scene:

@@ -7,8 +7,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from frameworks.runtime.core_thread import CoreThread
 from mesos_py.errors import NotFound, Unavailable
+from mesos_py.pools.core_thread import CoreThread
 
 
 class World:

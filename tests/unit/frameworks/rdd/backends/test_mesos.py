@@ -7,10 +7,10 @@ import socket
 import psutil
 import pytest
 
-from frameworks.common.executor_pool import LaunchExecutor
 from frameworks.rdd.backends.mesos import MesosBackend, pool_options
 from frameworks.rdd.protocol.messages import Hello
 from mesos_py import AgentID, Offer, PortInUse, Resources
+from mesos_py.pools.core.executor_pool import LaunchExecutor
 
 
 def test_rdd_backend_stop_does_not_wait_for_an_unknown_executor_that_registered():

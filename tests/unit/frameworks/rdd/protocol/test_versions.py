@@ -7,7 +7,6 @@ from unittest.mock import Mock
 import grpc
 import pytest
 
-from frameworks.common.executor_pool import PoolCommands
 from frameworks.rdd.api import checkpoints, output_commit
 from frameworks.rdd.backends.mesos import MesosBackend
 from frameworks.rdd.compute import file_input
@@ -16,6 +15,7 @@ from frameworks.rdd.pairs import ResultIterable
 from frameworks.rdd.protocol import wire
 from mesos_py.errors import InvalidValue
 from mesos_py.formats import UnsupportedFormat
+from mesos_py.pools.core.executor_pool import PoolCommands
 
 
 @pytest.mark.parametrize("version", [None, "2"])

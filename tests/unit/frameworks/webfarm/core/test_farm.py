@@ -2,10 +2,10 @@
 
 import pytest
 
-from frameworks.common.pool import Phase
 from frameworks.webfarm.core.balancer import Mode
 from frameworks.webfarm.core.farm import Farm
 from frameworks.webfarm.core.rollout import Rollout
+from mesos_py.pools.core.pool import Phase
 from tests.kit.webfarm.world import World
 
 

@@ -8,15 +8,6 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
 from typing import Final, Generic, TypeVar
 
-from frameworks.common.demand import DemandReporter
-from frameworks.common.executor_pool import (
-    REFUSE_S,
-    ExecutorPool,
-    LaunchExecutor,
-    LostExecutor,
-    PoolCommands,
-)
-from frameworks.runtime.core_thread import CoreThread
 from mesos_py import (
     CellView,
     FrameworkInfo,
@@ -30,6 +21,15 @@ from mesos_py import (
     asked_back,
 )
 from mesos_py.election import ELECTION_TIMEOUT_S
+from mesos_py.pools.core.demand import DemandReporter
+from mesos_py.pools.core.executor_pool import (
+    REFUSE_S,
+    ExecutorPool,
+    LaunchExecutor,
+    LostExecutor,
+    PoolCommands,
+)
+from mesos_py.pools.core_thread import CoreThread
 from mesos_py.scheduler.avoidance import (
     agent_sizes,
 )

@@ -11,8 +11,6 @@ from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field
 from typing import ClassVar, Final
 
-from frameworks.common.demand import WAITING
-from frameworks.common.pool import Member, Phase, Pool, PoolRules, held_needs
 from mesos_py import (
     AskedBack,
     InvalidResources,
@@ -22,6 +20,8 @@ from mesos_py import (
     TaskStatus,
     resources_of,
 )
+from mesos_py.pools.core.demand import WAITING
+from mesos_py.pools.core.pool import Member, Phase, Pool, PoolRules, held_needs
 from mesos_py.resources.usable import take_any
 from mesos_py.scheduler.avoidance import (
     NO_AGENTS,

@@ -1,0 +1,1 @@
+"""Elastic pools of worker tasks, for `mesos_py.futures` and the bundled frameworks."""

@@ -1,0 +1,1 @@
+"""The decisions of a pool, without I/O, clocks or threads."""
