@@ -56,6 +56,7 @@ BENCHES: Final = {
     "rdd": "bench.rdd.bench",
     "spark": "bench.engines.spark",
     "dask": "bench.engines.dask_array",
+    "futures": "bench.engines.futures",
     "http": "bench.http",
     "security": "bench.security",
     "flow": "bench.flow",

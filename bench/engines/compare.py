@@ -27,7 +27,7 @@ def compare(name: str, title: str, run: Run, rounds: int) -> Result:
         # Alternate the order, because the second run benefits from warm caches.
         for on_cluster in (True, False) if number % 2 else (False, True):
             with processes() as running:
-                master = _start_cluster(running) if on_cluster else None
+                master = start_cluster(running) if on_cluster else None
                 start_s = time.monotonic()
                 output = run(running, master)
                 runs[on_cluster].append(output | {"total_s": time.monotonic() - start_s})
@@ -57,7 +57,7 @@ def compare(name: str, title: str, run: Run, rounds: int) -> Result:
     )
 
 
-def _start_cluster(running: Processes) -> str:
+def start_cluster(running: Processes) -> str:
     _, master = running.daemon("master")
     flags = ["--resources", f"cpus:{WORKERS};mem:8192", "--tasks-on-exit", "end"]
     running.daemon("agent", "--master", master, *flags)

@@ -23,7 +23,6 @@ from mesos_py import (
 )
 from mesos_py.config import textfiles
 from mesos_py.constraints import can_run
-from mesos_py.operator import OperatorClient
 from mesos_py.pools.core.executor_pool import ExecutorSize, LaunchExecutor, LostExecutor
 from mesos_py.pools.pool_scheduler import PoolScheduler
 from mesos_py.security.defaults import default_master, default_user
@@ -41,7 +40,6 @@ _LAST_GRACE_S: Final = 3.0
 _FAILOVER_S: Final = 60.0
 _CONNECT_S: Final = 10.0
 _WARN_AFTER_S: Final = 15.0
-_LOG_TAIL_BYTES: Final = 1000
 
 
 @dataclass(frozen=True, slots=True)
@@ -233,7 +231,7 @@ class ElasticWorkers(PoolScheduler[WorkerPool]):
         return GRACE_S if self._pool.target else _LAST_GRACE_S
 
     def _give_up(self, message: str) -> None:
-        self._fail(message + self._last_output())
+        self._fail(message + self._stderr_tail(self._last_failed))
 
     def _task(self, start: LaunchExecutor) -> TaskInfo:
         name, offer = start.executor_id, start.offer
@@ -264,21 +262,6 @@ class ElasticWorkers(PoolScheduler[WorkerPool]):
             self._warn_at_s = now_s + 4 * _WARN_AFTER_S
             details = f"mesos-py explain {self.framework_id}"
             log.warning("no worker is running", reason=self.view.waiting, details=details)
-
-    def _last_output(self) -> str:
-        """Fetch the end of the last failed worker's stderr, which usually names the cause."""
-        if not self._last_failed:
-            return ""
-        try:
-            with OperatorClient(self._master, timeout_s=5.0, identity=self._identity) as master:
-                parts = master.read_log(
-                    self.framework_id, self._last_failed, "stderr", offset=-_LOG_TAIL_BYTES
-                )
-                tail = b"".join(part.data for part in parts).decode(errors="replace").strip()
-        except MesosPyError as error:
-            log.info("cannot read the worker's log", reason=error.message)
-            return ""
-        return f"; its stderr ends with:\n{tail}" if tail else ""
 
     def _crashed(self, error: BaseException) -> None:
         self._fail(error.message if isinstance(error, MesosPyError) else repr(error))

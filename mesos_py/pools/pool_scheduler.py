@@ -21,6 +21,8 @@ from mesos_py import (
     asked_back,
 )
 from mesos_py.election import ELECTION_TIMEOUT_S
+from mesos_py.errors import MesosPyError
+from mesos_py.operator import OperatorClient
 from mesos_py.pools.core.demand import DemandReporter
 from mesos_py.pools.core.executor_pool import (
     REFUSE_S,
@@ -34,10 +36,14 @@ from mesos_py.scheduler.avoidance import (
     agent_sizes,
 )
 from mesos_py.security.identity import Identity
+from mesos_py.telemetry import logs
+
+log = logs.get("workers")
 
 # Leave this long before a maintenance window. It covers the longest grace period and the inverse
 # offer's period.
 MAINTENANCE_LEAD_S: Final = 40.0
+_LOG_TAIL_BYTES: Final = 1000
 
 PoolT = TypeVar("PoolT", bound=ExecutorPool)
 
@@ -55,7 +61,7 @@ class PoolScheduler(Scheduler, ABC, Generic[PoolT]):
         master: str,
         identity: Identity,
         *,
-        connect_timeout_s: float,
+        connect_timeout_s: float | None,
         thread_name: str,
     ) -> None:
         self._pool = pool
@@ -175,6 +181,21 @@ class PoolScheduler(Scheduler, ABC, Generic[PoolT]):
         else:
             self._driver.unwatch_cell()
             self._on_suitable(None)
+
+    def _stderr_tail(self, task_id: str) -> str:
+        """Fetch the end of a failed member's stderr, which usually names the cause."""
+        if not task_id:
+            return ""
+        try:
+            with OperatorClient(self._master, timeout_s=5.0, identity=self._identity) as master:
+                parts = master.read_log(
+                    self._driver.framework_id, task_id, "stderr", offset=-_LOG_TAIL_BYTES
+                )
+                tail = b"".join(part.data for part in parts).decode(errors="replace").strip()
+        except MesosPyError as error:
+            log.info("cannot read the worker's log", reason=error.message)
+            return ""
+        return f"; its stderr ends with:\n{tail}" if tail else ""
 
     def _execute(self, commands: PoolCommands) -> None:
         for lost in commands.gone:

@@ -19,8 +19,8 @@ from frameworks.mapreduce.model.job import Split
 from frameworks.mapreduce.worker import failures
 from frameworks.mapreduce.worker.failures import Blame
 from frameworks.mapreduce.worker.programs import pipe
-from frameworks.runtime import exit_status
 from frameworks.runtime.processes import Child, fork_child
+from mesos_py.pools import exit_status
 
 _EVERY_S: Final = 0.25
 _FINAL_REPORT_S: Final = 10.0

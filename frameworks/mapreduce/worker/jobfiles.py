@@ -16,8 +16,9 @@ from frameworks.mapreduce.model.job import JobSpec, Shipped
 from frameworks.mapreduce.worker import failures
 from frameworks.mapreduce.worker.failures import AttemptFailed, Blame
 from frameworks.mapreduce.worker.work_dir import WorkDir, remove_tree
-from frameworks.runtime import archives, exit_status
+from frameworks.runtime import archives
 from frameworks.runtime.processes import fork_child
+from mesos_py.pools import exit_status
 
 _SPEC: Final = "job.json"
 _FILES: Final = "files"

@@ -31,8 +31,8 @@ from frameworks.mapreduce.worker.channel import (
 )
 from frameworks.mapreduce.worker.work_dir import AttemptDir, WorkDir
 from frameworks.mapreduce.worker.zygote import Exited, Zygote
-from frameworks.runtime import exit_status
 from mesos_py.errors import Unavailable
+from mesos_py.pools import exit_status
 from mesos_py.telemetry import logs
 
 log = logs.get("mapreduce.worker")

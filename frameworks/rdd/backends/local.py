@@ -25,8 +25,8 @@ from frameworks.rdd.driver.backend import BlockServer, Listener
 from frameworks.rdd.driver.executor_links import Link
 from frameworks.rdd.executor.settings import HASH_SEED_ENV, Settings
 from frameworks.rdd.protocol.messages import FromDriver, FromExecutor, Hello, Shutdown
-from frameworks.runtime import exit_status
 from mesos_py.errors import MesosPyError, shortened
+from mesos_py.pools import exit_status
 from mesos_py.telemetry import logs
 
 _IP: Final = "127.0.0.1"

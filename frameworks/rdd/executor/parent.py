@@ -41,9 +41,9 @@ from frameworks.rdd.protocol.messages import (
     Shutdown,
     TaskEnded,
 )
-from frameworks.runtime import exit_status
 from mesos_py.base import syscalls
 from mesos_py.errors import MesosPyError, Unavailable
+from mesos_py.pools import exit_status
 from mesos_py.pools.job_certificate import JobCertificate
 from mesos_py.telemetry import logs
 from mesos_py.transport import rpc

@@ -225,7 +225,7 @@ class ExecutorPool:
             commands.leaving = [member.task_id for member in self._pool][-1:]
         available = {name: _usable_resources(offer) for name, offer in self._offers.items()}
         while missing > 0 and (offer := self._choose_offer(available, now_s)) is not None:
-            taken = take_any(available[offer.id.value], self.shape.resources)
+            taken = self._take(available[offer.id.value])
             assert taken is not None
             available[offer.id.value] -= taken
             commands.starts.append(self._start(offer, taken, now_s))
@@ -296,6 +296,10 @@ class ExecutorPool:
         """Return the number of executors up to which offers are accepted."""
         return self._wanted
 
+    def _take(self, available: Resources) -> Resources | None:
+        """Return the part of `available` that the next executor would get, or None."""
+        return take_any(available, self.shape.resources)
+
     def _retry_target(self) -> int:
         """Return the size at which the pool has an executor for `request_elsewhere`, or 0."""
         if not self._unwanted or self._unwanted.issuperset(self._suitable or ()):
@@ -310,7 +314,7 @@ class ExecutorPool:
         fitting = [
             offer
             for name, offer in self._offers.items()
-            if take_any(available[name], self.shape.resources) is not None
+            if self._take(available[name]) is not None
             and offer.agent_id.value not in self._unwanted
             and self._pool.allows(offer.agent_id.value, now_s)
         ]

@@ -1,6 +1,6 @@
 import pytest
 
-from frameworks.runtime import exit_status
+from mesos_py.pools import exit_status
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,197 @@
+"""The assignment of calls to workers of one size, and the fate of a lost worker's calls.
+
+A worker runs one call at a time. Calls of a function that has proved short are sent in batches.
+If one of them turns out to be long, the worker returns the rest of its batch.
+"""
+
+from __future__ import annotations
+
+import heapq
+from collections.abc import Callable, Hashable
+from dataclasses import dataclass, field
+from enum import Enum, auto
+from typing import Final
+
+# A batch is about this much work, and at most this many calls.
+BATCH_S: Final = 0.01
+MAX_BATCH: Final = 128
+# A call that takes its machine down must not go on to every other machine.
+MAX_LOSSES: Final = 3
+# How long a closed connection waits for the status update that explains it.
+STATUS_WAIT_S: Final = 5.0
+_MAX_FUNCTIONS: Final = 1000
+
+
+class Loss(Enum):
+    """Why a worker ended."""
+
+    PREEMPTED = auto()
+    UNREACHABLE = auto()
+    CRASHED = auto()
+
+
+@dataclass(slots=True)
+class Call:
+    """A call that has not ended.
+
+    Attributes:
+        id: Increases in the order of submission.
+        function: Equal for calls that probably take equally long.
+        alone: Whether the call must not be part of a batch.
+        started: Whether the call may have run on a worker that was lost since.
+    """
+
+    id: int
+    function: Hashable
+    rerun: bool = True
+    alone: bool = False
+    started: bool = False
+    losses: int = 0
+
+
+@dataclass(slots=True)
+class _Worker:
+    idle_since_s: float
+    calls: dict[int, Call] = field(default_factory=dict)
+    leaving: bool = False
+    disconnected_s: float | None = None
+
+
+class Dispatcher:
+    """The waiting calls and the ready workers. Ignores events about unknown calls and workers."""
+
+    def __init__(self) -> None:
+        self._waiting: dict[int, Call] = {}
+        # A heap of the waiting IDs. Cancelled calls are skipped when they reach the top.
+        self._order: list[int] = []
+        self._workers: dict[str, _Worker] = {}
+        self._durations_s: dict[Hashable, float] = {}
+
+    @property
+    def demand(self) -> int:
+        """The number of workers that could be busy now."""
+        return len(self._waiting) + sum(bool(each.calls) for each in self._workers.values())
+
+    @property
+    def starved(self) -> bool:
+        """Whether calls wait although there is no worker."""
+        return bool(self._waiting) and not self._workers
+
+    def submit(self, call: Call) -> None:
+        self._waiting[call.id] = call
+        heapq.heappush(self._order, call.id)
+
+    def cancel(self, call_id: int) -> None:
+        self._waiting.pop(call_id, None)
+
+    def take_waiting(self) -> list[Call]:
+        """Remove and return the calls that no worker has."""
+        calls = list(self._waiting.values())
+        self._waiting.clear()
+        self._order.clear()
+        return calls
+
+    def joined(self, name: str, now_s: float) -> None:
+        self._workers.setdefault(name, _Worker(now_s))
+
+    def drain(self, name: str) -> None:
+        """Give a worker no further calls."""
+        if worker := self._workers.get(name):
+            worker.leaving = True
+
+    def disconnected(self, name: str, now_s: float) -> None:
+        """Hold a worker's calls until `lost` says why its connection closed."""
+        if worker := self._workers.get(name):
+            worker.leaving, worker.disconnected_s = True, now_s
+
+    def finished(self, name: str, call_id: int, took_s: float, now_s: float) -> bool:
+        """Record the end of a call, and return whether this outcome counts."""
+        if (call := self._take(name, call_id, now_s)) is None:
+            return False
+        if len(self._durations_s) > _MAX_FUNCTIONS:
+            self._durations_s.clear()
+        # The estimate rises at once but only halves, so batches at most double.
+        before_s = self._durations_s.get(call.function, 4 * BATCH_S)
+        self._durations_s[call.function] = max(min(took_s, 4 * BATCH_S), before_s / 2)
+        return True
+
+    def returned(self, name: str, call_id: int, now_s: float) -> bool:
+        """Requeue a call that a worker did not start, and return whether it has never started."""
+        if (call := self._take(name, call_id, now_s)) is None:
+            return False
+        self._durations_s.pop(call.function, None)
+        self.submit(call)
+        return not call.started
+
+    def lost(self, name: str, loss: Loss) -> list[Call]:
+        """Remove a worker, requeue the calls that may run again, and return those that fail."""
+        if (worker := self._workers.pop(name, None)) is None:
+            return []
+        failed = []
+        for call in worker.calls.values():
+            call.started = True
+            if loss != Loss.PREEMPTED:
+                # Any call of a batch can be the cause. Running each alone shows which one is.
+                call.alone = True
+                call.losses += 1
+            is_cause = loss == Loss.CRASHED and len(worker.calls) == 1
+            if is_cause or not call.rerun or call.losses >= MAX_LOSSES:
+                failed.append(call)
+            else:
+                self.submit(call)
+        return failed
+
+    def assign(self, claim: Callable[[int], bool]) -> dict[str, list[int]]:
+        """Return a batch of call IDs for each idle worker. `claim` refuses cancelled calls."""
+        batches = {}
+        share = min(MAX_BATCH, max(1, len(self._waiting) // max(1, len(self._workers))))
+        # The oldest workers go first, so that the others reach their idle timeout.
+        for name, worker in self._workers.items():
+            if not self._waiting:
+                break
+            if not worker.calls and not worker.leaving:
+                self._fill(worker, share, claim)
+                if worker.calls:
+                    batches[name] = list(worker.calls)
+        return batches
+
+    def retire(self, idle_s: float, now_s: float) -> list[str]:
+        """Remove and return the workers that are drained, or were idle for `idle_s`."""
+        names = [
+            name
+            for name, each in self._workers.items()
+            if not each.calls and (each.leaving or now_s >= each.idle_since_s + idle_s)
+        ]
+        for name in names:
+            del self._workers[name]
+        return names
+
+    def unexplained(self, now_s: float) -> list[str]:
+        """Return the disconnected workers whose status update is overdue."""
+        return [
+            name
+            for name, each in self._workers.items()
+            if each.disconnected_s is not None and now_s >= each.disconnected_s + STATUS_WAIT_S
+        ]
+
+    def _fill(self, worker: _Worker, limit: int, claim: Callable[[int], bool]) -> None:
+        work_s = 0.0
+        while self._order and len(worker.calls) < limit:
+            if (call := self._waiting.get(self._order[0])) is not None:
+                cost_s = self._durations_s.get(call.function, 2 * BATCH_S)
+                # After a loss, it is unknown which calls of a batch had started.
+                if call.alone or not call.rerun:
+                    cost_s = 2 * BATCH_S
+                if worker.calls and work_s + cost_s > BATCH_S:
+                    return
+                del self._waiting[call.id]
+                if claim(call.id):
+                    worker.calls[call.id] = call
+                    work_s += cost_s
+            heapq.heappop(self._order)
+
+    def _take(self, name: str, call_id: int, now_s: float) -> Call | None:
+        if (worker := self._workers.get(name)) is None:
+            return None
+        worker.idle_since_s = now_s
+        return worker.calls.pop(call_id, None)

@@ -1,0 +1,119 @@
+"""An executor pool whose members each have a port, and the timeouts of calls without a worker."""
+
+from __future__ import annotations
+
+import itertools
+from typing import Final
+
+from mesos_py.futures.core.dispatcher import Loss
+from mesos_py.model.task_states import is_preempted
+from mesos_py.pools.core.executor_pool import MAX_FAILED_STARTS, ExecutorPool, ExecutorSize
+from mesos_py.pools.core.pool import PoolRules
+from mesos_py.resources import Resources, ranges
+from mesos_py.resources.usable import take_any, usable
+from mesos_py.scheduler.outcomes import is_fault, is_maintenance
+from mesos_py.v1.types_pb2 import TASK_FINISHED, TaskStatus
+
+MAX_WORKERS: Final = 2000
+WARN_AFTER_S: Final = 10.0
+_WARN_EVERY_S: Final = 60.0
+# Longer than a launch on free resources takes.
+_BLOCKED_AFTER_S: Final = 0.5
+_RULES: Final = PoolRules(
+    # The headroom lets replacements start while lost workers still count.
+    max_size=10 * MAX_WORKERS,
+    # A start includes pulling the image and running the initializer.
+    start_s=3600.0,
+    backoff_first_s=0.25,
+    backoff_cap_s=30.0,
+    # Once a worker is ready, a call is a likelier cause of its end than the agent.
+    settled_s=0.0,
+)
+
+
+def loss_of(status: TaskStatus) -> Loss:
+    """Classify the status update that ended a worker."""
+    if is_preempted(status) or is_maintenance(status):
+        return Loss.PREEMPTED
+    # A worker exits normally when its connection breaks.
+    return Loss.CRASHED if is_fault(status) and status.state != TASK_FINISHED else Loss.UNREACHABLE
+
+
+class CallPool(ExecutorPool):
+    """The worker tasks of one size. `seed` varies the choice of ports."""
+
+    PLURAL = "workers"
+
+    def __init__(self, shape: ExecutorSize, agent_timeout_s: float, seed: int) -> None:
+        super().__init__("futures-worker", shape, _RULES)
+        self._connected = False
+        self._agent_timeout_s = agent_timeout_s
+        self._seed = seed
+        self._starved_since_s: float | None = None
+        self._warn_at_s = 0.0
+        self._possible_at_s = 0.0
+        self._overdue = False
+        self._lacked_port = False
+
+    def subscribed(self) -> None:
+        self._connected = True
+
+    def disconnected(self) -> None:
+        self._connected = False
+        super().disconnected()
+
+    def observe(self, starved: bool, now_s: float) -> None:
+        """Record whether calls wait without any worker."""
+        if not starved or self._starved_since_s is None:
+            self._starved_since_s = now_s if starved else None
+            self._warn_at_s, self._possible_at_s = now_s + WARN_AFTER_S, now_s
+            self._overdue = False
+            return
+        self._overdue = now_s >= self._starved_since_s + _BLOCKED_AFTER_S
+        if not self.obstacle():
+            self._possible_at_s = now_s
+
+    @property
+    def blocked(self) -> bool:
+        """Whether calls have no worker because the resources for one are in use."""
+        return self._overdue and not self._pool and not self.obstacle()
+
+    @property
+    def wants_suitable(self) -> bool:
+        return self._overdue or super().wants_suitable
+
+    def obstacle(self) -> str:
+        """Return why even an idle cluster would not run a worker, or "" if it might."""
+        if not self._connected:
+            return "no master is reachable"
+        if self._suitable is not None and not self._suitable:
+            return f"no usable agent is large enough for a worker with {self.shape.resources}"
+        return self._last_failure if self._failed_starts >= MAX_FAILED_STARTS else ""
+
+    def waiting(self, now_s: float) -> str:
+        if self._lacked_port and not self._pool:
+            return "each worker needs a port, and the offers have none"
+        return super().waiting(now_s)
+
+    def take_warning(self, now_s: float) -> bool:
+        """Return whether a warning is due, and schedule the next one if so."""
+        if self._starved_since_s is None or now_s < self._warn_at_s:
+            return False
+        self._warn_at_s = now_s + _WARN_EVERY_S
+        return True
+
+    def timed_out(self, now_s: float) -> bool:
+        """Return whether the waiting calls should fail with the `obstacle`."""
+        return self._overdue and now_s > self._possible_at_s + self._agent_timeout_s
+
+    def _take(self, available: Resources) -> Resources | None:
+        if super()._take(available) is None:
+            return None
+        ports = usable(available).ranges.get("ports")
+        self._lacked_port = not ports
+        if not ports:
+            return None
+        # Rotate, so that a port that another program occupies fails only one start.
+        index = (self._seed + self._last) % ranges.count(ports)
+        port = next(itertools.islice(ranges.numbers(ports), index, None))
+        return take_any(available, self.shape.resources + Resources.of(ports=[(port, port)]))

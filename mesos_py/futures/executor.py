@@ -1,0 +1,303 @@
+"""`ClusterExecutor`: the `concurrent.futures` interface to the cluster."""
+
+from __future__ import annotations
+
+import functools
+import itertools
+import os
+import sys
+import time
+import weakref
+from collections import deque
+from collections.abc import Callable, Generator, Hashable, Iterable, Iterator, Mapping, Sequence
+from concurrent.futures import Executor, Future
+from types import CodeType
+from typing import Any, Final, ParamSpec, Self, TypeVar
+
+from mesos_py.builders.containers import docker_container
+from mesos_py.builders.tasks import command_info
+from mesos_py.config import fields, textfiles
+from mesos_py.errors import InvalidValue
+from mesos_py.futures import pickling
+from mesos_py.futures.core.pool import MAX_WORKERS
+from mesos_py.futures.future import CallFuture
+from mesos_py.futures.runner import run_chunk
+from mesos_py.futures.session import Session
+from mesos_py.futures.settings import CallOptions, Duration, Settings, as_list, seconds
+from mesos_py.security.defaults import default_master, default_user
+from mesos_py.security.identity import Identity
+from mesos_py.uploads import Upload
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+DEFAULT_MAX_WORKERS: Final = 100
+
+
+class ClusterExecutor(Executor):
+    """An executor whose workers are tasks on the cluster.
+
+    ```python
+    with ClusterExecutor(cpus=1, mem="2GB", max_workers=100) as pool:
+        print(list(pool.map(score, samples)))
+        model = pool.options(gpus=1, mem="16GB").submit(train, data).result()
+    ```
+
+    A duration is a number of seconds, a `timedelta`, a text such as "5m", or `math.inf`.
+    """
+
+    def __init__(
+        self,
+        max_workers: int | None = None,
+        *,
+        master: str | None = None,
+        cpus: float = 1,
+        mem: float | str | None = None,
+        gpus: int = 0,
+        resources: Mapping[str, int] | None = None,
+        time_limit: Duration | None = None,
+        rerun: bool = True,
+        initializer: Callable[..., object] | None = None,
+        initargs: Iterable[Any] = (),
+        idle_timeout: Duration = 10,
+        agent_timeout: Duration = 60,
+        name: str = "futures",
+        role: str | None = None,
+        user: str | None = None,
+        image: str | None = None,
+        mounts: Sequence[str] = (),
+        python: str | os.PathLike[str] | None = None,
+        env: Mapping[str, str] | None = None,
+        uris: Sequence[str] = (),
+        upload: Sequence[str | os.PathLike[str]] | os.PathLike[str] = (),
+        upload_exclude: Sequence[str] = (),
+        identity: Identity | None = None,
+    ) -> None:
+        """Connect to the master. Workers start when there are calls.
+
+        Args:
+            max_workers: The most workers of each size, by default 100. Each runs one call at once.
+            master: Master address. Defaults to MESOS_PY_MASTER, the identity's, or 127.0.0.1:5060.
+            cpus: CPUs per worker.
+            mem: Memory per worker, in MB or as a size such as "2GB". Defaults to 1 GB per whole
+                CPU, and at least 1 GB.
+            gpus: GPUs per worker.
+            resources: Other resources per worker, such as `{"fpgas": 1}`.
+            time_limit: How long each call may run. Waiting for a worker does not count.
+            rerun: Whether a call runs again after its worker is preempted or lost.
+            initializer: A function that each worker process runs before its first call.
+            initargs: The arguments of `initializer`.
+            idle_timeout: How long an idle worker stays.
+            agent_timeout: How long calls wait while no agent could run a worker even if it were
+                idle. Waiting for a busy cluster has no limit.
+            name: Name of the executor's frameworks.
+            role: Role to request resources for. Defaults to the identity's, or else `*`.
+            user: Unix user of the workers. Defaults to the identity's, or the current user.
+            image: Container image of the workers, which must have mesos-py and cloudpickle.
+            mounts: Paths of the agent to mount in the image, as `SOURCE:TARGET[:ro]`.
+            python: The workers' interpreter. Defaults to this one's path, or an image's `python3`.
+            env: Environment variables of the workers.
+            uris: Files to fetch into each worker's directory, from which it imports modules.
+            upload: Local files and folders to copy there, as they are now.
+            upload_exclude: Shell patterns for names to leave out of uploaded folders.
+            identity: Credentials for the master. Defaults to `Identity.from_environment()`.
+
+        Raises:
+            InvalidValue: An argument is invalid.
+            TypeError: `initializer` is not callable.
+            MasterUnreachable: No master answered within 10 s.
+            Refused: The master rejected the framework or the upload.
+        """
+        self._options = CallOptions().updated(
+            cpus=cpus, mem=mem, gpus=gpus, resources=resources, time_limit=time_limit, rerun=rerun
+        )
+        if not (initializer is None or callable(initializer)):
+            raise TypeError("initializer must be a callable")
+        initargs, paths, exclude = tuple(initargs), as_list(upload), as_list(upload_exclude)
+        if initargs and initializer is None:
+            raise InvalidValue("initargs", initargs, "requires initializer")
+        if exclude and not paths:
+            raise InvalidValue("upload_exclude", upload_exclude, "requires upload")
+        container = None
+        if image is not None:
+            container = docker_container(fields.name("image", image), volumes=as_list(mounts))
+        elif mounts:
+            raise InvalidValue("mounts", mounts, "requires image")
+        identity = identity or Identity.from_environment()
+        count = DEFAULT_MAX_WORKERS if max_workers is None else max_workers
+        # Dask and other libraries read this attribute of the standard executors.
+        self._max_workers = fields.integer("max_workers", count, 1, MAX_WORKERS)
+        settings = Settings(
+            master=textfiles.expand_file_uri("master", master or default_master(identity.defaults)),
+            identity=identity,
+            name=fields.name("name", name),
+            role=(identity.defaults.role or "*") if role is None else fields.name("role", role),
+            user=fields.name("user", user or identity.defaults.user or default_user()),
+            max_workers=self._max_workers,
+            idle_timeout_s=seconds("idle_timeout", idle_timeout),
+            agent_timeout_s=seconds("agent_timeout", agent_timeout),
+            python=os.fspath(python or ("python3" if image else sys.executable)),
+            env=fields.texts("env", dict(env) if isinstance(env, Mapping) else env or {}),
+            uris=as_list(uris),
+            container=container,
+            initializer=pickling.dump(initializer) + pickling.dump((initargs, {})),
+        )
+        # Reject a bad variable or URI now, instead of at the first launch.
+        command_info(settings.argv, env=settings.env, uris=settings.uris)
+        files = None
+        if paths:
+            files = Upload(paths, settings.master, user=user, exclude=exclude, identity=identity)
+        self._session = Session(settings, files)
+        self._session.start(self._options.size)
+        self._parent: ClusterExecutor | None = None
+        weakref.finalize(self, self._session.abandon)
+
+    def options(
+        self,
+        *,
+        cpus: float | None = None,
+        mem: float | str | None = None,
+        gpus: int | None = None,
+        resources: Mapping[str, int] | None = None,
+        time_limit: Duration | None = None,
+        rerun: bool | None = None,
+    ) -> Self:
+        """Return a view of this executor whose calls have other settings.
+
+        Omitted settings stay as they are. Calls of equal size share workers, and shutting down a
+        view shuts down the whole executor. Raises InvalidValue.
+        """
+        view = object.__new__(type(self))
+        vars(view).update(vars(self))
+        # Keeps the executor from being collected, which would shut it down.
+        view._parent = self
+        view._options = self._options.updated(
+            cpus=cpus, mem=mem, gpus=gpus, resources=resources, time_limit=time_limit, rerun=rerun
+        )
+        return view
+
+    def submit(self, fn: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
+        """Pickle `fn(*args, **kwargs)` now, and run it on a worker.
+
+        If the call cannot be pickled, its future has that exception.
+
+        Raises:
+            RuntimeError: The executor was shut down.
+            BrokenClusterExecutor: Workers of this size cannot run.
+        """
+        return self._submit(_key_of(fn), lambda: pickling.dump(fn), args, kwargs)
+
+    def map(
+        self,
+        fn: Callable[..., T],
+        *iterables: Iterable[Any],
+        timeout: float | None = None,
+        chunksize: int = 1,
+        buffersize: int | None = None,
+        progress: bool | str = False,
+    ) -> Iterator[T]:
+        """Call `fn` for each item, and return an iterator over the results in order.
+
+        If the iterator raises or is closed, the calls that have not started are cancelled.
+
+        Args:
+            fn: A function that takes one argument from each iterable.
+            *iterables: The arguments.
+            timeout: Seconds from now after which waiting for a result raises TimeoutError.
+            chunksize: Items per call. A chunk fails, times out and runs again as a whole.
+            buffersize: The most calls to submit ahead of the iterator. By default, all of them.
+            progress: True or a label, to show a progress bar on stderr.
+        """
+        chunksize = fields.integer("chunksize", chunksize, 1, sys.maxsize)
+        if buffersize is not None:
+            buffersize = fields.integer("buffersize", buffersize, 1, sys.maxsize)
+        deadline_s = None if timeout is None else time.monotonic() + timeout
+        label = getattr(fn, "__name__", "map") if progress is True else progress or ""
+        calls = self._submit_chunks(fn, zip(*iterables, strict=False), chunksize, label)
+        return _results(deque(itertools.islice(calls, buffersize)), calls, deadline_s)
+
+    def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:
+        """Accept no further calls, and release the workers once the submitted calls have ended.
+
+        Args:
+            wait: Whether to block until then. Ctrl-C during the wait terminates the executor.
+            cancel_futures: Whether to cancel the calls that have not started.
+        """
+        self._session.shutdown(wait=wait, cancel=cancel_futures)
+
+    def terminate_workers(self) -> None:
+        """Shut down now. Cancels waiting calls, and fails running ones."""
+        self._session.terminate()
+
+    def __exit__(self, *exc_info: Any) -> None:
+        if isinstance(exc_info[1], KeyboardInterrupt):
+            self.terminate_workers()
+        else:
+            self.shutdown()
+
+    def __reduce__(self) -> str:
+        raise TypeError("cannot pickle a ClusterExecutor: only its own process can submit calls")
+
+    def _submit(
+        self,
+        key: Hashable,
+        function: Callable[[], list[bytes]],
+        args: tuple[Any, ...],
+        kwargs: Mapping[str, Any],
+    ) -> CallFuture:
+        self._session.require_open()
+        try:
+            chunks = function() + pickling.dump((args, kwargs))
+        except Exception as error:
+            error.add_note("The call's function or one of its arguments cannot be pickled.")
+            future = CallFuture()
+            future.fail(error)
+            return future
+        if sum(map(len, chunks)) < 4096:
+            # One frame is cheaper than two. The calls of a map share a larger function's chunks.
+            chunks = [b"".join(chunks)]
+        self._session.modules.update(key if isinstance(key, CodeType) else None)
+        return self._session.submit(key, chunks, self._options)
+
+    def _submit_chunks(
+        self, fn: Callable[..., Any], items: Iterator[Any], chunksize: int, label: str
+    ) -> Generator[CallFuture]:
+        function = functools.cache(lambda: pickling.dump(functools.partial(run_chunk, fn)))
+        bar = None
+        if label:
+            from mesos_py.futures.progress import MapProgress
+
+            bar = MapProgress(label)
+        try:
+            while chunk := list(itertools.islice(items, chunksize)):
+                future = self._submit(_key_of(fn), function, (chunk,), {})
+                if bar is not None:
+                    bar.add(future, len(chunk))
+                yield future
+        finally:
+            if bar is not None:
+                bar.all_added()
+
+
+def _results(
+    futures: deque[CallFuture], more: Generator[CallFuture], deadline_s: float | None
+) -> Iterator[Any]:
+    try:
+        while futures:
+            futures[0].result(None if deadline_s is None else deadline_s - time.monotonic())
+            futures.extend(itertools.islice(more, 1))
+            yield from futures.popleft().result()
+    finally:
+        more.close()
+        while futures:
+            futures.pop().abandon()
+
+
+def _key_of(function: object) -> Hashable:
+    """Identify a function's code without keeping its data alive."""
+    while isinstance(function, functools.partial):
+        function = function.func
+    code = getattr(function, "__code__", None)
+    if isinstance(code, CodeType):
+        return code
+    return str(getattr(function, "__qualname__", type(function)))

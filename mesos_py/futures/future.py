@@ -1,0 +1,80 @@
+"""The future of a call, and the conversion of a worker's reply to its outcome."""
+
+from __future__ import annotations
+
+import pickle
+from collections.abc import Callable
+from concurrent.futures import Future
+from concurrent.futures._base import CANCELLED, PENDING, RUNNING
+from typing import Any
+
+from mesos_py.futures import pickling
+from mesos_py.futures.errors import CallFailed, RemoteTraceback
+
+
+class CallFuture(Future[Any]):
+    """A future that can be cancelled again if a worker returns its call unstarted."""
+
+    def __init__(self, on_cancel: Callable[[], None] = lambda: None) -> None:
+        super().__init__()
+        self._on_cancel = on_cancel
+        self._abandoned = False
+
+    def cancel(self) -> bool:
+        if not super().cancel():
+            return False
+        with self._condition:
+            # Wake `wait` and `as_completed` now, because a worker may be a long time coming.
+            if self._state == CANCELLED:
+                self.set_running_or_notify_cancel()
+        self._on_cancel()
+        return True
+
+    def abandon(self) -> None:
+        """Cancel the call now, or else if a worker returns it."""
+        self._abandoned = True
+        self.cancel()
+
+    def claim(self) -> bool:
+        """Mark the call as running. Returns False if it was cancelled."""
+        with self._condition:
+            if self._state == PENDING:
+                self.set_running_or_notify_cancel()
+            return self._state == RUNNING
+
+    def release(self) -> None:
+        """Undo `claim`."""
+        with self._condition:
+            if self._state == RUNNING:
+                self._state = PENDING
+        if self._abandoned:
+            self.cancel()
+
+    def fail(self, error: BaseException) -> None:
+        """Set the exception, unless the call was cancelled."""
+        if self.claim():
+            self.set_exception(error)
+
+    def load_result(self, chunks: list[bytes], host: str) -> None:
+        try:
+            result = pickling.load(chunks)
+        except BaseException as error:
+            error.add_note(f"The client cannot unpickle the result from {host}.")
+            self.fail(error)
+        else:
+            if self.claim():
+                self.set_result(result)
+
+
+def load_exception(chunks: list[bytes], where: str) -> BaseException:
+    """Return the exception that a call raised, with the remote traceback as its cause."""
+    data, text = pickling.load(chunks)
+    error: BaseException
+    try:
+        error = pickle.loads(data)
+    except BaseException:
+        last_line = text.rpartition("\n")[2]
+        error = CallFailed(f"{where} raised an exception that the client cannot load: {last_line}")
+    # A frozen dataclass would refuse a plain assignment.
+    BaseException.__setattr__(error, "__cause__", RemoteTraceback(f"in {where}\n{text}"))
+    return error

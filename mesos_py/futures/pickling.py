@@ -1,0 +1,122 @@
+"""Pickling of calls, results and exceptions in chunks."""
+
+from __future__ import annotations
+
+import contextlib
+import io
+import pickle
+import sys
+import traceback
+from collections.abc import Callable, Iterator
+from typing import IO, Any
+
+import cloudpickle
+
+from mesos_py.futures.wire import CHUNK_BYTES
+
+
+class ChunkWriter:
+    """A file that passes full chunks to `emit`, and keeps the last chunk in `rest`."""
+
+    def __init__(self, emit: Callable[[bytes], object]) -> None:
+        self._emit = emit
+        self.rest = b""
+
+    def write(self, data: bytes) -> None:
+        # The pickler passes large arrays as they are, in any shape and order.
+        view = pickle.PickleBuffer(data).raw()
+        while len(view) > (room := CHUNK_BYTES - len(self.rest)):
+            self._emit(self.rest + view[:room])
+            self.rest, view = b"", view[room:]
+        self.rest += view
+
+
+class _ChunkReader(io.RawIOBase):
+    def __init__(self, chunks: Iterator[bytes]) -> None:
+        self._chunks = filter(None, chunks)
+        self._view = memoryview(b"")
+
+    def readable(self) -> bool:
+        return True
+
+    def readinto(self, target: Any) -> int:
+        view = self._view or memoryview(next(self._chunks, b""))
+        count = min(len(target), len(view))
+        target[:count], self._view = view[:count], view[count:]
+        return count
+
+
+def open_chunks(chunks: Iterator[bytes]) -> IO[bytes]:
+    """Return a file that reads the chunks as they are needed."""
+    return io.BufferedReader(_ChunkReader(chunks))
+
+
+def main_globals() -> dict[str, Any]:
+    """Return the global variables of this process's main module."""
+    return vars(sys.modules["__main__"])
+
+
+class _MainGlobals:
+    def __reduce__(self) -> tuple[Any, ...]:
+        return main_globals, ()
+
+
+def dump(value: object) -> list[bytes]:
+    """Pickle a value for a worker."""
+    chunks: list[bytes] = []
+    writer = ChunkWriter(chunks.append)
+    pickler = cloudpickle.Pickler(writer)
+    # By default, each pickle has its own globals, and calls would not see the initializer's.
+    pickler.globals_ref[id(main_globals())] = _MainGlobals()
+    pickler.dump(value)
+    return [*chunks, writer.rest]
+
+
+def load(chunks: list[bytes]) -> Any:
+    """Unpickle a value, and release each chunk of a large one once it has been read."""
+    if len(chunks) == 1:
+        return pickle.loads(chunks[0])
+    return pickle.load(open_chunks(chunks.pop(0) for _ in range(len(chunks))))
+
+
+def pack_exception(error: BaseException) -> tuple[bytes, str]:
+    """Return an exception's pickle, which is empty if there can be none, and its traceback."""
+    text = "".join(traceback.format_exception(error)).rstrip()
+    with contextlib.suppress(Exception):
+        data = cloudpickle.dumps(error)
+        copy = pickle.loads(data)
+        # Unpickling passes `args` to the constructor, which may expect something else.
+        is_standard = type(error).__reduce__ is BaseException.__reduce__
+        if type(copy) is type(error) and not (is_standard and str(copy) != str(error)):
+            return data, text
+    with contextlib.suppress(Exception):
+        return cloudpickle.dumps(_ExceptionParts(error)), text
+    return b"", text
+
+
+class _ExceptionParts:
+    """Unpickles as a copy of an exception, without calling the constructor."""
+
+    def __init__(self, error: BaseException) -> None:
+        self._error = error
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        state = {name: _picklable(value) for name, value in vars(self._error).items()}
+        return _rebuild, (type(self._error), tuple(map(_picklable, self._error.args)), state)
+
+
+def _rebuild(
+    kind: type[BaseException], args: tuple[Any, ...], state: dict[str, Any]
+) -> BaseException:
+    error = kind.__new__(kind, *args)
+    error.args = args
+    vars(error).update(state)
+    return error
+
+
+def _picklable(value: object) -> object:
+    try:
+        pickle.loads(cloudpickle.dumps(value))
+    except Exception:
+        return repr(value)
+    return value

@@ -1,0 +1,126 @@
+"""The process in a worker that runs calls, one at a time, for its supervisor."""
+
+from __future__ import annotations
+
+import contextlib
+import ctypes
+import importlib
+import itertools
+import os
+import pickle
+import signal
+import socket
+import sys
+import time
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+from types import FunctionType
+from typing import Any, Final
+
+import cloudpickle
+
+from mesos_py.futures import pickling
+from mesos_py.futures.wire import HEADER, MODULES_DIRECTORY, Frame, Kind
+
+_PR_SET_PDEATHSIG: Final = 1
+
+
+def run_chunk(function: Any, chunk: Iterable[tuple[Any, ...]]) -> list[Any]:
+    """Run several calls of a `map` as one."""
+    return [function(*args) for args in chunk]
+
+
+class _Runner:
+    def __init__(self, channel: socket.socket, marker: int, host: str) -> None:
+        self._channel = channel
+        self._input = channel.makefile("rb")
+        self._marker = marker
+        self._host = host
+        self._pid = os.getpid()
+        # The script's globals that the initializer uses. Calls do not overwrite them.
+        self._initialized: list[str] = []
+
+    def serve(self) -> None:
+        while True:
+            frame = self._read()
+            if frame.kind == Kind.MODULES:
+                importlib.invalidate_caches()
+            else:
+                os.pwrite(self._marker, frame.call_id.to_bytes(8), 0)
+                self._answer(frame)
+
+    def _read(self) -> Frame:
+        if len(header := self._input.read(HEADER.size)) < HEADER.size:
+            sys.exit()
+        kind, call_id, seconds, more, length = HEADER.unpack(header)
+        return Frame(kind, call_id, seconds, more, self._input.read(length))
+
+    def _rest(self, frame: Frame) -> Iterator[bytes]:
+        while frame.more:
+            frame = self._read()
+            yield frame.data
+
+    def _answer(self, frame: Frame) -> None:
+        start_s = time.monotonic()
+        try:
+            self._reply(Kind.RESULT, frame.call_id, self._call(frame), start_s)
+        except BaseException as error:
+            if isinstance(error, SystemExit) and os.getpid() != self._pid:
+                raise
+            if isinstance(error, ModuleNotFoundError):
+                error.msg = f"{error.msg} on {self._host} ({sys.executable})"
+                error.args = (error.msg,)
+                error.add_note("Install the module there, or pass its path in upload=[...].")
+            self._reply(Kind.RAISED, frame.call_id, pickling.pack_exception(error), start_s)
+
+    def _call(self, frame: Frame) -> object:
+        shared, rest = pickling.main_globals(), self._rest(frame)
+        kept = {name: shared[name] for name in self._initialized if name in shared}
+        try:
+            file = pickling.open_chunks(itertools.chain([frame.data], rest))
+            function, (args, kwargs) = pickle.load(file), pickle.load(file)
+        finally:
+            shared.update(kept)
+            for _ in rest:
+                pass
+        if frame.kind == Kind.CALL:
+            return function(*args, **kwargs)
+        # A notebook may redefine the functions and classes that the initializer merely calls.
+        code = {name: v for name, v in shared.items() if isinstance(v, FunctionType | type)}
+        if function is not None:
+            function(*args)
+        self._initialized = [k for k, v in shared.items() if k not in code or code[k] is not v]
+        return None
+
+    def _reply(self, kind: Kind, call_id: int, value: object, start_s: float) -> None:
+        for stream in (sys.stdout, sys.stderr):
+            with contextlib.suppress(Exception):
+                stream.flush()
+        if os.getpid() != self._pid:
+            # The call forked, and only the parent may answer.
+            os._exit(kind != Kind.RESULT)
+        send = self._channel.sendall
+        writer = pickling.ChunkWriter(
+            lambda data: send(Frame(kind, call_id, 0, True, data).encode())
+        )
+        try:
+            cloudpickle.dump(value, writer)
+        except Exception as error:
+            error.add_note("The call returned a result that cannot be pickled.")
+            raise
+        send(Frame(kind, call_id, time.monotonic() - start_s, False, writer.rest).encode())
+
+
+def main() -> None:
+    """Serve the supervisor, which passes its socket, the marker file and the host name."""
+    channel, marker, host = int(sys.argv[1]), int(sys.argv[2]), sys.argv[3]
+    del sys.argv[1:]
+    ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
+    with contextlib.suppress(OSError):
+        # The supervisor should survive an OOM kill and report it.
+        Path("/proc/self/oom_score_adj").write_text("1000")
+    for descriptor in (channel, marker):
+        os.set_inheritable(descriptor, False)
+    sys.stdout.reconfigure(line_buffering=True)  # type: ignore[union-attr]
+    sys.path[:0] = [str(Path.cwd()), str(Path.cwd() / MODULES_DIRECTORY)]
+    _Runner(socket.socket(fileno=channel), marker, host).serve()

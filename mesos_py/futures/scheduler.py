@@ -1,0 +1,431 @@
+"""The framework that runs the calls of one worker size."""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+import ipaddress
+import itertools
+import json
+import math
+import secrets
+import signal
+import ssl
+import threading
+import time
+from collections.abc import Callable, Hashable
+from dataclasses import dataclass
+from typing import Final, NamedTuple
+
+from mesos_py import (
+    TASK_FAILED,
+    TASK_KILLING,
+    TASK_RUNNING,
+    FrameworkInfo,
+    MasterInfo,
+    MesosPyError,
+    SchedulerDriver,
+    TaskInfo,
+    TaskStatus,
+    command_task,
+)
+from mesos_py.constraints import can_run
+from mesos_py.futures import errors, wire
+from mesos_py.futures.core.dispatcher import Call, Dispatcher, Loss
+from mesos_py.futures.core.pool import CallPool, loss_of
+from mesos_py.futures.future import CallFuture, load_exception
+from mesos_py.futures.links import IoThread, Link, Reply
+from mesos_py.futures.script_modules import ScriptModules
+from mesos_py.futures.settings import CallOptions, Settings
+from mesos_py.futures.wire import Frame, Kind
+from mesos_py.pools.core.executor_pool import ExecutorSize, LaunchExecutor, LostExecutor
+from mesos_py.pools.exit_status import describe_exit, memory_hint
+from mesos_py.pools.job_certificate import JobCertificate
+from mesos_py.pools.pool_scheduler import PoolScheduler
+from mesos_py.pools.task_secrets import is_secure
+from mesos_py.scheduler.outcomes import describe_status, has_ended
+from mesos_py.telemetry import logs
+from mesos_py.wait_reasons import fetch_findings, main_reason
+
+log = logs.get("futures")
+
+# Workers end with their connection, so this only has to outlast an outage of the masters.
+_FAILOVER_S: Final = 60.0
+_TICK_S: Final = 0.25
+# The idle timeout while another size of the same executor waits for resources.
+_CROWDED_IDLE_S: Final = 0.5
+# How long a shutdown lets idle workers run their exit handlers.
+_EXIT_S: Final = 3.0
+# A larger call takes too long to send again if a worker returns it.
+_MAX_BATCHED_BYTES: Final = 64 * 1024
+
+
+class _Pending(NamedTuple):
+    future: CallFuture
+    chunks: list[bytes]
+    time_limit_s: float
+
+
+@dataclass(slots=True)
+class _Worker:
+    name: str
+    host: str
+    # Set if the worker listens only on this address.
+    loopback: str | None
+    port: int
+    link: Link
+    bundles_sent: int = 0
+    memory_report: str = ""
+    ready: bool = False
+
+    def __str__(self) -> str:
+        return f"{self.name} on {self.host}"
+
+
+class CallScheduler(PoolScheduler[CallPool]):
+    """Connects a `Dispatcher` to a pool of workers. Public methods are thread-safe.
+
+    `crowded` returns whether another size waits for resources. `ended` is called last.
+
+    Attributes:
+        blocked: Whether this size waits for resources.
+        closing: Set this to stop once all calls have ended.
+        stopped: Set once all futures have ended and the framework is gone.
+    """
+
+    def __init__(
+        self,
+        settings: Settings,
+        size: ExecutorSize,
+        modules: ScriptModules,
+        crowded: Callable[[], bool],
+        ended: Callable[[], None],
+        *,
+        connect_timeout_s: float | None,
+    ) -> None:
+        framework = FrameworkInfo(
+            name=settings.name,
+            user=settings.user,
+            roles=[settings.role],
+            failover_timeout=_FAILOVER_S,
+            checkpoint=True,
+        )
+        framework.capabilities.add(type=FrameworkInfo.Capability.TASK_KILLING_STATE)
+        if "gpus" in size.resources.scalars:
+            framework.capabilities.add(type=FrameworkInfo.Capability.GPU_RESOURCES)
+        super().__init__(
+            CallPool(size, settings.agent_timeout_s, secrets.randbits(16)),
+            framework,
+            settings.master,
+            settings.identity,
+            connect_timeout_s=connect_timeout_s,
+            thread_name="futures scheduler",
+        )
+        self._driver.set_filters(constraints=can_run(settings.container))
+        self.blocked = self.closing = self.stopped = False
+        self._settings, self._modules = settings, modules
+        self._crowded, self._ended = crowded, ended
+        self._dispatcher = Dispatcher()
+        self._workers: dict[str, _Worker] = {}
+        self._exiting: set[str] = set()
+        self._stop_at_s = math.inf
+        self._ids = itertools.count(1)
+        # Orders `submit` and `_stop`, so that no future is added after the last one has failed.
+        self._lock = threading.RLock()
+        self._pending: dict[int, _Pending] = {}
+        self._failure: tuple[str, BaseException | None] | None = None
+        self._answered = threading.Event()
+        self._master_ip: str | None = None
+        self._last_failed = self._pem = ""
+        self._tls: ssl.SSLContext | None = None
+        if is_secure(settings.identity):
+            certificate = JobCertificate.create(wire.TLS_NAME)
+            self._pem = certificate.key + certificate.cert
+            self._tls = ssl.create_default_context(cadata=certificate.ca)
+        self._io = IoThread()
+        self._core.start()
+        self._driver.start()
+
+    def wait_until_subscribed(self) -> None:
+        """Wait for the master's answer. Raises MasterUnreachable or Refused."""
+        self._answered.wait()
+        if self._master_ip is None:
+            self._driver.join()
+
+    def submit(self, function: Hashable, chunks: list[bytes], options: CallOptions) -> CallFuture:
+        """Queue a pickled call. Raises BrokenClusterExecutor."""
+        is_large = sum(map(len, chunks)) > _MAX_BATCHED_BYTES
+        limit_s = options.time_limit if options.time_limit < math.inf else 0
+        with self._lock:
+            if self._failure is not None:
+                raise _broken(*self._failure)
+            call = Call(next(self._ids), function, options.rerun, alone=is_large)
+            future = CallFuture(functools.partial(self._cancelled, call.id))
+            try:
+                self._pending[call.id] = _Pending(future, chunks, limit_s)
+                self._core.post(functools.partial(self._dispatcher.submit, call))
+            except BaseException:
+                # After a Ctrl-C, a shutdown must not wait for a call that was never queued.
+                future.cancel()
+                raise
+        return future
+
+    def close(self, *, cancel: bool) -> None:
+        """Stop once all calls have ended, and optionally cancel those that have not started."""
+        self.closing = True
+        if cancel:
+            for pending in reversed(self._pending.copy().values()):
+                pending.future.abandon()
+        self._core.post(lambda: None)
+
+    def terminate(self) -> None:
+        self._core.post(lambda: self._stop("the executor was terminated"))
+
+    def join(self) -> None:
+        self._core.join()
+
+    def _cancelled(self, call_id: int) -> None:
+        def forget() -> None:
+            self._dispatcher.cancel(call_id)
+            self._pending.pop(call_id, None)
+
+        self._core.post(forget)
+
+    # --- Scheduler callbacks ---------------------------------------------------------------------
+
+    def registered(
+        self, driver: SchedulerDriver, framework_id: str, master_info: MasterInfo
+    ) -> None:
+        self._master_ip = master_info.address.ip
+        self._core.post(self._pool.subscribed)
+        self._answered.set()
+
+    def reregistered(self, driver: SchedulerDriver, master_info: MasterInfo) -> None:
+        self._core.post(self._pool.subscribed)
+        super().reregistered(driver, master_info)
+
+    def status_update(self, driver: SchedulerDriver, status: TaskStatus) -> None:
+        self._core.post(lambda: self._on_status(status))
+        super().status_update(driver, status)
+
+    def error(self, driver: SchedulerDriver, message: str) -> None:
+        self._core.post(lambda: self._stop(message))
+        self._answered.set()
+
+    # --- Core thread: workers --------------------------------------------------------------------
+
+    def _task(self, start: LaunchExecutor) -> TaskInfo:
+        name, host, settings = start.executor_id, start.offer.hostname, self._settings
+        link = Link(
+            self._io.loop,
+            lambda replies: self._core.post(lambda: self._on_replies(name, replies)),
+            lambda: self._core.post(lambda: self._dispatcher.disconnected(name, time.monotonic())),
+        )
+        (port,) = start.resources.plain.pick("ports", 1)
+        loopback = next(filter(_is_loopback, (host, self._master_ip)), None)
+        worker = self._workers[name] = _Worker(name, host, loopback, port, link)
+        self._send(worker, list(wire.frames_of(Kind.INITIALIZE, 0, 0, settings.initializer)))
+        own = {"host": host, "ip": loopback, "port": port, "pem": self._pem}
+        own |= {"client_token": link.client_token, "worker_token": link.worker_token}
+        return command_task(
+            name,
+            name,
+            start.offer,
+            settings.argv,
+            resources=start.resources,
+            env=settings.environment(self._pool.shape),
+            secret_env={wire.SETTINGS_VARIABLE: json.dumps(own)},
+            uris=settings.uris,
+            container=settings.container,
+            # An image's own user could not write to the sandbox.
+            user=None if settings.container is None else settings.user,
+            revocation_cost=0,
+        )
+
+    def _on_status(self, status: TaskStatus) -> None:
+        if (worker := self._workers.get(status.task_id.value)) is None:
+            return
+        if has_ended(status):
+            if status.state == TASK_FAILED:
+                self._last_failed = worker.name
+            loss = loss_of(status)
+            verb = "was preempted" if loss == Loss.PREEMPTED else "ended"
+            self._lose(worker, loss, f"{worker} {verb} ({describe_status(status)})")
+        elif status.state == TASK_KILLING:
+            self._dispatcher.drain(worker.name)
+        elif status.state == TASK_RUNNING:
+            if status.reason == TaskStatus.REASON_CONTAINER_LIMITATION_MEMORY:
+                worker.memory_report = status.message
+            networks = status.container_status.network_infos
+            ips = [each.ip_address for network in networks for each in network.ip_addresses]
+            hosts = [worker.loopback] if worker.loopback else [*ips, worker.host]
+            worker.link.open(hosts, worker.port, self._tls)
+
+    def _on_lost(self, lost: LostExecutor) -> None:
+        self._exiting.discard(lost.executor_id)
+
+    def _on_leaving(self, name: str) -> None:
+        self._dispatcher.drain(name)
+        if name in self._workers and not self._workers[name].ready:
+            self._execute(self._pool.drop(name, time.monotonic()))
+
+    def _lose(self, worker: _Worker, loss: Loss, reason: str) -> None:
+        self._workers.pop(worker.name).link.close()
+        report = log.warning if worker.ready and loss != Loss.PREEMPTED else log.info
+        report("worker ended", reason=reason)
+        for call in self._dispatcher.lost(worker.name, loss):
+            why = f"has lost {call.losses} workers" if call.rerun else "has rerun=False"
+            lost = errors.WorkerLost(f"{reason}, and the call {why}")
+            self._fail(call, errors.CallCrashed(reason) if loss == Loss.CRASHED else lost)
+
+    def _retire_workers(self, now_s: float) -> None:
+        for name in self._dispatcher.unexplained(now_s):
+            worker = self._workers[name]
+            self._lose(worker, Loss.UNREACHABLE, f"the connection to {worker} was lost")
+            self._execute(self._pool.drop(name, now_s))
+        idle_s = 0.0 if self.closing and not self._pending else self._settings.idle_timeout_s
+        if self._crowded():
+            idle_s = min(idle_s, _CROWDED_IDLE_S)
+        for name in self._dispatcher.retire(idle_s, now_s):
+            # No kill is needed: the worker exits by itself, even while the master is away.
+            self._workers.pop(name).link.close()
+            self._pool.drop(name, now_s)
+            self._exiting.add(name)
+
+    # --- Core thread: calls ----------------------------------------------------------------------
+
+    def _settle(self) -> float | None:
+        if self._stopping:
+            return None
+        for name, call_ids in self._dispatcher.assign(self._claim).items():
+            frames: list[Frame] = []
+            for call_id in call_ids:
+                _, chunks, limit_s = self._pending[call_id]
+                frames += wire.frames_of(Kind.CALL, call_id, limit_s, chunks)
+            self._send(self._workers[name], frames)
+        now_s = time.monotonic()
+        self._retire_workers(now_s)
+        self._pool.request_slots(min(self._dispatcher.demand, self._settings.max_workers))
+        self._pool.observe(self._dispatcher.starved, now_s)
+        return super()._settle()
+
+    def _on_round(self, now_s: float) -> float | None:
+        if self._stopping:
+            return None
+        self.blocked = self._pool.blocked
+        if self._pool.take_warning(now_s):
+            details = f"mesos-py explain {self._driver.framework_id}"
+            log.warning("no worker is running", reason=self._wait_reason(now_s), details=details)
+        if self._pool.timed_out(now_s):
+            waited = f"agent_timeout={self._settings.agent_timeout_s:g} s"
+            for call in self._dispatcher.take_waiting():
+                self._fail(call, errors.NoWorker(f"{self._pool.obstacle()} ({waited})"))
+        if self.closing and not self._pending:
+            self._retire_workers(now_s)
+            self._stop_at_s = min(self._stop_at_s, now_s + _EXIT_S)
+            if not self._exiting or now_s >= self._stop_at_s:
+                self._stop("the executor was shut down")
+        return now_s + _TICK_S
+
+    def _wait_reason(self, now_s: float) -> str:
+        problems = (worker.link.problem for worker in self._workers.values())
+        if reason := self._pool.obstacle() or next(filter(None, problems), ""):
+            return reason
+        framework_id = self._driver.framework_id
+        findings = fetch_findings(self._master, framework_id, timeout_s=2, identity=self._identity)
+        return "; ".join(filter(None, (self._pool.waiting(now_s), main_reason(findings or ()))))
+
+    def _claim(self, call_id: int) -> bool:
+        return call_id in self._pending and self._pending[call_id].future.claim()
+
+    def _fail(self, call: Call, error: BaseException) -> None:
+        if pending := self._pending.pop(call.id, None):
+            pending.future.fail(error)
+
+    def _send(self, worker: _Worker, frames: list[Frame]) -> None:
+        for bundle in self._modules.bundles[worker.bundles_sent :]:
+            worker.link.send(wire.frames_of(Kind.MODULES, 0, 0, bundle))
+            worker.bundles_sent += 1
+        worker.link.send(frames)
+
+    def _on_replies(self, name: str, replies: list[Reply]) -> None:
+        now_s = time.monotonic()
+        for frame, chunks in replies:
+            if (worker := self._workers.get(name)) is None:
+                return
+            if not frame.call_id:
+                self._on_initialized(worker, frame, chunks, now_s)
+            elif frame.kind == Kind.RETURNED:
+                if self._dispatcher.returned(name, frame.call_id, now_s):
+                    self._pending[frame.call_id].future.release()
+            elif self._dispatcher.finished(name, frame.call_id, frame.seconds, now_s):
+                future = self._pending[frame.call_id].future
+                if frame.kind == Kind.RESULT:
+                    future.load_result(chunks, worker.host)
+                else:
+                    future.fail(self._error(worker, frame, chunks))
+                del self._pending[frame.call_id]
+
+    def _on_initialized(
+        self, worker: _Worker, frame: Frame, chunks: list[bytes], now_s: float
+    ) -> None:
+        if frame.kind != Kind.RESULT:
+            error = self._error(worker, frame, chunks)
+            self._stop(f"the initializer failed in {worker}: {error!r}", error)
+        elif self._pool.joined(worker.name, now_s):
+            worker.ready = True
+            self._dispatcher.joined(worker.name, now_s)
+
+    def _error(self, worker: _Worker, frame: Frame, chunks: list[bytes]) -> BaseException:
+        if frame.kind == Kind.RAISED:
+            return load_exception(chunks, str(worker))
+        subject = f"the call in {worker}"
+        if frame.kind == Kind.TIMED_OUT:
+            return errors.TimeLimitExceeded(f"{subject} hit its time limit of {frame.seconds:g} s")
+        code, report, worker.memory_report = int(frame.data), worker.memory_report, ""
+        if report and code == -signal.SIGKILL:
+            advice = f"raise mem, now {self._pool.shape.mem_mb} MB"
+            return errors.CallCrashed(f"{subject} ran out of memory; {advice} ({report})")
+        return errors.CallCrashed(f"{subject} {describe_exit(code)}{memory_hint(code)}")
+
+    # --- Core thread: stopping -------------------------------------------------------------------
+
+    def _give_up(self, message: str) -> None:
+        self._stop(message + self._stderr_tail(self._last_failed))
+
+    def _crashed(self, error: BaseException) -> None:
+        self._stop(f"the executor's thread failed: {error!r}", error)
+
+    def _stop(self, reason: str, cause: BaseException | None = None) -> None:
+        """Fail the remaining calls, end the workers and remove the framework."""
+        with self._lock:
+            if self._failure is not None:
+                return
+            self._failure = reason, cause
+        self._stopping, self.blocked = True, False
+        self._workers.clear()
+        self._driver.stop()
+        self._io.stop()
+        for call_id in list(self._pending):
+            # A done callback may raise even SystemExit.
+            with contextlib.suppress(BaseException):
+                self._pending.pop(call_id).future.fail(_broken(reason, cause))
+        self._core.stop()
+        with contextlib.suppress(MesosPyError):
+            self._driver.join()
+        self.stopped = True
+        self._answered.set()
+        self._ended()
+
+
+def _broken(reason: str, cause: BaseException | None) -> errors.BrokenClusterExecutor:
+    error = errors.BrokenClusterExecutor(reason)
+    error.__cause__ = cause
+    return error
+
+
+def _is_loopback(host: str | None) -> bool:
+    try:
+        return ipaddress.ip_address(host or "").is_loopback
+    except ValueError:
+        return False

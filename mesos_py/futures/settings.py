@@ -1,0 +1,150 @@
+"""The validated arguments of a `ClusterExecutor`, and the command of its workers."""
+
+from __future__ import annotations
+
+import math
+import os
+import sys
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, replace
+from datetime import timedelta
+from typing import Any, Final
+
+from mesos_py.config import fields
+from mesos_py.config.types import duration_s, resource_size
+from mesos_py.errors import InvalidValue
+from mesos_py.pools.core.executor_pool import ExecutorSize
+from mesos_py.resources.scalars import NAME
+from mesos_py.security.identity import Identity
+from mesos_py.v1.types_pb2 import ContainerInfo
+from mesos_py.version import VERSION
+
+_MIN_MEM_MB: Final = 64
+_MAX_MEM_MB: Final = 64 * 2**20
+# Without these, numerical libraries start a thread for every core of the machine.
+_THREAD_VARIABLES: Final = (
+    "OMP_NUM_THREADS",
+    "OPENBLAS_NUM_THREADS",
+    "MKL_NUM_THREADS",
+    "BLIS_NUM_THREADS",
+    "NUMBA_NUM_THREADS",
+    "NUMEXPR_NUM_THREADS",
+    "POLARS_MAX_THREADS",
+    "LOKY_MAX_CPU_COUNT",
+)
+# Runs on any Python, so that it can name the difference. Uploads must not shadow our modules.
+_BOOTSTRAP: Final = """\
+import sys
+sys.path[:] = filter(None, sys.path)
+def require(what, found, wanted):
+    if found != wanted:
+        sys.exit("the worker has %s %s, but the client has %s" % (what, found, wanted))
+require("Python", "%d.%d" % sys.version_info[:2], sys.argv[1])
+import cloudpickle, mesos_py
+require("mesos-py", mesos_py.__version__, sys.argv[2])
+from mesos_py.futures.supervisor import main
+main()
+"""
+
+Duration = float | str | timedelta
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Settings:
+    """What the workers of all sizes have in common."""
+
+    master: str
+    identity: Identity
+    name: str
+    role: str
+    user: str
+    max_workers: int
+    idle_timeout_s: float
+    agent_timeout_s: float
+    python: str
+    env: Mapping[str, str]
+    uris: list[str]
+    container: ContainerInfo | None
+    initializer: list[bytes]
+
+    @property
+    def argv(self) -> list[str]:
+        python_version = f"{sys.version_info.major}.{sys.version_info.minor}"
+        return [self.python, "-c", _BOOTSTRAP, python_version, VERSION]
+
+    def environment(self, size: ExecutorSize) -> dict[str, str]:
+        threads = str(max(1, int(size.cpus or 1)))
+        # The libraries' own variables would override a given OMP_NUM_THREADS.
+        if self.env.get("OMP_NUM_THREADS", "").isdigit():
+            threads = self.env["OMP_NUM_THREADS"]
+        return {**dict.fromkeys(_THREAD_VARIABLES, threads), **self.env}
+
+
+@dataclass(frozen=True, slots=True)
+class CallOptions:
+    """The settings that can differ from call to call."""
+
+    cpus: float = 1
+    mem: int | None = None
+    gpus: int = 0
+    resources: tuple[tuple[str, int], ...] = ()
+    time_limit: float = math.inf
+    rerun: bool = True
+
+    def updated(self, **given: object) -> CallOptions:
+        """Return a copy with the values that are not None. Raises InvalidValue."""
+        return replace(self, **{k: _CHECKS[k](k, v) for k, v in given.items() if v is not None})
+
+    @property
+    def size(self) -> ExecutorSize:
+        devices = tuple(each for each in (("gpus", self.gpus), *self.resources) if each[1])
+        return ExecutorSize(1, self.mem or 1024 * max(1, int(self.cpus)), 0, self.cpus, devices)
+
+
+def seconds(field: str, value: object) -> float:
+    """Convert a positive duration, which may be infinite. Raises InvalidValue."""
+    found = value.total_seconds() if isinstance(value, timedelta) else value
+    if isinstance(found, str):
+        found = duration_s.read_field(field, found)
+    if isinstance(found, bool) or not isinstance(found, int | float) or not found > 0:
+        raise InvalidValue(field, value, 'must be positive seconds, or a duration such as "5m"')
+    return float(found)
+
+
+def as_list(given: object) -> list[Any]:
+    """Return the items of an argument that may also be a single string or path."""
+    if isinstance(given, Iterable) and not isinstance(given, str | bytes | os.PathLike):
+        return list(given)
+    return [] if given is None else [given]
+
+
+def _megabytes(field: str, value: object) -> int:
+    mem_mb = resource_size.read_field(field, value)
+    if not _MIN_MEM_MB <= mem_mb <= _MAX_MEM_MB:
+        reason = f'must be from {_MIN_MEM_MB} MB to 64 TB, in MB or as a size such as "2GB"'
+        raise InvalidValue(field, value, reason)
+    return math.ceil(mem_mb)
+
+
+def _count(field: str, value: object) -> int:
+    return fields.integer(field, value, 0, 10**6)
+
+
+def _custom_resources(field: str, value: object) -> tuple[tuple[str, int], ...]:
+    if not isinstance(value, Mapping):
+        raise InvalidValue(field, value, 'must be a dict such as {"fpgas": 1}')
+    for name in value:
+        is_name = isinstance(name, str) and NAME.fullmatch(name)
+        if not is_name or name in ("cpus", "mem", "gpus", "ports"):
+            raise InvalidValue(field, name, "is not a valid name for a custom resource")
+    return tuple(sorted((name, _count(f"{field}.{name}", n)) for name, n in value.items()))
+
+
+_CHECKS: Final[dict[str, Any]] = {
+    "cpus": lambda field, value: fields.number(field, value, 0.01, 10**6),
+    "mem": _megabytes,
+    "gpus": _count,
+    "resources": _custom_resources,
+    "time_limit": seconds,
+    "rerun": fields.boolean,
+}

@@ -1,0 +1,78 @@
+"""The messages between the client, a worker's supervisor and its runner.
+
+A message is a series of frames of at most `CHUNK_BYTES`, so that no process needs a second,
+contiguous copy of a large value. Workers do not use gRPC, whose import would slow every start and
+whose threads would make it unsafe for a call to fork.
+"""
+
+from __future__ import annotations
+
+import socket
+import struct
+from collections.abc import Iterator, Sequence
+from enum import IntEnum
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+if TYPE_CHECKING:
+    import asyncio
+
+CHUNK_BYTES: Final = 2**20
+# The fields of a `Frame`, with the length in place of the data.
+HEADER: Final = struct.Struct("!BQd?I")
+SETTINGS_VARIABLE: Final = "MESOS_PY_FUTURES_WORKER"
+# Where a worker's sandbox keeps the modules from beside the client's script.
+MODULES_DIRECTORY: Final = ".script-modules"
+TLS_NAME: Final = "futures.mesos-py.invalid"
+
+
+class Kind(IntEnum):
+    """The type of a message."""
+
+    # From the client.
+    MODULES = 1
+    INITIALIZE = 2
+    CALL = 3
+    # From the worker. Call 0 is the initializer.
+    RESULT = 4
+    RAISED = 5
+    CRASHED = 6
+    TIMED_OUT = 7
+    RETURNED = 8
+    STDOUT = 9
+    STDERR = 10
+
+
+class Frame(NamedTuple):
+    """A part of a message. `seconds` is a call's time limit or 0, and in a reply its duration."""
+
+    kind: int
+    call_id: int = 0
+    seconds: float = 0.0
+    more: bool = False
+    data: bytes = b""
+
+    def encode(self) -> bytes:
+        return HEADER.pack(*self[:4], len(self.data)) + self.data
+
+
+def frames_of(kind: Kind, call_id: int, seconds: float, chunks: Sequence[bytes]) -> Iterator[Frame]:
+    """Yield the frames of one message."""
+    for number, chunk in enumerate(chunks, 1):
+        yield Frame(kind, call_id, seconds, number < len(chunks), chunk)
+
+
+async def read_frame(reader: asyncio.StreamReader) -> Frame:
+    """Read one frame. Raises EOFError or OSError if the connection ends."""
+    kind, call_id, seconds, more, length = HEADER.unpack(await reader.readexactly(HEADER.size))
+    return Frame(kind, call_id, seconds, more, await reader.readexactly(length))
+
+
+def keep_alive(connection: socket.socket) -> None:
+    """Let the kernel close an idle connection two minutes after the peer's machine vanishes.
+
+    Unlike a heartbeat, this tolerates a peer that is merely busy or paused.
+    """
+    connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+    for name, value in (("TCP_KEEPIDLE", 30), ("TCP_KEEPINTVL", 10), ("TCP_KEEPCNT", 9)):
+        if hasattr(socket, name):
+            connection.setsockopt(socket.IPPROTO_TCP, getattr(socket, name), value)
