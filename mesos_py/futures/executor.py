@@ -23,7 +23,7 @@ from mesos_py.futures.core.pool import MAX_WORKERS
 from mesos_py.futures.future import CallFuture
 from mesos_py.futures.runner import run_chunk
 from mesos_py.futures.session import Session
-from mesos_py.futures.settings import CallOptions, Duration, Settings, as_list, seconds
+from mesos_py.futures.settings import CallOptions, Duration, Settings, as_list, positive, seconds
 from mesos_py.security.defaults import default_master, default_user
 from mesos_py.security.identity import Identity
 from mesos_py.uploads import Upload
@@ -76,7 +76,7 @@ class ClusterExecutor(Executor):
         """Connect to the master. Workers start when there are calls.
 
         Args:
-            max_workers: The most workers of each size, by default 100. Each runs one call at once.
+            max_workers: The most workers of each size, by default 100.
             master: Master address. Defaults to MESOS_PY_MASTER, the identity's, or 127.0.0.1:5060.
             cpus: CPUs per worker.
             mem: Memory per worker, in MB or as a size such as "2GB". Defaults to 1 GB per whole
@@ -126,7 +126,7 @@ class ClusterExecutor(Executor):
         identity = identity or Identity.from_environment()
         count = DEFAULT_MAX_WORKERS if max_workers is None else max_workers
         # Dask and other libraries read this attribute of the standard executors.
-        self._max_workers = fields.integer("max_workers", count, 1, MAX_WORKERS)
+        self._max_workers = positive("max_workers", count, MAX_WORKERS)
         settings = Settings(
             master=textfiles.expand_file_uri("master", master or default_master(identity.defaults)),
             identity=identity,
@@ -208,9 +208,9 @@ class ClusterExecutor(Executor):
             buffersize: The most calls to submit ahead of the iterator. By default, all of them.
             progress: True or a label, to show a progress bar on stderr.
         """
-        chunksize = fields.integer("chunksize", chunksize, 1, sys.maxsize)
+        chunksize = positive("chunksize", chunksize)
         if buffersize is not None:
-            buffersize = fields.integer("buffersize", buffersize, 1, sys.maxsize)
+            buffersize = positive("buffersize", buffersize)
         deadline_s = None if timeout is None else time.monotonic() + timeout
         label = getattr(fn, "__name__", "map") if progress is True else progress or ""
         calls = self._submit_chunks(fn, zip(*iterables, strict=False), chunksize, label)

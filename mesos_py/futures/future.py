@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+import linecache
 import pickle
+import re
 from collections.abc import Callable
 from concurrent.futures import Future
 from concurrent.futures._base import CANCELLED, PENDING, RUNNING
-from typing import Any
+from typing import Any, Final
 
 from mesos_py.futures import pickling
 from mesos_py.futures.errors import CallFailed, RemoteTraceback
+
+_FRAME_WITHOUT_SOURCE: Final = re.compile(r'^  File "(.+)", line (\d+), in .+\n(?!    )', re.M)
 
 
 class CallFuture(Future[Any]):
@@ -75,6 +79,13 @@ def load_exception(chunks: list[bytes], where: str) -> BaseException:
     except BaseException:
         last_line = text.rpartition("\n")[2]
         error = CallFailed(f"{where} raised an exception that the client cannot load: {last_line}")
+    text = _FRAME_WITHOUT_SOURCE.sub(_add_source, text)
     # A frozen dataclass would refuse a plain assignment.
     BaseException.__setattr__(error, "__cause__", RemoteTraceback(f"in {where}\n{text}"))
     return error
+
+
+def _add_source(frame: re.Match[str]) -> str:
+    """Add a line of the script or notebook, whose source only the client has."""
+    line = linecache.getline(frame[1], int(frame[2])).strip()
+    return f"{frame[0]}    {line}\n" if line else frame[0]

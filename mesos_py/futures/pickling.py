@@ -7,7 +7,9 @@ import io
 import pickle
 import sys
 import traceback
+from collections import ChainMap
 from collections.abc import Callable, Iterator
+from types import CodeType
 from typing import IO, Any
 
 import cloudpickle
@@ -61,11 +63,24 @@ class _MainGlobals:
         return main_globals, ()
 
 
+def _reduce_code(code: CodeType) -> tuple[Any, ...]:
+    """Keep the file name for tracebacks. Recent versions of cloudpickle replace it."""
+    build, args = cloudpickle.Pickler.dispatch_table[CodeType](code)
+    return build, tuple(
+        code.co_filename if type(each) is str and each == "<dynamic-code>" else each
+        for each in args
+    )
+
+
+class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
+    dispatch_table = ChainMap({CodeType: _reduce_code}, cloudpickle.Pickler.dispatch_table)
+
+
 def dump(value: object) -> list[bytes]:
     """Pickle a value for a worker."""
     chunks: list[bytes] = []
     writer = ChunkWriter(chunks.append)
-    pickler = cloudpickle.Pickler(writer)
+    pickler = _Pickler(writer)
     # By default, each pickle has its own globals, and calls would not see the initializer's.
     pickler.globals_ref[id(main_globals())] = _MainGlobals()
     pickler.dump(value)

@@ -71,6 +71,10 @@ class _Runner:
                 error.msg = f"{error.msg} on {self._host} ({sys.executable})"
                 error.args = (error.msg,)
                 error.add_note("Install the module there, or pass its path in upload=[...].")
+            trace = error.__traceback__
+            while trace is not None and trace.tb_frame.f_globals is globals():
+                trace = trace.tb_next
+            error.with_traceback(trace)
             self._reply(Kind.RAISED, frame.call_id, pickling.pack_exception(error), start_s)
 
     def _call(self, frame: Frame) -> object:
@@ -122,5 +126,7 @@ def main() -> None:
     for descriptor in (channel, marker):
         os.set_inheritable(descriptor, False)
     sys.stdout.reconfigure(line_buffering=True)  # type: ignore[union-attr]
-    sys.path[:0] = [str(Path.cwd()), str(Path.cwd() / MODULES_DIRECTORY)]
+    # The task's user may have no access to the directories above its sandbox.
+    sandbox = Path.cwd() if os.access(Path.cwd(), os.R_OK) else Path(f"/proc/{os.getppid()}/cwd")
+    sys.path[:0] = [str(sandbox), str(sandbox / MODULES_DIRECTORY)]
     _Runner(socket.socket(fileno=channel), marker, host).serve()

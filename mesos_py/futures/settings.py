@@ -8,6 +8,7 @@ import sys
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from datetime import timedelta
+from numbers import Integral
 from typing import Any, Final
 
 from mesos_py.config import fields
@@ -109,6 +110,18 @@ def seconds(field: str, value: object) -> float:
     if isinstance(found, bool) or not isinstance(found, int | float) or not found > 0:
         raise InvalidValue(field, value, 'must be positive seconds, or a duration such as "5m"')
     return float(found)
+
+
+class _InvalidCount(InvalidValue, ValueError):
+    """Also a ValueError, which the standard executors raise for the same arguments."""
+
+
+def positive(field: str, value: object, high: int = sys.maxsize) -> int:
+    """Convert a positive integer of any type, such as NumPy's. Raises InvalidValue."""
+    if not isinstance(value, Integral) or not 1 <= int(value) <= high:
+        limit = f" of at most {high}" if high < sys.maxsize else ""
+        raise _InvalidCount(field, value, f"must be a positive integer{limit}")
+    return int(value)
 
 
 def as_list(given: object) -> list[Any]:

@@ -281,7 +281,9 @@ async def _serve(settings: dict[str, Any]) -> str | None:
 
 def main() -> None:
     """Run the worker that the settings in the environment describe."""
-    os.chdir(os.environ.get("MESOS_SANDBOX", "."))
+    # An image may start elsewhere. Other tasks start there, but may be unable to use the path.
+    with contextlib.suppress(PermissionError):
+        os.chdir(os.environ.get("MESOS_SANDBOX", "."))
     with contextlib.suppress(AttributeError):
         # Make glibc release each chunk of a large argument as the runner takes it over.
         mallopt = ctypes.CDLL(None).mallopt

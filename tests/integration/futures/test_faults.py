@@ -1,0 +1,151 @@
+"""Every future ends when workers, agents, masters or the client are killed."""
+
+import signal
+import subprocess
+import sys
+
+import psutil
+import pytest
+
+from mesos_py.futures import BrokenClusterExecutor, CallCrashed, WorkerLost
+from tests.kit.agent import cgroup_host
+from tests.kit.cluster import Cluster
+from tests.kit.futures import executor
+from tests.kit.local import environment
+from tests.kit.masters import Masters
+from tests.kit.waiting import LIMIT_S, gone, until
+
+
+def test_killed_worker_fails_its_call_and_is_replaced(mesos, gate):
+    with executor(mesos) as pool:
+        running, queued = pool.submit(gate.call()), pool.submit(abs, -1)
+        psutil.Process(gate.pids()[0]).parent().kill()
+        with pytest.raises(CallCrashed, match=r"on a ended .*SIGKILL"):
+            running.result(LIMIT_S)
+        assert queued.result(LIMIT_S) == 1
+
+
+@pytest.fixture(autouse=True)
+def _wait_for_status_updates(monkeypatch):
+    """Keep a slow machine from turning every cause into a lost connection."""
+    monkeypatch.setattr("mesos_py.futures.core.dispatcher.STATUS_WAIT_S", LIMIT_S)
+
+
+def test_calls_of_a_killed_agent_run_again_unless_rerun_is_off(tmp_path, gate, monkeypatch):
+    monkeypatch.setattr("mesos_py.futures.core.dispatcher.STATUS_WAIT_S", 0.1)
+    with Cluster(tmp_path) as mesos, executor(mesos, 2) as pool:
+        agent = mesos.start_agent("a")
+        again, once = pool.submit(gate.call()), pool.options(rerun=False).submit(gate.call())
+        pids = gate.pids(2)
+        agent.kill()
+        mesos.start_agent("b")
+        with pytest.raises(WorkerLost, match=r"on a .*rerun=False"):
+            once.result(LIMIT_S)
+        gate.pids(3)
+        gate.open()
+        assert again.result(LIMIT_S) not in pids
+
+
+@pytest.mark.parametrize(
+    "kind",
+    [Cluster, pytest.param(Masters, marks=[pytest.mark.extended, pytest.mark.needs("java")])],
+)
+def test_calls_run_once_while_the_leader_is_replaced(tmp_path, gate, kind):
+    with kind(tmp_path) as mesos, executor(mesos, 2) as pool:
+        mesos.start_agent("a")
+        running = pool.submit(gate.call())
+        gate.pids()
+        assert pool.submit(abs, -1).result(LIMIT_S) == 1
+        (mesos.master if kind is Cluster else mesos.wait_for_leader()).kill()
+        assert pool.submit(abs, -2).result(LIMIT_S) == 2
+        other_size = pool.options(cpus=0.5).submit(abs, -3)
+        if kind is Cluster:
+            mesos.restart_master()
+        assert other_size.result(LIMIT_S) == 3
+        until(lambda: sum(f.connected for f in mesos.operator.frameworks().frameworks) == 2)
+        gate.open()
+        assert [running.result(LIMIT_S)] == gate.pids()
+
+
+def test_preempted_calls_run_again_unless_rerun_is_off(tmp_path, gate):
+    quick = dict.fromkeys(
+        ("revocation_patience", "revocation_interval", "revocation_grace"), "200ms"
+    )
+    with Cluster(tmp_path, **quick) as mesos, executor(mesos, 2, cpus=2) as pool:
+        mesos.start_agent("a")
+        again, once = pool.submit(gate.call()), pool.options(rerun=False).submit(gate.call())
+        pids = gate.pids(2)
+        assert mesos.cli("run", "--cpus=4", "--priority=10", "true").code == 0
+        with pytest.raises(WorkerLost, match=r"was preempted .*rerun=False"):
+            once.result(LIMIT_S)
+        gate.open()
+        assert again.result(LIMIT_S) not in pids
+
+
+def test_teardown_fails_running_and_waiting_calls(mesos, gate):
+    with executor(mesos, name="doomed") as pool:
+        futures = [pool.submit(gate.call()) for _ in range(2)]
+        gate.pids()
+        infos = [each.framework_info for each in mesos.operator.frameworks().frameworks]
+        mesos.operator.teardown(next(each.id.value for each in infos if each.name == "doomed"))
+        assert futures[0].exception(LIMIT_S)
+        assert isinstance(futures[1].exception(LIMIT_S), BrokenClusterExecutor)
+
+
+CLIENT = """
+import os, signal, sys
+from concurrent.futures import wait
+from mesos_py.futures import ClusterExecutor
+
+signal.signal(signal.SIGINT, signal.default_int_handler)
+with ClusterExecutor(1) as pool:
+    pool.submit(abs, 1).result()
+    if not os.fork():
+        sys.stdin.read()
+        os._exit(0)
+    future = pool.submit(lambda: print(os.getpid(), os.getppid()) or sum(range(10**15)))
+    # A signal that arrives just before an unlimited wait would not interrupt it.
+    while not wait([future], 0.1).done:
+        pass
+"""
+
+
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGKILL])
+def test_busy_worker_ends_with_its_client_although_a_fork_survives(mesos, tmp_path, number):
+    with subprocess.Popen(
+        [sys.executable, "-c", CLIENT],
+        cwd=tmp_path,
+        env=environment(mesos.address),
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+    ) as client:
+        try:
+            runner, supervisor = map(int, client.stdout.readline().split())
+            (fork,) = psutil.Process(client.pid).children()
+            client.send_signal(number)
+            assert client.wait(LIMIT_S) == -number
+            until(lambda: gone(runner) and gone(supervisor))
+        finally:
+            client.kill()
+    until(lambda: gone(fork.pid))
+
+
+@pytest.mark.extended
+def test_gigabyte_fits_a_limited_worker_and_a_memory_kill_names_the_limit(tmp_path, lacking):
+    if (what := cgroup_host.missing_prerequisite()) is not None:
+        lacking(what)
+    try:
+        with Cluster(tmp_path) as mesos:
+            mesos.start_agent("a", isolation="cgroups", **cgroup_host.FLAGS)
+            with executor(mesos, mem=1200) as pool:
+                assert len(pool.submit(lambda x: x, bytes(2**30)).result(4 * LIMIT_S)) == 2**30
+                small = pool.options(mem=128)
+                for _ in range(2):
+                    with pytest.raises(CallCrashed, match="raise mem, now 128 MB"):
+                        small.submit(lambda size: len(b"x" * size), 2**30).result(LIMIT_S)
+                with pytest.raises(CallCrashed, match=r"(?i)memory"):
+                    small.submit(len, bytes(2**28)).result(LIMIT_S)
+                assert small.submit(abs, -1).result(LIMIT_S) == 1
+            until(lambda: not mesos.used())
+    finally:
+        cgroup_host.remove_all()

@@ -1,0 +1,57 @@
+"""Executors and controllable calls for the tests of `mesos_py.futures`."""
+
+import contextlib
+import os
+import time
+
+from mesos_py.futures import ClusterExecutor
+from tests.kit.waiting import until
+
+
+@contextlib.contextmanager
+def executor(cluster, max_workers=1, **arguments):
+    """Yield an executor that keeps idle workers, and does not wait for calls at the end."""
+    arguments = {"mem": 256, "idle_timeout": "1h", **arguments}
+    # Otherwise the whole `tests` package would count as a module beside the script.
+    with contextlib.chdir(cluster.directory):
+        pool = ClusterExecutor(max_workers, master=cluster.address, **arguments)
+    try:
+        yield pool
+    finally:
+        pool.terminate_workers()
+
+
+def wait_at(directory):
+    """Note the process in `directory`, and return its ID once the gate is open."""
+    (directory / f"run-{os.getpid()}").touch()
+    while not (directory / "open").exists():
+        time.sleep(0.01)
+    return os.getpid()
+
+
+class Gate:
+    """Holds calls until it is opened, at the latest at the end of a `with` block."""
+
+    def __init__(self, directory):
+        self.directory = directory
+        directory.mkdir()
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *_):
+        self.open()
+
+    def call(self):
+        """Return `wait_at` as a function that is pickled by value."""
+        function = type(wait_at)(wait_at.__code__, {"os": os, "time": time})
+        function.__defaults__ = (self.directory,)
+        return function
+
+    def pids(self, count=1):
+        """Wait until `count` processes have arrived, and return the IDs of all that have."""
+        until(lambda: len(list(self.directory.glob("run-*"))) >= count)
+        return [int(each.name[4:]) for each in self.directory.glob("run-*")]
+
+    def open(self):
+        (self.directory / "open").touch()

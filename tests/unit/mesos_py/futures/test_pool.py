@@ -1,0 +1,59 @@
+"""Ports, warnings and timeouts of the workers of one size."""
+
+from mesos_py import Offer, Resources
+from mesos_py.futures.core.pool import CallPool
+from mesos_py.futures.settings import CallOptions
+
+
+def starved_pool(workers=1):
+    pool = CallPool(CallOptions().size, agent_timeout_s=60, seed=7)
+    pool.subscribed()
+    pool.request_slots(workers)
+    pool.observe(True, 0)
+    return pool
+
+
+def launch(pool, resources):
+    pool.offered([Offer(resources=Resources.parse(resources).to_proto())])
+    return pool.schedule(0).starts
+
+
+def test_each_worker_gets_its_own_port():
+    starts = launch(starved_pool(3), "cpus:9;mem:9999;ports:[5-5,8-8]")
+    assert sorted(each.resources.pick("ports", 1) for each in starts) == [(5,), (8,)]
+
+
+def test_wait_reason_names_missing_ports():
+    pool = starved_pool()
+    assert not launch(pool, "cpus:9;mem:9999")
+    assert "needs a port" in pool.waiting(0)
+
+
+def test_backlog_is_declared_as_a_preemptible_need():
+    (need,) = starved_pool(3).needs(0)
+    assert (need.count, need.preemptible) == (3, True)
+
+
+def test_warning_is_due_after_ten_seconds_and_then_every_minute():
+    pool = starved_pool()
+    assert [at_s for at_s in range(140) if pool.take_warning(at_s)] == [10, 70, 130]
+    pool.observe(False, 140)
+    assert not pool.take_warning(1000)
+
+
+def test_calls_wait_for_a_busy_agent_but_time_out_without_a_suitable_one():
+    pool = starved_pool()
+    pool.set_suitable({"busy"})
+    pool.observe(True, 1000)
+    assert (pool.blocked, pool.timed_out(1000)) == (True, False)
+    pool.set_suitable(set())
+    for at_s, expected in ((1059, False), (1061, True)):
+        pool.observe(True, at_s)
+        assert (pool.blocked, pool.timed_out(at_s)) == (False, expected)
+
+
+def test_calls_without_a_worker_time_out_while_no_master_is_reachable():
+    pool = starved_pool()
+    pool.disconnected()
+    pool.observe(True, 61)
+    assert (pool.timed_out(61), pool.obstacle()) == (True, "no master is reachable")
