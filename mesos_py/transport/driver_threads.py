@@ -29,6 +29,20 @@ INTERRUPTED_S: Final = 10.0
 _MAX_WAIT_S: Final = 3600.0
 
 
+def ignore_foreign_completions(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
+    """Handle a loop's errors, except those that gRPC causes on behalf of another loop.
+
+    grpc.aio has one completion queue per process, and every loop polls it.  This loop can lose
+    the race for an event, or get one for another driver's loop after that has closed.
+    """
+    error = context.get("exception")
+    if "PollerCompletionQueue" in context.get("message", "") and (
+        isinstance(error, BlockingIOError) or str(error) == "Event loop is closed"
+    ):
+        return
+    loop.default_exception_handler(context)
+
+
 class CallbackDriver(ABC, Generic[Item]):
     """Base class that manages a driver's connection thread and callback thread."""
 
@@ -158,6 +172,7 @@ class CallbackDriver(ABC, Generic[Item]):
         self._drained = asyncio.Event()
         self._drained.set()
         self._loop = asyncio.get_running_loop()
+        self._loop.set_exception_handler(ignore_foreign_completions)
         await self._link()
 
     def _run_callbacks(self) -> None:

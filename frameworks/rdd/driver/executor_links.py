@@ -26,6 +26,7 @@ from mesos_py.errors import MesosPyError, Unavailable
 from mesos_py.pools.job_certificate import JobCertificate
 from mesos_py.telemetry import logs
 from mesos_py.transport import rpc
+from mesos_py.transport.driver_threads import ignore_foreign_completions
 
 T = TypeVar("T")
 
@@ -337,20 +338,6 @@ class Link:
         except MesosPyError as error:
             raise Unavailable(error.message, address=address) from None
         return b"".join(parts)
-
-
-def ignore_foreign_completions(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
-    """Handle a loop's errors, except those that gRPC causes on behalf of another loop.
-
-    grpc.aio has one completion queue per process, and every loop polls it.  This loop can lose
-    the race for an event, or get one for the scheduler driver's loop after that has closed.
-    """
-    error = context.get("exception")
-    if "PollerCompletionQueue" in context.get("message", "") and (
-        isinstance(error, BlockingIOError) or str(error) == "Event loop is closed"
-    ):
-        return
-    loop.default_exception_handler(context)
 
 
 def _reason(task: asyncio.Task[None]) -> str:
