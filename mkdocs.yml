@@ -51,6 +51,7 @@ nav:
       - tasks/distributed-training.md
       - frameworks/spark.md
       - frameworks/dask.md
+      - frameworks/futures.md
       - frameworks/mpi.md
       - frameworks/torque.md
       - frameworks/flow.md
@@ -141,6 +142,7 @@ nav:
       - reference/api/mapreduce.md
       - reference/api/rdd.md
       - reference/api/dask.md
+      - reference/api/futures.md
   - Internals:
       - internals/architecture.md
       - internals/allocator.md
@@ -190,4 +192,5 @@ nav:
       - benchmarks/mapreduce.md
       - benchmarks/rdd.md
       - benchmarks/engines.md
+      - benchmarks/futures.md
       - benchmarks/frameworks.md
