@@ -23,7 +23,15 @@ from mesos_py.futures.core.pool import MAX_WORKERS
 from mesos_py.futures.future import CallFuture
 from mesos_py.futures.runner import run_chunk
 from mesos_py.futures.session import Session
-from mesos_py.futures.settings import CallOptions, Duration, Settings, as_list, positive, seconds
+from mesos_py.futures.settings import (
+    CallOptions,
+    Duration,
+    Settings,
+    as_list,
+    positive,
+    seconds,
+    variables,
+)
 from mesos_py.security.defaults import default_master, default_user
 from mesos_py.security.identity import Identity
 from mesos_py.uploads import Upload
@@ -137,7 +145,7 @@ class ClusterExecutor(Executor):
             idle_timeout_s=seconds("idle_timeout", idle_timeout),
             agent_timeout_s=seconds("agent_timeout", agent_timeout),
             python=os.fspath(python or ("python3" if image else sys.executable)),
-            env=fields.texts("env", dict(env) if isinstance(env, Mapping) else env or {}),
+            env=variables({} if env is None else env),
             uris=as_list(uris),
             container=container,
             initializer=pickling.dump(initializer) + pickling.dump((initargs, {})),

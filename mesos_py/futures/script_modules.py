@@ -91,7 +91,7 @@ class ScriptModules:
             return []
         if spec is None:
             return []
-        places = spec.submodule_search_locations or ([spec.origin] if spec.has_location else [])
+        places = spec.submodule_search_locations or [(spec.has_location and spec.origin) or ""]
         for place in map(Path, filter(None, places)):
             if place.parent.resolve() == self._root:
                 path = self._root / place.name

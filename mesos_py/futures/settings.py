@@ -124,6 +124,11 @@ def positive(field: str, value: object, high: int = sys.maxsize) -> int:
     return int(value)
 
 
+def variables(env: object) -> dict[str, str]:
+    """Copy a mapping of any type, such as `os.environ`. Raises InvalidValue."""
+    return fields.texts("env", dict(env) if isinstance(env, Mapping) else env)
+
+
 def as_list(given: object) -> list[Any]:
     """Return the items of an argument that may also be a single string or path."""
     if isinstance(given, Iterable) and not isinstance(given, str | bytes | os.PathLike):

@@ -26,6 +26,7 @@ from typing import Any, Final
 from mesos_py.base.syscalls import memfd_create
 from mesos_py.futures import wire
 from mesos_py.futures.wire import Frame, Kind
+from mesos_py.pools.exit_status import describe_exit, memory_hint
 
 _CLIENT_WAIT_S: Final = 30.0
 # After this time, the calls of a batch that have not started go back to the client.
@@ -100,6 +101,7 @@ class _Supervisor:
     _client: asyncio.StreamWriter
 
     def __init__(self, host: str) -> None:
+        self.failure: str | None = None
         self._host = host
         self._loop = asyncio.get_running_loop()
         self._pipes = {Kind.STDOUT: os.pipe(), Kind.STDERR: os.pipe()}
@@ -168,6 +170,7 @@ class _Supervisor:
             message = await self._calls.get()
             self._busy = True
             if not alive:
+                self._flush()
                 self._runner = self._spawn()
                 initialized = await self._initialize(initializer)
             alive = initialized and await self._run(message) in (Kind.RESULT, Kind.RAISED)
@@ -205,6 +208,10 @@ class _Supervisor:
             kind, code = Kind.RETURNED if died_idle else Kind.CRASHED, runner.stop(_EXIT_S)
             if kind == Kind.CRASHED and -code in (signal.SIGKILL, signal.SIGTERM):
                 await asyncio.sleep(_KILL_REPORT_S)
+            if not call_id:
+                # Unlike an exception, this may be the host's fault, so the pool should retry.
+                self.failure = f"the initializer {describe_exit(code)}{memory_hint(code)}"
+                raise EOFError from None
         runner.writer.transport.abort()
         self._output += Frame(kind, call_id, limit_s, False, str(code).encode()).encode()
         return kind
@@ -276,7 +283,7 @@ async def _serve(settings: dict[str, Any]) -> str | None:
     except OSError as error:
         return f"cannot listen on {port}: {error}"
     await supervisor.serve(*streams)
-    return None
+    return supervisor.failure
 
 
 def main() -> None:

@@ -1,5 +1,6 @@
 """Every future ends when workers, agents, masters or the client are killed."""
 
+import os
 import signal
 import subprocess
 import sys
@@ -14,6 +15,7 @@ from tests.kit.futures import executor
 from tests.kit.local import environment
 from tests.kit.masters import Masters
 from tests.kit.waiting import LIMIT_S, gone, until
+from tests.kit.zookeeper import NEEDS
 
 
 def test_killed_worker_fails_its_call_and_is_replaced(mesos, gate):
@@ -48,7 +50,7 @@ def test_calls_of_a_killed_agent_run_again_unless_rerun_is_off(tmp_path, gate, m
 
 @pytest.mark.parametrize(
     "kind",
-    [Cluster, pytest.param(Masters, marks=[pytest.mark.extended, pytest.mark.needs("java")])],
+    [Cluster, pytest.param(Masters, marks=[pytest.mark.extended, pytest.mark.needs(*NEEDS)])],
 )
 def test_calls_run_once_while_the_leader_is_replaced(tmp_path, gate, kind):
     with kind(tmp_path) as mesos, executor(mesos, 2) as pool:
@@ -80,6 +82,16 @@ def test_preempted_calls_run_again_unless_rerun_is_off(tmp_path, gate):
             once.result(LIMIT_S)
         gate.open()
         assert again.result(LIMIT_S) not in pids
+
+
+def test_worker_that_crashes_in_its_initializer_is_replaced(mesos, tmp_path):
+    def crash_once(marker):
+        if not marker.exists():
+            marker.touch()
+            os._exit(1)
+
+    with executor(mesos, initializer=crash_once, initargs=[tmp_path / "crashed"]) as pool:
+        assert pool.submit(abs, -1).result(LIMIT_S) == 1
 
 
 def test_teardown_fails_running_and_waiting_calls(mesos, gate):

@@ -1,4 +1,4 @@
-"""Jobs, Dask and Spark with fake devices, as host processes and in an image on runc."""
+"""Jobs, functions, Dask and Spark with fake devices, as host processes and in an image on runc."""
 
 import json
 import subprocess
@@ -12,6 +12,7 @@ from frameworks.jobs.cli.toml_output import as_toml
 from tests.kit.agent import cgroup_host
 from tests.kit.dask_clusters import dask_cluster, names, unrepeatable
 from tests.kit.devices import FakeDevices, parse_probe, parse_probes
+from tests.kit.futures import executor
 from tests.kit.images import NEEDS, image_host
 from tests.kit.job_files import assert_files_reach_image
 from tests.kit.registry import Registry
@@ -125,6 +126,18 @@ def test_job_pulls_a_private_image_and_no_view_or_log_shows_the_login(tmp_path):
         assert "log.level=info" in text
         assert json.loads(login)["auths"][registry.address]["auth"] not in text
         assert apply(cluster, **job, containerizer="runc").code == 1
+
+
+def test_cluster_executor_calls_get_their_gpus_and_uploads(host, image, gpus, tmp_path):
+    (tmp_path / "uploaded.py").touch()
+    options = {"image": image, "mounts": MOUNTS} if image else {}
+    with executor(host.cluster, upload=tmp_path / "uploaded.py", **options) as pool:
+        view = pool.options(gpus=2)
+        probe, where = view.map(subprocess.getoutput, [gpus.probe, WHERE], timeout=LIMIT_S)
+        assert len(parse_probe(probe).usable) == 2
+        assert where == ("in the image" if image else "")
+        view.submit(exec, "import uploaded").result(LIMIT_S)
+    until(lambda: not host.cluster.used())
 
 
 def test_dask_workers_divide_their_tasks_devices_and_hand_over_data(host, image, gpus, tmp_path):
