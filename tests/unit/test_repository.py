@@ -34,6 +34,8 @@ CORES = (
     "frameworks/spark/core/",
     "frameworks/torque/core/",
     "frameworks/webfarm/core/",
+    "mesos_py/futures/core/",
+    "mesos_py/pools/core/",
 )
 FORBIDDEN_IN_CORES = frozenset(
     {"asyncio", "grpc", "kazoo", "time", "random", "os", "socket", "subprocess", "threading"}
