@@ -12,17 +12,17 @@ the matching class of `mesos_py.errors`.
 
 from __future__ import annotations
 
+import math
 import time
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from types import TracebackType
-from typing import Final, NamedTuple, TypeVar, cast
+from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar, cast
 
 import grpc
 
 from mesos_py.base import master_address
 from mesos_py.base.address import Address, parse_address
-from mesos_py.builders import volumes
 from mesos_py.election.parse import parse_where
 from mesos_py.election.search import new_search
 from mesos_py.errors import (
@@ -33,8 +33,6 @@ from mesos_py.errors import (
     NotLeader,
     Unavailable,
 )
-from mesos_py.resources import Resources
-from mesos_py.resources.vector import EMPTY
 from mesos_py.security.defaults import default_master
 from mesos_py.security.identity import Identity
 from mesos_py.transport import rpc
@@ -56,6 +54,9 @@ from mesos_py.v1.transfer_pb2 import (
     PutUploadResponse,
     UploadChunk,
 )
+
+if TYPE_CHECKING:
+    from mesos_py.resources import Resources
 
 T = TypeVar("T")
 
@@ -89,6 +90,9 @@ class OperatorClient:
         election_timeout_s: Extra time to wait if an election is in progress, that is, if the leader
             in ZooKeeper does not respond or only standby masters do.
         identity: TLS settings and credentials. Defaults to `Identity.from_environment()`.
+
+    Attributes:
+        deadline: A value of `time.monotonic()` at which both timeouts end early.
     """
 
     def __init__(
@@ -105,6 +109,7 @@ class OperatorClient:
         self._masters = parse_where(master, identity=self.identity)
         self.timeout_s = timeout_s
         self.election_timeout_s = election_timeout_s
+        self.deadline = math.inf
         # Whether the last search found signs of an election.
         self._electing = False
         self._leader: Address | None = None
@@ -248,7 +253,7 @@ class OperatorClient:
         self.execute(call)
 
     def reserve_resources(
-        self, agent_id: str, resources: Resources, source: Resources = EMPTY
+        self, agent_id: str, resources: Resources, source: Resources | None = None
     ) -> None:
         """Reserve resources on an agent, rescinding offers that contain them.
 
@@ -266,7 +271,7 @@ class OperatorClient:
         call = pb.Call(type=pb.Call.RESERVE_RESOURCES)
         call.reserve_resources.agent_id.value = agent_id
         call.reserve_resources.resources.extend(resources.to_proto())
-        call.reserve_resources.source.extend(source.to_proto())
+        call.reserve_resources.source.extend(() if source is None else source.to_proto())
         self.execute(call)
 
     def unreserve_resources(self, agent_id: str, resources: Resources) -> None:
@@ -304,6 +309,8 @@ class OperatorClient:
 
         Raises the same errors as `reserve_resources`.
         """
+        from mesos_py.builders import volumes
+
         operation = volumes.grow_volume(volume, addition).grow_volume
         call = pb.Call(type=pb.Call.GROW_VOLUME)
         call.grow_volume.agent_id.value = agent_id
@@ -316,6 +323,8 @@ class OperatorClient:
 
         Raises the same errors as `reserve_resources`.
         """
+        from mesos_py.builders import volumes
+
         operation = volumes.shrink_volume(volume, subtract_mb).shrink_volume
         call = pb.Call(type=pb.Call.SHRINK_VOLUME)
         call.shrink_volume.agent_id.value = agent_id
@@ -614,14 +623,24 @@ class OperatorClient:
             )
         )
 
-    def call_jobs(self, request: jobs_pb2.Request, wait_s: float = 0.0) -> jobs_pb2.Response:
-        """Make a raw call of the jobs API, allowing a long poll `wait_s` more for its reply."""
-        timeout_s = min(self.timeout_s + wait_s, _MAX_TIMEOUT_S)
+    def call_jobs(
+        self, request: jobs_pb2.Request, wait_s: float = 0.0, *, is_probe: bool = False
+    ) -> jobs_pb2.Response:
+        """Make a raw call of the jobs API, allowing a long poll `wait_s` more for its reply.
+
+        A probe is a quick call that divides its timeout among the masters, like an operator call.
+        """
+        timeout_s = self.timeout_s + wait_s
         return self._call_leader(
-            lambda stub, _: stub.CallJobs(
-                request, timeout=timeout_s, metadata=self.identity.metadata()
+            lambda stub, share_s: stub.CallJobs(
+                request,
+                timeout=share_s if is_probe else self._capped(timeout_s),
+                metadata=self.identity.metadata(),
             )
         )
+
+    def _capped(self, timeout_s: float) -> float:
+        return max(0.0, min(timeout_s, _MAX_TIMEOUT_S, self.deadline - time.monotonic()))
 
     def _execute(self, call: pb.Call, stub: OperatorServiceStub, timeout_s: float) -> pb.Response:
         return stub.Execute(call, timeout=timeout_s, metadata=self.identity.metadata())
@@ -630,7 +649,7 @@ class OperatorClient:
         try:
             return self._search(send)
         except MasterUnreachable:
-            if not (self._electing and self.election_timeout_s):
+            if not (self._electing and self._capped(self.election_timeout_s)):
                 raise
         self._wait_for_election()
         return self._search(send)
@@ -638,7 +657,7 @@ class OperatorClient:
     def _wait_for_election(self) -> None:
         """Poll with a read-only call, because the caller's may not be safe to repeat."""
         probe = pb.Call(type=pb.Call.GET_WEIGHTS)
-        retry = _Retry(self.election_timeout_s)
+        retry = _Retry(self.election_timeout_s, self.deadline)
         while True:
             try:
                 self._search(partial(self._execute, probe))
@@ -653,7 +672,7 @@ class OperatorClient:
 
     def _search(self, send: Callable[[OperatorServiceStub, float], T]) -> T:
         self._electing = False
-        deadline = time.monotonic() + min(self.timeout_s, _MAX_TIMEOUT_S)
+        deadline = time.monotonic() + self._capped(self.timeout_s)
         search = new_search(self._masters, self._leader, deadline)
         failures: list[str] = []
         while (address := search.next()) is not None:
@@ -687,8 +706,8 @@ class OperatorClient:
 class _Retry:
     """Exponential backoff with a timeout that starts at the first failure after a reset."""
 
-    def __init__(self, patience_s: float) -> None:
-        self._timeout_s = patience_s
+    def __init__(self, patience_s: float, deadline: float = math.inf) -> None:
+        self._timeout_s, self._deadline = patience_s, deadline
         self.reset()
 
     def reset(self) -> None:
@@ -698,7 +717,7 @@ class _Retry:
     def pause(self) -> bool:
         """Sleep before the next attempt, or return False if that would exceed the timeout."""
         if self._until is None:
-            self._until = time.monotonic() + self._timeout_s
+            self._until = min(time.monotonic() + self._timeout_s, self._deadline)
         if time.monotonic() + self._pause_s > self._until:
             return False
         time.sleep(self._pause_s)

@@ -222,8 +222,9 @@ class PackedUpload(Upload):
         *,
         user: str,
         warn: Callable[[str], None],
+        identity: Identity | None = None,
     ) -> None:
-        super().__init__((), master, user=user, warn=warn, durable=True)
+        super().__init__((), master, user=user, warn=warn, durable=True, identity=identity)
         self._archive = archive
 
     def _pack(self, stack: contextlib.ExitStack, report: Progress) -> IO[bytes]:

@@ -6,9 +6,10 @@ import base64
 import contextlib
 import os
 import sys
+from collections.abc import Collection, Mapping
 from graphlib import CycleError, TopologicalSorter
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from frameworks.jobs.cli import toml_text
 from frameworks.jobs.cli.connection import Json
@@ -60,6 +61,34 @@ def read_requests(file: str) -> list[Request]:
         raise InvalidValue("FILE", file, "has no jobs")
     order = _parents_first([request.body["job"] for request in requests.values()])
     return [requests[name] for name in order if name in requests]
+
+
+def read_one(
+    source: Mapping[str, Any] | str | os.PathLike[str],
+    known: Collection[str],
+    *,
+    is_submission: bool,
+) -> Request:
+    """Build the request for a job's fields, or for a file with one job. Raises InvalidValue.
+
+    `known` names the secrets whose values the caller has, such as "secret_env.TOKEN".
+    """
+    if isinstance(source, Mapping):
+        file, job, strays = "-", dict(source), list[str]()
+    else:
+        file = os.fspath(source)
+        text = toml_text.decode(_read_bytes(file, MAX_FILE_BYTES), file)
+        jobs = _jobs_in(toml_text.parse(text, file))
+        if len(jobs) != 1 or not (job := jobs[0][1]) or not isinstance(job, dict):
+            raise InvalidValue("FILE", file, "must hold exactly one job")
+        strays = toml_text.stray_fields(job, toml_text.sections(text))
+    if not is_submission:
+        return Request(*_request(job, file, strays, known), file)
+    # The name of a submission is optional, and can be any text.
+    valid = {"type": "batch"} | job | {"name": "job"}
+    body, warnings = _request(valid, file, strays, known, is_new=True)
+    body["job"]["name"] = job.get("name", "job" if file == "-" else Path(file).stem)
+    return Request(body, warnings, file)
 
 
 def _job_files(directory: Path) -> tuple[list[str], list[str]]:
@@ -130,7 +159,9 @@ def _parents_first(jobs: list[Json]) -> list[str]:
         raise InvalidValue("after", " -> ".join(error.args[1][::-1]), "forms a cycle") from None
 
 
-def _request(given: Json, file: str, strays: list[str]) -> tuple[Json, list[str]]:
+def _request(
+    given: Json, file: str, strays: list[str], known: Collection[str] = (), *, is_new: bool = False
+) -> tuple[Json, list[str]]:
     from frameworks.jobs.core.spec import intake, templates
 
     try:
@@ -149,29 +180,36 @@ def _request(given: Json, file: str, strays: list[str]) -> tuple[Json, list[str]
         # Report a missing file before any job is applied.
         local.scan(job, file)
     env, files, missing = {}, {}, []
-    for name in task.secret_env:
+    for name in (each for each in task.secret_env if f"secret_env.{each}" not in known):
         if name not in os.environ:
-            missing.append(f"secret_env: {name} is not set in the environment")
+            missing.append(("secret_env", name, "is not set in the environment"))
             continue
         try:
             env[name] = os.fsencode(os.environ[name]).decode()
         except UnicodeDecodeError:
             raise InvalidValue("secret_env", name, "must have a UTF-8 value") from None
     for target, source in job.get("secret_files", {}).items():
+        if f"secret_files.{target}" in known:
+            continue
         path = local_path(file, source)
         if (content := _read_secret(f"secret_files.{target}", path)) is None:
-            missing.append(f"secret_files.{target}: {path} does not exist")
+            missing.append((f"secret_files.{target}", str(path), "does not exist"))
         else:
             files[target] = base64.b64encode(content).decode()
     secrets: Json = {"env": env, "files": files}
     if task.has_registry_config:
         path = local_path(file, job["registry_config"])
         if (content := _read_secret("registry_config", path)) is None:
-            missing.append(f"registry_config: {path} does not exist")
+            missing.append(("registry_config", str(path), "does not exist"))
         else:
             text = textfiles.decode_text("registry_config", content, source=str(path))
             secrets["registry_config"] = text
-    warnings += [f"{text}; using the job's stored value, if it has one" for text in missing]
+    if missing and is_new:
+        raise InvalidValue(*missing[0])
+    warnings += [
+        f"{field}: {value} {reason}; using the job's stored value, if it has one"
+        for field, value, reason in missing
+    ]
     return {"job": job, "secrets": secrets, "defaults": defaults()}, warnings
 
 

@@ -1,11 +1,29 @@
-"""The typed client for jobs and submissions."""
+"""The typed client for jobs and submissions.
 
+```python
+with JobClient() as client:
+    print(client.run({"command": "hostname"}).state)
+```
+"""
+
+from frameworks.jobs.client.cluster import Agent, ClusterCalls, Role
 from frameworks.jobs.client.submission_types import Dependency, Listing, Receipt, Record, Submission
 from frameworks.jobs.client.submissions import SubmissionCalls
 
 
-class JobClient(SubmissionCalls):
-    """A client that follows the leading master. Not thread-safe; use it as a context manager."""
+class JobClient(SubmissionCalls, ClusterCalls):
+    """A client that follows the leading master. Not thread-safe; use it as a context manager.
+
+    Calls raise the classes of `mesos_py.errors`, such as Unavailable if no leader answers in time.
+
+    Args:
+        master: The master's location, with the defaults of `OperatorClient`.
+        identity: TLS settings and credentials. Defaults to `Identity.from_environment()`.
+        timeout_s: Timeout for finding the leader, and for each reply beyond a long poll's wait.
+        election_timeout_s: How long to repeat a request during a failover or a scheduler restart.
+        deadline_s: The most time that one call takes, with all its retries and pages. A long poll
+            gets 30 s more. It does not limit waiting for jobs, or the transfer of files and output.
+    """
 
 
-__all__ = ["Dependency", "JobClient", "Listing", "Receipt", "Record", "Submission"]
+__all__ = ["Agent", "Dependency", "JobClient", "Listing", "Receipt", "Record", "Role", "Submission"]

@@ -2,29 +2,28 @@
 
 from __future__ import annotations
 
+import contextlib
+import math
+import os
 import random
 import time
-import uuid
-from collections.abc import Mapping
-from typing import Any, Self
+from collections.abc import Callable, Iterator, Mapping
+from typing import Any, Self, TypeVar
 
+from frameworks.jobs.client import task_access
 from mesos_py.election.base import ELECTION_TIMEOUT_S, Backoff
-from mesos_py.errors import Unavailable, UnsupportedProtocol
+from mesos_py.errors import InvalidValue, Unavailable, UnsupportedProtocol
 from mesos_py.model.job_requests import AFTER, LONG_POLL_S, content_of, make_request
 from mesos_py.operator import OperatorClient
+from mesos_py.security.defaults import default_master
 from mesos_py.security.identity import Identity
 from mesos_py.v1 import operator_pb2 as op
 
+T = TypeVar("T")
+
 
 class Connection:
-    """A client that follows the leading master. Not thread-safe; use it as a context manager.
-
-    Args:
-        master: The master's location, with the defaults of `OperatorClient`.
-        identity: TLS settings and credentials. Defaults to `Identity.from_environment()`.
-        timeout_s: Timeout for finding the leader, and for each reply beyond a long poll's wait.
-        election_timeout_s: How long to repeat a request during a failover or a scheduler restart.
-    """
+    """The part of `JobClient` that follows the leading master and repeats requests."""
 
     def __init__(
         self,
@@ -33,13 +32,51 @@ class Connection:
         *,
         timeout_s: float = 10.0,
         election_timeout_s: float = ELECTION_TIMEOUT_S,
+        deadline_s: float | None = None,
     ) -> None:
+        if deadline_s is not None and not deadline_s > 0:
+            raise InvalidValue("deadline_s", deadline_s, "must be positive")
         self._operator = OperatorClient(
             master, timeout_s=timeout_s, election_timeout_s=election_timeout_s, identity=identity
         )
         self.identity = self._operator.identity
         self._retry_s = election_timeout_s
-        self._has_connected = False
+        self._has_connected = self._knows_leader = False
+        self._master = default_master(self.identity.defaults) if master is None else master
+        self._call_limit_s = math.inf if deadline_s is None else deadline_s
+        self._deadline = math.inf
+        self._files = contextlib.ExitStack()
+        self.own_number: int | None = None
+
+    @classmethod
+    def for_own_submission(
+        cls,
+        environ: Mapping[str, str] | None = None,
+        *,
+        timeout_s: float = 10.0,
+        election_timeout_s: float = ELECTION_TIMEOUT_S,
+        deadline_s: float | None = None,
+    ) -> Self:
+        """Connect from a task that was submitted with `credential=True`. Raises InvalidValue.
+
+        The client can query and control only the submission `own_number`.
+        """
+        with contextlib.ExitStack() as files:
+            number, master, identity = task_access.read(
+                os.environ if environ is None else environ, files
+            )
+            client = cls(
+                master,
+                identity,
+                timeout_s=timeout_s,
+                election_timeout_s=election_timeout_s,
+                deadline_s=deadline_s,
+            )
+            client._files = files.pop_all()
+        client.own_number = number
+        # The submitter has reached this location, so a refused connection is an outage.
+        client._mark_connected()
+        return client
 
     def __enter__(self) -> Self:
         return self
@@ -50,6 +87,7 @@ class Connection:
     def close(self) -> None:
         """Close all connections. Idempotent."""
         self._operator.close()
+        self._files.close()
 
     def request(
         self, method: str, path: str, query: Mapping[str, str] | None = None, body: object = None
@@ -57,34 +95,66 @@ class Connection:
         """Return the decoded reply for a path below /jobs/v1, or raise its MesosPyError."""
         if method == "POST" and (body is None or isinstance(body, Mapping)):
             # The ID makes it safe to repeat a change whose reply was lost.
-            body = {"request_id": uuid.uuid4().hex, **(body or {})}
+            body = {"request_id": os.urandom(16).hex(), **(body or {})}
         request = make_request(method, path, query, body)
-        if not self._has_connected:
-            # Outside the retries, so that a wrong address fails at once.
-            self._find_leader()
-            self._has_connected, self._operator.election_timeout_s = True, 0.0
         wait_s = LONG_POLL_S if AFTER in request.query else 0.0
-        backoff, deadline_s = Backoff(0.1, 2.0, random.random), None
-        while True:
-            try:
-                if deadline_s is not None:
-                    self._find_leader()
-                return content_of(self._operator.call_jobs(request, wait_s))
-            except UnsupportedProtocol:
-                raise UnsupportedProtocol("this master is too old for jobs; upgrade it") from None
-            except Unavailable:
-                deadline_s = deadline_s or time.monotonic() + self._retry_s
-                if time.monotonic() >= deadline_s:
-                    raise
-            time.sleep(backoff.next())
+        try:
+            return self._repeat(
+                lambda: content_of(self._operator.call_jobs(request, wait_s)), wait_s
+            )
+        except UnsupportedProtocol:
+            raise UnsupportedProtocol("this master is too old for jobs; upgrade it") from None
 
     def explain(self, framework_id: str) -> list[str]:
         """Return the master's findings about one of a job's `framework_ids`, most important first.
 
         Raises MesosPyError, without repeating the call during a failover.
         """
-        return [text for each in self._operator.explain(framework_id) for text in each.findings]
+        with self._within(self._call_limit_s):
+            found = self._operator.explain(framework_id)
+        return [text for each in found for text in each.findings]
+
+    @contextlib.contextmanager
+    def _within(self, limit_s: float) -> Iterator[None]:
+        """Make the requests in a block fail with Unavailable once `limit_s` has passed."""
+        outer = self._deadline
+        self._operator.deadline = self._deadline = min(outer, time.monotonic() + limit_s)
+        try:
+            yield
+        finally:
+            self._operator.deadline = self._deadline = outer
+
+    def _repeat(self, call: Callable[[], T], wait_s: float = 0.0) -> T:
+        """Make a call that is safe to repeat, until a leader answers or the time is up."""
+        end = time.monotonic() + self._call_limit_s + wait_s
+        if not self._has_connected:
+            # Outside the retries, so that a wrong address fails at once.
+            with self._within(self._call_limit_s):
+                self._find_leader()
+            self._mark_connected()
+        backoff, until = Backoff(0.1, 2.0, random.random), math.inf
+        with self._within(end - time.monotonic()):
+            while True:
+                try:
+                    if not self._knows_leader:
+                        self._find_leader()
+                    return call()
+                except Unavailable:
+                    self._knows_leader, now, pause_s = False, time.monotonic(), backoff.next()
+                    until = min(until, now + self._retry_s)
+                    if now >= until or now + pause_s >= self._deadline:
+                        raise
+                time.sleep(pause_s)
+
+    def _mark_connected(self) -> None:
+        self._has_connected, self._operator.election_timeout_s = True, 0.0
 
     def _find_leader(self) -> None:
         """Make a quick call that only a leader answers, to skip unresponsive masters early."""
-        self._operator.execute(op.Call(type=op.Call.GET_WEIGHTS))
+        if self.own_number is None:
+            self._operator.execute(op.Call(type=op.Call.GET_WEIGHTS))
+        else:
+            # A job's token allows no operator call.
+            query = {"number": str(self.own_number), "records": "false"}
+            self._operator.call_jobs(make_request("GET", "/submissions", query), is_probe=True)
+        self._knows_leader = True

@@ -66,6 +66,11 @@ class Submission:
     records: list[Record] = field(default_factory=list)
     counts: Mapping[State, int] = field(default_factory=dict)
 
+    @property
+    def numbers(self) -> range:
+        """The numbers of the indices."""
+        return range(self.number, self.number + self.count)
+
 
 class Listing(NamedTuple):
     """Submissions in ascending order, the revision for a long poll, and the master's time."""

@@ -2,49 +2,82 @@
 
 from __future__ import annotations
 
-import base64
-import os
-import pwd
-from collections.abc import Iterable, Mapping
+import math
+import operator
+import time
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import asdict
-from typing import Any
+from functools import cached_property
+from typing import Final, TypeAlias
 
-from frameworks.jobs.client.connection import Connection
+from frameworks.jobs.client import task_access
+from frameworks.jobs.client.decoding import build
+from frameworks.jobs.client.definitions import DefinitionCalls, JobSource, Json, request_of
 from frameworks.jobs.client.submission_types import Dependency, Listing, Receipt, Record, Submission
-from mesos_py.errors import NotFound
+from mesos_py.config import fields
+from mesos_py.errors import InvalidValue, NotFound, Unavailable, UnsupportedProtocol
+from mesos_py.model.job_requests import AFTER, LONG_POLL_S
+
+# One index, several, text such as "2-5,9", or None for all.
+Indices: TypeAlias = Iterable[int] | int | str | None
+
+_MAX_NUMBER: Final = 10**12 - 1
+# The master limits a query to 4 KB, which must also hold a name.
+_NUMBERS_PER_QUERY: Final = 200
+_OUTAGE_PAUSE_S: Final = 0.5
+# Keeps the watchers of a busy queue from occupying the job scheduler.
+_POLL_INTERVAL_S: Final = 0.05
 
 
-class SubmissionCalls(Connection):
+class SubmissionCalls(DefinitionCalls):
     """The part of `JobClient` that concerns submissions."""
 
     def submit(
         self,
-        job: Mapping[str, Any],
+        job: JobSource,
         *,
-        after: Iterable[Dependency | int] = (),
+        after: Iterable[Dependency | Receipt | int] = (),
         secret_env: Mapping[str, str] | None = None,
         secret_files: Mapping[str, bytes] | None = None,
         details: Mapping[str, str] | None = None,
         credential: bool = False,
+        request_id: str | None = None,
     ) -> Receipt:
-        """Queue a one-off job, given as the fields of a job file."""
-        job = dict(job)
-        if secret_env:
-            job["secret_env"] = list(secret_env)
-        if secret_files:
-            job["secret_files"] = {path: path for path in secret_files}
-        files = {k: base64.b64encode(data).decode() for k, data in (secret_files or {}).items()}
-        own = self.identity.defaults
-        body = {
-            "job": job,
-            "secrets": {"env": dict(secret_env or {}), "files": files},
-            "defaults": {"role": own.role, "user": own.user or pwd.getpwuid(os.geteuid()).pw_name},
-            "after": [asdict(Dependency(e) if isinstance(e, int) else e) for e in after],
-            "details": dict(details or {}),
-            "credential": credential,
-        }
-        reply = self.request("POST", "/submissions", body=body)
+        """Queue a one-off batch job, and send the local files and secrets that it names.
+
+        Args:
+            job: The fields of a job file, or the file's path. `name` and `type` are optional.
+            after: Submissions to wait for. A number or receipt requires success.
+            secret_env: Further secret variables.
+            secret_files: The contents of further secret files, by path in the task.
+            details: Text to get back in `Submission.details`.
+            credential: Let the tasks use `JobClient.for_own_submission`.
+            request_id: Up to 64 characters. If one of the caller's submissions has this ID, that
+                submission is returned and nothing is queued.
+        """
+        request = request_of(job, secret_env, secret_files, is_submission=True)
+        body = request.body
+        body["after"] = [asdict(_dependency(each)) for each in after]
+        body |= {"details": dict(details or {}), "credential": credential}
+        if request_id is not None:
+            body["request_id"] = request_id
+
+        def post(**given: object) -> Json:
+            if given["dry_run"]:
+                # With a known ID, the reply would be a receipt instead of a plan.
+                given.pop("request_id", None)
+            return self._call("POST", "", body=given)
+
+        with self._within(math.inf if body["job"].get("files") else self._call_limit_s):
+            if credential:
+                env = fields.table("env", body["job"].get("env", {}))
+                body["job"]["env"] = env | self._task_variables
+            reply = self._send(post, request)
         return Receipt(reply["number"], reply["job"], reply["warnings"])
+
+    @cached_property
+    def _task_variables(self) -> dict[str, str]:
+        return self._repeat(lambda: task_access.variables(self._master, self._operator))
 
     def submissions(
         self,
@@ -60,62 +93,182 @@ class SubmissionCalls(Connection):
         records: bool = True,
         changed_from: str | None = None,
     ) -> Listing:
-        """List submissions. With a revision in `changed_from`, wait up to 30 s for a change."""
+        """List the submissions that match all given filters.
+
+        Args:
+            numbers: Numbers of submissions or of their indices. Unknown numbers are left out.
+            name: The name that was submitted.
+            owner: The principal that submitted.
+            user: The Unix user of the tasks.
+            role: The role of the tasks.
+            active: True for submissions that have not ended, or False for those that have.
+            since: Leave out submissions that ended before this Unix time.
+            until: Leave out submissions that were made after this Unix time.
+            records: False to get `counts` instead of `records`, which is quicker for arrays.
+            changed_from: The `revision` of an earlier listing, to wait up to 30 s for a change.
+        """
         given = {"name": name, "owner": owner, "user": user, "role": role, "active": active}
-        given |= {"records": records, "after": changed_from}
         query = {
             key: str(value).lower() if isinstance(value, bool) else str(value)
-            for key, value in {**given, "since": since, "until": until}.items()
+            for key, value in {**given, "records": records, "since": since, "until": until}.items()
             if value is not None
         }
-        if numbers is not None:
-            query["number"] = ",".join(map(str, numbers))
-        found: dict[int, Submission] = {}
-        first = page = self.request("GET", "/submissions", query)
-        query.pop("after", None)
+        poll = {} if changed_from is None else {AFTER: changed_from}
+        parts = [{}] if numbers is None else _number_queries(numbers)
+        with self._within(self._call_limit_s + (LONG_POLL_S if poll else 0.0)):
+            if len(parts) == 1:
+                return self._list(query | parts[0], poll)
+            # An empty page supplies one revision that covers all parts.
+            whole = self._list(query | {"from": str(_MAX_NUMBER)}, poll)
+            found = {
+                e.number: e for part in parts for e in self._list(query | part, {}).submissions
+            }
+        return whole._replace(submissions=[found[number] for number in sorted(found)])
+
+    def _list(self, query: dict[str, str], poll: dict[str, str]) -> Listing:
+        found: list[Submission] = []
+        first = page = self._call("GET", "", query | poll)
         while True:
             for row in page["submissions"]:
-                own = [Record(**each) for each in row.pop("records", ())]
-                row["after"] = [Dependency(**each) for each in row.get("after", ())]
-                found.setdefault(row["number"], Submission(**row)).records.extend(own)
+                row["records"] = [build(Record, each) for each in row.get("records", ())]
+                if "after" in row:
+                    row["after"] = [build(Dependency, each) for each in row["after"]]
+                if found and found[-1].number == row["number"]:
+                    found[-1].records += row["records"]
+                else:
+                    found.append(build(Submission, row))
             if page["next"] is None:
-                return Listing(list(found.values()), first["revision"], first["time"])
-            page = self.request("GET", "/submissions", query | {"from": str(page["next"])})
+                return Listing(found, first["revision"], first["time"])
+            page = self._call("GET", "", query | {"from": str(page["next"])})
 
-    def submission(self, number: int) -> Submission:
-        """Return the submission that has this number, or whose index has."""
-        if not (found := self.submissions([number]).submissions):
+    def submission(self, number: int, *, records: bool = True) -> Submission:
+        """Return the submission that has this number, or whose index has. Raises NotFound."""
+        if not (found := self.submissions([number], records=records).submissions):
             raise NotFound("submission", str(number))
         return found[0]
 
-    def wait(self, number: int) -> Submission:
-        """Return a submission once it has ended."""
-        listing = self.submissions([number], records=False)
-        while listing.submissions and listing.submissions[0].end_time is None:
-            listing = self.submissions([number], records=False, changed_from=listing.revision)
-        return self.submission(number)
+    def run(self, job: JobSource, *, timeout_s: float | None = None) -> Submission:
+        """Submit a job, and `wait` for it."""
+        return self.wait(self.submit(job).number, timeout_s=timeout_s)
 
-    def cancel(
-        self, number: int, indices: Iterable[int] | None = None, *, grace_s: float | None = None
-    ) -> int:
+    def wait(self, number: int, *, timeout_s: float | None = None) -> Submission:
+        """Return a submission once it has ended, in whichever `state`. Raises as `watch` does."""
+        until = time.monotonic() + (math.inf if timeout_s is None else timeout_s)
+        while True:
+            for _ in self.watch([number], timeout_s=until - time.monotonic()):
+                pass
+            found = next(self.watch([number], records=True, timeout_s=until - time.monotonic()))
+            # The submission may have been requeued between the two requests.
+            if found.end_time is not None:
+                return found
+
+    def watch(
+        self, numbers: Iterable[int], *, records: bool = False, timeout_s: float | None = None
+    ) -> Iterator[Submission]:
+        """Yield each submission now and whenever it changes, until it has ended.
+
+        Once this client has reached a master, the iterator outlasts any outage.
+
+        Raises:
+            NotFound: A submission does not exist.
+            TimeoutError: `timeout_s` has passed. The submissions are not affected.
+        """
+        until = time.monotonic() + (math.inf if timeout_s is None else timeout_s)
+        wanted, revision = set(numbers), None
+        last: dict[int, Submission] = {}
+        while wanted:
+            began = time.monotonic()
+            listing = self._poll(wanted, revision, until, records=records)
+            found, revision = listing.submissions, listing.revision
+            if missing := wanted.difference(*(each.numbers for each in found)):
+                raise NotFound("submission", str(min(missing)))
+            yield from (each for each in found if each != last.get(each.number))
+            last = {each.number: each for each in found if each.end_time is None}
+            if wanted := set(last):
+                time.sleep(max(0.0, began + _POLL_INTERVAL_S - time.monotonic()))
+
+    def _poll(
+        self, numbers: set[int], revision: str | None, until: float, *, records: bool
+    ) -> Listing:
+        """List submissions, and repeat the request during an outage. Raises TimeoutError."""
+        # Even a timeout of 0 gets the current state.
+        limit_s = max(until - time.monotonic(), 0.0 if revision else self._operator.timeout_s)
+        cause = None
+        while limit_s > 0:
+            try:
+                with self._within(limit_s):
+                    return self.submissions(numbers, records=records, changed_from=revision)
+            except Unavailable as error:
+                if not self._has_connected:
+                    raise
+                cause = error
+            time.sleep(max(0.0, min(_OUTAGE_PAUSE_S, until - time.monotonic())))
+            limit_s = until - time.monotonic()
+        raise TimeoutError(f"submission {min(numbers)} is not known to have ended") from cause
+
+    def cancel(self, number: int, indices: Indices = None, *, grace_s: float | None = None) -> int:
         """Cancel a submission or some indices, and return how many indices had not ended."""
         return self._act(number, "cancel", indices, grace=grace_s)
 
-    def requeue(
-        self, number: int, indices: Iterable[int] | None = None, *, failed: bool = False
-    ) -> int:
+    def requeue(self, number: int, indices: Indices = None, *, failed: bool = False) -> int:
         """Run indices again, with `failed` only the unsuccessful ones, and return their count."""
         return self._act(number, "requeue", indices, failed=failed)
 
-    def signal(self, number: int, signal: str | int, indices: Iterable[int] | None = None) -> int:
+    def signal(self, number: int, signal: str | int, indices: Indices = None) -> int:
         """Signal the running indices, and return their count."""
         return self._act(number, "signal", indices, signal=signal)
 
-    def note(self, number: int, message: str, indices: Iterable[int] | None = None) -> int:
+    def note(self, number: int, message: str, indices: Indices = None) -> int:
         """Set the message that running indices get if they fail, and return their count."""
         return self._act(number, "note", indices, message=message)
 
-    def _act(self, number: int, action: str, indices: Iterable[int] | None, **body: object) -> int:
-        if indices is not None:
-            body["indices"] = ",".join(map(str, indices))
-        return int(self.request("POST", f"/submissions/{number}:{action}", body=body)["count"])
+    def _act(self, number: int, action: str, indices: Indices, **body: object) -> int:
+        if isinstance(indices, int | str):
+            body["indices"] = str(indices)
+        elif indices is not None:
+            if not (text := _ranges(indices)):
+                return 0
+            body["indices"] = text
+        body = {key: value for key, value in body.items() if value is not None}
+        return int(self._call("POST", f"/{number}:{action}", body=body)["count"])
+
+    def _call(
+        self, method: str, path: str, query: Mapping[str, str] | None = None, body: object = None
+    ) -> Json:
+        try:
+            return dict(self.request(method, f"/submissions{path}", query, body))
+        except (NotFound, InvalidValue) as error:
+            if lacks_submissions(error):
+                text = "this master is too old for submissions; upgrade it to 0.4.0 or later"
+                raise UnsupportedProtocol(text) from None
+            raise
+
+
+def lacks_submissions(error: Exception) -> bool:
+    """Return whether an error is the answer of release 0.3.0 to a submissions route."""
+    if isinstance(error, NotFound):
+        return error.kind == "route"
+    # Release 0.3.0 checks the query before the path.
+    return isinstance(error, InvalidValue) and "takes no parameters" in error.reason
+
+
+def _dependency(given: Dependency | Receipt | int) -> Dependency:
+    if isinstance(given, Dependency):
+        return given
+    return Dependency(given.number if isinstance(given, Receipt) else given)
+
+
+def _number_queries(numbers: Iterable[int]) -> list[dict[str, str]]:
+    texts = [str(each) for each in sorted(set(map(operator.index, numbers)))]
+    starts = range(0, len(texts), _NUMBERS_PER_QUERY)
+    return [{"number": ",".join(texts[start : start + _NUMBERS_PER_QUERY])} for start in starts]
+
+
+def _ranges(indices: Iterable[int]) -> str:
+    spans: list[list[int]] = []
+    for index in sorted(set(indices)):
+        if spans and spans[-1][1] == index - 1:
+            spans[-1][1] = index
+        else:
+            spans.append([index, index])
+    return ",".join(str(low) if low == high else f"{low}-{high}" for low, high in spans)

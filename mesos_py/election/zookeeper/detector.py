@@ -293,7 +293,8 @@ def find_leader(url: ZooKeeperUrl, session_timeout_s: float, within_s: float) ->
 
     thread = threading.Thread(target=asyncio.run, args=(detect(),), daemon=True)
     thread.start()
-    thread.join()
+    # Closing the session with a hung server takes seconds, and can finish in the background.
+    thread.join(max(0.0, within_s) + 0.25)
     if found is None:
         reason = detector.problem or f"no leading master found within {within_s:.1f} s"
         if not url.tls and detector._session is not None and not detector._session.session_id:

@@ -35,8 +35,15 @@ class Shipper:
     """The archives that one change needs. They are temporary files, which `stack` closes."""
 
     def __init__(
-        self, master: str | None, operator: OperatorClient, stack: contextlib.ExitStack
+        self,
+        master: str | None,
+        operator: OperatorClient,
+        stack: contextlib.ExitStack,
+        warn: Callable[[str], None] | None = None,
     ) -> None:
+        """Print warnings and progress on stderr, unless `warn` takes the warnings."""
+        self._is_quiet = warn is not None
+        self._warn = warn or (lambda text: display.say(f"warning: {text}"))
         self._master, self._operator, self._stack = master or None, operator, stack
         self._archives: dict[str, Archive] = {}
 
@@ -55,8 +62,18 @@ class Shipper:
         if dry_run:
             return post(**request, dry_run=True)
         # An unchanged job is sent too, which repairs a master that has lost the upload.
-        upload = PackedUpload(archive, self._master, user=user, warn=display.say)
-        with progress_display(display.say) as progress:
+        upload = PackedUpload(
+            archive,
+            self._master,
+            user=user,
+            warn=self._warn if self._is_quiet else display.say,
+            identity=self._operator.identity,
+        )
+        with (
+            contextlib.nullcontext()
+            if self._is_quiet
+            else progress_display(display.say) as progress
+        ):
             upload.open(progress)
         with upload:
             return post(**request, dry_run=False)
@@ -92,8 +109,8 @@ class Shipper:
             raise InvalidValue("files", format_size(size), reason)
         if links := local.dangling_links(job, entries):
             more = f" (and {len(links) - 1} more)" if len(links) > 1 else ""
-            display.say(
-                f"warning: job {job['name']}: files: the target of link {links[0]}{more} "
+            self._warn(
+                f"job {job['name']}: files: the target of link {links[0]}{more} "
                 "is not shipped; add the target to files, or exclude the link"
             )
         archive = archives.pack(self._stack, entries, lambda _: None)
@@ -110,12 +127,14 @@ class Shipper:
         with contextlib.suppress(InvalidValue):
             if (archive := self._pack(job, file, plan["user"])).digest == digest:
                 return archive
-        former = (each["old"] for each in plan["diff"] if each["field"] == "user" and each["old"])
+        former = (
+            each["old"] for each in plan.get("diff", ()) if each["field"] == "user" and each["old"]
+        )
         for user in (plan["user"], *former):
             with contextlib.suppress(NotFound):
                 archive = self._fetch(user, digest)
                 _require_same_entries(job, contents.read(archive.file))
-                display.say(f"warning: job {job['name']} uses its stored files; {_UNPIN}")
+                self._warn(f"job {job['name']} uses its stored files; {_UNPIN}")
                 return archive
         reason = f"matches neither the local files nor an upload of user {plan['user']!r}"
         raise InvalidValue(DIGEST_FIELD, digest, f"{reason}; {_UNPIN}")

@@ -1,0 +1,137 @@
+"""The client's view of the agents and roles."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
+
+from frameworks.jobs.client.connection import Connection
+from mesos_py.model.job_requests import JOB_LABEL
+from mesos_py.v1 import operator_pb2 as op
+from mesos_py.v1 import types_pb2
+
+
+@dataclass
+class Agent:
+    """An agent. Resources are scalar amounts by name, with `mem` and `disk` in MB.
+
+    Attributes:
+        state: "connected", "disconnected", "unreachable", or "expected" after a failover.
+        active: Whether the agent takes new tasks.
+        drain: The progress of a drain, such as "draining" or "drained".
+        problems: The messages of the failing health checks, by check.
+        used: What the tasks of all roles hold.
+        system: The part of `used` that is held by the system jobs that the caller may see.
+        hidden: The part of `used` that is held by roles that the caller may not see.
+    """
+
+    id: str
+    host: str
+    state: str
+    active: bool
+    drain: str | None
+    problems: Mapping[str, str]
+    attributes: Mapping[str, str]
+    total: Mapping[str, float]
+    used: Mapping[str, float]
+    system: Mapping[str, float]
+    hidden: Mapping[str, float]
+
+
+@dataclass
+class Role:
+    """A role, with the usage of its descendants.
+
+    Attributes:
+        default: Whether the caller's jobs get this role if they name none.
+        share: The dominant share of the cluster, divided by `weight`.
+        past_usage: The recent mean of `used`, if the master has `--usage-half-life`.
+        past_usage_by_user: The same for each user that the caller may see.
+    """
+
+    name: str
+    default: bool
+    weight: float = 1.0
+    share: float = 0.0
+    used: Mapping[str, float] = field(default_factory=dict)
+    guarantee: Mapping[str, float] = field(default_factory=dict)
+    limit: Mapping[str, float] = field(default_factory=dict)
+    past_usage: Mapping[str, float] = field(default_factory=dict)
+    past_usage_by_user: Mapping[str, Mapping[str, float]] = field(default_factory=dict)
+
+
+class ClusterCalls(Connection):
+    """The part of `JobClient` that describes where jobs can run."""
+
+    def agents(self) -> list[Agent]:
+        """Return the agents that are not gone, ordered by host."""
+        with self._within(self._call_limit_s):
+            found = [each for each in self._repeat(self._operator.agents) if each.state != "gone"]
+            system = self._system_resources()
+        agents = (_agent(each, system[each.agent_info.id.value]) for each in found)
+        return sorted(agents, key=lambda each: each.host)
+
+    def roles(self) -> list[Role]:
+        """Return the caller's default role, then the other roles that the caller may see.
+
+        An issued identity sees the roles that it may use. The master knows a role only while the
+        role has a policy or is in use.
+        """
+        default = self.identity.defaults.role or "*"
+        found = {default: Role(default, default=True)}
+        for each in self._repeat(self._operator.roles):
+            past = each.past_usage
+            found[each.name] = Role(
+                name=each.name,
+                default=each.name == default,
+                weight=each.weight,
+                share=each.share,
+                used=_amounts(each.resources),
+                guarantee={name: n.value for name, n in each.policy.guarantees.items()},
+                limit={name: n.value for name, n in each.policy.limits.items()},
+                past_usage=_amounts(past.resources),
+                past_usage_by_user={user.name: _amounts(user.resources) for user in past.users},
+            )
+        return list(found.values())
+
+    def _system_resources(self) -> defaultdict[str, list[types_pb2.Resource]]:
+        """Return what the tasks of system jobs hold, by agent ID."""
+        held: defaultdict[str, list[types_pb2.Resource]] = defaultdict(list)
+        jobs = self.request("GET", "/jobs")["jobs"]
+        if names := {job["name"] for job in jobs if job["type"] == "system"}:
+            reply = self._repeat(lambda: self._operator.execute(op.Call(type=op.Call.GET_TASKS)))
+            for task in reply.get_tasks.tasks:
+                if any(e.key == JOB_LABEL and e.value in names for e in task.labels.labels):
+                    held[task.agent_id.value] += task.resources
+        return held
+
+
+def _agent(agent: op.Response.GetAgents.Agent, system: Iterable[types_pb2.Resource]) -> Agent:
+    from mesos_py.cli.rows import agent_row
+
+    row = agent_row(agent)
+    return Agent(
+        id=row["id"],
+        host=row["hostname"],
+        state=agent.state,
+        active=agent.active and not agent.deactivated,
+        drain=row["drain"],
+        problems=row["problems"],
+        attributes={
+            name: f"{value:.15g}" if isinstance(value, float) else str(value)
+            for name, value in row["attributes"].items()
+        },
+        total=_amounts(agent.total_resources),
+        used=_amounts([*agent.allocated_resources, *agent.allocated_to_others]),
+        system=_amounts(system),
+        hidden=_amounts(agent.allocated_to_others),
+    )
+
+
+def _amounts(resources: Iterable[types_pb2.Resource]) -> dict[str, float]:
+    milli: Counter[str] = Counter()
+    for each in resources:
+        if each.HasField("scalar"):
+            milli[each.name] += round(each.scalar.value * 1000)
+    return {name: amount / 1000 for name, amount in milli.items()}

@@ -1,0 +1,20 @@
+"""The conversion of replies to dataclasses."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import fields
+from typing import TYPE_CHECKING, Any, TypeVar
+
+if TYPE_CHECKING:
+    from _typeshed import DataclassInstance
+
+T = TypeVar("T", bound="DataclassInstance")
+
+
+def build(kind: type[T], row: Mapping[str, Any]) -> T:
+    """Build an object from the keys that its class knows, since a newer master may send more."""
+    try:
+        return kind(**row)
+    except TypeError:
+        return kind(**{each.name: row[each.name] for each in fields(kind) if each.name in row})

@@ -1,0 +1,82 @@
+"""The requests that carry a job's definition, with its secrets and files.
+
+The modules that read job files and pack archives are imported only for jobs that need them.
+"""
+
+from __future__ import annotations
+
+import base64
+import contextlib
+import os
+import pwd
+from collections.abc import Callable, Mapping
+from typing import Any, NamedTuple, TypeAlias
+
+from frameworks.jobs.client.connection import Connection
+from mesos_py.errors import InvalidValue
+
+Json: TypeAlias = dict[str, Any]
+JobSource: TypeAlias = Mapping[str, Any] | str | os.PathLike[str]
+
+
+class Request(NamedTuple):
+    """The body of a request, warnings about its job, and the job file that it comes from."""
+
+    body: Json
+    warnings: list[str]
+    # Paths in the job are relative to this file, or for "-" to the current directory.
+    file: str
+
+
+def request_of(
+    job: JobSource,
+    secret_env: Mapping[str, str] | None,
+    secret_files: Mapping[str, bytes] | None,
+    *,
+    is_submission: bool,
+) -> Request:
+    """Read a job and the secrets that it names, and add the given secrets. Raises InvalidValue."""
+    env, files = dict(secret_env or {}), secret_files or {}
+    local = ("secret_env", "secret_files", "registry_config", "files", "templates")
+    if not isinstance(job, Mapping | str | os.PathLike):
+        raise InvalidValue("job", job, "must be a dictionary or the path of a job file")
+    if isinstance(job, Mapping) and not any(key in job for key in local):
+        request = Request({"job": dict(job), "secrets": {"env": {}, "files": {}}}, [], "-")
+    else:
+        from frameworks.jobs.cli import job_file
+
+        given = {f"secret_env.{name}" for name in env} | {f"secret_files.{k}" for k in files}
+        request = Request(*job_file.read_one(job, given, is_submission=is_submission))
+    document, secrets = request.body["job"], request.body["secrets"]
+    if env:
+        document["secret_env"] = list(dict.fromkeys([*document.get("secret_env", ()), *env]))
+        secrets["env"] |= env
+    if files:
+        document["secret_files"] = {path: path for path in files} | document.get("secret_files", {})
+        secrets["files"] |= {path: base64.b64encode(data).decode() for path, data in files.items()}
+    return request
+
+
+class DefinitionCalls(Connection):
+    """The part of `JobClient` that `apply` and `submit` share."""
+
+    def _send(self, post: Callable[..., Json], request: Request, *, dry_run: bool = False) -> Json:
+        """Post a definition after sending its files, and return the reply with all warnings."""
+        own, warnings = self.identity.defaults, list(request.warnings)
+        body = request.body | {"defaults": {"role": own.role or "*", "user": own.user or _user()}}
+        if body["job"].get("files"):
+            from frameworks.jobs.cli.files.shipping import Shipper
+
+            with contextlib.ExitStack() as stack:
+                shipper = Shipper(self._master, self._operator, stack, warnings.append)
+                reply = shipper.apply(post, body, request.file, dry_run=dry_run)
+        else:
+            reply = post(**body, dry_run=dry_run)
+        return reply | {"warnings": warnings + reply["warnings"]}
+
+
+def _user() -> str:
+    try:
+        return pwd.getpwuid(os.geteuid()).pw_name
+    except KeyError:
+        return "nobody"

@@ -1,0 +1,106 @@
+"""The variables with which the tasks of a submission find and trust the master."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import ipaddress
+import os
+import re
+from collections.abc import Mapping
+from typing import Final
+
+from mesos_py.base.address import Address
+from mesos_py.election.parse import parse_master, parse_where
+from mesos_py.errors import InvalidValue, Unavailable
+from mesos_py.model.job_credentials import TOKEN_VARIABLE
+from mesos_py.operator import OperatorClient
+from mesos_py.security.identity import Identity
+from mesos_py.v1 import operator_pb2 as op
+
+NUMBER_VARIABLE: Final = "MESOS_PY_SUBMISSION"
+MASTER_VARIABLE: Final = "MESOS_PY_JOB_MASTER"
+# PEM certificates, _SYSTEM for the host's authorities, or empty without TLS.
+CA_VARIABLE: Final = "MESOS_PY_JOB_CA"
+_SYSTEM: Final = "system"
+_CERTIFICATE: Final = rb"-----BEGIN CERTIFICATE-----[A-Za-z0-9+/=\s]+-----END CERTIFICATE-----"
+
+
+def variables(master: str, operator: OperatorClient) -> dict[str, str]:
+    """Return the variables for a new submission, which hold no secret of the submitter."""
+    authorities = ""
+    if (tls := operator.identity.tls()) is not None:
+        # A PEM file can also hold a private key.
+        authorities = b"\n".join(re.findall(_CERTIFICATE, tls.ca or b"")).decode() or _SYSTEM
+    return {MASTER_VARIABLE: _location(master, operator), CA_VARIABLE: authorities}
+
+
+def read(environ: Mapping[str, str], files: contextlib.ExitStack) -> tuple[int, str, Identity]:
+    """Return a task's submission number, master and identity. `files` keeps the CA file open."""
+    for name in (TOKEN_VARIABLE, NUMBER_VARIABLE, MASTER_VARIABLE):
+        if not environ.get(name):
+            raise InvalidValue(name, "", "is set only in a task submitted with credential=True")
+    if not (number := environ[NUMBER_VARIABLE]).isdecimal():
+        raise InvalidValue(NUMBER_VARIABLE, number, "must be a number")
+    authorities, path = environ.get(CA_VARIABLE, ""), None
+    if authorities not in ("", _SYSTEM):
+        from mesos_py.base import syscalls
+
+        # A task may have no writable directory.
+        descriptor = syscalls.memfd_create("ca.pem")
+        files.callback(os.close, descriptor)
+        os.write(descriptor, os.fsencode(f"{authorities}\n"))
+        path = f"/proc/self/fd/{descriptor}"
+    identity = Identity(ca_file=path, token=environ[TOKEN_VARIABLE], use_tls=bool(authorities))
+    return int(number), environ[MASTER_VARIABLE], identity
+
+
+def _location(master: str, operator: OperatorClient) -> str:
+    """Return a location that works on an agent, without the submitter's credentials."""
+    where = parse_where(master, identity=operator.identity)
+    if isinstance(where, list):
+        addresses = where
+        if all(_is_loopback(each.host) for each in where):
+            addresses = [*where, *_advertised(operator)]
+    elif where.tls:
+        # ZooKeeper wants a client certificate, which the task does not have.
+        addresses = [operator.leader(), *_standbys(master, operator)]
+    else:
+        return f"zk://{where.servers}{where.path}"
+    return ",".join(map(str, dict.fromkeys(addresses)))
+
+
+def _is_loopback(host: str) -> bool:
+    try:
+        return ipaddress.ip_address(host).is_loopback
+    except ValueError:
+        return host == "localhost"
+
+
+def _advertised(operator: OperatorClient) -> list[Address]:
+    """Return the addresses at which other hosts reach a master that runs on this host."""
+    own = operator.execute(op.Call(type=op.Call.GET_MASTER)).get_master.master_info.address
+    if _is_loopback(own.ip):
+        return []
+    port = operator.leader().port
+    return [Address(host, port) for host in (own.hostname, own.ip) if host]
+
+
+def _standbys(master: str, operator: OperatorClient) -> list[Address]:
+    from concurrent.futures import ThreadPoolExecutor
+
+    async def find() -> list[Address]:
+        detector = parse_master(master, identity=operator.identity)
+        until = min(operator.deadline, asyncio.get_running_loop().time() + operator.timeout_s)
+        try:
+            async with asyncio.timeout_at(until):
+                await detector.leader()
+                return await detector.successors()
+        except TimeoutError:
+            raise Unavailable("ZooKeeper did not list the masters in time") from None
+        finally:
+            await detector.close()
+
+    # The caller's thread may have an event loop.
+    with ThreadPoolExecutor(1) as pool:
+        return pool.submit(asyncio.run, find()).result()
