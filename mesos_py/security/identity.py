@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING, Final
 
 from mesos_py.config import textfiles
 from mesos_py.errors import HostNotReady, InvalidValue
-from mesos_py.security.authenticator import basic_header
 from mesos_py.security.defaults import IDENTITY_VARIABLE, Defaults
 from mesos_py.security.reloading import Reloadable
 from mesos_py.security.tls import libprocess
@@ -81,6 +80,9 @@ class Identity:
             raise InvalidValue("token", "***", "must be one line of ASCII text")
         self._authorization = None if token is None else f"Bearer {token}"
         if credential is not None:
+            # Imported late, because short commands would load the whole authorizer.
+            from mesos_py.security.authenticator import basic_header
+
             self._authorization = basic_header(*credential)
 
     @classmethod

@@ -11,6 +11,7 @@ from mesos_py.base.state_directories import old_or_new_state_directory
 from mesos_py.cli.commands.tasks.run import command as run_command
 from mesos_py.cli.env_option import HELP as VARIABLES_HELP
 from mesos_py.cli.options import DURATION, master_option, role_option
+from mesos_py.cli.running.detach_options import DETACH_OPTIONS
 from mesos_py.cli.running.gang_options import TOGETHER_OPTIONS
 from mesos_py.cli.summaries import SUMMARIES
 from mesos_py.cli.topology_option import TOPOLOGY_OPTIONS
@@ -20,6 +21,7 @@ STATE_DIRECTORY: Final = old_or_new_state_directory("flow")
 # The options of `mesos-py run` that choose another way of scheduling.
 _NOT_FOR_FLOW: Final = (
     *("scheduling", "spread", "gang", "precedence", "detach"),
+    *DETACH_OPTIONS,
     *TOGETHER_OPTIONS,
     *TOPOLOGY_OPTIONS,
 )

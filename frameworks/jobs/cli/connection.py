@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 import contextlib
-import re
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from typing import TYPE_CHECKING, Any, TypeAlias
 
 import click
 from click.core import ParameterSource
@@ -13,21 +12,11 @@ from click.shell_completion import CompletionItem
 
 from mesos_py.cli.completers import WAIT_S
 from mesos_py.cli.options import naming_the_default
-from mesos_py.errors import InvalidValue
 
 if TYPE_CHECKING:
     from frameworks.jobs.client import JobClient
 
 Json: TypeAlias = dict[str, Any]
-
-_NAME: Final = re.compile(r"[A-Za-z0-9._-]+(/[A-Za-z0-9._-]+)*")
-
-
-def job_path(name: str, action: str = "") -> str:
-    """Return the route of a job or one of its actions. Raises InvalidValue."""
-    if not _NAME.fullmatch(name):
-        raise InvalidValue("NAME", name, "must be letters, digits, '.', '_' and '-', joined by '/'")
-    return f"/jobs/{name}:{action}" if action else f"/jobs/{name}"
 
 
 @contextlib.contextmanager

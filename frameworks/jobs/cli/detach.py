@@ -6,6 +6,7 @@ import base64
 import re
 import secrets
 from dataclasses import asdict
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 import click
@@ -13,15 +14,19 @@ import click
 from frameworks.common.job_fields import AMOUNTS
 from frameworks.jobs.cli.connection import Json, connect
 from frameworks.jobs.cli.job_file import defaults
+from frameworks.jobs.cli.submissions import targets
+from frameworks.jobs.client import JobClient
+from frameworks.jobs.client.submissions import lacks_submissions
 from frameworks.jobs.core.spec import parse_job
 from mesos_py.base.ids import check_role
 from mesos_py.cli.output import printable
 from mesos_py.cli.running import local_files, stdio_options
+from mesos_py.cli.running.detach_options import DETACH_OPTIONS
 from mesos_py.cli.running.gang_options import topology_of
 from mesos_py.cli.running.spec_options import spec_of
 from mesos_py.cli.upload_option import uploaded
 from mesos_py.config.types import duration_text, resource_size
-from mesos_py.errors import InvalidValue, Unavailable
+from mesos_py.errors import InvalidValue, NotFound, TooLarge, Unavailable
 from mesos_py.model.task_units import is_short
 
 if TYPE_CHECKING:
@@ -43,7 +48,7 @@ _MAPPED: Final = frozenset(
     | {"together", "torch", "per_agent", "until_leader_exits", "resources"}
     | {"containerizer", "registry_config", "priority", "preemptible", "pausable"}
     | {"spread", "same", "prefer_same", "kill_signal", "kill_grace_s", "time_limit_notice"}
-    | {"master", "detach", "quiet", "rlimits"}
+    | {"master", "detach", "quiet", "rlimits", *DETACH_OPTIONS}
 )
 _ADVICE: Final = {
     "ports": "run a service with `mesos-py job apply`",
@@ -71,12 +76,15 @@ _OPTION_OF_FIELD: Final = {
 def submit(master: str | None, options: dict[str, Any]) -> None:
     """Submit the options of `run` as a new job and print its name. Raises MesosPyError."""
     _refuse_unmapped(click.get_current_context())
-    request, files = _request_of(options), local_files.files_of(options)
+    spec = spec_of(options)
+    request, files = _request_of(spec, options), local_files.files_of(options)
     job, quiet = request["job"], options["quiet"]
     name = job["name"]
     with connect(master, _TIMEOUT_S) as client:
+        after = [asdict(each) for each in targets.dependencies(client, options["after"])]
+        post = partial(_post, client, request, printable(spec.name).strip() or name, after)
         # Find out before a long upload whether the job is allowed.
-        plan = client.request("POST", "/jobs", body=request | {"dry_run": True})
+        plan = post(dry_run=True)
         with uploaded(
             files.paths,
             files.exclude,
@@ -89,7 +97,7 @@ def submit(master: str | None, options: dict[str, Any]) -> None:
             if uris:
                 job["uris"] = [*job.get("uris", ()), *uris]
             try:
-                change = client.request("POST", "/jobs", body=request)
+                change = post(dry_run=False)
             except (Unavailable, KeyboardInterrupt):
                 _say(f"the job may have been stored; check with `mesos-py job status {name}`")
                 raise
@@ -100,11 +108,30 @@ def submit(master: str | None, options: dict[str, Any]) -> None:
         _say("warning: tasks do not get your stdin; use --upload, or </dev/null")
     if quiet:
         return
+    if "number" in change:
+        _say(f"submission {change['number']}")
     if files.hint:
         _say(f"note: {files.hint}")
-    if plan["unplaced"] >= job["instances"]:
+    if plan["unplaced"] >= job["instances"] and not after:
         _say(_without_room(plan["unplaced_reason"], options["time_limit_s"]))
     _say(f"see `mesos-py job status {name}` and `mesos-py job logs -f {name}`")
+
+
+def _post(client: JobClient, request: Json, name: str, after: list[Json], *, dry_run: bool) -> Json:
+    """Make a submission, or a plain batch job if the master cannot take the submission."""
+    job, body, warnings = request["job"], request | {"dry_run": dry_run}, []
+    own = {"job": job | {"name": name}, "job_name": job["name"], "after": after}
+    try:
+        return dict(client.request("POST", "/submissions", body=body | own))
+    except NotFound as error:
+        if after or not lacks_submissions(error):
+            raise
+    except TooLarge as error:
+        if after:
+            raise
+        warnings.append(f"this job has no submission number or records per index: {error.message}")
+    change = dict(client.request("POST", "/jobs", body=body | {"if_version": 0}))
+    return change | {"warnings": warnings + change["warnings"]}
 
 
 def _without_room(reason: str, limit_s: float | None) -> str:
@@ -131,9 +158,8 @@ def _refuse_unmapped(ctx: click.Context) -> None:
             raise click.UsageError(f"{option} cannot be used with --detach{advice}", ctx)
 
 
-def _request_of(options: dict[str, Any]) -> Json:
+def _request_of(spec: Spec, options: dict[str, Any]) -> Json:
     """Build the apply request, without the upload. Raises InvalidValue naming the option."""
-    spec = spec_of(options)
     variables = spec.command.environment.variables
     env = {
         each.name: each.secret.value.data.decode() for each in variables if each.HasField("secret")
@@ -186,8 +212,9 @@ def _request_of(options: dict[str, Any]) -> Json:
         "replace_after": None if spec.retries else "never",
     }
     job |= {key: value for key, value in optional.items() if value}
-    if options["pausable"] is not None:
-        job["pausable"] = options["pausable"]
+    for key in ("pausable", "max_failures", "rerun", "preemption_signal"):
+        if options[key] is not None:
+            job[key] = options[key]
     try:
         parse_job(job)
     except InvalidValue as error:
@@ -198,7 +225,7 @@ def _request_of(options: dict[str, Any]) -> Json:
     if spec.container is not None and "registry_config" in job:
         content = spec.container.mesos.image.docker.config.value.data
         values["registry_config"] = content.decode("utf-8-sig", errors="replace")
-    return {"job": job, "secrets": values, "if_version": 0}
+    return {"job": job, "secrets": values}
 
 
 def _command_of(spec: Spec) -> str | list[str]:

@@ -64,15 +64,15 @@ def _moment(unix_s: float | None) -> str:
     return "" if unix_s is None else time.strftime("%Y-%m-%d %H:%M:%S %Z", time.localtime(unix_s))
 
 
-def _column(key: str, title: str = "", *, right: bool = False) -> Column:
+def column(key: str, title: str = "", *, right: bool = False) -> Column:
     return Column(title or key.upper(), lambda row: amount(row[key]), right=right)
 
 
-def _age(title: str, key: str) -> Column:
+def age_column(title: str, key: str) -> Column:
     return Column(title, lambda row: output.age(row[key], time.time()), right=True)
 
 
-def _table(rows: Sequence[Row], columns: Sequence[Column]) -> None:
+def table(rows: Sequence[Row], columns: Sequence[Column]) -> None:
     # Laying out a thousand rows for a terminal takes rich about a second.
     if output.on_terminal() and len(rows) <= 100:
         output.show_table(rows, columns)
@@ -80,10 +80,10 @@ def _table(rows: Sequence[Row], columns: Sequence[Column]) -> None:
         click.echo("\n".join(output.aligned(rows, columns)))
 
 
-def _section(title: str, rows: Sequence[Row], columns: Sequence[Column]) -> None:
+def section(title: str, rows: Sequence[Row], columns: Sequence[Column]) -> None:
     if rows:
         click.echo(f"\n{title}:")
-        _table(rows, columns)
+        table(rows, columns)
 
 
 def _ready(job: Row) -> str:
@@ -149,41 +149,41 @@ def _address(row: Row) -> str:
     )
 
 
-_VERSION: Final = _column("version", right=True)
-_INDEX: Final = _column("index", right=True)
-_RUN: Final = _column("run", right=True)
+_VERSION: Final = column("version", right=True)
+_INDEX: Final = column("index", right=True)
+_RUN: Final = column("run", right=True)
 _TIME: Final = Column("TIME", lambda row: _moment(row["time"]))
 _JOBS: Final = (
-    *map(_column, ("name", "type", "state")),
+    *map(column, ("name", "type", "state")),
     _VERSION,
     Column("READY", _ready, right=True),
-    _column("running", right=True),
-    _column("waiting", right=True),
+    column("running", right=True),
+    column("waiting", right=True),
     Column("DETAIL", _detail),
 )
 _TASKS: Final = (
     _INDEX,
     _VERSION,
     Column("STATE", _task_state),
-    _column("host"),
+    column("host"),
     Column("PORTS", lambda row: ",".join(f"{name}={port}" for name, port in row["ports"].items())),
-    _age("AGE", "start_time"),
-    _column("task_id", "TASK"),
-    _column("message"),
+    age_column("AGE", "start_time"),
+    column("task_id", "TASK"),
+    column("message"),
 )
 _ENDED: Final = (
     _INDEX,
     _VERSION,
-    *map(_column, ("state", "host")),
-    _column("exit_code", "EXIT", right=True),
-    _age("AGO", "end_time"),
-    _column("task_id", "TASK"),
-    _column("message"),
+    *map(column, ("state", "host")),
+    column("exit_code", "EXIT", right=True),
+    age_column("AGO", "end_time"),
+    column("task_id", "TASK"),
+    column("message"),
 )
 _RUNS: Final = (
     _RUN,
     _VERSION,
-    *map(_column, ("state", "cause")),
+    *map(column, ("state", "cause")),
     Column("TIME", lambda row: _moment(row["scheduled_time"] or row["start_time"])),
     Column("AGO", _run_age, right=True),
     Column("DURATION", _duration, right=True),
@@ -192,16 +192,16 @@ _RUNS: Final = (
 _VERSIONS: Final = (
     _VERSION,
     _TIME,
-    *map(_column, ("author", "cause")),
+    *map(column, ("author", "cause")),
     Column("STABLE", lambda row: "yes" if row["stable"] else ""),
     Column("CHANGED", _changed_fields),
 )
 _ENDPOINTS: Final = (
-    _column("job"),
+    column("job"),
     _INDEX,
     _VERSION,
-    _column("name", "PORT"),
-    _column("protocol"),
+    column("name", "PORT"),
+    column("protocol"),
     Column("ADDRESS", _address),
 )
 
@@ -219,7 +219,7 @@ def show_jobs(reply: Json) -> None:
     """Print the list of jobs, and warn of orphans."""
     if reply["jobs"]:
         shared = len({job["owner"] for job in reply["jobs"]}) > 1
-        _table(reply["jobs"], (_JOBS[0], _column("owner"), *_JOBS[1:]) if shared else _JOBS)
+        table(reply["jobs"], (_JOBS[0], column("owner"), *_JOBS[1:]) if shared else _JOBS)
     else:
         click.echo("no jobs", err=True)
     if "warning" in reply:
@@ -267,10 +267,10 @@ def show_job(job: Json) -> None:
     if job["waiting"] and job["framework_ids"]:
         echo(f"{'':<11}`mesos-py explain {job['framework_ids'][0]}` shows shares and revocations")
     runs = [r for i, r in enumerate(job["runs"]) if i < _RECENT_RUNS or r["state"] == "running"]
-    _section("Runs", runs, _RUNS)
+    section("Runs", runs, _RUNS)
     first = (_RUN,) if is_batch else ()
-    _section("Tasks", job["tasks"], (*first, *_TASKS))
-    _section("Recently ended", job["ended"], (*first, *_ENDED))
+    section("Tasks", job["tasks"], (*first, *_TASKS))
+    section("Recently ended", job["ended"], (*first, *_ENDED))
 
 
 def describe_update(job: Json) -> str:
@@ -287,18 +287,18 @@ def describe_update(job: Json) -> str:
 
 def show_history(reply: Json, *, diff: bool) -> None:
     click.echo("Versions:")
-    _table(reply["versions"], _VERSIONS)
+    table(reply["versions"], _VERSIONS)
     for each in reply["versions"]:
         if diff and each["diff"]:
             click.echo(f"\nVersion {each['version']}:")
             _show_diff(each["diff"])
-    _section("Runs", reply["runs"], _RUNS)
-    _section("Events", reply["events"], (_TIME, _column("message")))
+    section("Runs", reply["runs"], _RUNS)
+    section("Events", reply["events"], (_TIME, column("message")))
 
 
 def show_endpoints(reply: Json) -> None:
     if reply["endpoints"]:
-        _table(reply["endpoints"], _ENDPOINTS)
+        table(reply["endpoints"], _ENDPOINTS)
     else:
         click.echo("no ready endpoints", err=True)
 

@@ -2,18 +2,18 @@
 
 from __future__ import annotations
 
-import contextlib
 import functools
-import time
-from collections.abc import Callable, Iterator
-from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import click
 
 from frameworks.jobs.cli import display, executing, job_file, toml_output, volumes, waiting
-from frameworks.jobs.cli.connection import Json, complete_name, connect, job_path
+from frameworks.jobs.cli.connection import Json, complete_name, connect
 from frameworks.jobs.cli.explaining import Explainer
+from frameworks.jobs.cli.session import Session, wait_options, with_session
+from frameworks.jobs.cli.submissions import commands as submission_commands
+from frameworks.jobs.cli.submissions import tables, targets
+from frameworks.jobs.paths import job_path
 from mesos_py.base.exit_codes import Exit
 from mesos_py.cli.env_option import HELP as VARIABLES_HELP
 from mesos_py.cli.env_option import variables_of
@@ -21,114 +21,14 @@ from mesos_py.cli.options import DURATION, master_option, open_master, timeout_o
 from mesos_py.cli.summaries import SUMMARIES
 from mesos_py.errors import Conflict, InvalidValue, MesosPyError, NotFound
 
-if TYPE_CHECKING:
-    from frameworks.jobs.cli.files.shipping import Shipper
-    from frameworks.jobs.client import JobClient
-
-_Command = Callable[..., int | None]
-
 name_argument: Final = click.argument("name", shell_complete=complete_name)
 optional_name_argument: Final = click.argument("name", required=False, shell_complete=complete_name)
-json_option: Final = click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
 if_version_option: Final = click.option(
     "--if-version",
     type=click.IntRange(0),
     metavar="N",
     help="Refuse unless the job is at this version. 0 means that it does not exist.",
 )
-
-
-@dataclass(frozen=True)
-class _Session:
-    """A client, and the options that several commands share."""
-
-    client: JobClient
-    poller: JobClient
-    as_json: bool
-    wait: bool
-    wait_timeout_s: float | None
-    if_version: int | None
-    master: str | None
-    timeout_s: float
-
-    @contextlib.contextmanager
-    def shipper(self) -> Iterator[Shipper]:
-        from frameworks.jobs.cli.files.shipping import Shipper
-
-        with open_master(self.master, self.timeout_s) as operator, contextlib.ExitStack() as stack:
-            yield Shipper(self.master, operator, stack)
-
-    def compare_files(self, *changes: Json) -> bool:
-        """Add the changed files to the diffs, and return whether all could be compared."""
-        with self.shipper() as shipper:
-            return shipper.describe(*changes)
-
-    def post(self, path: str, **body: object) -> Json:
-        body["if_version"] = self.if_version
-        given = {key: value for key, value in body.items() if value is not None}
-        return dict(self.client.request("POST", path, body=given))
-
-    def show(self, reply: Json, as_text: Callable[[Json], None]) -> None:
-        (display.show_json if self.as_json else as_text)(reply)
-
-    def finish(self, change: Json, action: str = "", goal: waiting.Goal | None = None) -> int:
-        """Report a change, wait for it if requested, and return the exit code."""
-        if action and not self.as_json:
-            display.show_change(change, action)
-        for text in change["warnings"]:
-            display.say(f"warning: {text}")
-        code = Exit.OK
-        if self.wait:
-            goal = goal or waiting.goal_of(change)
-            code, job = waiting.wait(self.poller, change["name"], goal, self.wait_timeout_s)
-            change = change | {"status": job}
-        if self.as_json:
-            display.show_json(change)
-        return code
-
-    def finish_all(self, changes: list[Json]) -> int:
-        """Wait for changes in order if requested, and return the exit code of the first failure."""
-        code, start_s = Exit.OK, time.monotonic()
-        for change in changes if self.wait else ():
-            limit_s = self.wait_timeout_s
-            if limit_s is not None:
-                limit_s = max(0.0, round(limit_s - (time.monotonic() - start_s), 1))
-            goal = waiting.goal_of(change)
-            code, change["status"] = waiting.wait(self.poller, change["name"], goal, limit_s)
-            # A job that depends on the failed one would wait forever.
-            if code != Exit.OK:
-                break
-        if self.as_json:
-            display.show_json({"jobs": changes})
-        return code
-
-
-def with_session(function: _Command) -> _Command:
-    """Decorate a command to add --json, --master and --timeout and pass it a session."""
-
-    @json_option
-    @master_option
-    @timeout_option
-    @functools.wraps(function)
-    def run(master: str | None, timeout_s: float, as_json: bool, **options: Any) -> int | None:
-        limit_s, if_version = options.pop("wait_timeout_s", None), options.pop("if_version", None)
-        wait = options.pop("wait", False) or limit_s is not None
-        with connect(master, timeout_s) as client, connect(master, timeout_s, polls=True) as poller:
-            shared = as_json, wait, limit_s, if_version, master, timeout_s
-            return function(_Session(client, poller, *shared), **options)
-
-    return run
-
-
-def wait_options(until: str = "the update or run ends") -> Callable[[_Command], _Command]:
-    flag = click.option("--wait", is_flag=True, help=f"Wait until {until}.")
-    limit = click.option(
-        "--wait-timeout",
-        "wait_timeout_s",
-        type=DURATION,
-        help="Like --wait, but exit with code 124 after this time. The job is not affected.",
-    )
-    return lambda function: flag(limit(function))
 
 
 @click.group(short_help=SUMMARIES["job"])
@@ -145,7 +45,8 @@ def command() -> None:
     """
 
 
-command.add_command(executing.command)
+for _each in (executing.command, *submission_commands.ALL):
+    command.add_command(_each)
 
 
 @command.command()
@@ -154,7 +55,7 @@ command.add_command(executing.command)
 @wait_options()
 @if_version_option
 @with_session
-def apply(session: _Session, file: str, dry_run: bool) -> int:
+def apply(session: Session, file: str, dry_run: bool) -> int:
     """Create or update jobs from TOML.
 
     FILE holds one job or a [[job]] list. It may also be a directory of .toml files, or - for stdin.
@@ -191,14 +92,14 @@ def apply(session: _Session, file: str, dry_run: bool) -> int:
     return session.finish_all(changes)
 
 
-def _stored_job(session: _Session, name: str) -> Json:
+def _stored_job(session: Session, name: str) -> Json:
     try:
         return dict(session.client.request("GET", job_path(name, "export"))["job"])
     except NotFound:
         return {}
 
 
-def _apply(session: _Session, request: job_file.Request, dry_run: bool) -> Json:
+def _apply(session: Session, request: job_file.Request, dry_run: bool) -> Json:
     for text in request.warnings:
         display.say(f"warning: {text}")
     post = functools.partial(session.post, "/jobs")
@@ -260,14 +161,22 @@ def import_(
 )
 @wait_options("the latest update or run ends, and exit with its result")
 @with_session
-def status(session: _Session, name: str | None, limit: int | None) -> int:
-    """List jobs, or show one and why its instances wait."""
+def status(session: Session, name: str | None, limit: int | None) -> int:
+    """List jobs, or show one and why its instances wait.
+
+    NAME can also be the number of a submission.
+    """
     client, code = session.client, Exit.OK
     if name is None:
         if session.wait or limit is not None:
             raise click.UsageError(f"{'--wait' if session.wait else '--limit'} requires NAME")
-        session.show(client.request("GET", "/jobs"), display.show_jobs)
+        jobs = client.request("GET", "/jobs")
+        session.show(jobs, display.show_jobs)
+        if not session.as_json:
+            tables.mention_queue(client, jobs)
         return code
+    if target := targets.unless_job(client, name):
+        return submission_commands.show_status(session, target, limit)
     query = {} if limit is None else {"limit": str(limit)}
     job = client.request("GET", job_path(name), query)
     if session.wait:
@@ -307,13 +216,18 @@ def logs(master: str | None, timeout_s: float, **options: Any) -> int:
 
     Shows each instance's current or last task, with its stdout on stdout and its stderr on stderr.
     The output of an ended task is available until its agent removes the sandbox. Exits with code 5
-    if some output is missing.
+    if some output is missing. NAME can also be the number of a submission.
     """
-    from frameworks.jobs.cli.log_tasks import MAX_TASKS
+    from frameworks.jobs.cli.log_tasks import MAX_TASKS, SUBMITTED_RUN, status_of
     from frameworks.jobs.cli.logs import JobLogs, Options
 
     with connect(master, timeout_s) as client:
-        job = client.request("GET", job_path(options["name"]), {"limit": str(MAX_TASKS)})
+        if target := targets.unless_job(client, options["name"]):
+            job = status_of(client, target.submission)
+            index, run = target.selection(options["index"]), options["run"] or SUBMITTED_RUN
+            options |= {"name": job["name"], "index": index, "run": run}
+        else:
+            job = client.request("GET", job_path(options["name"]), {"limit": str(MAX_TASKS)})
     with (
         connect(master, timeout_s, polls=True) as poller,
         open_master(master, timeout_s) as operator,
@@ -325,7 +239,7 @@ def logs(master: str | None, timeout_s: float, **options: Any) -> int:
 @optional_name_argument
 @click.option("--port", metavar="NAME", help="Only the port with this name.")
 @with_session
-def endpoints(session: _Session, name: str | None, port: str | None) -> None:
+def endpoints(session: Session, name: str | None, port: str | None) -> None:
     """List the addresses of ready instances."""
     query = {key: value for key, value in (("job", name), ("port", port)) if value is not None}
     reply = session.client.request("GET", "/endpoints", query)
@@ -341,7 +255,7 @@ def endpoints(session: _Session, name: str | None, port: str | None) -> None:
 @name_argument
 @click.option("--diff", is_flag=True, help="Also show each version's changed values and files.")
 @with_session
-def history(session: _Session, name: str, diff: bool) -> int:
+def history(session: Session, name: str, diff: bool) -> int:
     """List a job's versions, runs and events."""
     reply = session.client.request("GET", job_path(name, "history"))
     is_complete = not diff or session.compare_files(*reply["versions"])
@@ -355,7 +269,7 @@ def history(session: _Session, name: str, diff: bool) -> int:
     "--version", type=click.IntRange(1), metavar="N", help="Version.  [default: the current one]"
 )
 @with_session
-def export(session: _Session, name: str, version: int | None) -> None:
+def export(session: Session, name: str, version: int | None) -> None:
     """Print a job's file, without the values of secrets."""
     query = {} if version is None else {"version": str(version)}
     reply = session.client.request("GET", job_path(name, "export"), query)
@@ -369,7 +283,7 @@ def export(session: _Session, name: str, version: int | None) -> None:
 @wait_options("all instances are ready")
 @if_version_option
 @with_session
-def scale(session: _Session, name: str, instances: int) -> int:
+def scale(session: Session, name: str, instances: int) -> int:
     """Change the number of a service's instances.
 
     The next `apply` sets the number to that of its file.
@@ -382,7 +296,7 @@ def scale(session: _Session, name: str, instances: int) -> int:
 @wait_options("the update ends")
 @if_version_option
 @with_session
-def restart(session: _Session, name: str) -> int:
+def restart(session: Session, name: str) -> int:
     """Replace all instances in a rolling update."""
     return session.finish(session.post(job_path(name, "restart")), "restarting")
 
@@ -392,7 +306,7 @@ def restart(session: _Session, name: str) -> int:
 @wait_options("the update ends")
 @if_version_option
 @with_session
-def promote(session: _Session, name: str) -> int:
+def promote(session: Session, name: str) -> int:
     """Accept an update's canaries and replace the other instances."""
     return session.finish(session.post(job_path(name, "promote")), "promoted")
 
@@ -408,7 +322,7 @@ def promote(session: _Session, name: str) -> int:
 @wait_options("the update ends")
 @if_version_option
 @with_session
-def rollback(session: _Session, name: str, version: int | None) -> int:
+def rollback(session: Session, name: str, version: int | None) -> int:
     """Return to an earlier version."""
     change = session.post(job_path(name, "rollback"), version=version)
     session.compare_files(change)
@@ -418,6 +332,9 @@ def rollback(session: _Session, name: str, version: int | None) -> int:
 @command.command()
 @name_argument
 @click.option("-e", "--env", multiple=True, metavar="NAME[=VALUE]", help=VARIABLES_HELP)
+@click.option(
+    "--failed", is_flag=True, help="Run only the unsuccessful indices of the latest run again."
+)
 @click.option(
     "--repeat",
     type=click.IntRange(1),
@@ -434,9 +351,10 @@ def rollback(session: _Session, name: str, version: int | None) -> int:
 @if_version_option
 @with_session
 def start(
-    session: _Session,
+    session: Session,
     name: str,
     env: tuple[str, ...],
+    failed: bool,
     repeat: int | None,
     scheduled_time: str | None,
 ) -> int:
@@ -452,10 +370,19 @@ def start(
     """
     if repeat is not None and scheduled_time is not None:
         raise InvalidValue("--scheduled-time", scheduled_time, "cannot be used with --repeat")
+    if failed and (env or repeat or scheduled_time is not None):
+        raise click.UsageError("--failed cannot be used with --env, --repeat or --scheduled-time")
     variables = {each.name: each.value for each in variables_of(env)}
     change = session.post(
-        job_path(name, "start"), env=variables or None, repeat=repeat, scheduled_time=scheduled_time
+        job_path(name, "start"),
+        env=variables or None,
+        failed=failed or None,
+        repeat=repeat,
+        scheduled_time=scheduled_time,
     )
+    if failed:
+        noun = "index" if change.get("count") == 1 else "indices"
+        return session.finish(change, f"requeued {change.get('count', 'the failed')} {noun} of")
     return session.finish(change, "started")
 
 
@@ -468,15 +395,22 @@ def start(
 def signal_(master: str | None, timeout_s: float, name: str, signal: str, index: int | None) -> int:
     """Send SIGNAL, such as HUP or SIGUSR1, to the program of each running instance.
 
-    Exits with code 5 if only some of the instances could get the signal.
+    Exits with code 5 if only some of the instances could get the signal. NAME can also be the
+    number of a submission.
     """
-    from frameworks.jobs.cli.log_tasks import MAX_TASKS
+    from frameworks.jobs.cli.log_tasks import MAX_TASKS, SUBMITTED_RUN, status_of
     from mesos_py.cli.commands.tasks.signal import send
     from mesos_py.model.stopping import signal_name
 
     chosen = signal_name("SIGNAL", signal)
     with connect(master, timeout_s) as client:
-        tasks = client.request("GET", job_path(name), {"limit": str(MAX_TASKS)})["tasks"]
+        if target := targets.unless_job(client, name):
+            index, tasks = target.selection(index), []
+            if target.submission.end_time is None:
+                live = status_of(client, target.submission)["tasks"]
+                tasks = [each for each in live if each["run"] == SUBMITTED_RUN]
+        else:
+            tasks = client.request("GET", job_path(name), {"limit": str(MAX_TASKS)})["tasks"]
     if not (wanted := [each for each in tasks if index in (None, each["index"])]):
         which = "" if index is None else f" with index {index}"
         raise Conflict(f"job {name!r} has no running instance{which}")
@@ -496,7 +430,7 @@ def signal_(master: str | None, timeout_s: float, name: str, signal: str, index:
 @wait_options("its tasks have ended")
 @if_version_option
 @with_session
-def stop(session: _Session, name: str, grace_s: float | None) -> int:
+def stop(session: Session, name: str, grace_s: float | None) -> int:
     """Stop a job's tasks and schedule until `job start`."""
     change = session.post(job_path(name, "stop"), grace=grace_s)
     return session.finish(change, "stopping", waiting.stopped)
@@ -506,7 +440,7 @@ def stop(session: _Session, name: str, grace_s: float | None) -> int:
 @name_argument
 @wait_options("its tasks have ended")
 @with_session
-def delete(session: _Session, name: str) -> int:
+def delete(session: Session, name: str) -> int:
     """Stop a job and remove its versions and secrets. Its volumes keep their data."""
     change = session.client.request("DELETE", job_path(name))
     return session.finish(change, "deleting", waiting.deleted)
@@ -514,7 +448,7 @@ def delete(session: _Session, name: str) -> int:
 
 @command.command("volumes")
 @with_session
-def list_volumes(session: _Session) -> None:
+def list_volumes(session: Session) -> None:
     """List the volumes of jobs, including deleted jobs."""
     session.show(session.client.request("GET", "/volumes"), volumes.show_list)
 
@@ -523,7 +457,7 @@ def list_volumes(session: _Session) -> None:
 @click.argument("volume_id", metavar="ID")
 @click.option("--role", help="Role of the volume, if several roles have this ID.")
 @with_session
-def forget_volume(session: _Session, volume_id: str, role: str | None) -> None:
+def forget_volume(session: Session, volume_id: str, role: str | None) -> None:
     """Let jobs replace a lost volume with an empty one.
 
     This drops the record of the volume's agent, and erases no data. A job that declares the volume

@@ -2,19 +2,26 @@
 
 from __future__ import annotations
 
+import contextlib
 import re
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from frameworks.jobs.cli.connection import Json
+from frameworks.jobs.paths import job_path
 from mesos_py.cli import history
+from mesos_py.errors import NotFound
 from mesos_py.model.task_states import TASK_RUNNING, is_terminal
 from mesos_py.v1.history_pb2 import TaskQuery
 
 if TYPE_CHECKING:
+    from frameworks.jobs.client import Submission
+    from frameworks.jobs.client.submissions import SubmissionCalls
     from mesos_py.operator import OperatorClient
 
 MAX_TASKS: Final = 200_000
+# A submission is the first run of its job.
+SUBMITTED_RUN: Final = 1
 _FRAMEWORK_ID: Final = re.compile(r"jobs-[0-9a-f]{16}")
 # A later search also covers this time before the last result, for ends that were reported late.
 _OVERLAP_S: Final = 60.0
@@ -65,7 +72,8 @@ class TaskFinder:
             for task_id in self._running([e for e in found.values() if e.state == "starting"]):
                 found[task_id] = found[task_id]._replace(state="running")
         # The status lists the last few. If that list overlaps the previous one, none was missed.
-        if job["ended"] and not any(each in self._ended for each in job["ended"]):
+        has_news = job["ended"] and not any(each in self._ended for each in job["ended"])
+        if has_news or job.get("state") == "deleted":
             found |= {each.task_id: each for each in self._search(job)}
         self._ended = job["ended"]
         return sorted(found.values())
@@ -94,6 +102,33 @@ class TaskFinder:
             if match and ids[0].startswith(self._prefix) and is_terminal(task.state):
                 self._since_s = max(self._since_s, task.ended_time - _OVERLAP_S)
                 yield LogTask(int(match[1]), task.launched_time, *ids, "ended")
+
+
+def status_of(client: SubmissionCalls, submission: Submission) -> Json:
+    """Return the status of a submission's job, or for a deleted job, enough to find its output."""
+    with contextlib.suppress(NotFound):
+        job = client.request("GET", job_path(submission.job), {"limit": str(MAX_TASKS)})
+        # Another job may have taken the name.
+        if job.get("submission") == submission.number:
+            return dict(job)
+    records = client.submission(submission.number).records
+    if not (task_ids := [each.task_id for each in records if each.task_id]):
+        raise NotFound("submission", str(submission.number), "has started no task")
+    run = {
+        "run": SUBMITTED_RUN,
+        "state": submission.state,
+        "message": submission.message,
+        "instances": submission.count * submission.members,
+        **{state: sum(e.state == state for e in records) for state in ("succeeded", "failed")},
+    }
+    return {
+        "name": submission.job,
+        "type": "batch",
+        "state": "deleted",
+        "task_prefix": task_ids[0].rsplit(".", 3)[0] + ".",
+        "runs": [run],
+        **{key: [] for key in ("tasks", "ended", "waits", "framework_ids")},
+    }
 
 
 def current(tasks: list[LogTask], instances: int | None) -> list[LogTask]:

@@ -10,8 +10,9 @@ from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
 
 from frameworks.jobs.cli import display
-from frameworks.jobs.cli.connection import Json, job_path
+from frameworks.jobs.cli.connection import Json
 from frameworks.jobs.cli.explaining import Explainer
+from frameworks.jobs.paths import job_path
 from mesos_py.base.exit_codes import Exit
 from mesos_py.errors import NotFound, NotLeader, Unavailable
 

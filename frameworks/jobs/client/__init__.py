@@ -7,11 +7,13 @@ with JobClient() as client:
 """
 
 from frameworks.jobs.client.cluster import Agent, ClusterCalls, Role
+from frameworks.jobs.client.job_types import Change, Endpoint, Job, Outcome, Run, Task, Update
+from frameworks.jobs.client.jobs import JobCalls
+from frameworks.jobs.client.output import OutputCalls
 from frameworks.jobs.client.submission_types import Dependency, Listing, Receipt, Record, Submission
-from frameworks.jobs.client.submissions import SubmissionCalls
 
 
-class JobClient(SubmissionCalls, ClusterCalls):
+class JobClient(JobCalls, OutputCalls, ClusterCalls):
     """A client that follows the leading master. Not thread-safe; use it as a context manager.
 
     Calls raise the classes of `mesos_py.errors`, such as Unavailable if no leader answers in time.
@@ -26,4 +28,20 @@ class JobClient(SubmissionCalls, ClusterCalls):
     """
 
 
-__all__ = ["Agent", "Dependency", "JobClient", "Listing", "Receipt", "Record", "Role", "Submission"]
+__all__ = [
+    "Agent",
+    "Change",
+    "Dependency",
+    "Endpoint",
+    "Job",
+    "JobClient",
+    "Listing",
+    "Outcome",
+    "Receipt",
+    "Record",
+    "Role",
+    "Run",
+    "Submission",
+    "Task",
+    "Update",
+]

@@ -84,6 +84,7 @@ class SubmissionCalls(DefinitionCalls):
         numbers: Iterable[int] | None = None,
         *,
         name: str | None = None,
+        job: str | None = None,
         owner: str | None = None,
         user: str | None = None,
         role: str | None = None,
@@ -98,6 +99,7 @@ class SubmissionCalls(DefinitionCalls):
         Args:
             numbers: Numbers of submissions or of their indices. Unknown numbers are left out.
             name: The name that was submitted.
+            job: The name of the submission's job.
             owner: The principal that submitted.
             user: The Unix user of the tasks.
             role: The role of the tasks.
@@ -107,10 +109,11 @@ class SubmissionCalls(DefinitionCalls):
             records: False to get `counts` instead of `records`, which is quicker for arrays.
             changed_from: The `revision` of an earlier listing, to wait up to 30 s for a change.
         """
-        given = {"name": name, "owner": owner, "user": user, "role": role, "active": active}
+        given = {"name": name, "job": job, "owner": owner, "user": user, "role": role}
+        flags = {"active": active, "records": records}
         query = {
             key: str(value).lower() if isinstance(value, bool) else str(value)
-            for key, value in {**given, "records": records, "since": since, "until": until}.items()
+            for key, value in {**given, **flags, "since": since, "until": until}.items()
             if value is not None
         }
         poll = {} if changed_from is None else {AFTER: changed_from}

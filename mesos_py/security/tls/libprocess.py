@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Final
 
-from mesos_py.config.types import boolean
 from mesos_py.errors import InvalidValue
 
 _PREFIXES: Final = ("LIBPROCESS_SSL_", "SSL_")
@@ -71,6 +70,8 @@ def _variables(environ: Mapping[str, str]) -> dict[str, tuple[str, str]]:
 
 
 def _is_on(variable: str, value: str) -> bool:
+    from mesos_py.config.types import boolean
+
     try:
         return bool(boolean.parse(value or "true"))
     except ValueError as error:

@@ -18,6 +18,7 @@ from mesos_py.cli.options import (
 )
 from mesos_py.cli.running import local_files, stdio_options
 from mesos_py.cli.running.container_options import container_of
+from mesos_py.cli.running.detach_options import detach_options, refuse_detach_options
 from mesos_py.cli.running.gang_options import gang_flag, gang_options, topology_of
 from mesos_py.cli.running.pause_options import pause_option
 from mesos_py.cli.running.spec_options import (
@@ -257,6 +258,7 @@ MAX_FAILOVER_S: Final = 365 * 86400.0
     "resources that are booked for a later start. With 10m or less, they can pause other tasks.",
 )
 @stop_options
+@detach_options
 @click.option(
     "--health-cmd",
     metavar="COMMAND",
@@ -334,6 +336,7 @@ def command(master: str | None, **options: Any) -> int:
     from mesos_py.cli.running.job import Job
     from mesos_py.security.defaults import default_master
 
+    refuse_detach_options(options)
     spec = charged(spec_of(options), quiet=options["quiet"])
     job = Job(spec) if spec.together is None else GangJob(spec)
     return execute(master, job, settings_of(master or default_master(), job, options))

@@ -1,0 +1,1 @@
+"""The `mesos-py job` commands for submissions."""

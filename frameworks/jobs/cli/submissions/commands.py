@@ -1,0 +1,203 @@
+"""Click definitions of the commands that make, list and control submissions."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Any, Final
+
+import click
+
+from frameworks.jobs.cli import display
+from frameworks.jobs.cli.connection import Json
+from frameworks.jobs.cli.session import Session, wait_options, with_session
+from frameworks.jobs.cli.submissions import results, tables, targets
+from frameworks.jobs.cli.submissions.targets import Target
+from mesos_py.base.exit_codes import Exit
+from mesos_py.cli.after_option import after_option
+from mesos_py.cli.options import DURATION
+from mesos_py.errors import InvalidValue, Unavailable
+
+_numbers_argument: Final = click.argument("numbers", nargs=-1, required=True, metavar="NUMBER...")
+_index_option: Final = click.option(
+    "-i",
+    "--index",
+    "indices",
+    multiple=True,
+    metavar="LIST",
+    help="Only these indices, such as 2-5,9. Repeatable.",
+)
+
+
+@click.command()
+@click.argument("file", type=click.Path(readable=False, allow_dash=True))
+@after_option()
+@click.option(
+    "--request-id",
+    metavar="ID",
+    help="Submit nothing if one of your submissions has this ID, and print that one's number.",
+)
+@wait_options("the submission ends, and exit with its result")
+@with_session
+def submit(session: Session, file: str, after: tuple[str, ...], request_id: str | None) -> int:
+    """Queue a one-off batch job, and print its number.
+
+    FILE is a job file, or - for stdin. `name` and `type` are optional, and names may repeat.
+
+    \b
+    first=$(mesos-py job submit prepare.toml)
+    mesos-py job submit train.toml --after $first --wait
+    """
+    import secrets
+
+    client = session.client
+    parents = targets.dependencies(client, after)
+    request_id = secrets.token_hex(8) if request_id is None else request_id
+    try:
+        receipt = client.submit(file, after=parents, request_id=request_id)
+    except (Unavailable, KeyboardInterrupt):
+        display.say(f"to try again without submitting twice, pass --request-id {request_id}")
+        raise
+    if not session.as_json:
+        click.echo(receipt.number)
+    for text in receipt.warnings:
+        display.say(f"warning: {text}")
+    found = [targets.find(client, str(receipt.number))] if session.wait else []
+    return _finish(session, found, receipt._asdict(), waits=session.wait)
+
+
+@click.command()
+@click.argument("numbers", nargs=-1, metavar="[NUMBER]...")
+@click.option("--name", help="Only submissions with this name.")
+@click.option("--owner", metavar="PRINCIPAL", help="Only submissions of this owner.")
+@click.option("--user", help="Only submissions that run as this Unix user.")
+@click.option("--role", help="Only submissions in this role.")
+@click.option("--active/--ended", default=None, help="Only active, or only ended submissions.")
+@click.option(
+    "--since", metavar="TIME", help="Only those active since then, such as 2d or 2030-01-31."
+)
+@click.option("--until", metavar="TIME", help="Only those submitted by then.")
+@click.option(
+    "--records/--no-records", default=None, help="Show each index.  [default: with NUMBER]"
+)
+@with_session
+def submissions(
+    session: Session, numbers: tuple[str, ...], records: bool | None, **filters: Any
+) -> None:
+    """List submissions, or show the state of their indices."""
+    from mesos_py.cli.history import moment
+
+    for key in ("since", "until"):
+        if filters[key] is not None:
+            filters[key] = moment(f"--{key}", filters[key])
+    found = [targets.find(session.client, each) for each in numbers]
+    listing = session.client.submissions(
+        [each.submission.number for each in found] or None,
+        records=bool(numbers) if records is None else records,
+        **filters,
+    )
+    tables.show(results.narrowed(listing.submissions, found), as_json=session.as_json)
+
+
+@click.command()
+@_numbers_argument
+@click.option(
+    "--wait-timeout",
+    "wait_timeout_s",
+    type=DURATION,
+    help="Exit with code 124 after this time. The submissions are not affected.",
+)
+@with_session
+def wait(session: Session, numbers: tuple[str, ...]) -> int:
+    """Wait until submissions end.
+
+    Exits with code 1 unless all have succeeded. An outage of the master does not end the wait.
+    """
+    return _finish(
+        session, [targets.find(session.client, each) for each in numbers], {}, waits=True
+    )
+
+
+@click.command()
+@_numbers_argument
+@_index_option
+@click.option("--grace", "grace_s", type=DURATION, help="Kill the tasks after at most this long.")
+@with_session
+def cancel(
+    session: Session, numbers: tuple[str, ...], indices: tuple[str, ...], grace_s: float | None
+) -> int:
+    """Cancel submissions, or some of their indices."""
+    return _control(
+        session, numbers, indices, "cancelled", partial(session.client.cancel, grace_s=grace_s)
+    )
+
+
+@click.command()
+@_numbers_argument
+@_index_option
+@click.option("--failed", is_flag=True, help="Only the indices that failed or were cancelled.")
+@wait_options("the submissions end, and exit with their result")
+@with_session
+def requeue(
+    session: Session, numbers: tuple[str, ...], indices: tuple[str, ...], failed: bool
+) -> int:
+    """Run the indices of submissions again.
+
+    Without --failed, this also repeats the indices that succeeded, and restarts those that run.
+    """
+    return _control(
+        session, numbers, indices, "requeued", partial(session.client.requeue, failed=failed)
+    )
+
+
+def show_status(session: Session, target: Target, limit: int | None) -> int:
+    """Run `job status` for a submission."""
+    code = (
+        results.wait(session.client, [target], session.wait_timeout_s) if session.wait else Exit.OK
+    )
+    found = results.read(session.client, [target])
+    for each in found:
+        each.counts, count = tables.row_of(each)["counts"], len(each.records)
+        del each.records[1000 if limit is None else limit :]
+        if limit is None and len(each.records) < count:
+            display.say(f"listed {len(each.records)} of {count} indices; raise --limit")
+    tables.show(found, as_json=session.as_json)
+    return code
+
+
+def _control(
+    session: Session,
+    numbers: Sequence[str],
+    indices: Sequence[str],
+    verb: str,
+    act: Callable[[int, int | str | None], int],
+) -> int:
+    # A mistyped number is reported before anything changes.
+    found = [targets.find(session.client, each) for each in dict.fromkeys(numbers)]
+    given = ",".join(indices) if indices else None
+    changes = []
+    for number, selection in [(e.submission.number, e.selection(given)) for e in found]:
+        try:
+            count = act(number, selection)
+        except InvalidValue as error:
+            if error.field != "indices":
+                raise
+            raise InvalidValue("--index", error.value, error.reason) from None
+        changes.append({"number": number, "count": count})
+        if not session.as_json:
+            noun = "index" if count == 1 else "indices"
+            click.echo(f"{verb} {count} {noun} of submission {number}")
+    return _finish(session, found, {"changes": changes}, waits=session.wait)
+
+
+def _finish(session: Session, found: Sequence[Target], reply: Json, *, waits: bool) -> int:
+    code = results.wait(session.client, found, session.wait_timeout_s) if waits else Exit.OK
+    if session.as_json:
+        # After a timeout, the master may be away.
+        if waits and code != Exit.TIMED_OUT:
+            reply["submissions"] = list(map(tables.row_of, results.read(session.client, found)))
+        display.show_json(reply)
+    return code
+
+
+ALL: Final = (submit, submissions, wait, cancel, requeue)

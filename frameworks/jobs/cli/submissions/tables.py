@@ -1,0 +1,94 @@
+"""Text and JSON output of submissions."""
+
+from __future__ import annotations
+
+import contextlib
+import time
+from collections import Counter
+from collections.abc import Sequence
+from dataclasses import fields
+from typing import TYPE_CHECKING, Final
+
+from frameworks.jobs.cli import display
+from frameworks.jobs.cli.connection import Json
+from frameworks.jobs.cli.display import age_column, column
+from mesos_py.base.human_units import format_duration
+from mesos_py.cli.output import Column, Row, amount
+from mesos_py.errors import UnsupportedProtocol, shortened
+
+if TYPE_CHECKING:
+    from frameworks.jobs.client import Dependency, JobClient, Record, Submission
+
+
+def _flat(value: Submission | Record | Dependency) -> Json:
+    # `asdict` copies every value, which is slow for long lists.
+    return {each.name: getattr(value, each.name) for each in fields(value)}
+
+
+def row_of(submission: Submission) -> Json:
+    """Return a submission as --json prints it."""
+    return _flat(submission) | {
+        "after": list(map(_flat, submission.after)),
+        "records": list(map(_flat, submission.records)),
+        "counts": submission.counts or Counter(each.state for each in submission.records),
+    }
+
+
+def progress(row: Row) -> str:
+    """Format the number of indices in each state."""
+    return ", ".join(f"{count} {state}" for state, count in row["counts"].items() if count)
+
+
+def _duration(record: Row) -> str:
+    if record["start_time"] is None:
+        return ""
+    return format_duration(max(0.0, (record["end_time"] or time.time()) - record["start_time"]))
+
+
+def _exit(record: Row) -> str:
+    return f"signal {record['signal']}" if record["signal"] else amount(record["exit_code"])
+
+
+_SUBMISSIONS: Final = (
+    Column("NUMBER", lambda row: str(row["number"]), right=True),
+    Column("NAME", lambda row: shortened(row["name"], 40)),
+    *map(column, ("owner", "user", "state")),
+    Column("INDICES", progress),
+    age_column("AGE", "submit_time"),
+    column("message"),
+)
+_RECORDS: Final = (
+    Column("INDEX", lambda row: f"{row['number']}_{row['index']}"),
+    *map(column, ("state", "cause")),
+    Column("EXIT", _exit, right=True),
+    Column("HOSTS", lambda row: shortened(",".join(row["hosts"]), 60)),
+    Column("DURATION", _duration, right=True),
+    column("restarts", right=True),
+    column("message"),
+)
+
+
+def show(submissions: Sequence[Submission], *, as_json: bool) -> None:
+    """Print submissions, followed by the records that they have."""
+    rows = list(map(row_of, submissions))
+    if as_json:
+        display.show_json({"submissions": rows})
+    elif not rows:
+        display.say("no submissions")
+    else:
+        display.table(rows, _SUBMISSIONS)
+        records = [each | {"number": row["number"]} for row in rows for each in row["records"]]
+        display.section("indices", records, _RECORDS)
+
+
+def mention_queue(client: JobClient, jobs: Json) -> None:
+    """Say how many active submissions the list of jobs leaves out."""
+    # Without `storage`, the master has not started its job scheduler, and a query would start it.
+    if "storage" not in jobs or "warning" in jobs:
+        return
+    listed = {job["name"] for job in jobs["jobs"]}
+    with contextlib.suppress(UnsupportedProtocol):
+        active = client.submissions(active=True, records=False).submissions
+        if count := sum(each.job not in listed for each in active):
+            what = display.counted(count, "queued submission")
+            display.say(f"not listed: {what}; see `mesos-py job submissions --active`")

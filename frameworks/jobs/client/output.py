@@ -1,0 +1,62 @@
+"""The client's calls that read the files of tasks."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from frameworks.jobs.client.submissions import SubmissionCalls
+from frameworks.jobs.paths import job_path
+from mesos_py.errors import Conflict, NotFound
+
+
+class OutputCalls(SubmissionCalls):
+    """The part of `JobClient` that reads output."""
+
+    def output(self, job: int | str, index: int | None = None, *, file: str = "stdout") -> str:
+        """Return what `read_output` yields, decoded as UTF-8 with invalid bytes replaced."""
+        return b"".join(self.read_output(job, index, file=file)).decode(errors="replace")
+
+    def read_output(
+        self,
+        job: int | str,
+        index: int | None = None,
+        *,
+        file: str = "stdout",
+        follow: bool = False,
+        allow_gaps: bool = False,
+    ) -> Iterator[bytes]:
+        """Yield the output of an index's current or last task.
+
+        Args:
+            job: The number of a submission or of one of its indices, or the name of a job.
+            index: The index or gang member. Defaults to the index with that number, or to 0.
+            file: "stdout", "stderr" or another path in the sandbox.
+            follow: Continue until the task ends.
+            allow_gaps: Skip what log rotation has discarded, instead of raising Conflict.
+
+        Raises:
+            NotFound: The index has not started, or its sandbox has been removed.
+        """
+        from frameworks.jobs.cli import log_tasks, waiting
+        from mesos_py.model.task_output import describe_gap
+
+        if isinstance(job, str):
+            status = self.request("GET", job_path(job), {"limit": str(log_tasks.MAX_TASKS)})
+            run, index = waiting.latest_run(status) or 0, index or 0
+        else:
+            submission = self.submission(job, records=False)
+            status, run = log_tasks.status_of(self, submission), log_tasks.SUBMITTED_RUN
+            index = job - submission.number if index is None else index
+        prefix = f"{status['task_prefix']}{run}."
+        tasks = self._repeat(
+            lambda: log_tasks.TaskFinder(self._operator, prefix, index).find(status)
+        )
+        if not (started := [each for each in tasks if each.state != "starting"]):
+            raise NotFound("job", str(job), f"no task of index {index} is known to have started")
+        task, offset = started[-1], 0
+        for part in self._operator.read_log(task.framework_id, task.task_id, file, follow=follow):
+            if part.offset != offset and not allow_gaps:
+                gap = describe_gap(offset, part.offset)
+                raise Conflict(f"{task.task_id}: {gap}; use read_output with allow_gaps=True")
+            offset = part.offset + len(part.data)
+            yield part.data

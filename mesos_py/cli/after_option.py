@@ -1,0 +1,21 @@
+"""The `--after` option of the commands that make a submission."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, TypeVar
+
+import click
+
+F = TypeVar("F", bound=Callable[..., Any])
+
+
+def after_option(verb: str = "Start") -> Callable[[F], F]:
+    """Return the option, whose help begins with `verb`."""
+    return click.option(
+        "--after",
+        multiple=True,
+        metavar="[OUTCOME:]NUMBER[_INDEX]",
+        help=f"{verb} only after this submission has ended with OUTCOME: success (the default), "
+        "failure or any. Its job's name also works. Repeatable.",
+    )

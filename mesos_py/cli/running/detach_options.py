@@ -1,0 +1,49 @@
+"""The options of `mesos-py run` that apply only with --detach."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import Any, Final, TypeVar
+
+import click
+
+from mesos_py.cli.after_option import after_option
+
+_Command = TypeVar("_Command", bound=Callable[..., Any])
+
+DETACH_OPTIONS: Final = ("after", "max_failures", "rerun", "preemption_signal")
+_OPTIONS: Final = (
+    after_option("With --detach, start"),
+    click.option(
+        "--max-failures",
+        type=click.IntRange(1),
+        metavar="N",
+        help="With --detach, start no more instances once this many have failed.",
+    ),
+    click.option(
+        "--rerun/--no-rerun",
+        default=None,
+        help="With --detach, whether an instance runs again after an interruption, such as "
+        "preemption.  [default: rerun]",
+    ),
+    click.option(
+        "--preemption-signal",
+        metavar="SIGNAL",
+        help="With --detach, the signal that stops a preempted instance.  [default: --kill-signal]",
+    ),
+)
+
+
+def detach_options(command: _Command) -> _Command:
+    """Add the options to a command."""
+    for option in reversed(_OPTIONS):
+        command = option(command)
+    return command
+
+
+def refuse_detach_options(options: Mapping[str, Any]) -> None:
+    """Raise UsageError if an attached run has any of the options."""
+    for key in DETACH_OPTIONS:
+        if (value := options.get(key)) not in (None, ()):
+            name = f"no-{key}" if value is False else key.replace("_", "-")
+            raise click.UsageError(f"--{name} requires --detach")

@@ -1,0 +1,153 @@
+"""The commands for submissions, against a scheduler without agents."""
+
+import json
+from pathlib import Path
+
+import pytest
+
+from frameworks.jobs.client import JobClient
+from frameworks.jobs.core.api import submissions
+from frameworks.jobs.core.api.inputs import query_of
+from frameworks.jobs.core.state import ledger
+from mesos_py.errors import NotFound
+
+
+@pytest.fixture
+def submit(cli):
+    def run(*options, fields="instances = 4"):
+        Path("step.toml").write_text(f"command = 'true'\n{fields}")
+        return cli("job", "submit", "step.toml", *options)
+
+    return run
+
+
+@pytest.fixture
+def old_master(monkeypatch):
+    def handle(scheduler, caller, method, path, query, *_):
+        query_of(query)
+        raise NotFound("route", path)
+
+    monkeypatch.setattr(submissions, "handle", handle)
+
+
+def listed(cli, *arguments):
+    return json.loads(cli("job", "submissions", "--json", *arguments).out)["submissions"]
+
+
+def cancelled():
+    return [each.index for each in JobClient().submission(1).records if each.state == "cancelled"]
+
+
+def test_submit_prints_one_number_per_request_id(submit):
+    assert [submit("--request-id", each).out for each in "aab"] == ["1\n", "1\n", "5\n"]
+
+
+@pytest.mark.parametrize(
+    ("fields", "error"),
+    [("secret_env = ['UNSET_1']", "UNSET_1"), ("type = 'service'", "type"), ("cpu = -1", "cpu")],
+)
+def test_submit_refuses_an_invalid_file(cli, submit, fields, error):
+    ended = submit(fields=fields)
+    assert (ended.code, listed(cli)) == (2, [])
+    assert error in ended.err
+
+
+def test_submissions_are_filtered_by_name_state_and_time(cli, submit):
+    submit()
+    submit(fields="name = 'any text'")
+    cli("job", "cancel", "5")
+    assert [each["name"] for each in listed(cli, "--since", "1d")] == ["step", "any text"]
+    assert [each["number"] for each in listed(cli, "--name", "step")] == [1]
+    assert [each["number"] for each in listed(cli, "--ended")] == [5]
+    assert listed(cli, "--until", "1d") == []
+    assert [each["index"] for each in listed(cli, "1_2")[0]["records"]] == [2]
+
+
+@pytest.mark.parametrize(
+    ("line", "code", "indices"),
+    [
+        ("1", 0, [0, 1, 2, 3]),
+        ("step-1", 0, [0, 1, 2, 3]),
+        ("1_0", 0, [0]),
+        ("3", 0, [2]),
+        ("1 -i 0-1 -i 3", 0, [0, 1, 3]),
+        ("1 --index=", 2, []),
+        ("1_4", 2, []),
+        ("2_1", 2, []),
+        ("1_1 -i 2", 2, []),
+        ("1 99", 1, []),
+    ],
+)
+def test_cancel_affects_only_the_selected_indices(cli, submit, line, code, indices):
+    submit()
+    assert (cli("job", "cancel", *line.split()).code, cancelled()) == (code, indices)
+
+
+@pytest.mark.parametrize("line", ["requeue 1", "start step-1"])
+def test_failed_option_queues_the_unsuccessful_indices(cli, submit, line):
+    submit()
+    cli("job", "cancel", "1", "-i", "1-2")
+    assert "requeued 2 indices" in cli("job", *line.split(), "--failed").out
+    assert cancelled() == []
+
+
+def test_wait_exits_with_the_result_or_a_timeout(cli, submit):
+    submit()
+    cli("job", "cancel", "1_1")
+    assert cli("job", "wait", "1", "--wait-timeout", "1ms").code == 124
+    assert cli("job", "wait", "1_1").code == 1
+
+
+def test_after_takes_numbers_indices_and_job_names(cli, submit):
+    submit()
+    assert [submit("--after", each).code for each in ("ok:1", "99", "")] == [2, 2, 2]
+    submit("--after", "any:1_2", "--after", "step-1")
+    assert listed(cli, "5")[0]["after"] == [
+        {"number": 1, "outcome": "any", "index": 2},
+        {"number": 1, "outcome": "success", "index": None},
+    ]
+
+
+def test_status_prefers_a_job_name_to_a_number(cli, submit):
+    submit()
+    assert "1_3" in cli("job", "status", "1").out
+    JobClient().apply({"name": "1", "type": "service", "command": "true"})
+    assert json.loads(cli("job", "status", "1", "--json").out)["type"] == "service"
+
+
+def test_job_list_mentions_queued_submissions(cli, submit):
+    submit()
+    assert "1 queued submission;" in cli("job", "status").err
+
+
+def test_detached_run_is_a_submission(cli, submit):
+    submit()
+    options = "--after 1 --max-failures 2 --no-rerun --preemption-signal USR2"
+    ended = cli("run", "-d", *options.split(), "true")
+    (row,) = listed(cli, "5")
+    assert (row["name"], row["job"], len(row["after"])) == ("true", ended.out.strip(), 1)
+    assert "submission 5" in ended.err
+    wanted = {"max_failures": 2, "rerun": False, "preemption_signal": "USR2"}
+    assert wanted.items() <= JobClient().export(row["job"]).items()
+
+
+@pytest.mark.parametrize("option", ["--after=1", "--max-failures=1", "--no-rerun"])
+def test_attached_run_refuses_the_options_of_submissions(cli, option):
+    assert f"{option.partition('=')[0]} requires --detach" in cli("run", option, "true").err
+
+
+def test_detached_run_beyond_the_budget_is_a_plain_job_unless_it_has_dependencies(
+    cli, submit, scheduler, monkeypatch
+):
+    submit()
+    monkeypatch.setattr(ledger, "MAX_OWNER_ACTIVE_BYTES", 1)
+    ended = cli("run", "-d", "true")
+    assert scheduler.state.jobs[ended.out.strip()].submission is None
+    assert "has no submission number" in ended.err
+    assert cli("run", "-d", "--after", "1", "true").code == 2
+
+
+def test_old_master_takes_detached_runs_but_no_submissions(cli, submit, old_master):
+    assert [cli("run", "-d", "true").code, cli("job", "status").code] == [0, 0]
+    for ended in (submit(), cli("job", "submissions"), cli("run", "-d", "--after", "1", "true")):
+        assert "too old for submissions" in ended.err
