@@ -37,9 +37,9 @@ class Lines:
             self.leave(job)
             old = None
         line = self._lines.setdefault(place.line, [])
-        self._places[job] = place
-        self._tasks[place.line] += place.tasks - (old.tasks if old else 0)
         position = self._position(place)
+        self._places[job] = place = place._replace(tasks=0) if position < self.width else place
+        self._tasks[place.line] += place.tasks - (old.tasks if old else 0)
         if old is None:
             line.insert(position, job)
             if position < self.width < len(line):
@@ -58,10 +58,14 @@ class Lines:
         elif position < self.width <= len(line):
             self._wake(line[self.width - 1])
 
-    def backlog(self, job: Job) -> tuple[Hashable, int]:
-        """Return a job's line, and how many tasks wait behind the front of that line."""
-        place = self._places.get(job)
-        if place is None or len(line := self._lines[place.line]) <= self.width:
-            return None, 0
-        in_front = sum(self._places[each].tasks for each in line[: self.width])
-        return place.line, self._tasks[place.line] - in_front
+    def of(self, job: Job) -> Hashable:
+        """Return a job's line, or None."""
+        return self._places[job].line if job in self._places else None
+
+    def front(self, line: Hashable) -> list[Job]:
+        """Return the first jobs of a line."""
+        return self._lines.get(line, [])[: self.width]
+
+    def backlog(self, line: Hashable) -> int:
+        """Return the tasks of the jobs that were behind the front when they last entered."""
+        return self._tasks[line]
