@@ -10,14 +10,16 @@ import time
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any, Self, TypeVar
 
-from frameworks.jobs.client import task_access
+from frameworks.jobs.client import https, task_access
 from mesos_py.election.base import ELECTION_TIMEOUT_S, Backoff
 from mesos_py.errors import InvalidValue, Unavailable, UnsupportedProtocol
+from mesos_py.model.job_credentials import PROBE_PATH, job_token_in
 from mesos_py.model.job_requests import AFTER, LONG_POLL_S, content_of, make_request
 from mesos_py.operator import OperatorClient
 from mesos_py.security.defaults import default_master
 from mesos_py.security.identity import Identity
 from mesos_py.v1 import operator_pb2 as op
+from mesos_py.v1.jobs_pb2 import Request, Response
 
 T = TypeVar("T")
 
@@ -46,6 +48,7 @@ class Connection:
         self._call_limit_s = math.inf if deadline_s is None else deadline_s
         self._deadline = math.inf
         self._files = contextlib.ExitStack()
+        self._https: https.HttpsMasters | None = None
         self.own_number: int | None = None
 
     @classmethod
@@ -65,13 +68,16 @@ class Connection:
             number, master, identity = task_access.read(
                 os.environ if environ is None else environ, files
             )
+            addresses = master.removeprefix(https.SCHEME)
             client = cls(
-                master,
+                addresses,
                 identity,
                 timeout_s=timeout_s,
                 election_timeout_s=election_timeout_s,
                 deadline_s=deadline_s,
             )
+            if master.startswith(https.SCHEME):
+                client._https = https.HttpsMasters(addresses, identity)
             client._files = files.pop_all()
         client.own_number = number
         # The submitter has reached this location, so a refused connection is an outage.
@@ -99,9 +105,7 @@ class Connection:
         request = make_request(method, path, query, body)
         wait_s = LONG_POLL_S if AFTER in request.query else 0.0
         try:
-            return self._repeat(
-                lambda: content_of(self._operator.call_jobs(request, wait_s)), wait_s
-            )
+            return self._repeat(lambda: content_of(self._exchange(request, wait_s)), wait_s)
         except UnsupportedProtocol:
             raise UnsupportedProtocol("this master is too old for jobs; upgrade it") from None
 
@@ -146,15 +150,24 @@ class Connection:
                         raise
                 time.sleep(pause_s)
 
+    def _exchange(self, request: Request, wait_s: float) -> Response:
+        if self._https is None:
+            return self._operator.call_jobs(request, wait_s)
+        return self._https.call(request, self._reply_deadline(wait_s))
+
+    def _reply_deadline(self, wait_s: float = 0.0) -> float:
+        return min(self._deadline, time.monotonic() + self._operator.timeout_s + wait_s)
+
     def _mark_connected(self) -> None:
         self._has_connected, self._operator.election_timeout_s = True, 0.0
 
     def _find_leader(self) -> None:
         """Make a quick call that only a leader answers, to skip unresponsive masters early."""
-        if self.own_number is None:
+        if self._https is not None:
+            self._https.find_leader(self._reply_deadline())
+        elif job_token_in(self.identity.headers().get("Authorization")) is None:
             self._operator.execute(op.Call(type=op.Call.GET_WEIGHTS))
         else:
             # A job's token allows no operator call.
-            query = {"number": str(self.own_number), "records": "false"}
-            self._operator.call_jobs(make_request("GET", "/submissions", query), is_probe=True)
+            self._operator.call_jobs(make_request("GET", PROBE_PATH), is_probe=True)
         self._knows_leader = True

@@ -10,6 +10,7 @@ import re
 from collections.abc import Mapping
 from typing import Final
 
+from frameworks.jobs.client import https
 from mesos_py.base.address import Address
 from mesos_py.election.parse import parse_master, parse_where
 from mesos_py.errors import InvalidValue, Unavailable
@@ -62,12 +63,19 @@ def _location(master: str, operator: OperatorClient) -> str:
         addresses = where
         if all(_is_loopback(each.host) for each in where):
             addresses = [*where, *_advertised(operator)]
-    elif where.tls:
-        # ZooKeeper wants a client certificate, which the task does not have.
+    elif where.tls or operator.identity.uses_tls:
+        # ZooKeeper may want a client certificate, which the task does not have.
         addresses = [operator.leader(), *_standbys(master, operator)]
     else:
         return f"zk://{where.servers}{where.path}"
-    return ",".join(map(str, dict.fromkeys(addresses)))
+    scheme = ""
+    if operator.identity.uses_tls:
+        # Only ZooKeeper knows a standby's HTTP port. Without it, assume the leader's.
+        leader = operator.execute(op.Call(type=op.Call.GET_MASTER)).get_master.master_info
+        port = leader.address.port
+        addresses = [getattr(each, "http", None) or Address(each.host, port) for each in addresses]
+        scheme = https.SCHEME
+    return scheme + ",".join(map(str, dict.fromkeys(addresses)))
 
 
 def _is_loopback(host: str) -> bool:

@@ -11,7 +11,7 @@ import shutil
 import psutil
 import pytest
 
-from frameworks.jobs.client.connection import Connection
+from frameworks.jobs.client import JobClient
 from mesos_py.errors import Forbidden
 from mesos_py.model.task_states import TASK_FINISHED
 from mesos_py.operator import OperatorClient
@@ -173,12 +173,14 @@ def test_secure_master_warns_when_the_zookeeper_url_has_no_password(tmp_path):
 @pytest.mark.extended
 def test_job_token_is_redirected_by_a_standby_and_survives_a_failover(cluster, tmp_path):
     cluster.start_agent("a", registration_backoff="100ms")
-    command = f"cd {tmp_path}; echo $MESOS_PY_JOB_TOKEN > new; mv new token; exec sleep 600"
-    body = {"job": {"command": command, "user": getpass.getuser()}, "credential": True}
-    with Connection(cluster.address, cluster.identity("carol")) as owner:
-        number = owner.request("POST", "/submissions", body=body)["number"]
-    until((tmp_path / "token").exists, LIMIT_S)
-    header = f"Bearer {(tmp_path / 'token').read_text().strip()}"
+    command = f"cd {tmp_path}; env -0 > new; mv new env; exec sleep 600"
+    with JobClient(cluster.address, cluster.identity("carol")) as owner:
+        number = owner.submit(
+            {"command": command, "user": getpass.getuser()}, credential=True
+        ).number
+    until((tmp_path / "env").exists, LIMIT_S)
+    env = dict(each.split("=", 1) for each in (tmp_path / "env").read_text().split("\0")[:-1])
+    header = f"Bearer {env['MESOS_PY_JOB_TOKEN']}"
     holder = cluster.identity("guest").with_authorization(header)
 
     port, context = int((tmp_path / "standby.http").read_text()), cluster.anonymous().ssl_context()
@@ -186,10 +188,10 @@ def test_job_token_is_redirected_by_a_standby_and_survives_a_failover(cluster, t
         web.request("GET", "/jobs/v1/credential", headers=holder.headers())
         assert web.getresponse().status == 307
     standby = f"localhost:{cluster.standby.port}"
-    with Connection(standby, holder, election_timeout_s=LIMIT_S) as job:
+    with JobClient(standby, holder, election_timeout_s=LIMIT_S) as job:
         assert job.request("GET", "/credential") == {"number": number}
 
     cluster.master.kill()
 
-    with Connection(standby, holder, election_timeout_s=LIMIT_S) as job:
+    with JobClient.for_own_submission(env, election_timeout_s=LIMIT_S) as job:
         assert job.request("POST", f"/submissions/{number}:cancel") == {"count": 1}
