@@ -3,6 +3,7 @@
 import getpass
 import socket
 import sys
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -57,7 +58,7 @@ def test_submission_gets_its_files_and_its_output_outlives_its_job(
     assert client.wait_for(client.delete(first.job), timeout_s=LIMIT_S).succeeded
     # The task history is written in the background.
     until(lambda: has_output(client, first.number + 1))
-    assert cluster.cli("job", "logs", f"{first.number}_1", "--stdout").out == "data k 1\n"
+    assert cluster.cli("job", "logs", f"{first.number}_1", "--stdout").out == b"data k 1\n"
 
 
 def test_agents_and_roles_show_what_a_system_job_holds(client):
@@ -85,3 +86,15 @@ def test_deadline_ends_a_call_to_a_hung_server(form):
         with JobClient(where, timeout_s=1e6, election_timeout_s=1e6, deadline_s=0.2) as client:
             with pytest.raises(Unavailable):
                 client.submissions()
+
+
+@pytest.mark.extended
+def test_watch_continues_after_a_restart_of_the_master(cluster, client, tmp_path):
+    job = SMALL | {"command": f"until test -e {tmp_path}/go; do sleep 0.1; done"}
+    changes = client.watch([client.submit(job).number], timeout_s=3 * LIMIT_S)
+    assert "running" in (each.state for each in changes)
+    with ThreadPoolExecutor(1) as pool:
+        rest = pool.submit(list, changes)
+        cluster.restart_master()
+        (tmp_path / "go").touch()
+        assert rest.result()[-1].state == "succeeded"
