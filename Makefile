@@ -19,7 +19,7 @@ SEED ?=
 # make fuzz FUZZ_SECONDS=300
 FUZZ_SECONDS ?= 300
 
-.PHONY: help setup demo console proto proto-check docs docs-check format lint types test test-system test-frozen test-all test-current test-vm test-vm-cluster test-training test-compiled test-fast compiled coverage chaos fuzz bench clean distclean
+.PHONY: help setup demo console proto proto-check docs docs-check format lint types test test-system test-frozen test-all test-current test-vm test-vm-cluster test-training test-slurm test-compiled test-fast compiled coverage chaos fuzz bench clean distclean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-17s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -69,7 +69,7 @@ test-system: setup-for-tests ## run the other tests of CI; installs Debian packa
 test-frozen: setup ## run only the tests of the frozen engines: MapReduce, RDD and the web farm
 	@tools/test.sh test-frozen $(PYTEST_ARGS)
 
-test-all: setup-for-tests ## run every test of CI and the extended ones, such as soaks; needs root
+test-all: setup-for-slurm ## run every test of CI and the extended ones, such as soaks; needs root
 	@tools/conda_python.sh
 	@tools/test.sh test-all $(PYTEST_ARGS)
 
@@ -84,6 +84,9 @@ test-vm-cluster: setup-for-vm ## install, age, reboot and rebuild a cluster in t
 
 test-training: setup ## run the PyTorch and Ray examples; installs both into .cache
 	@tests/training/run.sh $(PYTEST_ARGS)
+
+test-slurm: setup-for-slurm ## test Slurm's commands with real clients and against Debian's Slurm; needs root
+	@tests/slurm/run.sh $(PYTEST_ARGS)
 
 compiled: setup ## build a wheel whose master is compiled with mypyc into dist/; needs a C compiler
 	@$(BIN)/python tools/compiled_wheel.py dist
@@ -121,12 +124,15 @@ clean: ## remove caches and build products
 distclean: clean ## clean, and remove .venv
 	@rm -rf .venv
 
-.PHONY: setup-for-demo setup-for-tests setup-for-vm
+.PHONY: setup-for-demo setup-for-tests setup-for-slurm setup-for-vm
 setup-for-demo:
 	@tools/setup.sh --for-demo
 
 setup-for-tests:
 	@tools/setup.sh --with-test-packages
+
+setup-for-slurm: setup-for-tests
+	@tools/setup.sh --with-slurm-packages
 
 setup-for-vm:
 	@tools/setup.sh --with-vm-packages

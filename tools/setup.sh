@@ -7,6 +7,7 @@
 #   tools/setup.sh --for-demo             only what `make demo` runs, without the development tools
 #   tools/setup.sh --with-test-packages   also the Debian packages and clients of `make test-system`
 #   tools/setup.sh --with-vm-packages     also those that build and run the Debian 13 image
+#   tools/setup.sh --with-slurm-packages  also the database of the Slurm that `make test-slurm` starts
 #
 # PYTHON=/path/to/python chooses the interpreter.
 set -euo pipefail
@@ -25,8 +26,10 @@ TEST_PACKAGES=(
     prometheus python3-http-parser python3-marathon runc slurm-wlm slurm-wlm-torque systemd wrk zookeeper
     docker-registry postgresql skopeo tini umoci zstd
 )
+# What `make test-slurm` and `make test-all` also need, for Slurm's accounting.
+SLURM_PACKAGES=(mariadb-server slurmdbd)
 # Debian enables and starts these, but the tests start their own.
-SERVICES=(docker-registry postgresql prometheus)
+SERVICES=(docker-registry mariadb-server postgresql prometheus slurmdbd)
 # What `make test-current` and `make test-vm` need to build and run their image.
 VM_PACKAGES=(debian-archive-keyring debootstrap e2fsprogs git iproute2 qemu-system-x86)
 
@@ -89,7 +92,7 @@ install_test_packages() {
     apt_install "${missing[@]}" || [ "${CI:-}" != true ] || die "test packages are missing: ${missing[*]}"
     # A service that was installed before is not ours to stop.
     for service in "${SERVICES[@]}"; do
-        [[ " ${missing[*]} " != *" $service "* ]] || stop_service "$service"
+        [[ " ${missing[*]} " != *" $service "* ]] || stop_service "${service%-server}"
     done
 }
 
@@ -234,7 +237,8 @@ main() {
         --for-demo) extra=mapreduce stamp=$DEMO_STAMP ;;
         --with-test-packages) packages=("${TEST_PACKAGES[@]}") ;;
         --with-vm-packages) packages=("${VM_PACKAGES[@]}") ;;
-        *) die "unknown argument: $1 (known: --for-demo, --with-test-packages, --with-vm-packages)" ;;
+        --with-slurm-packages) packages=("${SLURM_PACKAGES[@]}") ;;
+        *) die "unknown argument: $1 (known: --for-demo, --with-test-packages, --with-vm-packages, --with-slurm-packages)" ;;
     esac
     # One set-up at a time in one working copy; the lock goes with the process.
     exec 9<"tools/setup.sh"

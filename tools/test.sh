@@ -14,6 +14,7 @@ case "${1:-}" in
     coverage) profile=fast selection=(-m 'not extended') python+=(-m coverage run) ;;
     *) sed -n 's/^#   /usage: /p' "$0" >&2; exit 2 ;;
 esac
+pytest=("${python[@]}" -m pytest)
 readonly target=$1 NO_TESTS=5 MAX_CORES=8
 user_arguments=("${@:2}")
 previous=''
@@ -68,7 +69,7 @@ start() { printf '%s\n' "$("$@")" & }
 suite() { step "$1" run_pytest --basetemp "$scratch/$1" "${@:2}"; }
 
 run_pytest() {
-    "${python[@]}" -m pytest -q --no-fold-skipped "${selection[@]}" "${user_arguments[@]}" "$@"
+    "${pytest[@]}" -q --no-fold-skipped "${selection[@]}" "${user_arguments[@]}" "$@"
     local status=$?
     # The user's arguments, such as -k, may leave a suite empty.
     [ "$status" = "$NO_TESTS" ] && [ "${#user_arguments[@]}" -gt 0 ] || return "$status"
@@ -192,6 +193,8 @@ run_test_all() {
     start_parts unit $((cores + 1)) tests/unit tests/compat
     wait
     process_suite heavy 1 "$HEAVY_TESTS"
+    pytest=(tests/slurm/run.sh)
+    suite slurm
 }
 
 run_coverage() {
