@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import TYPE_CHECKING
 
 import click
 from click.core import ParameterSource
@@ -15,8 +15,6 @@ from mesos_py.cli.options import naming_the_default
 
 if TYPE_CHECKING:
     from frameworks.jobs.client import JobClient
-
-Json: TypeAlias = dict[str, Any]
 
 
 @contextlib.contextmanager

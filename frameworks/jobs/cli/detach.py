@@ -12,12 +12,13 @@ from typing import TYPE_CHECKING, Any, Final
 import click
 
 from frameworks.common.job_fields import AMOUNTS
-from frameworks.jobs.cli.connection import Json, connect
+from frameworks.jobs.cli.connection import connect
 from frameworks.jobs.cli.job_file import defaults
 from frameworks.jobs.cli.submissions import targets
 from frameworks.jobs.client import JobClient
 from frameworks.jobs.client.submissions import lacks_submissions
 from frameworks.jobs.core.spec import parse_job
+from frameworks.jobs.protocol import Json
 from mesos_py.base.ids import check_role
 from mesos_py.cli.output import printable
 from mesos_py.cli.running import local_files, stdio_options

@@ -10,7 +10,7 @@ from typing import Final
 import click
 
 from frameworks.jobs.cli import diffs
-from frameworks.jobs.cli.connection import Json
+from frameworks.jobs.protocol import Json
 from mesos_py.base.human_units import format_duration
 from mesos_py.cli import output
 from mesos_py.cli.output import Column, Row, amount, printable

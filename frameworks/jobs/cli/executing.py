@@ -7,7 +7,7 @@ from typing import Any
 import click
 
 from frameworks.jobs.cli.connection import complete_name, connect
-from frameworks.jobs.paths import job_path
+from frameworks.jobs.protocol import job_path
 from mesos_py.cli.commands.tasks.exec import execute, session_options
 from mesos_py.cli.options import master_option, open_master, timeout_option
 from mesos_py.errors import InvalidValue

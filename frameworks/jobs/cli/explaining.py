@@ -7,11 +7,11 @@ import math
 import time
 from typing import TYPE_CHECKING, Final
 
-from frameworks.jobs.cli.connection import Json
+from frameworks.jobs.protocol import Json
 from mesos_py.errors import MesosPyError
 
 if TYPE_CHECKING:
-    from frameworks.jobs.client import JobClient
+    from frameworks.jobs.client.connection import Connection
 
 # An explanation costs the master much more than a status does.
 _ASK_AGAIN_S: Final = 5.0
@@ -21,7 +21,7 @@ _MAX_REASONS: Final = 3
 class Explainer:
     """A cache of the master's findings about one job."""
 
-    def __init__(self, client: JobClient) -> None:
+    def __init__(self, client: Connection) -> None:
         self._client = client
         self._asked_s = -math.inf
         self._reasons: list[str] = []

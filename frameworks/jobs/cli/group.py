@@ -8,12 +8,12 @@ from typing import Any, Final
 import click
 
 from frameworks.jobs.cli import display, executing, job_file, toml_output, volumes, waiting
-from frameworks.jobs.cli.connection import Json, complete_name, connect
+from frameworks.jobs.cli.connection import complete_name, connect
 from frameworks.jobs.cli.explaining import Explainer
 from frameworks.jobs.cli.session import Session, wait_options, with_session
 from frameworks.jobs.cli.submissions import commands as submission_commands
 from frameworks.jobs.cli.submissions import tables, targets
-from frameworks.jobs.paths import job_path
+from frameworks.jobs.protocol import Json, job_path
 from mesos_py.base.exit_codes import Exit
 from mesos_py.cli.env_option import HELP as VARIABLES_HELP
 from mesos_py.cli.env_option import variables_of

@@ -12,9 +12,9 @@ from typing import Final
 import click
 
 from frameworks.jobs.cli import display, job_file, toml_output
-from frameworks.jobs.cli.connection import Json
 from frameworks.jobs.marathon.convert.documents import Conversion
 from frameworks.jobs.marathon.convert.report import Report, without_indices
+from frameworks.jobs.protocol import Json
 from mesos_py.base.atomic_files import write_atomically
 from mesos_py.base.exit_codes import Exit
 from mesos_py.cli.output import printable

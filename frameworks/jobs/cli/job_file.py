@@ -12,9 +12,9 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 from frameworks.jobs.cli import toml_text
-from frameworks.jobs.cli.connection import Json
 from frameworks.jobs.cli.files import template_sources
 from frameworks.jobs.cli.files.sources import local_path, secret_sources
+from frameworks.jobs.protocol import Json
 from mesos_py.config import textfiles
 from mesos_py.errors import InvalidValue
 from mesos_py.security.defaults import Defaults, default_role

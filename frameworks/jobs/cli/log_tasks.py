@@ -7,15 +7,14 @@ import re
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from frameworks.jobs.cli.connection import Json
-from frameworks.jobs.paths import job_path
+from frameworks.jobs.protocol import Json, job_path
 from mesos_py.cli import history
 from mesos_py.errors import NotFound
 from mesos_py.model.task_states import TASK_RUNNING, is_terminal
 from mesos_py.v1.history_pb2 import TaskQuery
 
 if TYPE_CHECKING:
-    from frameworks.jobs.client import Submission
+    from frameworks.jobs.client.submission_types import Submission
     from frameworks.jobs.client.submissions import SubmissionCalls
     from mesos_py.operator import OperatorClient
 

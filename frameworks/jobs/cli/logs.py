@@ -13,8 +13,8 @@ from tempfile import SpooledTemporaryFile
 from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
 
 from frameworks.jobs.cli import display, waiting
-from frameworks.jobs.cli.connection import Json
 from frameworks.jobs.cli.log_tasks import MAX_TASKS, LogTask, TaskFinder, current
+from frameworks.jobs.protocol import Json
 from mesos_py.base.exit_codes import Exit
 from mesos_py.cli.commands.tasks.logs import offset_of_last_lines
 from mesos_py.errors import (

@@ -12,7 +12,8 @@ from typing import TYPE_CHECKING, Any, Final
 import click
 
 from frameworks.jobs.cli import display, waiting
-from frameworks.jobs.cli.connection import Json, connect
+from frameworks.jobs.cli.connection import connect
+from frameworks.jobs.protocol import Json
 from mesos_py.base.exit_codes import Exit
 from mesos_py.cli.options import DURATION, master_option, open_master, timeout_option
 

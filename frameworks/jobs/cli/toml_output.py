@@ -7,7 +7,7 @@ import re
 from collections.abc import Callable
 from typing import Final
 
-from frameworks.jobs.cli.connection import Json
+from frameworks.jobs.protocol import Json
 
 _BARE_KEY: Final = re.compile(r"[A-Za-z0-9_-]+")
 _LINE_WIDTH: Final = 100

@@ -7,7 +7,7 @@ import datetime
 import re
 from typing import Any, Final
 
-from frameworks.jobs.cli.connection import Json
+from frameworks.jobs.protocol import Json
 from mesos_py.config import textfiles
 from mesos_py.errors import InvalidValue
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from frameworks.jobs.cli import display
-from frameworks.jobs.cli.connection import Json
+from frameworks.jobs.protocol import Json
 from mesos_py.base.local_hosts import agent_name
 from mesos_py.cli import output
 from mesos_py.cli.output import Column

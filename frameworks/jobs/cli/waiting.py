@@ -10,14 +10,13 @@ from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
 
 from frameworks.jobs.cli import display
-from frameworks.jobs.cli.connection import Json
 from frameworks.jobs.cli.explaining import Explainer
-from frameworks.jobs.paths import job_path
+from frameworks.jobs.protocol import Json, job_path
 from mesos_py.base.exit_codes import Exit
 from mesos_py.errors import NotFound, NotLeader, Unavailable
 
 if TYPE_CHECKING:
-    from frameworks.jobs.client import JobClient
+    from frameworks.jobs.client.connection import Connection
 
 # How long to tolerate an unreachable master. Jobs survive a failover.
 MASTER_TIMEOUT_S: Final = 120.0
@@ -114,7 +113,7 @@ def _deployed(version: int, job: Json) -> Progress:
     return Progress(ready)
 
 
-def poll(client: JobClient, name: str, *, limit: int = 0) -> Iterator[Json | None]:
+def poll(client: Connection, name: str, *, limit: int = 0) -> Iterator[Json | None]:
     """Yield a job's status until it is deleted, or None while no master answers.
 
     Raises Unavailable or NotLeader after MASTER_TIMEOUT_S without an answer.
@@ -140,7 +139,7 @@ def poll(client: JobClient, name: str, *, limit: int = 0) -> Iterator[Json | Non
 
 
 def wait(
-    client: JobClient, name: str, goal: Goal, timeout_s: float | None
+    client: Connection, name: str, goal: Goal, timeout_s: float | None
 ) -> tuple[Exit, Json | None]:
     """Report progress on stderr until `goal` ends. Return the exit code and the last status."""
     until_s = time.monotonic() + (math.inf if timeout_s is None else timeout_s)

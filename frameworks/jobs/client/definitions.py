@@ -13,9 +13,9 @@ from collections.abc import Callable, Mapping
 from typing import Any, NamedTuple, TypeAlias
 
 from frameworks.jobs.client.connection import Connection
+from frameworks.jobs.protocol import Json
 from mesos_py.errors import InvalidValue
 
-Json: TypeAlias = dict[str, Any]
 JobSource: TypeAlias = Mapping[str, Any] | str | os.PathLike[str]
 
 

@@ -9,9 +9,9 @@ from functools import partial
 from typing import Final
 
 from frameworks.jobs.client.decoding import build
-from frameworks.jobs.client.definitions import DefinitionCalls, JobSource, Json, request_of
+from frameworks.jobs.client.definitions import DefinitionCalls, JobSource, request_of
 from frameworks.jobs.client.job_types import Change, Endpoint, Job, Outcome, job_of
-from frameworks.jobs.paths import job_path
+from frameworks.jobs.protocol import Json, job_path
 from mesos_py.errors import InvalidValue, NotFound, Unavailable
 
 _FIRST_PAUSE_S: Final = 0.05

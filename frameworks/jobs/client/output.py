@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from frameworks.jobs.client.submissions import SubmissionCalls
-from frameworks.jobs.paths import job_path
+from frameworks.jobs.protocol import job_path
 from mesos_py.errors import Conflict, NotFound
 
 

@@ -12,8 +12,9 @@ from typing import Final, TypeAlias
 
 from frameworks.jobs.client import task_access
 from frameworks.jobs.client.decoding import build
-from frameworks.jobs.client.definitions import DefinitionCalls, JobSource, Json, request_of
+from frameworks.jobs.client.definitions import DefinitionCalls, JobSource, request_of
 from frameworks.jobs.client.submission_types import Dependency, Listing, Receipt, Record, Submission
+from frameworks.jobs.protocol import Json
 from mesos_py.config import fields
 from mesos_py.errors import InvalidValue, NotFound, Unavailable, UnsupportedProtocol
 from mesos_py.model.job_requests import AFTER, LONG_POLL_S

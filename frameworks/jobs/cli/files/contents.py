@@ -9,9 +9,9 @@ import tarfile
 from pathlib import PurePosixPath
 from typing import IO, Final, NamedTuple, TypeAlias
 
-from frameworks.jobs.cli.connection import Json
 from frameworks.jobs.cli.diffs import unified
 from frameworks.jobs.core.spec.files import path_of
+from frameworks.jobs.protocol import Json
 from mesos_py.errors import Refused
 
 MAX_TEXT_BYTES: Final = 64 << 10

@@ -11,9 +11,9 @@ from fnmatch import fnmatchcase
 from pathlib import Path, PurePosixPath
 from typing import Final
 
-from frameworks.jobs.cli.connection import Json
 from frameworks.jobs.cli.files.sources import local_path, secret_sources
 from frameworks.jobs.core.spec.files import FileEntry, member_of, parse_entries, path_of
+from frameworks.jobs.protocol import Json
 from mesos_py.errors import InvalidValue
 from mesos_py.uploads import packing
 

@@ -8,7 +8,6 @@ from pathlib import PurePosixPath
 from typing import TYPE_CHECKING, Final
 
 from frameworks.jobs.cli import display
-from frameworks.jobs.cli.connection import Json
 from frameworks.jobs.cli.files import contents, local
 from frameworks.jobs.core.spec.files import (
     DIGEST_FIELD,
@@ -17,6 +16,7 @@ from frameworks.jobs.core.spec.files import (
     parse_entries,
     path_of,
 )
+from frameworks.jobs.protocol import Json
 from mesos_py.base.human_units import format_size
 from mesos_py.cli.upload_option import progress_display
 from mesos_py.errors import InvalidValue, MesosPyError, NotFound

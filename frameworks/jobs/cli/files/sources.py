@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
-from frameworks.jobs.cli.connection import Json
+from frameworks.jobs.protocol import Json
 
 
 def local_path(file: str, source: str) -> Path:

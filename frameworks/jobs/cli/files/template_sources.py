@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from frameworks.jobs.cli.connection import Json
 from frameworks.jobs.cli.files.sources import local_path
+from frameworks.jobs.protocol import Json
 from mesos_py.config import fields, textfiles
 from mesos_py.model.templates import MAX_TEXT_BYTES
 

@@ -9,10 +9,10 @@ from typing import Any, Final
 import click
 
 from frameworks.jobs.cli import display
-from frameworks.jobs.cli.connection import Json
 from frameworks.jobs.cli.session import Session, wait_options, with_session
 from frameworks.jobs.cli.submissions import results, tables, targets
 from frameworks.jobs.cli.submissions.targets import Target
+from frameworks.jobs.protocol import Json
 from mesos_py.base.exit_codes import Exit
 from mesos_py.cli.after_option import after_option
 from mesos_py.cli.options import DURATION

@@ -10,8 +10,8 @@ from dataclasses import fields
 from typing import TYPE_CHECKING, Final
 
 from frameworks.jobs.cli import display
-from frameworks.jobs.cli.connection import Json
 from frameworks.jobs.cli.display import age_column, column
+from frameworks.jobs.protocol import Json
 from mesos_py.base.human_units import format_duration
 from mesos_py.cli.output import Column, Row, amount
 from mesos_py.errors import UnsupportedProtocol, shortened

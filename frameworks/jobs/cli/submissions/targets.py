@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final, Literal, NamedTuple, TypeVar
 
-from frameworks.jobs.paths import job_path
+from frameworks.jobs.protocol import job_path
 from mesos_py.errors import InvalidValue, NotFound, UnsupportedProtocol
 
 if TYPE_CHECKING:

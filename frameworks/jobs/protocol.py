@@ -1,11 +1,13 @@
-"""The paths of jobs in the jobs API."""
+"""The paths and reply type of the jobs API, for the client and the commands."""
 
 from __future__ import annotations
 
 import re
-from typing import Final
+from typing import Any, Final, TypeAlias
 
 from mesos_py.errors import InvalidValue
+
+Json: TypeAlias = dict[str, Any]
 
 _NAME: Final = re.compile(r"[A-Za-z0-9._-]+(/[A-Za-z0-9._-]+)*")
 
