@@ -10,6 +10,7 @@ from frameworks.jobs.client.decoding import build
 from frameworks.jobs.core.api.submissions import queries
 from mesos_py.base.address import Address
 from mesos_py.errors import Conflict, InvalidValue, NotFound, Unavailable
+from mesos_py.security.identity import Identity
 from tests.unit.frameworks.jobs.cli.conftest import scheduler  # noqa: F401
 
 ARRAY = {"command": "true", "instances": 500}
@@ -97,16 +98,21 @@ def test_keys_from_a_newer_master_are_skipped():
     assert build(Record, {"index": 0, "state": "pending", "new": 1}) == Record(0, "pending")
 
 
-def test_task_variables_hold_no_password_or_key():
+def test_task_variables_hold_no_private_key():
     operator, pem = Mock(), "-----BEGIN {0}-----\nAAAA\n-----END {0}-----"
     operator.identity.tls().ca = f"{pem.format('KEY')}\n{pem.format('CERTIFICATE')}".encode()
-    found = task_access.variables("zk://user:password@z:2181/m", operator)
-    assert list(found.values()) == ["zk://z:2181/m", pem.format("CERTIFICATE")]
+    operator.execute().get_master.master_info.address.port = 8
+    found = task_access.variables("m:7", operator)
+    assert list(found.values()) == ["https://m:8", pem.format("CERTIFICATE")]
+
+
+def test_task_variables_hold_no_zookeeper_password():
+    found = task_access.variables("zk://user:password@z:2181/m", Mock(identity=Identity()))
+    assert list(found.values()) == ["zk://z:2181/m", ""]
 
 
 def test_tasks_get_the_advertised_address_of_a_loopback_master():
-    operator = Mock(leader=lambda: Address("localhost", 7))
-    operator.identity.tls.return_value = None
+    operator = Mock(leader=lambda: Address("localhost", 7), identity=Identity())
     operator.execute().get_master.master_info.address = Mock(hostname="m", ip="192.0.2.1")
     assert list(task_access.variables("localhost:7", operator).values()) == [
         "localhost:7,m:7,192.0.2.1:7",
