@@ -1,0 +1,1 @@
+"""The commands that `mesos-py slurm install` writes."""

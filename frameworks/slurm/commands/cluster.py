@@ -1,0 +1,144 @@
+"""Reach the cluster with the right identity and within Slurm's time limits."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import pwd
+import time
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from typing import TypeVar
+
+from frameworks.jobs.client import JobClient, Listing
+from frameworks.slurm.core.environment import CLUSTER
+from frameworks.slurm.core.errors import invalid
+from frameworks.slurm.core.job_ids import JobId
+from frameworks.slurm.core.nodes import Node, Size
+from frameworks.slurm.core.options import Options, items
+from frameworks.slurm.core.values import is_number
+from mesos_py.errors import Unavailable
+
+T = TypeVar("T")
+
+# A query must fail within 8 s, including the start of Python on a busy machine.
+_QUERY_S = 6.0
+# Tools repeat a failed query but not a failed sbatch, so a change outlasts a failover.
+_CHANGE_S, _REFUSED_CHANGE_S = 60.0, 20.0
+_RETRY_S = 0.25
+
+
+def _is_own(ids: Sequence[JobId] | None) -> bool:
+    """Return whether this process runs in a job whose credential covers all these IDs."""
+    if not ids or "MESOS_PY_JOB_TOKEN" not in os.environ:
+        return False
+    first = int(os.environ.get("MESOS_PY_SUBMISSION", "0"))
+    count = int(os.environ.get("SLURM_ARRAY_TASK_COUNT", "1"))
+    return all(first <= e.number < first + count or e.number == own_number() for e in ids)
+
+
+def own_number() -> int | None:
+    """Return the number of the job or array element in which this process runs."""
+    text = os.environ.get("SLURM_JOB_ID", "")
+    return int(text) if is_number(text) else None
+
+
+@contextlib.contextmanager
+def session(
+    first_call: Callable[[JobClient], T],
+    ids: Sequence[JobId] | None = None,
+    *,
+    changes: bool = True,
+) -> Iterator[tuple[JobClient, T]]:
+    """Yield a client and the result of a first, repeatable call. Raises Unavailable.
+
+    The client gives up at once on a master that refuses its first connection, as one does while
+    it restarts, so that call is repeated here.
+    """
+    connect = JobClient.for_own_submission if _is_own(ids) else JobClient
+    end_s = time.monotonic() + (_REFUSED_CHANGE_S if changes else _QUERY_S)
+    while True:
+        left_s = _CHANGE_S if changes else max(_RETRY_S, end_s - time.monotonic())
+        with connect(deadline_s=left_s, election_timeout_s=left_s) as client:
+            try:
+                result = first_call(client)
+            except Unavailable:
+                if time.monotonic() + 2 * _RETRY_S >= end_s:
+                    raise
+            else:
+                yield client, result
+                return
+        time.sleep(_RETRY_S)
+
+
+def query(call: Callable[[JobClient], T], ids: Sequence[JobId] | None = None) -> T:
+    """Return the result of a call that changes nothing."""
+    with session(call, ids, changes=False) as (_, result):
+        return result
+
+
+def listing(
+    client: JobClient,
+    ids: Sequence[JobId] | None,
+    options: Options,
+    *,
+    active: bool | None = None,
+    since: float | None = None,
+    until: float | None = None,
+) -> Listing:
+    """List submissions, leaving to the master the filters that have a single value.
+
+    This replaces the `user` option with the names under which those users' jobs run.
+    """
+    check_clusters(options)
+    if "me" in options:
+        options["user"] = login()
+    if "user" in options:
+        options["user"] = ",".join(users(client, options["user"]))
+    if ids is not None:
+        numbers = {client.own_number or each.number for each in ids}
+        return client.submissions(numbers, since=since, until=until)
+    name, user = (
+        None if "," in options.get(key, ",") else options[key] for key in ("name", "user")
+    )
+    return client.submissions(name=name, user=user, active=active, since=since, until=until)
+
+
+def check_clusters(options: Options) -> None:
+    """Raise SlurmError if `--clusters` names another cluster."""
+    if others := set(items(options.get("clusters", ""))) - {"all", "-1", CLUSTER}:
+        raise invalid("clusters", min(others), f"the only cluster is {CLUSTER}")
+
+
+def _name_of(uid: int) -> str:
+    try:
+        return pwd.getpwuid(uid).pw_name
+    except (KeyError, OverflowError):
+        return str(uid)
+
+
+def login() -> str:
+    """Return the caller's Unix user."""
+    return _name_of(os.geteuid())
+
+
+def users(client: JobClient, text: str) -> list[str]:
+    """Return the names in a list of users. The caller's name includes the identity's user."""
+    names = {_name_of(int(each)) if is_number(each) else each for each in items(text)}
+    if login() in names and client.identity.defaults.user:
+        names.add(client.identity.defaults.user)
+    return sorted(names)
+
+
+def _size(amounts: Mapping[str, float]) -> Size:
+    return Size(*(amounts.get(name, 0) for name in Size._fields))
+
+
+def nodes(client: JobClient) -> list[Node]:
+    """Return the agents, including those that are away and may return."""
+    found = []
+    for agent in client.agents():
+        state = "down" if agent.state != "connected" else "up" if agent.active else "drain"
+        room = {name: round(n - agent.system.get(name, 0), 3) for name, n in agent.total.items()}
+        sizes = map(_size, (agent.total, agent.used, room))
+        found.append(Node(agent.host, agent.attributes, state, *sizes))
+    return found

@@ -1,0 +1,17 @@
+"""The output of the commands."""
+
+from frameworks.slurm.node.host import write_all
+
+# The release of Slurm whose behaviour the commands follow. Clients choose options by this number.
+VERSION = "22.05.8"
+
+
+def show(lines: list[str]) -> None:
+    """Print a complete answer."""
+    if lines:
+        write_all(1, "\n".join([*lines, ""]).encode(errors="replace"))
+
+
+def complain(command: str, text: str, level: str = "error") -> None:
+    """Print an error or a warning."""
+    write_all(2, f"{command}: {level}: {text}\n".encode(errors="replace"))

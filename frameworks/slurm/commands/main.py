@@ -1,0 +1,70 @@
+"""The entry point of every command, whose module provides `PARSER`, `USAGE` and `run`."""
+
+import gc
+import importlib
+import os
+import signal
+import sys
+
+from frameworks.slurm.commands.console import VERSION, complain, show
+from frameworks.slurm.core.errors import SlurmError
+
+COMMANDS = (
+    "sbatch",
+    "srun",
+    "squeue",
+    "sacct",
+    "scancel",
+    "scontrol",
+    "sinfo",
+    "sacctmgr",
+    "sshare",
+)
+# JupyterHub keeps a notebook only if the error of squeue begins in this way.
+_UNREACHABLE = {
+    "squeue": "slurm_load_jobs error:",
+    "sinfo": "slurm_load_partitions:",
+    "sbatch": "sbatch: error: Batch job submission failed:",
+}
+
+
+def _run(name: str, words: list[str]) -> int:
+    module = importlib.import_module(f"{__package__}.{name}")
+    options, operands = module.PARSER.parse(words)
+    if "help" in options:
+        show([f"Usage: {name} {module.USAGE}", "", "Options:", *module.PARSER.describe()])
+    elif "version" in options:
+        show([f"slurm {VERSION}"])
+    else:
+        return int(module.run(options, operands))
+    return 0
+
+
+def _report(name: str, error: Exception) -> None:
+    from mesos_py.errors import MesosPyError, NotLeader, Unavailable
+
+    if isinstance(error, Unavailable | NotLeader):
+        start = _UNREACHABLE.get(name, f"{name}: error:")
+        sys.stderr.write(f"{start} Unable to contact slurm controller ({error})\n")
+    elif isinstance(error, SlurmError | MesosPyError | OSError):
+        complain(name, str(error))
+    else:
+        raise error
+
+
+def main(name: str) -> None:
+    """Run a command and exit. Garbage collection and an orderly shutdown would only add time."""
+    gc.disable()
+    signal.signal(signal.SIGINT, signal.SIG_DFL)
+    # Fill closed standard streams, so that no other file gets their numbers.
+    while (descriptor := os.open(os.devnull, os.O_RDWR)) <= 2:
+        os.set_inheritable(descriptor, True)
+    os.close(descriptor)
+    try:
+        code = _run(name, sys.argv[1:])
+    except BrokenPipeError:
+        code = 128 + signal.SIGPIPE
+    except Exception as error:
+        _report(name, error)
+        code = 1
+    os._exit(code)

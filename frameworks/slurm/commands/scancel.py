@@ -1,0 +1,58 @@
+"""scancel: cancel or signal jobs."""
+
+from __future__ import annotations
+
+import os
+
+from frameworks.slurm.commands import cluster
+from frameworks.slurm.commands.console import complain
+from frameworks.slurm.core import job_ids, jobs, ranges, signals
+from frameworks.slurm.core.errors import SlurmError
+from frameworks.slurm.core.options import Options, Parser
+from mesos_py.errors import Forbidden, NotFound
+
+PARSER = Parser(
+    "s,signal= b,batch f,full Q,quiet u,user= me n,name,jobname= t,state+ p,partition= A,account= "
+    "w,nodelist= M,clusters="
+)
+USAGE = "[OPTIONS] [JOB_ID[_TASK_ID]...]"
+
+
+def _carrier(options: Options) -> int | None:
+    """Return the signal for the launcher, or None to cancel."""
+    if signals.number_of(options.get("signal", "KILL")) == signals.NUMBERS["KILL"]:
+        return None
+    target = signals.SHELL if "batch" in options else signals.STEPS
+    return signals.carrier(signals.EVERYTHING if "full" in options else target, options["signal"])
+
+
+def run(options: Options, operands: list[str]) -> int:
+    """Act on each job that has one of the IDs and passes the filters."""
+    ids, carrier = job_ids.parse(" ".join(operands)) or None, _carrier(options)
+    if ids is None and options.keys().isdisjoint({*jobs.FILTERS, "me"}):
+        raise SlurmError("No job identification provided")
+    # Without access control, a bare filter would also cancel the jobs of other users.
+    if ids is None and os.geteuid():
+        options.setdefault("user", cluster.login())
+    errors = []
+    with cluster.session(lambda c: cluster.listing(c, ids, options, active=True), ids) as opened:
+        client, listing = opened
+        chosen: dict[int, list[int]] = {}
+        for job in jobs.matching(jobs.of_listing(listing, ids), options):
+            chosen.setdefault(job.submission.number, []).append(job.record.index)
+        # Newest first, so that neither waiting jobs nor dependents start in the meantime.
+        for number in reversed(chosen):
+            indices = ranges.ids_text(chosen[number])
+            try:
+                if carrier is None:
+                    client.cancel(number, indices, grace_s=0 if "signal" in options else None)
+                elif not client.signal(number, carrier, indices) and ids and "quiet" not in options:
+                    errors.append(f"{number}: Job is not running")
+            except (Forbidden, NotFound) as error:
+                errors.append(f"{number}: Access/permission denied ({error})")
+    if "quiet" not in options:
+        unknown = (each for each in ids or () if not job_ids.resolve(each, listing.submissions))
+        errors += [f"{each.text}: Invalid job id specified" for each in unknown]
+    for text in errors:
+        complain("scancel", f"Kill job error on job id {text}")
+    return int(bool(errors))

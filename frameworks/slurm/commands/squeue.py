@@ -1,0 +1,43 @@
+"""squeue: list jobs that are active or have just ended."""
+
+from __future__ import annotations
+
+import os
+import sys
+import time
+
+from frameworks.slurm.commands import cluster
+from frameworks.slurm.commands.console import show
+from frameworks.slurm.core import job_ids, jobs, queue
+from frameworks.slurm.core.options import Options, Parser, refuse_operands
+
+PARSER = Parser(
+    "j,jobs+ u,user,users+ me n,name+ t,state,states+ p,partition,partitions+ A,account,accounts+ "
+    "w,nodelist,nodes+ M,clusters= o,format= O,Format= S,sort= l,long h,noheader r,array a,all "
+    "only-job-state local"
+)
+USAGE = "[OPTIONS]"
+
+
+def run(options: Options, operands: list[str]) -> int:
+    """Print the selected jobs."""
+    refuse_operands(operands)
+    if options.keys().isdisjoint(("format", "Format", "long")):
+        for name, variable in (("format", "SQUEUE_FORMAT"), ("Format", "SQUEUE_FORMAT2")):
+            if os.environ.get(variable):
+                options[name] = os.environ[variable]
+    ids = job_ids.parse(options["jobs"]) if "jobs" in options else None
+    active = jobs.states(options.setdefault("state", ",".join(jobs.ACTIVE))) <= jobs.ACTIVE
+    since = None if active or ids else time.time() - jobs.MIN_JOB_AGE_S
+    listing = cluster.query(
+        lambda client: cluster.listing(client, ids, options, active=active or None, since=since),
+        ids,
+    )
+    if ids and len(ids) == 1 and not listing.submissions:
+        sys.stderr.write("slurm_load_jobs error: Invalid job id specified\n")
+        return 1
+    if any(each.tasks is not None and len(each.tasks) == 1 for each in ids or ()):
+        options["array"] = ""
+    date = [time.ctime(listing.time)] if "long" in options and "noheader" not in options else []
+    show(date + queue.lines(jobs.of_listing(listing, ids), options))
+    return 0

@@ -1,0 +1,62 @@
+"""srun: start tasks in the surrounding job, or else through `mesos-py run`."""
+
+from __future__ import annotations
+
+import os
+import sys
+
+from frameworks.slurm.core import attached, batch, environment, script, values
+from frameworks.slurm.core.allocation import allocate
+from frameworks.slurm.core.environment import Variables
+from frameworks.slurm.core.errors import SlurmError, invalid
+from frameworks.slurm.core.options import Options, Parser
+from frameworks.slurm.node import host, step
+
+PARSER = Parser(
+    f"{script.SHARED} l,label u,unbuffered cpu-bind,cpu_bind= exact overlap pty "
+    "K,kill-on-bad-exit?",
+    has_command=True,
+)
+USAGE = "[OPTIONS] COMMAND [ARGUMENTS]"
+_ONLY_OUTSIDE = ("time", "account", "partition", "constraint", "pty")
+_ONLY_INSIDE = ("output", "error", "open-mode", "overlap")
+
+
+def _run_attached(options: Options, argv: list[str], own: Variables) -> int:
+    import tempfile
+
+    from frameworks.slurm.commands import cluster, packing
+
+    options["job-name"] = options.get("job-name") or os.path.basename(argv[0])
+    options["chdir"] = os.path.abspath(options.get("chdir", "."))
+    nodes = cluster.query(cluster.nodes)
+    allocation = allocate(options, nodes)
+    words = attached.run_options(options, allocation)
+    files = packing.secret_files(
+        options.get("export", "ALL"), batch.settings(options, allocation), own
+    )
+    for name, data in files.items():
+        with tempfile.TemporaryFile() as file:
+            file.write(data)
+            os.set_inheritable(descriptor := os.dup(file.fileno()), True)
+        words.append(f"--secret-file={name}=/dev/fd/{descriptor}")
+    command = ["run", *words, "--", *host.python_command("attached"), *argv]
+    os.execv(sys.executable, [sys.executable, "-EP", "-m", "mesos_py.cli", *command])
+
+
+def run(options: Options, argv: list[str]) -> int:
+    """Run a command, and return its exit code."""
+    if not argv:
+        raise SlurmError("No command given to execute")
+    own = host.own_variables()
+    is_inside = environment.JOB_DIRECTORY in own
+    if refused := options.keys() & (_ONLY_OUTSIDE if is_inside else _ONLY_INSIDE):
+        place = "inside" if is_inside else "outside of"
+        raise SlurmError(f"option '--{min(refused)}' is not supported {place} a job")
+    if ":" in argv[1:-1] and argv[argv.index(":", 1) + 1].startswith("-"):
+        raise SlurmError("heterogeneous steps (':') are not supported")
+    if ":" in options.get("cpu-bind", ""):
+        raise invalid("cpu-bind", options["cpu-bind"], "maps and masks are not supported")
+    for name in options.keys() & script.MEMORY:
+        values.megabytes(name, options[name])
+    return step.run(options, argv, own) if is_inside else _run_attached(options, argv, own)

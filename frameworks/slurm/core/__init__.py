@@ -1,0 +1,1 @@
+"""Parsing, planning and formatting for the Slurm commands, without I/O."""

@@ -1,0 +1,120 @@
+"""Turn the size options into a number of equal nodes that the cluster can provide."""
+
+from __future__ import annotations
+
+from collections import Counter
+from typing import NamedTuple
+
+from frameworks.slurm.core import values
+from frameworks.slurm.core.errors import SlurmError, invalid
+from frameworks.slurm.core.nodes import Choice, Node, Size
+from frameworks.slurm.core.options import Options
+from frameworks.slurm.core.script import MEMORY
+
+_MAX_DEFAULT_MB_PER_CPU = 4096
+_MB_PER_CPU_WITHOUT_AGENTS = 1024
+
+
+class Allocation(NamedTuple):
+    """A job's nodes and tasks, the size of each node, and the agents that it may use."""
+
+    nodes: int
+    tasks: int
+    size: Size
+    choice: Choice
+
+
+def default_mem_per_cpu(nodes: list[Node]) -> int:
+    """Return the most memory per CPU with which jobs can still use every CPU of these nodes."""
+    shares = [int(node.room.mem / node.room.cpus) for node in nodes if node.room.cpus >= 1]
+    return min(_MAX_DEFAULT_MB_PER_CPU, *shares) if shares else _MB_PER_CPU_WITHOUT_AGENTS
+
+
+def task_count(options: Options, nodes: int) -> int:
+    """Return the number of tasks that the options ask for, or 0 if they leave it open."""
+    per_node, per_gpu = (values.count(options, f"ntasks-per-{each}") for each in ("node", "gpu"))
+    gpus = values.gpus(options, "gpus")[1] or _gpus_per_node(options) * nodes
+    per_task = values.gpus(options, "gpus-per-task")[1]
+    derived = per_node * nodes or per_gpu * gpus or (per_task and gpus // per_task)
+    return values.count(options, "ntasks") or derived
+
+
+def _gpus_per_node(options: Options) -> int:
+    return max(values.gpus(options, name)[1] for name in ("gres", "gpus-per-node"))
+
+
+def gpu_count(options: Options, nodes: int, tasks_here: int) -> int:
+    """Return the GPUs that one of `nodes` needs for its tasks."""
+    per_gpu = values.count(options, "ntasks-per-gpu")
+    return max(
+        _gpus_per_node(options),
+        -(-values.gpus(options, "gpus")[1] // nodes),
+        values.gpus(options, "gpus-per-task")[1] * tasks_here,
+        per_gpu and -(-tasks_here // per_gpu),
+    )
+
+
+def _size(options: Options, nodes: int, tasks: int) -> Size:
+    """Return the size of each node, with no memory unless the options give an amount."""
+    here = -(-tasks // nodes)
+    gpus = gpu_count(options, nodes, here)
+    for name in ("cpus-per-gpu", "mem-per-gpu"):
+        if name in options and not gpus:
+            raise invalid(name, options[name], "the job asks for no GPUs")
+    cpus = here * (values.count(options, "cpus-per-task") or 1)
+    cpus = max(cpus, gpus * values.count(options, "cpus-per-gpu"))
+    units = zip(MEMORY, (1, cpus, gpus), strict=True)
+    mem = sum(values.megabytes(name, options[name]) * n for name, n in units if name in options)
+    return Size(cpus, mem, gpus)
+
+
+def _node_counts(options: Options, choice: Choice) -> range:
+    """Return the numbers of nodes to try."""
+    (low, high), named = values.node_range(options), len(choice.named)
+    tasks, per_node = values.count(options, "ntasks"), values.count(options, "ntasks-per-node")
+    if not low:
+        low, high = named or 1, named or tasks or 1
+    if tasks:
+        low, high = min(low, tasks), min(high, tasks)
+    if tasks and per_node and (low := max(low, -(-tasks // per_node))) > high:
+        raise invalid("ntasks", str(tasks), f"exceeds {high} nodes with {per_node} tasks each")
+    if 0 < named < low:
+        raise invalid("nodelist", options["nodelist"], f"must name at least {low} nodes")
+    return range(low, max(low, min(high, len(choice.nodes))) + 1)
+
+
+def allocate(options: Options, cluster: list[Node]) -> Allocation:
+    """Choose the fewest nodes that hold a job. Raises SlurmError if the job could never start."""
+    for group in (MEMORY, ("cpus-per-task", "cpus-per-gpu")):
+        if len(given := [f"--{name}" for name in group if name in options]) > 1:
+            raise SlurmError(f"{' and '.join(given)} are mutually exclusive")
+    choice = Choice(options, cluster)
+    for nodes in (counts := _node_counts(options, choice)):
+        tasks = max(task_count(options, nodes), nodes)
+        size = _size(options, nodes, tasks)
+        fitting = [node for node in choice.nodes if node.room.holds(size)]
+        if "exclusive" in options or (not size.mem and options.keys() & MEMORY):
+            if room := _whole_agents(choice, fitting, nodes):
+                base = room if "exclusive" in options else size
+                return Allocation(nodes, tasks, base._replace(mem=size.mem or room.mem), choice)
+        # A cluster without agents may be starting or scaling up, so the job can wait.
+        elif len(fitting) >= nodes or not cluster:
+            mem = size.mem or size.cpus * default_mem_per_cpu(fitting)
+            return Allocation(nodes, tasks, size._replace(mem=mem), choice)
+    size = _size(options, counts[0], max(task_count(options, counts[0]), counts[0]))
+    needs = [f"{n} {unit}" for n, unit in zip(size, ("CPUs", "MB", "GPUs"), strict=True) if n]
+    raise SlurmError(
+        f"Requested node configuration is not available: {counts[0]} node(s) with "
+        f"{', '.join(needs)} (see sinfo -N -l)"
+    )
+
+
+def _whole_agents(choice: Choice, fitting: list[Node], nodes: int) -> Size | None:
+    """Restrict a job to agents of the most common size, because a task's size is fixed."""
+    sizes = Counter(node.room for node in fitting)
+    working = Counter(node.room for node in fitting if node.state == "up")
+    enough = sorted(size for size, count in sizes.items() if count >= nodes)
+    room = max(enough, key=lambda size: working[size], default=None)
+    if room and any(other != room and other.cpus >= room.cpus for other in sizes):
+        choice.require("hostname", {node.host for node in fitting if node.room == room})
+    return room

@@ -1,0 +1,120 @@
+"""The variables of a job, and the files that carry them from sbatch to the launcher."""
+
+from frameworks.slurm.core import ranges
+from frameworks.slurm.core.errors import invalid
+
+Variables = dict[str, str]
+
+# The secret files, relative to the sandbox. They are separate because equal files are stored once.
+SCRIPT_FILE, ENVIRONMENT_FILE = "slurm_script", "slurm_environment"
+SETTINGS_FILE, KEY_FILE = "slurm_settings", "slurm_key"
+# srun finds its job through these variables, because Snakemake removes those of Slurm.
+JOB_DIRECTORY, IN_STEP = "MESOS_PY_SLURM_JOB", "MESOS_PY_SLURM_STEP"
+CLUSTER = "mesos-py"
+
+_OF_SLURM = (
+    "JOB ARRAY_ STEP SUBMIT_ NODE NNODES NTASKS NPROCS CPU MEM_ GPU TASK PROCID LOCALID GTIDS "
+    "RESTART_COUNT CLUSTER_NAME EXPORT_ENV"
+)
+_OF_TASK = (
+    "TASK_ SANDBOX FRAMEWORK_ID EXECUTOR_ID AGENT_ID CONTAINER_ID ALLOCATION_ROLE PY_JOB PY_RUN "
+    "PY_INSTANCE PY_ATTEMPT PY_SUBMISSION PY_RESTARTS PY_SCHEDULED_TIME PY_DEVICE PY_LOCAL_RANK "
+    "PY_LOCAL_SIZE PY_HOST PY_LEADER_ PY_PEERS PY_SLURM_ PY_FILES_URL DIRECTORY SLAVE_ID"
+)
+# The beginnings of the names that describe the submitting job rather than the new one.
+_NOT_INHERITED = (
+    *(f"SLURM_{each}" for each in _OF_SLURM.split()),
+    *(f"MESOS_{each}" for each in _OF_TASK.split()),
+    *("SLURMD_", "CUDA_VISIBLE_DEVICES", "NVIDIA_VISIBLE_DEVICES"),
+)
+# The agent's values of these variables are only defaults.
+_DEFAULTS = ("HOME", "USER", "LOGNAME", "PATH", "TMPDIR", "HOST", "PORT", "PWD", "MESOS_PY_MASTER")
+
+
+def pack(variables: Variables) -> bytes:
+    """Encode variables as `env -0` does, in a fixed order."""
+    text = "".join(f"{name}={value}\0" for name, value in sorted(variables.items()))
+    return text.encode(errors="surrogateescape")
+
+
+def unpack(data: bytes) -> Variables:
+    """Decode the result of `pack`."""
+    entries = (each.partition("=") for each in data.decode(errors="surrogateescape").split("\0"))
+    return {name: value for name, equals, value in entries if name and equals}
+
+
+def _entries(export: str) -> list[str]:
+    """Split the value of `--export` at the commas outside of quotes."""
+    entries, quote = [""], ""
+    for at, char in enumerate(export):
+        if char == quote:
+            quote = ""
+        elif not quote and char in "'\"" and export[at - 1] == "=" and char in export[at + 1 :]:
+            quote = char
+        elif char == "," and not quote:
+            entries.append("")
+        else:
+            entries[-1] += char
+    return [each for each in entries if each]
+
+
+def exports_all(export: str) -> bool:
+    """Return whether a value of `--export` includes the whole environment."""
+    return "ALL" in map(str.upper, _entries(export))
+
+
+def select(export: str, own: Variables) -> Variables:
+    """Return the variables that a value of `--export` asks for."""
+    kept = ("",) if exports_all(export) else ("SLURM_", "MESOS_PY_MASTER")
+    chosen = {name: value for name, value in own.items() if name.startswith(kept)}
+    for entry in (entries := _entries(export)):
+        name, has_value, value = entry.partition("=")
+        if not name or (entry.upper() == "NONE" and len(entries) > 1):
+            raise invalid("export", name, "must be ALL, NONE or a list of NAME[=VALUE]")
+        if has_value or name in own:
+            chosen[name] = value if has_value else own[name]
+    return chosen
+
+
+def inheritable(own: Variables) -> Variables:
+    """Return variables without those that belong to the surrounding job."""
+    found = {name: value for name, value in own.items() if not name.startswith(_NOT_INHERITED)}
+    if "MESOS_SANDBOX" in own:
+        # A task's temporary directory is deleted when the task ends.
+        found.pop("TMPDIR", None)
+    return found
+
+
+def merge(task: Variables, exported: Variables) -> Variables:
+    """Combine the agent's variables with the submitter's."""
+    return task | exported | {name: v for name, v in task.items() if name not in _DEFAULTS}
+
+
+def of_job(settings: Variables, task: Variables, hosts: list[str]) -> Variables:
+    """Return the `SLURM_*` variables of a batch script."""
+    number, index = int(task["MESOS_PY_SUBMISSION"]), int(task["MESOS_PY_INSTANCE"])
+    values: dict[str, object] = {
+        **dict.fromkeys(("JOB_ID", "JOBID"), number + index),
+        **dict.fromkeys(("JOB_NODELIST", "NODELIST"), ",".join(hosts)),
+        **dict.fromkeys(("PROCID", "LOCALID", "NODEID", "GTIDS"), 0),
+        "JOB_USER": task.get("USER", ""),
+        "JOB_ACCOUNT": task.get("MESOS_ALLOCATION_ROLE", ""),
+        "RESTART_COUNT": task.get("MESOS_PY_RESTARTS", "0"),
+    }
+    if "array" in settings:
+        ids = ranges.parse_ids(settings["array"])
+        values |= {
+            "ARRAY_JOB_ID": number,
+            "ARRAY_TASK_ID": ids[index],
+            "ARRAY_TASK_MIN": ids[0],
+            "ARRAY_TASK_MAX": ids[-1],
+            "ARRAY_TASK_COUNT": len(ids),
+            "ARRAY_TASK_STEP": ids.step if isinstance(ids, range) else 1,
+        }
+    fixed = {name: value for name, value in settings.items() if name.startswith("SLURM_")}
+    return fixed | prefixed(values) | {"SLURMD_NODENAME": hosts[0]}
+
+
+def prefixed(values: dict[str, object]) -> Variables:
+    """Return values as variables whose names begin with `SLURM_`."""
+    return {f"SLURM_{name}": str(value) for name, value in values.items()}

@@ -1,0 +1,10 @@
+"""The error that a command prints before it exits with 1."""
+
+
+class SlurmError(Exception):
+    """A refused request. Not a MesosPyError, so that jobs start without importing the SDK."""
+
+
+def invalid(option: str, value: str, reason: str) -> SlurmError:
+    """Return the error for a bad value of a long option."""
+    return SlurmError(f"Invalid --{option} specification {value!r}: {reason}")

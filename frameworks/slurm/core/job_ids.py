@@ -1,0 +1,64 @@
+"""Job IDs such as `12`, `12_3` and `12_[1-5]`, and the indices of a submission that they name."""
+
+from __future__ import annotations
+
+import re
+from bisect import bisect_left, bisect_right
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from frameworks.jobs.client import Submission
+from frameworks.slurm.core import ranges
+from frameworks.slurm.core.errors import SlurmError
+
+
+class JobId(NamedTuple):
+    """A number, with any array task IDs and step that follow it."""
+
+    text: str
+    number: int
+    tasks: Sequence[int] | None
+    step: str | None
+
+
+def parse(text: str, *, steps: bool = False) -> list[JobId]:
+    """Return the IDs in a list with commas or spaces."""
+    found = []
+    for word in re.findall(r"(?:\[[^\]]*\]|[^,\s])+", text):
+        match = re.fullmatch(r"(\d{1,15})(?:_(?:\*|(\d+)|\[([^%]+)(?:%\d+)?\]))?(?:\.(\w+))?", word)
+        if not match or not int(match[1]):
+            raise SlurmError(f"Invalid job id {word!r}")
+        if match[4] and not steps:
+            raise SlurmError(f"Invalid job id {word!r}: single steps are not supported")
+        tasks = match[2] or match[3]
+        found.append(
+            JobId(word, int(match[1]), ranges.parse_ids(tasks) if tasks else None, match[4])
+        )
+    return found
+
+
+def task_ids(submission: Submission) -> Sequence[int] | None:
+    """Return the array task ID of each index, or None for a single job."""
+    if text := submission.details.get("array"):
+        # Any client can write details, and a bad value must not break everybody's listings.
+        try:
+            if len(ids := ranges.parse_ids(text.partition("%")[0])) == submission.count:
+                return ids
+        except SlurmError:
+            pass
+    return range(submission.count) if submission.count > 1 else None
+
+
+def resolve(job: JobId, submissions: list[Submission]) -> tuple[Submission, Sequence[int]] | None:
+    """Find a job among ascending submissions. An array's own number names all its indices."""
+    if not (after := bisect_right(submissions, job.number, key=lambda each: each.number)):
+        return None
+    submission = submissions[after - 1]
+    offset = job.number - submission.number
+    if job.tasks is None and offset < submission.count:
+        return submission, [offset] if offset else range(submission.count)
+    if offset or not (ids := task_ids(submission)):
+        return None
+    places = ((bisect_left(ids, task), task) for task in job.tasks or ())
+    indices = [index for index, task in places if index < len(ids) and ids[index] == task]
+    return (submission, indices) if indices else None

@@ -1,0 +1,116 @@
+"""Agents as Slurm's nodes, and the options that choose among them."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Mapping
+from typing import NamedTuple
+
+from frameworks.slurm.core import ranges, values
+from frameworks.slurm.core.errors import SlurmError, invalid
+from frameworks.slurm.core.options import Options, items
+
+# The partition that has every agent.
+DEFAULT_PARTITION = "all"
+GPU_OPTIONS = ("gres", "gpus", "gpus-per-node", "gpus-per-task")
+
+
+class Size(NamedTuple):
+    """Resources on one node, with memory in MB."""
+
+    cpus: float
+    mem: float
+    gpus: float
+
+    def holds(self, other: Size) -> bool:
+        """Return whether `other` fits in these resources."""
+        return all(mine >= theirs for mine, theirs in zip(self, other, strict=True))
+
+
+class Node(NamedTuple):
+    """An agent. `room` is the most that one job can get, and `state` is up, drain or down."""
+
+    host: str
+    attributes: Mapping[str, str]
+    state: str
+    total: Size
+    used: Size
+    room: Size
+
+    @property
+    def partitions(self) -> list[str]:
+        """The default partition, and the one in the agent's attribute."""
+        own = self.attributes.get("partition", DEFAULT_PARTITION)
+        return list(dict.fromkeys((DEFAULT_PARTITION, own)))
+
+    def value(self, key: str) -> str | None:
+        """Return the value that a job's `require` sees for a key."""
+        return self.host if key == "hostname" else self.attributes.get(key)
+
+
+class Choice:
+    """The nodes that a job's options allow, and the same condition as fields of a job file."""
+
+    def __init__(self, options: Options, cluster: list[Node]) -> None:
+        self._cluster = cluster
+        self._allowed: dict[str, set[str]] = {}
+        self._excluded = set(ranges.parse_hosts(options.get("exclude", "")))
+        self.nodes = [node for node in cluster if node.host not in self._excluded]
+        self.named = set(ranges.parse_hosts(options.get("nodelist", "")))
+        if cluster and (unknown := (self.named | self._excluded) - {n.host for n in cluster}):
+            raise SlurmError(f"Invalid node name specified: {min(unknown)}")
+        if self.named:
+            self.require("hostname", self.named)
+        partitions = set(items(options.get("partition", "")))
+        if cluster and (unknown := partitions - {p for n in cluster for p in n.partitions}):
+            raise SlurmError(f"invalid partition specified: {min(unknown)} (see sinfo)")
+        if partitions and DEFAULT_PARTITION not in partitions:
+            self.require("partition", partitions)
+        for term in _terms(options.get("constraint", "")):
+            self._require_feature("constraint", term)
+        for name in GPU_OPTIONS:
+            if model := values.gpus(options, name)[0]:
+                self._require_feature(name, model)
+
+    def require(self, key: str, allowed: set[str]) -> None:
+        """Keep only the nodes that have one of these values."""
+        self._allowed[key] = self._allowed.get(key, allowed) & allowed
+        self.nodes = [node for node in self.nodes if node.value(key) in allowed]
+
+    def fields(self) -> dict[str, object]:
+        """Return `require` and `avoid`, where they are needed."""
+        require = {key: _pattern(allowed) for key, allowed in self._allowed.items()}
+        avoid = {"hostname": _pattern(self._excluded)} if self._excluded else {}
+        return {name: table for name, table in (("require", require), ("avoid", avoid)) if table}
+
+    def _require_feature(self, option: str, term: str) -> None:
+        wanted = set(term.split("|"))
+        found = [
+            (node.host, key, value)
+            for node in self._cluster
+            for key, value in node.attributes.items()
+            if wanted & {*value.strip("{}").split(","), f"{key}={value}", f"{key}:{value}"}
+            or (key in wanted and value.lower() in ("true", "yes", "1"))
+        ]
+        if not found:
+            raise invalid(option, term, "no agent has such an attribute (see sinfo -o '%N %f')")
+        if len({key for _, key, _ in found}) == 1:
+            self.require(found[0][1], {value for _, _, value in found})
+        else:
+            # `require` cannot express alternatives across attributes.
+            self.require("hostname", {host for host, _, _ in found})
+
+
+def _terms(constraint: str) -> list[str]:
+    """Split a constraint into terms that must all hold, each with alternatives between `|`."""
+    terms, parts = [], items(constraint.replace("&", ","))
+    for part in parts:
+        is_grouped = part[0] == "(" and part[-1] == ")"
+        terms.append(part[1:-1] if is_grouped else part)
+        if set(terms[-1]) & set("()[]*!") or ("|" in part and len(parts) > 1 and not is_grouped):
+            raise invalid("constraint", constraint, "only a&b, a|b and (a|b)&c are supported")
+    return terms
+
+
+def _pattern(allowed: Iterable[str]) -> str:
+    return "|".join(map(re.escape, sorted(allowed)))

@@ -1,0 +1,176 @@
+"""Nodes and partitions as sinfo and scontrol print them."""
+
+from __future__ import annotations
+
+from math import ceil
+from typing import NamedTuple
+
+from frameworks.slurm.core import ranges, tables
+from frameworks.slurm.core.allocation import default_mem_per_cpu
+from frameworks.slurm.core.errors import invalid
+from frameworks.slurm.core.nodes import DEFAULT_PARTITION, Node, Size
+from frameworks.slurm.core.options import Options, items
+from frameworks.slurm.core.tables import Field
+
+_CODES = {"idle": "idle", "mixed": "mix", "allocated": "alloc", "down": "down"}
+_CODES |= {"draining": "drng", "drained": "drain"}
+_NO_NODE = Node("", {}, "n/a", *[Size(0, 0, 0)] * 3)
+
+
+class _Group(NamedTuple):
+    """The nodes on one line, which agree in every printed field that is not a sum."""
+
+    partition: str
+    nodes: list[Node]
+
+    @property
+    def node(self) -> Node:
+        return self.nodes[0] if self.nodes else _NO_NODE
+
+
+def _state(node: Node) -> str:
+    if node.state == "drain":
+        return "draining" if node.used.cpus else "drained"
+    if node.state != "up":
+        return node.state
+    return (
+        "allocated" if node.used.cpus >= node.total.cpus else "mixed" if node.used.cpus else "idle"
+    )
+
+
+def _features(node: Node) -> str:
+    return ",".join(f"{k}:{v}" for k, v in node.attributes.items() if k != "partition") or "(null)"
+
+
+def _gres(node: Node) -> str:
+    return f"gpu:{int(node.total.gpus)}" if node.total.gpus else "(null)"
+
+
+def _node_counts(group: _Group) -> str:
+    busy = sum(bool(node.used.cpus) for node in group.nodes)
+    idle = sum(_state(node) == "idle" for node in group.nodes)
+    return f"{busy}/{idle}/{len(group.nodes) - busy - idle}/{len(group.nodes)}"
+
+
+def _cpu_counts(group: _Group) -> str:
+    total = sum(int(node.total.cpus) for node in group.nodes)
+    busy = sum(min(ceil(node.used.cpus), int(node.total.cpus)) for node in group.nodes)
+    idle = sum(
+        max(0, int(n.total.cpus) - ceil(n.used.cpus)) for n in group.nodes if n.state == "up"
+    )
+    return f"{busy}/{idle}/{total - busy - idle}/{total}"
+
+
+_SUMS = (
+    Field("D", "Nodes", "NODES", lambda g: len(g.nodes)),
+    Field("N", "NodeList", "NODELIST", lambda g: ",".join(node.host for node in g.nodes)),
+    Field("F", "NodeAIOT", "NODES(A/I/O/T)", _node_counts),
+    Field("A", "NodeAI", "NODES(A/I)", lambda g: _node_counts(g).rsplit("/", 2)[0]),
+    Field("C", "CPUsState", "CPUS(A/I/O/T)", _cpu_counts),
+)
+_FIELDS = (
+    *_SUMS,
+    Field(
+        "P",
+        "Partition",
+        "PARTITION",
+        lambda g: g.partition + "*" * (g.partition == DEFAULT_PARTITION),
+    ),
+    Field("R", "PartitionName", "PARTITION", lambda g: g.partition),
+    Field("a", "Available", "AVAIL", lambda _: "up"),
+    Field("l", "Time", "TIMELIMIT", lambda _: "infinite"),
+    Field("L", "DefaultTime", "DEFAULTTIME", lambda _: "n/a"),
+    Field("T", "StateLong", "STATE", lambda g: _state(g.node)),
+    Field("t", "StateCompact", "STATE", lambda g: _CODES.get(_state(g.node), "n/a")),
+    Field("n", "NodeHost", "HOSTNAMES", lambda g: g.node.host),
+    Field("o", "NodeAddr", "NODE_ADDR", lambda g: g.node.host),
+    Field("c", "CPUs", "CPUS", lambda g: int(g.node.total.cpus)),
+    Field("m", "Memory", "MEMORY", lambda g: int(g.node.total.mem)),
+    Field("e", "FreeMem", "FREE_MEM", lambda g: int(g.node.total.mem - g.node.used.mem)),
+    Field("", "AllocMem", "ALLOCMEM", lambda g: int(g.node.used.mem)),
+    Field("G", "Gres", "GRES", lambda g: _gres(g.node)),
+    Field("", "GresUsed", "GRES_USED", lambda g: f"gpu:{int(g.node.used.gpus)}"),
+    Field("f", "Features", "AVAIL_FEATURES", lambda g: _features(g.node)),
+    Field("b", "Features_Act", "ACTIVE_FEATURES", lambda g: _features(g.node)),
+)
+
+
+def by_partition(nodes: list[Node]) -> dict[str, list[Node]]:
+    """Return the nodes of each partition, beginning with the default one."""
+    found: dict[str, list[Node]] = {DEFAULT_PARTITION: []}
+    for node in nodes:
+        for name in node.partitions:
+            found.setdefault(name, []).append(node)
+    return found
+
+
+def _default_format(nodes: list[Node], options: Options) -> str:
+    partition = f"%{max(9, *map(len, by_partition(nodes)))}P"
+    if "Node" in options:
+        start = f"%{max([8, *(len(node.host) for node in nodes)])}N %.6D {partition}"
+        return f"{start} %.11T %.4c %.8m %.8G %f" if "long" in options else f"{start} %6t"
+    middle = (
+        "%.16F" if "summarize" in options else "%.6D %.11T" if "long" in options else "%.6D %.6t"
+    )
+    return f"{partition} %.5a %.10l {middle} %N"
+
+
+def _matching(nodes: list[Node], options: Options) -> list[Node]:
+    if "nodes" in options:
+        hosts = set(ranges.parse_hosts(options["nodes"]))
+        nodes = [node for node in nodes if node.host in hosts]
+    if wanted := set(items(options.get("states", "").lower())):
+        if unknown := wanted - {*_CODES, *_CODES.values(), "all"}:
+            raise invalid("states", min(unknown), f"must be one of {', '.join(_CODES)}")
+        nodes = [n for n in nodes if wanted & {"all", n.state, _state(n), _CODES[_state(n)]}]
+    return nodes
+
+
+def lines(nodes: list[Node], options: Options) -> list[str]:
+    """Return the output of sinfo."""
+    layout = tables.layout(options, _default_format(nodes, options), _FIELDS)
+    shared = [field for field in layout.fields if field not in _SUMS]
+    groups: dict[object, _Group] = {}
+    # A line without the partition must count a node once, although it is in two partitions.
+    counted: set[object] = set()
+    for name, members in by_partition(_matching(nodes, options)).items():
+        if "partition" in options and name not in items(options["partition"]):
+            continue
+        if not members and "Node" not in options:
+            groups[name] = _Group(name, [])
+        for node in members:
+            key = ("Node" in options and id(node), *(f.value(_Group(name, [node])) for f in shared))
+            if (key, id(node)) not in counted:
+                counted.add((key, id(node)))
+                groups.setdefault(key, _Group(name, [])).nodes.append(node)
+    rows = list(groups.values())
+    tables.sort(rows, options.get("sort", "N" if "Node" in options else ""), _FIELDS)
+    return layout.lines(rows, options)
+
+
+def describe_node(node: Node) -> list[str]:
+    """Return the lines of `scontrol show node`."""
+    return [
+        f"NodeName={node.host}",
+        f"CPUAlloc={ceil(node.used.cpus)} CPUTot={int(node.total.cpus)}",
+        f"AvailableFeatures={_features(node)}",
+        f"Gres={_gres(node)}",
+        f"NodeAddr={node.host} NodeHostName={node.host}",
+        f"RealMemory={int(node.total.mem)} AllocMem={int(node.used.mem)}",
+        f"State={_state(node).upper()}",
+        f"Partitions={','.join(node.partitions)}",
+    ]
+
+
+def describe_partition(name: str, nodes: list[Node]) -> list[str]:
+    """Return the lines of `scontrol show partition`."""
+    cpus, mem, gpus = (sum(int(node.total[at]) for node in nodes) for at in range(3))
+    return [
+        f"PartitionName={name}",
+        f"Default={'YES' if name == DEFAULT_PARTITION else 'NO'}",
+        "DefaultTime=NONE MaxNodes=UNLIMITED MaxTime=UNLIMITED MaxCPUsPerNode=UNLIMITED",
+        f"Nodes={','.join(node.host for node in nodes) or '(null)'}",
+        f"State=UP TotalCPUs={cpus} TotalNodes={len(nodes)}",
+        f"DefMemPerCPU={default_mem_per_cpu(nodes)} MaxMemPerNode=UNLIMITED",
+        f"TRES=cpu={cpus},mem={mem}M,node={len(nodes)}" + (f",gres/gpu={gpus}" if gpus else ""),
+    ]

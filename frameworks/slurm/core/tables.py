@@ -1,0 +1,138 @@
+"""Slurm's three kinds of field lists: `%.8i %T`, `JobID:8,State` and `JobID%8,State`."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Sequence
+from typing import Any, NamedTuple
+
+from frameworks.slurm.core.errors import SlurmError
+from frameworks.slurm.core.options import Options, items
+
+_DEFAULT_WIDTH = 20
+
+
+class Field(NamedTuple):
+    """A field of squeue or sinfo, with its letter for `-o` and its name for `-O`."""
+
+    letter: str
+    name: str
+    title: str
+    value: Callable[[Any], object]
+    order: Callable[[Any], Any] | None = None
+
+
+class Layout(NamedTuple):
+    """Fields, and a template for the `%` operator that makes a line of their values."""
+
+    fields: list[Field]
+    template: str
+
+    def lines(self, rows: Sequence[object], options: Options) -> list[str]:
+        """Return the header, unless the options turn it off, and a line for each row."""
+        titles = [] if "noheader" in options else [tuple(field.title for field in self.fields)]
+        cells = zip(*(map(field.value, rows) for field in self.fields), strict=True)
+        body = cells if self.fields else [()] * len(rows)
+        return [_one_line(self.template % each) for each in (*titles, *body)]
+
+
+def _one_line(text: str) -> str:
+    """Keep a line break in a job's name or details from forging another job's line."""
+    return text if text.isprintable() else " ".join(text.splitlines())
+
+
+def _unsupported(name: str, known: Sequence[str]) -> SlurmError:
+    return SlurmError(f"field {name!r} is not supported by mesos-py; use {' '.join(known)}")
+
+
+def _by_letter(letter: str, fields: Sequence[Field]) -> Field:
+    for field in fields:
+        if letter and field.letter == letter:
+            return field
+    raise _unsupported(f"%{letter}", [f"%{each.letter}" for each in fields if each.letter])
+
+
+def _cell(right: str, width: str) -> str:
+    size = int(width or 0)
+    return f"%{'' if right else '-'}{size}.{size}s" if size else "%s"
+
+
+def layout(options: Options, default: str, fields: Sequence[Field]) -> Layout:
+    """Read `--Format` or `--format`."""
+    if "Format" in options:
+        return _named_layout(options["Format"], fields)
+    chosen = []
+
+    def replace(match: re.Match[str]) -> str:
+        if match[3] == "%":
+            return "%%"
+        chosen.append(_by_letter(match[3], fields))
+        return _cell(match[1], match[2])
+
+    template = re.sub(r"%-?(\.?)([0-9]{0,5})(all|.?)", replace, options.get("format", default))
+    return Layout(chosen, template)
+
+
+def _named_layout(text: str, fields: Sequence[Field]) -> Layout:
+    known = {field.name.lower(): field for field in fields if field.name}
+    chosen, template = [], ""
+    for entry in filter(None, text.split(",")):
+        name, has_size, size = entry.partition(":")
+        if (field := known.get(name.strip().lower())) is None:
+            raise _unsupported(name, [each.name for each in known.values()])
+        chosen.append(field)
+        if has_size and (match := re.match(r"(\.?)([0-9]{0,5})(.*)", size)):
+            template += _cell(match[1], match[2]) + match[3].replace("%", "%%")
+        else:
+            # Slurm lets a long value run into the next one, which breaks clients that split lines.
+            template += f"%-{_DEFAULT_WIDTH - 1}s "
+    return Layout(chosen, template)
+
+
+def sort(rows: list[Any], text: str, fields: Sequence[Field]) -> None:
+    """Sort rows in place by a list of letters such as `P,-i`."""
+    for sign, letter in reversed(re.findall(r"([+-]?)([^,])", text)):
+        field = _by_letter(letter, fields)
+        rows.sort(key=field.order or field.value, reverse=sign == "-")
+
+
+class Column(NamedTuple):
+    """A field of sacct, sacctmgr or sshare. A negative width aligns it to the left."""
+
+    name: str
+    width: int
+    value: Callable[[Any], object]
+
+
+def columns(text: str, known: Sequence[Column]) -> list[Column]:
+    """Read a list of names or their beginnings, each with an optional `%WIDTH`."""
+    chosen: list[Column] = []
+    for entry in items(text.replace(" ", ",")):
+        name, has_width, width = entry.lower().partition("%")
+        found = [each for each in known if name in (each.name.lower(), "all")]
+        found = found or [each for each in known if each.name.lower().startswith(name)][:1]
+        if not name or not found or (has_width and not re.fullmatch(r"[+-]?[0-9]{1,5}", width)):
+            raise _unsupported(entry, [each.name for each in known])
+        chosen += [each._replace(width=int(width or each.width)) for each in found]
+    return chosen
+
+
+def report(chosen: list[Column], rows: Sequence[object], options: Options) -> list[str]:
+    """Return the lines of a table, which is aligned unless the options make it parsable."""
+    header = [] if "noheader" in options else [[each.name for each in chosen]]
+    body = [[_one_line(str(each.value(row))) for each in chosen] for row in rows]
+    if "parsable" in options or "parsable2" in options:
+        delimiter = options.get("delimiter", "|")
+        end = "" if "parsable2" in options else delimiter
+        return [delimiter.join(cells) + end for cells in header + body]
+    widths = [each.width for each in chosen]
+    if header:
+        titles = [each.name[: abs(each.width) or None] for each in chosen]
+        header = [titles, ["-" * abs(width) for width in widths]]
+    return ["".join(map(_fit, cells, widths)) for cells in header + body]
+
+
+def _fit(text: str, width: int) -> str:
+    if 0 < abs(width) < len(text):
+        text = text[: abs(width) - 1] + "+"
+    return (text.ljust(-width) if width < 0 else text.rjust(width)) + " "

@@ -1,0 +1,82 @@
+"""Connections between the nodes of one job.
+
+Both ends prove with TLS that they have the job's own key. A message is a line of JSON.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import os
+import socket
+import ssl
+from collections.abc import Awaitable, Callable
+from typing import Any
+
+from frameworks.slurm.core import environment
+
+# A request carries a command line and an environment.
+_MAX_LINE = 32 * 2**20
+
+
+class Channel:
+    """An authenticated connection. Its calls raise OSError once the peer has gone."""
+
+    def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        self._reader, self._writer = reader, writer
+
+    def post(self, kind: str, value: object = None) -> None:
+        """Queue a small message."""
+        if not self._writer.is_closing():
+            self._writer.write(json.dumps([kind, value]).encode() + b"\n")
+
+    async def send(self, kind: str, value: object = None) -> None:
+        """Send a message, and wait while the peer is behind."""
+        self.post(kind, value)
+        await self._writer.drain()
+
+    async def receive(self) -> tuple[str, Any]:
+        """Return the kind and value of the next message."""
+        if not (line := await self._reader.readline()).endswith(b"\n"):
+            raise ConnectionError("the connection to the node was lost")
+        kind, value = json.loads(line)
+        return kind, value
+
+    def close(self) -> None:
+        """Close the connection."""
+        self._writer.close()
+
+
+def _context(sandbox: str, *, is_server: bool) -> ssl.SSLContext:
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER if is_server else ssl.PROTOCOL_TLS_CLIENT)
+    context.minimum_version = ssl.TLSVersion.TLSv1_3
+    context.check_hostname, context.verify_mode = False, ssl.CERT_REQUIRED
+    context.load_cert_chain(key := os.path.join(sandbox, environment.KEY_FILE))
+    context.load_verify_locations(key)
+    return context
+
+
+async def connect(sandbox: str, host: str, port: int) -> Channel:
+    """Connect to another node."""
+    tls = _context(sandbox, is_server=False)
+    return Channel(*await asyncio.open_connection(host, port, ssl=tls, limit=_MAX_LINE))
+
+
+async def listen(
+    sandbox: str, port: int, handle: Callable[[Channel], Awaitable[None]]
+) -> asyncio.Server:
+    """Accept the other nodes on every address, because a host's own name may mean loopback."""
+
+    async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        try:
+            await handle(Channel(reader, writer))
+        except OSError:
+            pass
+        finally:
+            writer.close()
+
+    has_both = socket.has_dualstack_ipv6()
+    family = socket.AF_INET6 if has_both else socket.AF_INET
+    listener = socket.create_server(("", port), family=family, dualstack_ipv6=has_both)
+    tls = _context(sandbox, is_server=True)
+    return await asyncio.start_server(serve, sock=listener, ssl=tls, limit=_MAX_LINE, backlog=1024)

@@ -1,0 +1,88 @@
+"""Join the nodes of a job. Each member tells the leader on which port it starts tasks."""
+
+from __future__ import annotations
+
+import asyncio
+import signal
+
+from frameworks.slurm.core import signals
+from frameworks.slurm.core.environment import Variables
+from frameworks.slurm.core.errors import SlurmError
+from frameworks.slurm.node import channel, remote
+
+_JOIN_S, _RETRY_S = 600, 0.1
+
+
+def gather(task: Variables) -> tuple[list[str], str]:
+    """Wait on the leader for all members, and return the hosts and a list of their ports."""
+    try:
+        members = asyncio.run(_gather(task))
+    except OSError as error:
+        reason = error.strerror or f"some did not connect within {_JOIN_S} s"
+        raise SlurmError(f"cannot join the nodes of the job: {reason}") from None
+    return [host for host, _ in members], ",".join(str(port) for _, port in members)
+
+
+async def _gather(task: Variables) -> list[tuple[str, int]]:
+    members, complete = {0: (task["HOST"], 0)}, asyncio.Event()
+
+    async def register(member: channel.Channel) -> None:
+        _, (attempt, rank, host, port) = await member.receive()
+        # A member of an earlier attempt may have survived on an agent that was cut off.
+        if attempt == task["MESOS_PY_ATTEMPT"]:
+            members[rank] = host, port
+            await member.send("joined")
+        if len(members) == int(task["MESOS_PY_INSTANCES"]):
+            complete.set()
+
+    server = await channel.listen(
+        task["MESOS_SANDBOX"], int(task["MESOS_PY_LEADER_PORT"]), register
+    )
+    async with asyncio.timeout(_JOIN_S):
+        await complete.wait()
+    server.close()
+    return [members[rank] for rank in sorted(members)]
+
+
+def serve(task: Variables) -> int:
+    """Run tasks for the leader until this member is stopped and those tasks have ended."""
+    asyncio.run(_serve(task))
+    return -signal.SIGTERM
+
+
+async def _serve(task: Variables) -> None:
+    running: list[channel.Channel] = []
+    stopped = asyncio.Event()
+
+    async def run(leader: channel.Channel) -> None:
+        running.append(leader)
+        try:
+            await remote.run_task(leader, task)
+        finally:
+            running.remove(leader)
+
+    # Tasks get their signals from the leader, so that each signal arrives once.
+    for number in (signal.SIGTERM, signals.PREEMPTION):
+        asyncio.get_running_loop().add_signal_handler(number, stopped.set)
+    server = await channel.listen(task["MESOS_SANDBOX"], 0, run)
+    joining = asyncio.create_task(_join(task, server.sockets[0].getsockname()[1]))
+    await stopped.wait()
+    joining.cancel()
+    while running:  # noqa: ASYNC110
+        await asyncio.sleep(_RETRY_S)
+
+
+async def _join(task: Variables, port: int) -> None:
+    address = task["MESOS_PY_LEADER_HOST"], int(task["MESOS_PY_LEADER_PORT"])
+    own = task["MESOS_PY_ATTEMPT"], int(task["MESOS_PY_INSTANCE"]), task["HOST"], port
+    while True:
+        try:
+            leader = await channel.connect(task["MESOS_SANDBOX"], *address)
+            try:
+                await leader.send("join", own)
+                await leader.receive()
+                return
+            finally:
+                leader.close()
+        except OSError:
+            await asyncio.sleep(_RETRY_S)

@@ -1,0 +1,164 @@
+"""The files, environment and processes of the local machine."""
+
+import os
+import signal
+import sys
+import time
+import zlib
+
+from frameworks.slurm.core import environment, file_names, signals
+from frameworks.slurm.core.environment import Variables
+from frameworks.slurm.core.errors import SlurmError
+
+# The directory from which the `frameworks` package is imported.
+ROOT = os.path.abspath(__file__).rsplit("/", 4)[0]
+_LOGIN_TIMEOUT_S = 120
+_LINGER_S = 0.3
+_MARK = "mesos-py-login-environment"
+
+
+def python_command(module: str) -> list[str]:
+    """Return a command that runs `main` of a module beside this one, and starts quickly."""
+    code = f"import sys; sys.path.append({ROOT!r}); from {__package__}.{module} import main; main()"
+    return [sys.executable, "-EPS", "-Xutf8", "-c", code]
+
+
+def read(path: str) -> bytes:
+    """Return the content of a file."""
+    with open(path, "rb") as file:
+        return file.read()
+
+
+def write_all(descriptor: int, data: bytes) -> None:
+    """Write data, which one system call may do only in part."""
+    while data:
+        data = data[os.write(descriptor, data) :]
+
+
+def own_variables() -> Variables:
+    """Return the environment of this process, without what Python and libraries have added."""
+    try:
+        return environment.unpack(read("/proc/self/environ"))
+    except OSError:
+        return dict(os.environ)
+
+
+def restore_variables(settings: Variables, task: Variables) -> Variables:
+    """Return the submitter's environment, adapted to this task."""
+    packed = read(f"{task['MESOS_SANDBOX']}/{environment.ENVIRONMENT_FILE}")
+    exported = environment.unpack(zlib.decompress(packed))
+    if not os.path.isdir(exported.get("TMPDIR", "/")):
+        del exported["TMPDIR"]
+    if "login" in settings:
+        exported = _login_variables(task) | exported
+    found = environment.merge(task, exported)
+    if settings["commands"] not in found["PATH"].split(":"):
+        found["PATH"] = f"{settings['commands']}:{found['PATH']}"
+    return found | {"PWD": settings["chdir"]}
+
+
+def _login_variables(task: Variables) -> Variables:
+    import pwd
+    import subprocess
+
+    try:
+        shell = pwd.getpwuid(os.getuid()).pw_shell
+    except KeyError:
+        shell = ""
+    if not shell.endswith("sh"):
+        shell = "/bin/sh"
+    # A leading dash makes any shell a login shell. The mark follows what the profile prints.
+    argv = [f"-{os.path.basename(shell)}", "-c", f"echo {_MARK}; exec /usr/bin/env -0"]
+    try:
+        output = subprocess.check_output(
+            argv, executable=shell, env=task | {"SHELL": shell}, timeout=_LOGIN_TIMEOUT_S
+        )
+    except (OSError, subprocess.SubprocessError) as error:
+        raise SlurmError(f"cannot load the login environment with {shell}: {error}") from None
+    return environment.unpack(output.partition(f"{_MARK}\n".encode())[2])
+
+
+def enter(directory: str) -> None:
+    """Change the working directory. Raises SlurmError."""
+    try:
+        os.chdir(directory)
+    except OSError as error:
+        raise SlurmError(f"cannot enter {directory}: {error.strerror}") from None
+
+
+def open_output(pattern: str, variables: Variables, mode: str) -> int:
+    """Open the file for a pattern. All writers append, so that they can share one file."""
+    path = file_names.path_of(pattern, variables, os.getcwd())
+    flags = os.O_WRONLY | os.O_CREAT | os.O_APPEND | (os.O_TRUNC if mode == "truncate" else 0)
+    try:
+        return os.open(path, flags, 0o666)
+    except OSError as error:
+        raise SlurmError(f"cannot open {path}: {error.strerror}") from None
+
+
+def execute(argv: list[str], variables: Variables) -> None:
+    """Replace this process with a program, or exit with the error number as Slurm's tasks do."""
+    # Python ignores the first two signals, and a shell ignores some for commands that end in `&`.
+    for number in (signal.SIGPIPE, signal.SIGXFSZ, *signals.FORWARDED):
+        signal.signal(number, signal.SIG_DFL)
+    signal.pthread_sigmask(signal.SIG_SETMASK, ())
+    paths = [argv[0]]
+    if "/" not in argv[0]:
+        # Unlike a shell, Slurm also finds a program in the working directory.
+        paths = [os.path.join(each, argv[0]) for each in (*os.get_exec_path(variables), ".")]
+    path = next((p for p in paths if os.path.isfile(p) and os.access(p, os.X_OK)), paths[-1])
+    try:
+        os.execve(path, argv, variables | {"SLURM_TASK_PID": str(os.getpid())})
+    except OSError as error:
+        write_all(2, os.fsencode(f"slurmstepd: error: execve(): {argv[0]}: {error.strerror}\n"))
+        os._exit(error.errno or 1)
+
+
+def fork(streams: list[int]) -> int:
+    """Fork a child with its own process group and these standard streams. Returns 0 in it."""
+    pid = os.fork()
+    try:
+        # Both processes do this, so that the group exists whichever of them continues first.
+        os.setpgid(pid, pid)
+    except (PermissionError, ProcessLookupError):
+        pass
+    if not pid:
+        for target, source in enumerate(streams):
+            os.dup2(source, target)
+    return pid
+
+
+def send(pid: int, number: int) -> bool:
+    """Signal a process, or a group if `pid` is negative, and return whether it exists."""
+    try:
+        os.kill(pid, number)
+    except (ProcessLookupError, PermissionError):
+        return False
+    return True
+
+
+def exit_code(pid: int) -> int | None:
+    """Collect a child that has ended, and return its exit code or its negated signal."""
+    ended, status = os.waitpid(pid, os.WNOHANG)
+    return os.waitstatus_to_exitcode(status) if ended else None
+
+
+def kill_remains(pid: int) -> None:
+    """Kill the group of an ended child, after a moment for a `tee` to write its last lines."""
+    deadline_s = time.monotonic() + _LINGER_S
+    while send(-pid, 0) and time.monotonic() < deadline_s:
+        time.sleep(0.01)
+    send(-pid, signal.SIGKILL)
+
+
+def exit_like(code: int) -> None:
+    """Exit with a child's code, or die of its signal if the code is negative."""
+    if code < 0:
+        import resource
+
+        resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
+        if -code != signal.SIGKILL:
+            signal.signal(-code, signal.SIG_DFL)
+        signal.pthread_sigmask(signal.SIG_UNBLOCK, [-code])
+        os.kill(os.getpid(), -code)
+    os._exit(code if code >= 0 else 128 - code)

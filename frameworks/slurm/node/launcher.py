@@ -1,0 +1,139 @@
+"""The program of every sbatch job. It starts the script, and routes signals as Slurm does."""
+
+import os
+import signal
+import sys
+import time
+
+from frameworks.slurm.core import environment, file_names, signals
+from frameworks.slurm.core.environment import Variables
+from frameworks.slurm.core.errors import SlurmError
+from frameworks.slurm.node import host
+from frameworks.slurm.node.registry import Registry
+
+_STOPS = {signal.SIGTERM, signals.PREEMPTION}
+_AWAITED = {*signals.ROUTES, *_STOPS, signal.SIGCHLD}
+# The part of the grace period that a preempted job has between its `--signal` and SIGTERM.
+_CHECKPOINT_S = 25
+_POLL_S = 0.02
+
+
+class _Supervisor:
+    """The parent of a running script."""
+
+    def __init__(self, shell: int, registry: Registry, notice: int) -> None:
+        self._shell, self._registry, self._notice = shell, registry, notice
+        self._is_stopping = False
+        self._terminate_at_s: float | None = None
+
+    def run(self) -> int:
+        """Wait for the script and its steps, and return the script's exit code."""
+        while (code := host.exit_code(self._shell)) is None:
+            self._handle_signal(3600 if self._terminate_at_s is None else _POLL_S)
+        if not self._is_stopping:
+            self._send(signals.STEPS, signal.SIGTERM)
+        # A shell dies of SIGTERM at once, while its programs may still be saving their work.
+        deadline_s = time.monotonic() + signals.KILL_WAIT_S
+        while time.monotonic() < deadline_s and (
+            self._registry.steps() or (self._is_stopping and host.send(-self._shell, 0))
+        ):
+            self._handle_signal(_POLL_S)
+        host.kill_remains(self._shell)
+        return code
+
+    def _handle_signal(self, timeout_s: float) -> None:
+        received = signal.sigtimedwait(_AWAITED, timeout_s)
+        number = received.si_signo if received else 0
+        if number in signals.ROUTES:
+            self._send(*signals.ROUTES[number])
+        elif number in _STOPS and not self._is_stopping:
+            self._is_stopping, self._terminate_at_s = True, time.monotonic()
+            if number == signals.PREEMPTION and self._send(*signals.ROUTES[self._notice]):
+                self._terminate_at_s += _CHECKPOINT_S
+        if self._terminate_at_s is not None and time.monotonic() >= self._terminate_at_s:
+            self._terminate_at_s = None
+            self._send(signals.EVERYTHING, signal.SIGCONT)
+            self._send(signals.EVERYTHING, signal.SIGTERM)
+
+    def _send(self, target: str, number: int) -> bool:
+        """Signal each process of a target once, and return whether there was any."""
+        if target == signals.SHELL:
+            return host.send(self._shell, number)
+        steps, is_suspension = self._registry.steps(), number == signal.SIGSTOP
+        for srun in steps:
+            if target == signals.STEPS or not self._is_in_shell_group(srun):
+                host.send(srun, signals.SUSPEND_STEPS if is_suspension else number)
+        return bool(steps) if target == signals.STEPS else host.send(-self._shell, number)
+
+    def _is_in_shell_group(self, pid: int) -> bool:
+        try:
+            return os.getpgid(pid) == self._shell
+        except ProcessLookupError:
+            return False
+
+
+def _script_command(path: str, settings: Variables) -> list[str]:
+    """Name the interpreter as the kernel would, because secrets may be on a noexec mount."""
+    try:
+        # Some scripts run themselves, as in `srun $0 worker`.
+        os.chmod(path, 0o500)
+    except OSError:
+        pass
+    interpreter = os.fsdecode(host.read(path)[2:].partition(b"\n")[0]).strip().split(None, 1)
+    count = sum(name.startswith("argument") for name in settings)
+    return [*interpreter, path, *(settings[f"argument{n}"] for n in range(count))]
+
+
+def _run(task: Variables) -> int:
+    sandbox = task["MESOS_SANDBOX"]
+    settings = environment.unpack(host.read(f"{sandbox}/{environment.SETTINGS_FILE}"))
+    hosts, for_steps = [task["HOST"]], {"open-mode": settings["open-mode"]}
+    os.umask(int(settings["umask"]))
+    if settings["SLURM_JOB_NUM_NODES"] != "1":
+        from frameworks.slurm.node import gang
+
+        if task["MESOS_PY_INSTANCE"] != "0":
+            return gang.serve(task)
+        hosts, for_steps["ports"] = gang.gather(task)
+    job = environment.of_job(settings, task, hosts)
+    job |= {"SLURM_JOB_UID": str(os.getuid()), "SLURM_JOB_GID": str(os.getgid())}
+    registry = Registry(sandbox)
+    registry.save_job(job | for_steps | {"gpus": task.get("CUDA_VISIBLE_DEVICES", "")})
+    variables = host.restore_variables(settings, task) | job
+    variables |= {environment.JOB_DIRECTORY: sandbox, "ENVIRONMENT": "BATCH", "HOSTNAME": hosts[0]}
+    argv = _script_command(f"{sandbox}/{environment.SCRIPT_FILE}", settings)
+    host.enter(settings["chdir"])
+    files = [host.open_output(p, job, settings["open-mode"]) for p in file_names.patterns(settings)]
+    signal.pthread_sigmask(signal.SIG_BLOCK, _AWAITED)
+    if not (shell := host.fork([os.open(os.devnull, os.O_RDONLY), *files])):
+        host.execute(argv, variables)
+    return _Supervisor(shell, registry, int(settings.get("signal", signals.TERMINATE_STEPS))).run()
+
+
+def _report(task: Variables, reason: str) -> None:
+    """Record why the script could not start, since the job may have no output file to say so."""
+    import site
+
+    sys.stderr.write(f"{reason}\n")
+    site.main()
+    from frameworks.jobs.client import JobClient
+
+    index = 0 if "MESOS_PY_LEADER_HOST" in task else int(task["MESOS_PY_INSTANCE"])
+    with JobClient.for_own_submission() as client:
+        text = reason.encode(errors="replace").decode()
+        client.note(int(task["MESOS_PY_SUBMISSION"]), text, [index])
+
+
+def main() -> None:
+    """Run the job, and end in the same way as its script."""
+    # Until the script starts, a request to stop simply kills this process.
+    signal.pthread_sigmask(signal.SIG_BLOCK, signals.ROUTES)
+    for number in signals.ROUTES:
+        # The agent looks for a handler when it chooses the process that gets a signal.
+        signal.signal(number, lambda *_: None)
+    task = host.own_variables()
+    try:
+        host.exit_like(_run(task))
+    except SlurmError as error:
+        _report(task, str(error))
+        sys.exit(1)

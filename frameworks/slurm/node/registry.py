@@ -1,0 +1,67 @@
+"""The files in the sandbox through which the launcher and the srun calls of a job cooperate.
+
+Each running srun keeps a lock on a file that is named after its process and lists its slots.
+The kernel drops the lock when the process ends, so a killed srun frees its slots.
+"""
+
+import fcntl
+import os
+
+from frameworks.slurm.core import environment
+from frameworks.slurm.core.errors import SlurmError
+from frameworks.slurm.node import host
+
+
+class Registry:
+    """The description of a job, and its running steps."""
+
+    def __init__(self, sandbox: str) -> None:
+        self._job, self._steps = f"{sandbox}/slurm_job", f"{sandbox}/slurm_steps"
+        self._counter = -1
+
+    def save_job(self, job: environment.Variables) -> None:
+        """Store what srun needs to know about the job."""
+        with open(self._job, "wb") as file:
+            file.write(environment.pack(job))
+
+    def job(self) -> environment.Variables:
+        """Return what `save_job` has stored."""
+        if not os.path.exists(self._job):
+            raise SlurmError("steps can start only on the first node of a running job")
+        return environment.unpack(host.read(self._job))
+
+    def steps(self) -> dict[int, list[str]]:
+        """Return the slots of each running step, by the process ID of its srun."""
+        found = {}
+        for name in os.listdir(self._steps) if os.path.isdir(self._steps) else ():
+            try:
+                with open(f"{self._steps}/{name}", encoding="ascii") as file:
+                    try:
+                        fcntl.lockf(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
+                    except (BlockingIOError, PermissionError):
+                        found[int(name)] = file.read().split()
+            except FileNotFoundError:
+                pass
+        return found
+
+    def __enter__(self) -> None:
+        """Keep other steps from starting."""
+        self._counter = os.open(f"{self._steps}.count", os.O_RDWR | os.O_CREAT, 0o600)
+        fcntl.lockf(self._counter, fcntl.LOCK_EX)
+
+    def __exit__(self, *_: object) -> None:
+        os.close(self._counter)
+
+    def add_step(self, slots: list[str]) -> int:
+        """Register this process as a step, and return the step's number. Call it inside `with`."""
+        os.makedirs(self._steps, exist_ok=True)
+        held = os.open(f"{self._steps}/{os.getpid()}", os.O_RDWR | os.O_CREAT | os.O_TRUNC, 0o600)
+        host.write_all(held, " ".join(slots).encode())
+        fcntl.lockf(held, fcntl.LOCK_EX)
+        number = int(os.pread(self._counter, 20, 0) or 0)
+        os.pwrite(self._counter, b"%d" % (number + 1), 0)
+        return number
+
+    def remove_step(self) -> None:
+        """Delete the file of this process."""
+        os.unlink(f"{self._steps}/{os.getpid()}")

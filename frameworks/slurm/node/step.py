@@ -1,0 +1,111 @@
+"""Run the tasks of an srun call inside a job. This needs no master."""
+
+from __future__ import annotations
+
+import os
+import resource
+import signal
+import sys
+import time
+
+from frameworks.slurm.core import batch, environment, signals, steps, values
+from frameworks.slurm.core.environment import Variables
+from frameworks.slurm.core.options import Options
+from frameworks.slurm.node import host
+from frameworks.slurm.node.registry import Registry
+from frameworks.slurm.node.streams import Streams
+
+_AWAITED = {*signals.FORWARDED, signals.SUSPEND_STEPS, signal.SIGCHLD}
+_POLL_S = 0.05
+
+
+def run(options: Options, argv: list[str], own: Variables) -> int:
+    """Run a step once the job has room for it, and return the highest exit code of its tasks."""
+    sandbox = own[environment.JOB_DIRECTORY]
+    registry = Registry(sandbox)
+    job = registry.job()
+    # A script or an enclosing step may have changed these defaults.
+    if values.is_number(count := own.get("SLURM_NTASKS", "")) and int(count):
+        job["SLURM_NTASKS"] = count
+    if cpus := own.get("SRUN_CPUS_PER_TASK"):
+        options = {"cpus-per-task": cpus} | options
+    step = steps.Step(options, job)
+    options = options | {"open-mode": batch.open_mode(job | options)}
+    base = {name: value for name, value in job.items() if name.startswith("SLURM_")}
+    base |= {name: own[name] for name in own.keys() - environment.inheritable(own).keys()}
+    base |= environment.select(options.get("export", "ALL"), own)
+    if "chdir" in options:
+        host.enter(options["chdir"])
+        base["PWD"] = os.getcwd()
+    # A step that waited for the step around it would wait forever.
+    number, tasks = _admit(step, registry, "overlap" in options or environment.IN_STEP in own)
+    ranks: dict[int, int] = {}
+    try:
+        variables = [base | step.variables(number, tasks, rank) for rank in range(len(tasks))]
+        # Each task needs up to eight descriptors here.
+        limits = resource.getrlimit(resource.RLIMIT_NOFILE)
+        resource.setrlimit(resource.RLIMIT_NOFILE, (limits[1], limits[1]))
+        streams = Streams(options, variables)
+        for rank, task in enumerate(tasks):
+            if not (pid := host.fork(streams.of_tasks[rank])):
+                resource.setrlimit(resource.RLIMIT_NOFILE, limits)
+                _become(task, argv, variables[rank], job)
+            ranks[pid] = rank
+        streams.start()
+        codes = _wait(ranks, tasks, kills_on_failure=options.get("kill-on-bad-exit", "0") != "0")
+        is_complete = streams.finish()
+    finally:
+        for pid in ranks:
+            host.send(-pid, signal.SIGKILL)
+        registry.remove_step()
+    for rank, code in sorted(codes.items()):
+        if code:
+            how = f"Exited with exit code {code}" if code > 0 else signal.strsignal(-code)
+            node = variables[rank]["SLURMD_NODENAME"]
+            sys.stderr.write(f"srun: error: {node}: task {rank}: {how}\n")
+    return max(int(not is_complete), *(c if c >= 0 else 128 - c for c in codes.values()))
+
+
+def _admit(step: steps.Step, registry: Registry, overlaps: bool) -> tuple[int, list[steps.Task]]:
+    while True:
+        with registry:
+            taken = {slot for slots in registry.steps().values() for slot in slots}
+            if placement := step.place(set() if overlaps else taken):
+                signal.pthread_sigmask(signal.SIG_BLOCK, _AWAITED)
+                return registry.add_step([] if overlaps else placement.slots), placement.tasks
+        time.sleep(_POLL_S)
+
+
+def _become(task: steps.Task, argv: list[str], variables: Variables, job: Variables) -> None:
+    """Turn a forked child into a task, or into the local stand-in of a task on another node."""
+    try:
+        if not task.node:
+            host.execute(argv, variables | steps.visible_gpus(job["gpus"], task.gpus))
+        from frameworks.slurm.node import remote
+
+        port = int(job["ports"].split(",")[task.node])
+        remote.stand_in(port, argv, variables, task.gpus)
+    except Exception as error:
+        sys.stderr.write(f"srun: error: {variables['SLURMD_NODENAME']}: {error}\n")
+    finally:
+        os._exit(1)
+
+
+def _wait(
+    ranks: dict[int, int], tasks: list[steps.Task], *, kills_on_failure: bool
+) -> dict[int, int]:
+    """Forward signals until `ranks` has no process left, and return the exit code of each rank."""
+    codes = {}
+    while ranks:
+        number = signal.sigwaitinfo(_AWAITED).si_signo
+        for pid in list(ranks):
+            if number != signal.SIGCHLD:
+                suspends = number == signals.SUSPEND_STEPS and not tasks[ranks[pid]].node
+                host.send(-pid, signal.SIGSTOP if suspends else number)
+            elif (code := host.exit_code(pid)) is not None:
+                codes[ranks.pop(pid)] = code
+                host.kill_remains(pid)
+        if kills_on_failure and any(codes.values()):
+            for pid in ranks:
+                host.send(-pid, signal.SIGKILL)
+    return codes
