@@ -1,6 +1,5 @@
 """These tests need third-party clients, so only tests/slurm/run.sh collects them."""
 
-import contextlib
 import os
 import shutil
 import tempfile
@@ -31,28 +30,14 @@ def new_directory(request):
             shutil.rmtree(each)
 
 
-@pytest.fixture(scope="module")
-def site_of(new_directory):
-    """Return a function that starts a `Site` of a kind, once per module."""
-    sites, venv = {}, os.environ["SLURM_CLIENTS_VENV"]
-    with contextlib.ExitStack() as stack:
-
-        def get(kind):
-            if kind not in sites:
-                site = running_site(new_directory(), kind, users=(USER, "daemon"), venv=venv)
-                sites[kind] = stack.enter_context(site)
-                hint = f"{USER} must be able to read the checkout and to run {venv}/bin/python"
-                sites[kind].shell().run(f"ls {CLIENTS} && {venv}/bin/python -V || ! echo '{hint}'")
-            return sites[kind]
-
-        yield get
-
-
 @pytest.fixture(params=["open", "secure"])
-def site(request, site_of):
-    site = site_of(request.param)
-    yield site
-    site.cancel_all()
+def site(request, new_directory):
+    venv = os.environ["SLURM_CLIENTS_VENV"]
+    with running_site(new_directory(), request.param, users=(USER, "daemon"), venv=venv) as site:
+        hint = f"{USER} must be able to read the checkout and to run {venv}/bin/python"
+        site.shell().run(f"ls {CLIENTS} && {venv}/bin/python -V || ! echo '{hint}'")
+        yield site
+        site.cancel_all()
 
 
 @pytest.fixture
