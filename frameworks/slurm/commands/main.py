@@ -7,7 +7,7 @@ import signal
 import sys
 
 from frameworks.slurm.commands.console import VERSION, complain, show
-from frameworks.slurm.core.errors import SlurmError
+from frameworks.slurm.core.errors import SlurmError, UnknownJob
 
 COMMANDS = (
     "sbatch",
@@ -46,6 +46,8 @@ def _report(name: str, error: Exception) -> None:
     if isinstance(error, Unavailable | NotLeader):
         start = _UNREACHABLE.get(name, f"{name}: error:")
         sys.stderr.write(f"{start} Unable to contact slurm controller ({error})\n")
+    elif isinstance(error, UnknownJob):
+        sys.stderr.write("slurm_load_jobs error: Invalid job id specified\n")
     elif isinstance(error, SlurmError | MesosPyError | OSError):
         complain(name, str(error))
     else:

@@ -12,7 +12,7 @@ from frameworks.slurm.commands.console import VERSION, show
 from frameworks.slurm.core import job_ids, jobs, partitions, queue, ranges, signals
 from frameworks.slurm.core.dates import date_text
 from frameworks.slurm.core.environment import CLUSTER
-from frameworks.slurm.core.errors import SlurmError
+from frameworks.slurm.core.errors import SlurmError, UnknownJob
 from frameworks.slurm.core.options import Options, Parser
 
 PARSER = Parser("o,oneliner d,details a,all M,clusters= h,help")
@@ -41,7 +41,7 @@ def _jobs(names: str) -> list[list[str]]:
     listing = cluster.query(lambda client: cluster.listing(client, ids, {}, since=since), ids)
     for each in ids or ():
         if not job_ids.resolve(each, listing.submissions):
-            raise SlurmError(f"Invalid job id specified: {each.text}")
+            raise UnknownJob(each.text)
     found = jobs.fold(jobs.of_listing(listing, ids))
     return [queue.describe(j, _uid(j.submission.user)) for j in found] or [
         ["No jobs in the system"]

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import os
-import sys
 import time
 
 from frameworks.slurm.commands import cluster
 from frameworks.slurm.commands.console import show
 from frameworks.slurm.core import job_ids, jobs, queue
+from frameworks.slurm.core.errors import UnknownJob
 from frameworks.slurm.core.options import Options, Parser, refuse_operands
 
 PARSER = Parser(
@@ -34,8 +34,7 @@ def run(options: Options, operands: list[str]) -> int:
         ids,
     )
     if ids and len(ids) == 1 and not listing.submissions:
-        sys.stderr.write("slurm_load_jobs error: Invalid job id specified\n")
-        return 1
+        raise UnknownJob(ids[0].text)
     if any(each.tasks is not None and len(each.tasks) == 1 for each in ids or ()):
         options["array"] = ""
     date = [time.ctime(listing.time)] if "long" in options and "noheader" not in options else []

@@ -5,6 +5,10 @@ class SlurmError(Exception):
     """A refused request. Not a MesosPyError, so that jobs start without importing the SDK."""
 
 
+class UnknownJob(SlurmError):
+    """A query for a job that does not exist, for which clients expect Slurm's exact words."""
+
+
 def invalid(option: str, value: str, reason: str) -> SlurmError:
     """Return the error for a bad value of a long option."""
     return SlurmError(f"Invalid --{option} specification {value!r}: {reason}")

@@ -1,0 +1,186 @@
+"""The installed commands against a real master and two agents."""
+
+import asyncio
+import subprocess
+import sys
+
+import pytest
+
+from frameworks.jobs.client import JobClient
+from frameworks.slurm.commands.gang_key import new_key
+from frameworks.slurm.core.environment import KEY_FILE
+from frameworks.slurm.node import channel, host
+from tests.kit.cluster import LIMIT_S, Cluster
+
+# A task that records its signals until SIGTERM.
+LISTENER = """
+import os, signal
+wanted = {signal.SIGUSR1, signal.SIGUSR2, signal.SIGTERM}
+signal.pthread_sigmask(signal.SIG_BLOCK, wanted)
+with open("task" + os.environ["SLURM_PROCID"], "w", buffering=1) as log:
+    while (number := signal.sigwait(wanted)) != signal.SIGTERM:
+        print(number.name, file=log)
+    print("saved", file=log)
+"""
+PRELUDE = 'set -e; await() { until eval "$1" >/dev/null 2>&1; do sleep 0.05; done; }\n'
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory):
+    with Cluster(tmp_path_factory.mktemp("slurm")) as cluster:
+        cluster.start_agents(
+            "127.0.0.2", "127.0.0.3", resources="cpus:2;mem:2048;ports:[29600-29699]"
+        )
+        assert cluster.cli("slurm", "install", str(cluster.directory / "bin")).code == 0
+        # The first job starts processes that last, which would count as a test's leftovers.
+        with JobClient(cluster.address) as client:
+            client.run({"command": "true", "instances": 2, "gang": {"per_agent": 1}})
+        yield cluster
+
+
+@pytest.fixture
+def shell(cluster, tmp_path):
+    """Return a function that runs Bash code beside a batch script, and returns the output lines."""
+
+    def run(code, script=""):
+        (tmp_path / "job.sh").write_text(f"#!/bin/bash\n{script}\n")
+        env = {"PATH": f"{cluster.directory}/bin:/usr/bin:/bin", "MESOS_PY_MASTER": cluster.address}
+        env |= {"PYTHON": sys.executable, "LISTENER": LISTENER}
+        ended = subprocess.run(
+            ["bash", "-c", PRELUDE + code],
+            cwd=tmp_path,
+            env=env,
+            input="",
+            text=True,
+            capture_output=True,
+            timeout=3 * LIMIT_S,
+        )
+        assert ended.returncode == 0, ended
+        return ended.stdout.splitlines()
+
+    return run
+
+
+def test_script_gets_its_arguments_and_environment_and_returns_its_code(shell):
+    code = r"""
+    greet() { echo "hello $1"; }; export -f greet; export ODD=$'\xff'
+    id=$(SLURM_NTASKS=9 sbatch --parsable -W job.sh 'a b') || echo $?
+    cat slurm-$id.out; sacct -XnP -j $id -o JobName,State,ExitCode
+    """
+    script = 'greet "$1"; printf "%q\\n" "$ODD"; echo ${SLURM_NTASKS-unset} >&2; exit 7'
+    assert shell(code, script) == ["7", "hello a b", r"$'\377'", "unset", "job.sh|FAILED|7:0"]
+
+
+@pytest.mark.parametrize("nodes", [1, 2])
+def test_step_broadcasts_input_and_returns_the_highest_code(shell, nodes):
+    script = """
+    unset ${!SLURM_*}
+    seq 100000 | srun -l sh -c 'echo $(wc -l) $SLURM_NODEID; exit $((SLURM_PROCID + 2))'
+    """
+    found = shell(f"sbatch -W -N{nodes} -n2 -o out -e err job.sh >&2 || echo $?; sort out", script)
+    assert found == ["3", "0: 100000 0", f"1: 100000 {nodes - 1}"]
+
+
+@pytest.mark.parametrize("nodes", [1, pytest.param(2, marks=pytest.mark.extended)])
+def test_signals_reach_only_their_target(shell, nodes):
+    script = """
+    trap 'echo USR1 >> shell' USR1; trap 'echo USR2 >> shell' USR2
+    srun "$PYTHON" -c "$LISTENER" &
+    while true; do sleep 0.05; done
+    """
+    code = f"""
+    id=$(sbatch --parsable -N{nodes} -n2 --signal=USR2 job.sh)
+    await 'cat task0 task1 && squeue -hj $id -o %T | grep RUNNING'
+    scancel $id --signal USR1; await 'grep USR1 task0 && grep USR1 task1'
+    scancel -b -s USR2 $id; await 'grep USR2 shell'
+    scancel $id; await 'squeue -hj $id -t all -o %T | grep CANCELLED'
+    cat shell task0 task1
+    """
+    assert shell(code, script) == ["USR2", *["SIGUSR1", "saved"] * 2]
+
+
+def test_array_element_requeues_only_itself(shell):
+    script = """
+    echo $SLURM_ARRAY_TASK_ID.$SLURM_RESTART_COUNT
+    if [ $SLURM_ARRAY_TASK_ID.$SLURM_RESTART_COUNT = 3.0 ]; then
+        scontrol requeue $SLURM_JOB_ID; sleep 600
+    fi
+    """
+    code = "sbatch -W -a 3,5 --export=NONE --open-mode=append -o out%a -e err job.sh >&2; cat out?"
+    assert shell(code, script) == ["3.0", "3.1", "5.0"]
+
+
+def test_unopenable_output_fails_the_job_and_cancels_its_dependent(shell, tmp_path):
+    failed, dependent = shell("""
+    a=$(sbatch --parsable -o missing/out --wrap true)
+    b=$(sbatch --parsable -W -d afterok:$a --wrap true) || sacct -XnP -j $a,$b -o State,Reason
+    """)
+    assert failed.startswith(f"FAILED|JobLaunchFailure: cannot open {tmp_path}/missing/out")
+    assert dependent == "CANCELLED|DependencyNeverSatisfied"
+
+
+def test_srun_outside_of_a_job_keeps_directory_environment_and_input(shell, tmp_path):
+    found = shell("echo in | A=1 srun sh -c 'cat; pwd; echo $A $SLURM_PROCID; exit 9' || echo $?")
+    assert found == ["in", str(tmp_path), "1 0", "9"]
+
+
+def test_cluster_queries_describe_agents_and_roles(shell):
+    assert shell("""
+    sinfo -ho '%P %D'; scontrol show config | grep -c 'MinJobAge\\|MaxArraySize'
+    sacctmgr -nP -s list user $(id -un) format=account%256; sshare -UnP -o account
+    """) == ["all* 2", "2", "*", "*"]
+
+
+@pytest.mark.extended
+def test_query_without_a_leader_prints_only_an_error(shell, cluster):
+    cluster.master.pause()
+    try:
+        code, error = shell("squeue 2> err || echo $?; cat err")
+    finally:
+        cluster.master.resume()
+    assert code == "1"
+    assert error.startswith("slurm_load_jobs error: Unable to contact slurm controller")
+
+
+def test_install_keeps_a_foreign_command(cluster, tmp_path):
+    (tmp_path / "squeue").write_text("other")
+    assert cluster.cli("slurm", "install", str(tmp_path)).code != 0
+    assert [each.read_text() for each in tmp_path.iterdir()] == ["other"]
+
+
+async def test_node_refuses_the_key_of_another_job(tmp_path):
+    own = new_key()
+    # The other job trusts this one's certificate, so only the server can refuse the connection.
+    for name, key in (("own", own), ("other", new_key() + own[own.index(b"-----BEGIN CERT") :])):
+        (tmp_path / name).mkdir()
+        (tmp_path / name / KEY_FILE).write_bytes(key)
+
+    async def greeting(name, port):
+        peer = await channel.connect(str(tmp_path / name), "127.0.0.1", port)
+        try:
+            kind, _ = await peer.receive()
+            await asyncio.gather(peer.receive(), return_exceptions=True)
+            return kind
+        finally:
+            peer.close()
+
+    async with await channel.listen(str(tmp_path / "own"), 0, lambda c: c.send("hello")) as server:
+        port = server.sockets[0].getsockname()[1]
+        assert await greeting("own", port) == "hello"
+        with pytest.raises(OSError):  # noqa: PT011
+            await greeting("other", port)
+
+
+@pytest.mark.parametrize(
+    ("module", "slow"),
+    [
+        ("node.launcher", {"re", "typing", "pathlib", "subprocess", "json", "mesos_py"}),
+        ("commands.srun", {"asyncio", "ssl", "dataclasses", "mesos_py"}),
+        ("commands.sbatch", {"click", "rich", "aiohttp", "cryptography", "frameworks.jobs.core"}),
+        ("commands.squeue", {"click", "rich", "aiohttp", "cryptography", "frameworks.jobs.core"}),
+    ],
+)
+def test_start_imports_no_slow_module(module, slow):
+    code = f"import sys; sys.path += {[host.ROOT, *sys.path]}; import frameworks.slurm.{module}"
+    argv = [sys.executable, "-IS", "-c", f"{code}; print(*sys.modules)"]
+    assert slow & set(subprocess.check_output(argv, text=True).split()) == set()

@@ -1,0 +1,129 @@
+"""The output of squeue, sacct and sinfo."""
+
+import shlex
+
+import pytest
+
+from frameworks.jobs.client import Listing, Record, Submission
+from frameworks.slurm.commands import sacct, sinfo, squeue
+from frameworks.slurm.core import accounting, dates, job_ids, jobs, partitions, queue
+from frameworks.slurm.core.errors import SlurmError
+from frameworks.slurm.core.nodes import Node, Size
+
+
+def submission(number, *records, name="x", **details):
+    found = Submission(number, name, "j", "lab", "ann", "running", len(records), {"cpus": 2}, 1)
+    found.details, found.records = details, list(records)
+    return found
+
+
+ALL = [
+    submission(1, Record(0, "failed", "exit", 3, hosts=["a"], start_time=5, end_time=70), name="f"),
+    submission(
+        2,
+        Record(0, "running", hosts=["b"], start_time=10),
+        *(Record(n, "pending", "limit") for n in (1, 2, 3)),
+        array="10000-10002,20000%1",
+        partition="gpu",
+    ),
+]
+
+
+def output(command, line, submissions=ALL):
+    options, listing = command.PARSER.parse(shlex.split(line))[0], Listing(submissions, "", 100)
+    ids = job_ids.parse(options["jobs"], steps=True) if "jobs" in options else None
+    if command is sacct:
+        return accounting.lines(listing, ids, options)
+    return queue.lines(jobs.of_listing(listing, ids), options)
+
+
+@pytest.mark.parametrize(
+    ("command", "line", "expected"),
+    [
+        (squeue, "-ho %i|%t", ["1|F", "2_[10001-10002,20000%1]|PD", "2_10000|R"]),
+        (squeue, "-hr -t pd -S -i -o %A", ["5", "4", "3"]),
+        (squeue, "-j 2_10000 -o '%.4T %3B %M %%'", ["STAT EXE TIME %", "RUNN b   1:30 %"]),
+        (squeue, "-h -p gpu -w b -u ann -A lab -O 'JobID:.3|,Name:'", ["  2|x"]),
+        (squeue, "-h -u bob", []),
+        (sacct, "-P -j1 -o jobid,exit,elapsed -n", ["1|3:0|00:01:05", "1.batch|3:0|00:01:05"]),
+        (sacct, "-X --name f -o jobid%-3,state%4", ["Job Stat ", "--- ---- ", "1   FAI+ "]),
+        (sacct, "-XnP --job 2 --format=JobIdRaw", ["2", "3", "4", "5"]),
+        (sacct, "-np -j 2_20000 -j 1.batch -j 2.0 -o jobid", ["1.batch|", "2_20000|"]),
+        (sacct, "-n -j 6,2_7,1_0", []),
+    ],
+)
+def test_fields_and_filters_select_the_output(command, line, expected):
+    assert output(command, line) == expected
+
+
+def test_long_values_stay_separate_words():
+    assert {len(e.split()) for e in output(squeue, "-O JobArrayID,StateCompact,Reason")} == {3}
+
+
+def test_every_field_can_be_printed_and_sorted():
+    names, letters = ",".join(f.name for f in queue.FIELDS), "".join(f.letter for f in queue.FIELDS)
+    assert len(output(squeue, f"-O {names} -S {letters}")) == 4
+    assert len(output(sacct, "-XP -o all")) == 6
+
+
+@pytest.mark.parametrize(
+    ("command", "line", "named"),
+    [(squeue, "-o %y", "%y"), (squeue, "-t done", "done"), (sacct, "-o Energy", "Energy")],
+)
+def test_unknown_field_or_state_is_refused_by_name(command, line, named):
+    with pytest.raises(SlurmError, match=named):
+        output(command, line)
+
+
+@pytest.mark.parametrize(
+    ("record", "code", "accounted"),
+    [
+        (Record(0, "running", "unreachable"), "R", "RUNNING"),
+        (Record(0, "stopping", message="requeued"), "CG", "RUNNING"),
+        (Record(0, "stopping", message="cancelled by ann"), "CG", "CANCELLED"),
+        (Record(0, "failed", "timeout"), "TO", "TIMEOUT"),
+        (Record(0, "failed", "memory"), "OOM", "OUT_OF_MEMORY"),
+        (Record(0, "failed", "lost"), "NF", "NODE_FAIL"),
+        (Record(0, "failed", "preempted"), "PR", "PREEMPTED"),
+        (Record(0, "failed", "error"), "F", "FAILED"),
+    ],
+)
+def test_record_has_a_slurm_state(record, code, accounted):
+    assert output(squeue, "-ho %t", [submission(1, record)]) == [code]
+    assert output(sacct, "-XnPo state", [submission(1, record)]) == [accounted]
+
+
+def test_odd_submission_of_another_client_takes_one_line():
+    odd = submission(1, Record(0, "pending"), name="a\n7 CD", array="nonsense")
+    assert output(squeue, "-ho '%i %j'", [odd]) == ["1 a 7 CD"]
+
+
+@pytest.mark.parametrize(
+    ("line", "expected"),
+    [
+        ("-o %P", ["PARTITION", "all*", "gpu"]),
+        ("-ho %C|%F", ["1/3/4/8|1/0/1/2"]),
+        ("-hN -t mix -o %N|%R|%G", ["a|all|gpu:1", "a|gpu|gpu:1"]),
+    ],
+)
+def test_sinfo_groups_nodes_by_the_printed_fields(line, expected):
+    size = Size(4, 100, 1)
+    nodes = [
+        Node("a", {"partition": "gpu"}, "up", size, Size(1, 1, 0), size),
+        Node("b", {}, "down", size, Size(0, 0, 0), size),
+    ]
+    assert partitions.lines(nodes, sinfo.PARSER.parse(line.split())[0]) == expected
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        ("now-2days", "01-13T12"),
+        ("today", "01-15T00"),
+        ("01/02", "01-02T00"),
+        ("09:00", "01-15T09"),
+    ],
+)
+def test_dates_are_relative_to_the_local_time(text, expected):
+    now_s = dates.parse_date("starttime", "2030-01-15T12:00", 0)
+    assert dates.date_text(dates.parse_date("starttime", text, now_s)) == f"2030-{expected}:00:00"
