@@ -48,6 +48,7 @@ nav:
   - Running jobs:
       - tasks/services.md
       - tasks/batch.md
+      - tasks/submissions.md
       - tasks/distributed-training.md
       - frameworks/spark.md
       - frameworks/dask.md
@@ -129,6 +130,7 @@ nav:
       - reference/job-file.md
       - reference/plan-file.md
       - reference/jobs-api.md
+      - reference/submissions-api.md
       - reference/http-api.md
       - reference/metrics.md
       - reference/protocol-limits.md
@@ -137,6 +139,7 @@ nav:
       - reference/python-api.md
       - reference/api/sdk.md
       - reference/api/operator.md
+      - reference/api/jobs.md
       - reference/api/plugins.md
       - reference/api/testing.md
       - reference/api/mapreduce.md
