@@ -47,6 +47,7 @@ BENCHES: Final = {
     "image_rebuild": "bench.isolation.rebuild",
     "jobs": "bench.jobs",
     "marathon": "bench.jobs.marathon",
+    "submissions": "bench.jobs.submissions",
     "templates": "bench.jobs.templates",
     "mapreduce": "bench.mapreduce",
     "opportunism": "bench.opportunism",

@@ -42,6 +42,17 @@ def _turn_after_restart(job: Job) -> tuple[float, ...]:
     return 1, -job.current.document.get("priority", 0), job.submission.number
 
 
+def _keeps_uploads(job: Job, version: Version) -> bool:
+    """Return whether a version may run again, so that its uploads are worth the user's quota."""
+    if job.active_runs or "delete_after" not in job.current.document:
+        return True
+    has_files, run = bool(version.document.get("files")), job.last_run
+    if job.submission is None or run is None:
+        return has_files
+    # A new submission could not skip the indices that have succeeded.
+    return run.state != "succeeded" and (has_files or run.succeeded > 0)
+
+
 class State:
     """The scheduler's state.
 
@@ -268,9 +279,8 @@ class State:
 
     def pin_uploads(self, job: Job) -> None:
         """Keep the records that stop the master from deleting the job's uploads."""
-        done = "delete_after" in job.current.document and not job.active_runs
         stored = () if job.deleting else job.versions.values()
-        versions = (each for each in stored if not done or each.document.get("files"))
+        versions = (each for each in stored if _keeps_uploads(job, each))
         pins = frozenset(f"{store.UPLOAD}{each}/{v.user}" for v in versions for each in v.uploads)
         for key in sorted(pins ^ job.pins):
             self._pins[key] += 1 if key in pins else -1

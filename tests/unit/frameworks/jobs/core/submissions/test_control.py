@@ -126,3 +126,12 @@ def test_dependency_on_an_index_does_not_wait_for_the_array(world):
     parent = world.submit(instances=5, parallel=1)
     assert world.finish(world.submit(after=[{"number": parent, "index": 1}])) == "succeeded"
     assert world.column(parent, "state")[1::3] == ["succeeded", "pending"]
+
+
+def test_upload_is_kept_for_the_failed_indices_until_they_succeed(world):
+    key = f"jobs/upload/{'ab' * 32}/nobody"
+    number = world.submit(instances=2, uris=[f"upload:{'ab' * 32}"], user="nobody")
+    fail_indices(world, "job-1", bool)
+    assert (world.finish(number), key in world.shell.records) == ("failed", True)
+    world.act(number, "requeue", failed=True)
+    assert (world.finish(number), key in world.shell.records) == ("succeeded", False)
