@@ -11,7 +11,7 @@ from frameworks.slurm.core.nodes import Choice, Node, Size
 from frameworks.slurm.core.options import Options
 from frameworks.slurm.core.script import MEMORY
 
-_MAX_DEFAULT_MB_PER_CPU = 4096
+_MIN_DEFAULT_MB, _MAX_DEFAULT_MB_PER_CPU = 512, 4096
 _MB_PER_CPU_WITHOUT_AGENTS = 1024
 
 
@@ -28,6 +28,12 @@ def default_mem_per_cpu(nodes: list[Node]) -> int:
     """Return the most memory per CPU with which jobs can still use every CPU of these nodes."""
     shares = [int(node.room.mem / node.room.cpus) for node in nodes if node.room.cpus >= 1]
     return min(_MAX_DEFAULT_MB_PER_CPU, *shares) if shares else _MB_PER_CPU_WITHOUT_AGENTS
+
+
+def _default_mem(cpus: float, nodes: list[Node]) -> float:
+    # Agents that advertise more CPUs than they have would leave too little for ordinary scripts.
+    least = min([_MIN_DEFAULT_MB, *(node.room.mem for node in nodes)])
+    return max(least, cpus * default_mem_per_cpu(nodes))
 
 
 def task_count(options: Options, nodes: int) -> int:
@@ -99,7 +105,7 @@ def allocate(options: Options, cluster: list[Node]) -> Allocation:
                 return Allocation(nodes, tasks, base._replace(mem=size.mem or room.mem), choice)
         # A cluster without agents may be starting or scaling up, so the job can wait.
         elif len(fitting) >= nodes or not cluster:
-            mem = size.mem or size.cpus * default_mem_per_cpu(fitting)
+            mem = size.mem or _default_mem(size.cpus, fitting)
             return Allocation(nodes, tasks, size._replace(mem=mem), choice)
     size = _size(options, counts[0], max(task_count(options, counts[0]), counts[0]))
     needs = [f"{n} {unit}" for n, unit in zip(size, ("CPUs", "MB", "GPUs"), strict=True) if n]

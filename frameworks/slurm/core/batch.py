@@ -121,7 +121,7 @@ def details(options: Options, allocation: Allocation, command: str) -> dict[str,
 
 def settings(options: Options, allocation: Allocation) -> Variables:
     """Return the launcher's options, and the `SLURM_*` variables that are known at submission."""
-    found = {name: options[name] for name in ("output", "error", "chdir") if name in options}
+    found: Variables = {n: options[n] for n in ("output", "error", "chdir") if n in options}
     found["open-mode"] = open_mode(options)
     if "array" in options:
         found["array"] = options["array"].partition("%")[0]

@@ -18,7 +18,7 @@ class Field(NamedTuple):
     letter: str
     name: str
     title: str
-    value: Callable[[Any], object]
+    value: Callable[[Any], Any]
     order: Callable[[Any], Any] | None = None
 
 

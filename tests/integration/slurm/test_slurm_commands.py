@@ -10,7 +10,8 @@ from frameworks.jobs.client import JobClient
 from frameworks.slurm.commands.gang_key import new_key
 from frameworks.slurm.core.environment import KEY_FILE
 from frameworks.slurm.node import channel, host
-from tests.kit.cluster import LIMIT_S, Cluster
+from tests.kit.cluster import Cluster
+from tests.kit.local import LIMIT_S
 
 # A task that records its signals until SIGTERM.
 LISTENER = """
@@ -97,6 +98,22 @@ def test_signals_reach_only_their_target(shell, nodes):
     cat shell task0 task1
     """
     assert shell(code, script) == ["USR2", *["SIGUSR1", "saved"] * 2]
+
+
+@pytest.mark.extended
+def test_preempted_job_gets_its_signal_before_sigterm(shell, cluster):
+    script = """srun sh -c 'trap "echo saved; exit" USR1; echo ready; sleep 600 & wait'"""
+    (number,) = shell(
+        "sbatch --parsable -w 127.0.0.2 --no-requeue --signal=USR1 -o out -e err job.sh\n"
+        "await 'grep ready out'",
+        script,
+    )
+    with JobClient(cluster.address) as client:
+        client.run(
+            {"command": "true", "cpus": 2, "priority": 1, "require": {"hostname": "127.0.0.2"}}
+        )
+        client.wait(int(number))
+    assert shell(f"cat out; sacct -XnPo state -j {number}") == ["ready", "saved", "PREEMPTED"]
 
 
 def test_array_element_requeues_only_itself(shell):

@@ -151,6 +151,13 @@ def test_impossible_request_is_refused_by_name(line, named):
         job_of(line)
 
 
+@pytest.mark.parametrize(
+    ("size", "mem"), [((64, 1024, 0), "512MB"), ((8, 300, 0), "300MB"), ((1, 99000, 0), "4096MB")]
+)
+def test_default_memory_is_bounded(size, mem):
+    assert job_of("", [node("a", size)])["mem"] == mem
+
+
 def test_job_may_wait_for_the_first_agent():
     assert job_of("-c2", [])["mem"] == "2048MB"
 
