@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Install Slurm's clients into .cache, and test them against mesos-py without a network.
+# Install Slurm's clients into .cache, and test them against mesos-py without a network. Needs root.
 # SLURM_CLIENTS_VENV names an existing environment with tests/slurm/requirements.txt instead.
 #
 #   tests/slurm/run.sh [PYTEST ARGUMENT]...
@@ -25,4 +25,7 @@ if [ ! -d "$PSIJ_SOURCE" ]; then
     tar -xf "$PSIJ_SOURCE.tar.gz" --no-same-owner -C .cache
 fi
 
-exec tools/isolated.sh .venv/bin/python -m pytest tests/slurm "$@"
+# The nodes of a job reach each other by name. Only the tests see this file.
+echo "127.0.0.1 localhost $HOSTNAME n1 n2" > .cache/slurm-hosts
+exec unshare --mount sh -c 'mount --bind .cache/slurm-hosts /etc/hosts && exec "$@"' sh \
+    tools/isolated.sh .venv/bin/python -m pytest tests/slurm "$@"

@@ -252,3 +252,59 @@ scontrol show job 999999; echo $?
 
 ### host_lists
 scontrol show hostnames 'gpu[08-10,12],login'
+
+### steps_without_exported_variables
+run --export=NONE --wrap 'srun /bin/echo step'
+
+### output_named_none
+run -o none --wrap 'echo lost'
+
+### script_process
+run <<'END'
+#!/bin/bash
+yes | head -1; echo "${PIPESTATUS[*]}"
+trap -p
+head -1 "$0"
+[ -d "${TMPDIR:-/tmp}" ] && [ -w "${TMPDIR:-/tmp}" ] && echo temporary
+echo $SLURM_PROCID $SLURM_LOCALID $SLURM_NODEID $SLURM_NNODES $SLURM_TASKS_PER_NODE $SLURM_JOB_CPUS_PER_NODE
+echo "[$OMP_NUM_THREADS$PORT$HOST]"
+END
+
+### background_process
+run --wrap 'sleep 100 & echo ended'
+
+### step_pipelines
+run -N1 -n2 <<'END'
+#!/bin/bash
+seq 200000 | srun -n1 cat | cksum
+srun -n1 printf 'no line end'; echo
+srun -n1 head -c 300000 /dev/zero | wc -c
+srun seq 20000 | sort -n | cksum
+mkdir sub; cd sub; X=1 srun -n1 sh -c 'pwd; echo $X; echo err >&2' 2>errors
+srun -n1 no-such-program 2>/dev/null; echo $?
+END
+
+### trap_on_cancellation
+submit --wrap 'trap "echo cleanup; exit" TERM; touch started; sleep 500 & wait; sleep 10'
+await_start
+scancel $id
+result State
+
+### dependency_on_an_array
+submit -o /dev/null -a 1-3 --wrap 'sleep 1; touch part$SLURM_ARRAY_TASK_ID'
+first=$id
+submit -o /dev/null -d afterok:${first}_2 --wrap 'cp part2 part4'
+run -d afterok:$first:$id --wrap 'ls part*'
+
+### cancelled_range
+submit -o /dev/null -a 1-5%1 --wrap 'touch started ran$SLURM_ARRAY_TASK_ID; until [ -e go ]; do sleep 0.2; done'
+await_file started
+scancel "${id}_[2-3]"
+touch go
+result > /dev/null
+
+### ignored_options
+run --mail-type=END,FAIL --mail-user=me --hint=multithread --wckey=key --nodes=1-1 --no-requeue --wrap true
+
+### uneven_nodes
+run -N2 -n3 --wrap 'echo $SLURM_TASKS_PER_NODE; srun sh -c "echo \$SLURM_PROCID \$SLURM_NODEID" | sort; srun -N1 -n1 echo one'

@@ -88,10 +88,9 @@ def test_failing_rule_fails_a_snakemake_workflow(shell):
 
 
 def test_psij_passes_its_own_suite(shell):
-    # test_nodefile.py needs a script that PSI/J does not distribute, and test_nodes needs two
-    # kernel host names.
+    # test_nodefile.py needs a script that PSI/J does not distribute.
     files = f"{os.environ['PSIJ_SOURCE']}/tests/test_{{executor,resources,issue_435}}.py"
-    options = "-p executor_test_params -k 'not test_nodes'"
+    options = "-p executor_test_params"
     # test_env_var leaves /tmp/t behind.
     cleanup = "[ -e /tmp/t ] || trap 'rm -f /tmp/t' EXIT"
 

@@ -40,8 +40,20 @@ def running_site(directory, kind="open", nodes=NODES, users=(USER,), venv=sys.pr
             cluster.master.flags["http_port"] = str(cluster.http_port)
         for number, name in enumerate(nodes, 21):
             ports = f"ports:[{number}000-{number}099]"
-            cluster.start_agent(name, f"cpus:{CPUS};mem:{MEM_MB};{ports}")
+            agent = cluster.agent(name, f"cpus:{CPUS};mem:{MEM_MB};{ports}")
+            if len(nodes) > 1:
+                _set_kernel_host_name(agent)
+            agent.launch()
+        for agent in cluster.agents:
+            agent.ready()
         yield Site(cluster, venv)
+
+
+def _set_kernel_host_name(agent):
+    """Make `hostname` tell the nodes apart. Needs root."""
+    script = f'hostname {agent.name} && exec "$@"'
+    argv = ["unshare", "--uts", "sh", "-c", script, "sh", *agent.argv()]
+    agent.argv = lambda: argv
 
 
 class Site:

@@ -6,7 +6,7 @@ from psij import Job, JobExecutor, JobSpec, JobState
 from psij.executors.batch.slurm import SlurmExecutorConfig
 
 if __name__ == "__main__":
-    # By default, PSI/J polls every 30 s and fails its jobs after three errors in a row.
+    # Poll often, so that an outage is noticed, and tolerate as long an outage as by default.
     config = SlurmExecutorConfig(queue_polling_interval=2, queue_polling_error_threshold=30)
     job = Job(JobSpec("/bin/sh", ["-c", os.environ["GATED"]]))
     executor = JobExecutor.get_instance("slurm", config=config)

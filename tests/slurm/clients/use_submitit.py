@@ -39,10 +39,12 @@ def die():
 
 def crash():
     job = executor.submit(die)
+    job.wait()
+    assert time.time() - Path("died").stat().st_mtime < 15
+    # submitit itself now waits another 15 s for a result file.
     with pytest.raises(UncompletedJobError):
         job.result()
     assert job.state == "FAILED"
-    sys.stdout.write(f"raised after {time.time() - Path('died').stat().st_mtime:.1f} s\n")
 
 
 class Training(submitit.helpers.Checkpointable):
