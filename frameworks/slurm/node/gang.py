@@ -4,13 +4,16 @@ from __future__ import annotations
 
 import asyncio
 import signal
+import socket
+import time
 
 from frameworks.slurm.core import signals
 from frameworks.slurm.core.environment import Variables
 from frameworks.slurm.core.errors import SlurmError
 from frameworks.slurm.node import channel, remote
 
-_JOIN_S, _RETRY_S = 600, 0.1
+# A member gives up before the leader does, because only the member knows the cause.
+_GATHER_S, _JOIN_S, _RESOLVE_S, _RETRY_S = 300, 120, 10, 0.1
 
 
 def gather(task: Variables) -> tuple[list[str], str]:
@@ -18,7 +21,7 @@ def gather(task: Variables) -> tuple[list[str], str]:
     try:
         members = asyncio.run(_gather(task))
     except OSError as error:
-        reason = error.strerror or f"some did not connect within {_JOIN_S} s"
+        reason = error.strerror or f"some did not connect within {_GATHER_S} s"
         raise SlurmError(f"cannot join the nodes of the job: {reason}") from None
     return [host for host, _ in members], ",".join(str(port) for _, port in members)
 
@@ -38,7 +41,7 @@ async def _gather(task: Variables) -> list[tuple[str, int]]:
     server = await channel.listen(
         task["MESOS_SANDBOX"], int(task["MESOS_PY_LEADER_PORT"]), register
     )
-    async with asyncio.timeout(_JOIN_S):
+    async with asyncio.timeout(_GATHER_S):
         await complete.wait()
     server.close()
     return [members[rank] for rank in sorted(members)]
@@ -66,7 +69,11 @@ async def _serve(task: Variables) -> None:
         asyncio.get_running_loop().add_signal_handler(number, stopped.set)
     server = await channel.listen(task["MESOS_SANDBOX"], 0, run)
     joining = asyncio.create_task(_join(task, server.sockets[0].getsockname()[1]))
-    await stopped.wait()
+    stopping = asyncio.create_task(stopped.wait())
+    await asyncio.wait((joining, stopping), return_when=asyncio.FIRST_COMPLETED)
+    if joining.done():
+        joining.result()
+    await stopping
     joining.cancel()
     while running:  # noqa: ASYNC110
         await asyncio.sleep(_RETRY_S)
@@ -75,6 +82,7 @@ async def _serve(task: Variables) -> None:
 async def _join(task: Variables, port: int) -> None:
     address = task["MESOS_PY_LEADER_HOST"], int(task["MESOS_PY_LEADER_PORT"])
     own = task["MESOS_PY_ATTEMPT"], int(task["MESOS_PY_INSTANCE"]), task["HOST"], port
+    start_s = time.monotonic()
     while True:
         try:
             leader = await channel.connect(task["MESOS_SANDBOX"], *address)
@@ -84,5 +92,9 @@ async def _join(task: Variables, port: int) -> None:
                 return
             finally:
                 leader.close()
-        except OSError:
+        except OSError as error:
+            limit_s = _RESOLVE_S if isinstance(error, socket.gaierror) else _JOIN_S
+            if time.monotonic() - start_s >= limit_s:
+                where = f"{address[0]}:{address[1]}"
+                raise SlurmError(f"cannot reach the job's first node at {where}: {error}") from None
             await asyncio.sleep(_RETRY_S)

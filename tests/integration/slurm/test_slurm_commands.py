@@ -1,6 +1,7 @@
 """The installed commands against a real master and two agents."""
 
 import asyncio
+import socket
 import subprocess
 import sys
 
@@ -9,9 +10,10 @@ import pytest
 from frameworks.jobs.client import JobClient
 from frameworks.slurm.commands.gang_key import new_key
 from frameworks.slurm.core.environment import KEY_FILE
-from frameworks.slurm.node import channel, host
+from frameworks.slurm.core.errors import SlurmError
+from frameworks.slurm.node import channel, gang, host
 from tests.kit.cluster import Cluster
-from tests.kit.local import LIMIT_S
+from tests.kit.waiting import LIMIT_S
 
 # A task that records its signals until SIGTERM.
 LISTENER = """
@@ -163,6 +165,18 @@ def test_install_keeps_a_foreign_command(cluster, tmp_path):
     (tmp_path / "squeue").write_text("other")
     assert cluster.cli("slurm", "install", str(tmp_path)).code != 0
     assert [each.read_text() for each in tmp_path.iterdir()] == ["other"]
+
+
+async def test_member_names_a_leader_that_it_cannot_resolve(monkeypatch):
+    async def connect(*_):
+        raise socket.gaierror("unknown name")
+
+    monkeypatch.setattr(channel, "connect", connect)
+    monkeypatch.setattr(gang, "_RESOLVE_S", 0)
+    task = {f"MESOS_PY_{name}": "1" for name in ("LEADER_PORT", "ATTEMPT", "INSTANCE")}
+    task |= {"MESOS_PY_LEADER_HOST": "n1", "HOST": "n2", "MESOS_SANDBOX": ""}
+    with pytest.raises(SlurmError, match="n1:1: unknown name"):
+        await gang._join(task, 2)
 
 
 async def test_node_refuses_the_key_of_another_job(tmp_path):

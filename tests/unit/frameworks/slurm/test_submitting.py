@@ -169,6 +169,10 @@ def test_array_element_has_its_own_number_and_file():
     assert found.keys().isdisjoint({"SLURM_NTASKS", "SLURM_CPUS_PER_TASK", "SLURM_MEM_PER_NODE"})
 
 
+def test_output_named_none_is_discarded():
+    assert file_names.path_of("none", {}, "/home") == "/dev/null"
+
+
 def test_nothing_is_inherited_from_a_submitting_job():
     own = variables_of("-a 1 -n2 -c2 --mem=1G --gpus=1 --ntasks-per-node=2")
     own |= {"MESOS_PY_JOB_TOKEN": "t", "MESOS_SANDBOX": "/s", "TMPDIR": "/t", "SLURM_OWN": "1"}
