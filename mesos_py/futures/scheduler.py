@@ -32,7 +32,7 @@ from mesos_py import (
 from mesos_py.constraints import can_run
 from mesos_py.futures import errors, wire
 from mesos_py.futures.core.dispatcher import Call, Dispatcher, Loss
-from mesos_py.futures.core.pool import CallPool, loss_of
+from mesos_py.futures.core.pool import CallPool, failover_timeout_s, loss_of
 from mesos_py.futures.future import CallFuture, load_exception
 from mesos_py.futures.links import IoThread, Link, Reply
 from mesos_py.futures.script_modules import ScriptModules
@@ -49,8 +49,6 @@ from mesos_py.wait_reasons import fetch_findings, main_reason
 
 log = logs.get("futures")
 
-# Workers end with their connection, so this only has to outlast an outage of the masters.
-_FAILOVER_S: Final = 60.0
 _TICK_S: Final = 0.25
 # The idle timeout while another size of the same executor waits for resources.
 _CROWDED_IDLE_S: Final = 0.5
@@ -90,6 +88,7 @@ class CallScheduler(PoolScheduler[CallPool]):
     Attributes:
         blocked: Whether this size waits for resources.
         closing: Set this to stop once all calls have ended.
+        expired: Whether the master removed the framework while the client was out of contact.
         stopped: Set once all futures have ended and the framework is gone.
     """
 
@@ -103,11 +102,11 @@ class CallScheduler(PoolScheduler[CallPool]):
         *,
         connect_timeout_s: float | None,
     ) -> None:
-        framework = FrameworkInfo(
+        framework = self._framework = FrameworkInfo(
             name=settings.name,
             user=settings.user,
             roles=[settings.role],
-            failover_timeout=_FAILOVER_S,
+            failover_timeout=failover_timeout_s(0),
             checkpoint=True,
         )
         framework.capabilities.add(type=FrameworkInfo.Capability.TASK_KILLING_STATE)
@@ -122,13 +121,14 @@ class CallScheduler(PoolScheduler[CallPool]):
             thread_name="futures scheduler",
         )
         self._driver.set_filters(constraints=can_run(settings.container))
-        self.blocked = self.closing = self.stopped = False
+        self.blocked = self.closing = self.expired = self.stopped = False
         self._settings, self._modules = settings, modules
         self._crowded, self._ended = crowded, ended
         self._dispatcher = Dispatcher()
         self._workers: dict[str, _Worker] = {}
         self._exiting: set[str] = set()
         self._stop_at_s = math.inf
+        self._failover_due_s = 0.0
         self._ids = itertools.count(1)
         # Orders `submit` and `_stop`, so that no future is added after the last one has failed.
         self._lock = threading.RLock()
@@ -209,7 +209,7 @@ class CallScheduler(PoolScheduler[CallPool]):
         super().status_update(driver, status)
 
     def error(self, driver: SchedulerDriver, message: str) -> None:
-        self._core.post(lambda: self._stop(message))
+        self._core.post(lambda: self._on_error(message))
         self._answered.set()
 
     # --- Core thread: workers --------------------------------------------------------------------
@@ -297,13 +297,13 @@ class CallScheduler(PoolScheduler[CallPool]):
     def _settle(self) -> float | None:
         if self._stopping:
             return None
-        for name, call_ids in self._dispatcher.assign(self._claim).items():
+        now_s = time.monotonic()
+        for name, call_ids in self._dispatcher.assign(self._claim, now_s).items():
             frames: list[Frame] = []
             for call_id in call_ids:
                 _, chunks, limit_s = self._pending[call_id]
                 frames += wire.frames_of(Kind.CALL, call_id, limit_s, chunks)
             self._send(self._workers[name], frames)
-        now_s = time.monotonic()
         self._retire_workers(now_s)
         self._pool.request_slots(min(self._dispatcher.demand, self._settings.max_workers))
         self._pool.observe(self._dispatcher.starved, now_s)
@@ -313,6 +313,7 @@ class CallScheduler(PoolScheduler[CallPool]):
         if self._stopping:
             return None
         self.blocked = self._pool.blocked
+        self._update_failover_timeout(now_s)
         if self._pool.take_warning(now_s):
             details = f"mesos-py explain {self._driver.framework_id}"
             log.warning("no worker is running", reason=self._wait_reason(now_s), details=details)
@@ -326,6 +327,15 @@ class CallScheduler(PoolScheduler[CallPool]):
             if not self._exiting or now_s >= self._stop_at_s:
                 self._stop("the executor was shut down")
         return now_s + _TICK_S
+
+    def _update_failover_timeout(self, now_s: float) -> None:
+        if now_s < self._failover_due_s:
+            return
+        self._failover_due_s = now_s + _TICK_S
+        timeout_s = failover_timeout_s(max(self._dispatcher.running_s(now_s).values(), default=0))
+        if timeout_s != self._framework.failover_timeout:
+            self._framework.failover_timeout = timeout_s
+            self._driver.update_framework(self._framework)
 
     def _wait_reason(self, now_s: float) -> str:
         problems = (worker.link.problem for worker in self._workers.values())
@@ -389,6 +399,12 @@ class CallScheduler(PoolScheduler[CallPool]):
         return errors.CallCrashed(f"{subject} {describe_exit(code)}{memory_hint(code)}")
 
     # --- Core thread: stopping -------------------------------------------------------------------
+
+    def _on_error(self, message: str) -> None:
+        if not self._pool.connected and message.endswith("Framework has been removed"):
+            self.expired = True
+            message += " while the client was suspended or cut off; submit the call again"
+        self._stop(message)
 
     def _give_up(self, message: str) -> None:
         self._stop(message + self._stderr_tail(self._last_failed))

@@ -92,7 +92,7 @@ class Session:
             scheduler.join()
 
     def _scheduler(self, size: ExecutorSize) -> CallScheduler:
-        if (found := self._schedulers.get(size)) is None:
+        if (found := self._schedulers.get(size)) is None or found.expired:
             found = CallScheduler(
                 self.settings,
                 size,

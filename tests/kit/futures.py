@@ -11,10 +11,10 @@ from tests.kit.waiting import until
 @contextlib.contextmanager
 def executor(cluster, max_workers=1, **arguments):
     """Yield an executor that keeps idle workers, and does not wait for calls at the end."""
-    arguments = {"mem": 256, "idle_timeout": "1h", **arguments}
+    arguments = {"master": cluster.address, "mem": 256, "idle_timeout": "1h", **arguments}
     # Otherwise the whole `tests` package would count as a module beside the script.
     with contextlib.chdir(cluster.directory):
-        pool = ClusterExecutor(max_workers, master=cluster.address, **arguments)
+        pool = ClusterExecutor(max_workers, **arguments)
     try:
         yield pool
     finally:

@@ -51,7 +51,8 @@ class Call:
 
 @dataclass(slots=True)
 class _Worker:
-    idle_since_s: float
+    # When the worker became idle, or began its current call.
+    since_s: float
     calls: dict[int, Call] = field(default_factory=dict)
     leaving: bool = False
     disconnected_s: float | None = None
@@ -76,6 +77,10 @@ class Dispatcher:
     def starved(self) -> bool:
         """Whether calls wait although there is no worker."""
         return bool(self._waiting) and not self._workers
+
+    def running_s(self, now_s: float) -> dict[str, float]:
+        """Return how long each busy worker has been running its current call."""
+        return {name: now_s - each.since_s for name, each in self._workers.items() if each.calls}
 
     def submit(self, call: Call) -> None:
         self._waiting[call.id] = call
@@ -141,7 +146,7 @@ class Dispatcher:
                 self.submit(call)
         return failed
 
-    def assign(self, claim: Callable[[int], bool]) -> dict[str, list[int]]:
+    def assign(self, claim: Callable[[int], bool], now_s: float) -> dict[str, list[int]]:
         """Return a batch of call IDs for each idle worker. `claim` refuses cancelled calls."""
         batches = {}
         share = min(MAX_BATCH, max(1, len(self._waiting) // max(1, len(self._workers))))
@@ -152,7 +157,7 @@ class Dispatcher:
             if not worker.calls and not worker.leaving:
                 self._fill(worker, share, claim)
                 if worker.calls:
-                    batches[name] = list(worker.calls)
+                    batches[name], worker.since_s = list(worker.calls), now_s
         return batches
 
     def retire(self, idle_s: float, now_s: float) -> list[str]:
@@ -160,7 +165,7 @@ class Dispatcher:
         names = [
             name
             for name, each in self._workers.items()
-            if not each.calls and (each.leaving or now_s >= each.idle_since_s + idle_s)
+            if not each.calls and (each.leaving or now_s >= each.since_s + idle_s)
         ]
         for name in names:
             del self._workers[name]
@@ -193,5 +198,5 @@ class Dispatcher:
     def _take(self, name: str, call_id: int, now_s: float) -> Call | None:
         if (worker := self._workers.get(name)) is None:
             return None
-        worker.idle_since_s = now_s
+        worker.since_s = now_s
         return worker.calls.pop(call_id, None)

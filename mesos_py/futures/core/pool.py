@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import itertools
+import math
 from typing import Final
 
 from mesos_py.futures.core.dispatcher import Loss
@@ -17,6 +18,11 @@ from mesos_py.v1.types_pb2 import TASK_FINISHED, TaskStatus
 MAX_WORKERS: Final = 2000
 WARN_AFTER_S: Final = 10.0
 _WARN_EVERY_S: Final = 60.0
+# How long the master waits for a client that is suspended or cut off. A killed client's framework
+# delays drains for as long, so the long timeout applies only while much work is at stake.
+FAILOVER_S: Final = 600.0
+_LONG_FAILOVER_S: Final = 86400.0
+LONG_CALL_S: Final = 300.0
 # Longer than a launch on free resources takes.
 _BLOCKED_AFTER_S: Final = 0.5
 _RULES: Final = PoolRules(
@@ -29,6 +35,11 @@ _RULES: Final = PoolRules(
     # Once a worker is ready, a call is a likelier cause of its end than the agent.
     settled_s=0.0,
 )
+
+
+def failover_timeout_s(oldest_call_s: float) -> float:
+    """Return the failover timeout for a framework whose oldest running call has this age."""
+    return _LONG_FAILOVER_S if oldest_call_s > LONG_CALL_S else FAILOVER_S
 
 
 def loss_of(status: TaskStatus) -> Loss:
@@ -46,32 +57,32 @@ class CallPool(ExecutorPool):
 
     def __init__(self, shape: ExecutorSize, agent_timeout_s: float, seed: int) -> None:
         super().__init__("futures-worker", shape, _RULES)
-        self._connected = False
+        self.connected = False
         self._agent_timeout_s = agent_timeout_s
         self._seed = seed
         self._starved_since_s: float | None = None
         self._warn_at_s = 0.0
-        self._possible_at_s = 0.0
+        self._obstacle_since_s = math.inf
         self._overdue = False
         self._lacked_port = False
 
     def subscribed(self) -> None:
-        self._connected = True
+        self.connected = True
 
     def disconnected(self) -> None:
-        self._connected = False
+        self.connected = False
         super().disconnected()
 
     def observe(self, starved: bool, now_s: float) -> None:
         """Record whether calls wait without any worker."""
         if not starved or self._starved_since_s is None:
             self._starved_since_s = now_s if starved else None
-            self._warn_at_s, self._possible_at_s = now_s + WARN_AFTER_S, now_s
+            self._warn_at_s, self._obstacle_since_s = now_s + WARN_AFTER_S, math.inf
             self._overdue = False
             return
         self._overdue = now_s >= self._starved_since_s + _BLOCKED_AFTER_S
-        if not self.obstacle():
-            self._possible_at_s = now_s
+        # Start at the first sight of an obstacle, because the client may have been suspended.
+        self._obstacle_since_s = min(self._obstacle_since_s, now_s) if self.obstacle() else math.inf
 
     @property
     def blocked(self) -> bool:
@@ -84,7 +95,7 @@ class CallPool(ExecutorPool):
 
     def obstacle(self) -> str:
         """Return why even an idle cluster would not run a worker, or "" if it might."""
-        if not self._connected:
+        if not self.connected:
             return "no master is reachable"
         if self._suitable is not None and not self._suitable:
             return f"no usable agent is large enough for a worker with {self.shape.resources}"
@@ -104,7 +115,7 @@ class CallPool(ExecutorPool):
 
     def timed_out(self, now_s: float) -> bool:
         """Return whether the waiting calls should fail with the `obstacle`."""
-        return self._overdue and now_s > self._possible_at_s + self._agent_timeout_s
+        return self._overdue and now_s > self._obstacle_since_s + self._agent_timeout_s
 
     def _take(self, available: Resources) -> Resources | None:
         if super()._take(available) is None:

@@ -14,6 +14,7 @@ from tests.kit.cluster import Cluster
 from tests.kit.futures import executor
 from tests.kit.local import environment
 from tests.kit.masters import Masters
+from tests.kit.proxy import Proxy
 from tests.kit.waiting import LIMIT_S, gone, until
 from tests.kit.zookeeper import NEEDS
 
@@ -94,14 +95,42 @@ def test_worker_that_crashes_in_its_initializer_is_replaced(mesos, tmp_path):
         assert pool.submit(abs, -1).result(LIMIT_S) == 1
 
 
+def framework(mesos, name):
+    infos = [each.framework_info for each in mesos.operator.frameworks().frameworks]
+    return next((each for each in infos if each.name == name), None)
+
+
 def test_teardown_fails_running_and_waiting_calls(mesos, gate):
     with executor(mesos, name="doomed") as pool:
         futures = [pool.submit(gate.call()) for _ in range(2)]
         gate.pids()
-        infos = [each.framework_info for each in mesos.operator.frameworks().frameworks]
-        mesos.operator.teardown(next(each.id.value for each in infos if each.name == "doomed"))
+        mesos.operator.teardown(framework(mesos, "doomed").id.value)
         assert futures[0].exception(LIMIT_S)
         assert isinstance(futures[1].exception(LIMIT_S), BrokenClusterExecutor)
+        with pytest.raises(BrokenClusterExecutor):
+            pool.submit(abs, 1)
+
+
+def test_failover_timeout_is_a_day_only_while_a_long_call_runs(mesos, gate, monkeypatch):
+    monkeypatch.setattr("mesos_py.futures.core.pool.LONG_CALL_S", 0)
+    with executor(mesos, name="long") as pool:
+        future = pool.submit(gate.call())
+        until(lambda: framework(mesos, "long").failover_timeout == 86400)
+        gate.open()
+        until(lambda: framework(mesos, "long").failover_timeout == 600)
+        assert [future.result(LIMIT_S)] == gate.pids()
+
+
+def test_executor_accepts_calls_again_after_its_failover_timeout(mesos, monkeypatch):
+    monkeypatch.setattr("mesos_py.futures.core.pool.FAILOVER_S", 0.01)
+    with Proxy(mesos.address) as proxy, executor(mesos, name="away", master=proxy.address) as pool:
+        proxy.cut()
+        until(lambda: framework(mesos, "away") is None)
+        waiting = pool.submit(abs, -1)
+        proxy.restore()
+        with pytest.raises(BrokenClusterExecutor, match="suspended or cut off"):
+            waiting.result(LIMIT_S)
+        assert pool.submit(abs, -2).result(LIMIT_S) == 2
 
 
 CLIENT = """

@@ -93,7 +93,7 @@ class World:
         self.random.choice(actions)()
         for name in self.core.unexplained(self.now_s):
             self.lose(name, Loss.UNREACHABLE)
-        for name, batch in self.core.assign(lambda n: self.futures[n].claim()).items():
+        for name, batch in self.core.assign(lambda n: self.futures[n].claim(), self.now_s).items():
             assert not self.queues[name]
             assert batch == sorted(batch)
             self.largest_batch = max(self.largest_batch, len(batch))

@@ -1,7 +1,8 @@
 """Ports, warnings and timeouts of the workers of one size."""
 
 from mesos_py import Offer, Resources
-from mesos_py.futures.core.pool import CallPool
+from mesos_py.futures.core.dispatcher import Call, Dispatcher
+from mesos_py.futures.core.pool import CallPool, failover_timeout_s
 from mesos_py.futures.settings import CallOptions
 
 
@@ -47,7 +48,7 @@ def test_calls_wait_for_a_busy_agent_but_time_out_without_a_suitable_one():
     pool.observe(True, 1000)
     assert (pool.blocked, pool.timed_out(1000)) == (True, False)
     pool.set_suitable(set())
-    for at_s, expected in ((1059, False), (1061, True)):
+    for at_s, expected in ((1000, False), (1059, False), (1061, True)):
         pool.observe(True, at_s)
         assert (pool.blocked, pool.timed_out(at_s)) == (False, expected)
 
@@ -55,5 +56,28 @@ def test_calls_wait_for_a_busy_agent_but_time_out_without_a_suitable_one():
 def test_calls_without_a_worker_time_out_while_no_master_is_reachable():
     pool = starved_pool()
     pool.disconnected()
+    pool.observe(True, 0)
     pool.observe(True, 61)
     assert (pool.timed_out(61), pool.obstacle()) == (True, "no master is reachable")
+
+
+def test_time_for_which_the_client_was_suspended_does_not_count_towards_the_agent_timeout():
+    pool = starved_pool()
+    pool.observe(True, 1)
+    pool.disconnected()
+    pool.observe(True, 500)
+    assert not pool.timed_out(500)
+
+
+def test_silent_call_keeps_its_worker_for_a_week_and_raises_the_failover_timeout():
+    pool, dispatcher = starved_pool(), Dispatcher()
+    name = launch(pool, "cpus:1;mem:1024;ports:[5-5]")[0].executor_id
+    pool.joined(name, 0)
+    dispatcher.joined(name, 0)
+    dispatcher.submit(Call(1, "train"))
+    dispatcher.assign(lambda _: True, 1000)
+    assert failover_timeout_s(dispatcher.running_s(1001)[name]) == 600
+    for at_s in range(3600, 7 * 86400, 3600):
+        assert dispatcher.retire(10, at_s) == dispatcher.unexplained(at_s) == []
+        assert not pool.schedule(at_s).kills
+        assert failover_timeout_s(dispatcher.running_s(at_s)[name]) == 86400
