@@ -65,6 +65,7 @@ class ClusterExecutor(Executor):
         resources: Mapping[str, int] | None = None,
         time_limit: Duration | None = None,
         rerun: bool = True,
+        preemptible: bool | None = None,
         initializer: Callable[..., object] | None = None,
         initargs: Iterable[Any] = (),
         idle_timeout: Duration = 10,
@@ -93,6 +94,8 @@ class ClusterExecutor(Executor):
             resources: Other resources per worker, such as `{"fpgas": 1}`.
             time_limit: How long each call may run. Waiting for a worker does not count.
             rerun: Whether a call runs again after its worker is preempted or lost.
+            preemptible: Whether workers of any age give way to other work that is within its
+                share. Pass False for long calls. Defaults to the value of `rerun`.
             initializer: A function that each worker process runs before its first call.
             initargs: The arguments of `initializer`.
             idle_timeout: How long an idle worker stays.
@@ -131,6 +134,8 @@ class ClusterExecutor(Executor):
             container = docker_container(fields.name("image", image), volumes=as_list(mounts))
         elif mounts:
             raise InvalidValue("mounts", mounts, "requires image")
+        if preemptible is None:
+            preemptible = self._options.rerun
         identity = identity or Identity.from_environment()
         count = DEFAULT_MAX_WORKERS if max_workers is None else max_workers
         # Dask and other libraries read this attribute of the standard executors.
@@ -142,6 +147,7 @@ class ClusterExecutor(Executor):
             role=(identity.defaults.role or "*") if role is None else fields.name("role", role),
             user=fields.name("user", user or identity.defaults.user or default_user()),
             max_workers=self._max_workers,
+            preemptible=fields.boolean("preemptible", preemptible),
             idle_timeout_s=seconds("idle_timeout", idle_timeout),
             agent_timeout_s=seconds("agent_timeout", agent_timeout),
             python=os.fspath(python or ("python3" if image else sys.executable)),

@@ -54,6 +54,8 @@ _TICK_S: Final = 0.25
 _CROWDED_IDLE_S: Final = 0.5
 # How long a shutdown lets idle workers run their exit handlers.
 _EXIT_S: Final = 3.0
+# A preemption that loses this much of a call is worth a warning.
+_WARN_LOST_S: Final = 60.0
 # A larger call takes too long to send again if a worker returns it.
 _MAX_BATCHED_BYTES: Final = 64 * 1024
 
@@ -113,7 +115,12 @@ class CallScheduler(PoolScheduler[CallPool]):
         if "gpus" in size.resources.scalars:
             framework.capabilities.add(type=FrameworkInfo.Capability.GPU_RESOURCES)
         super().__init__(
-            CallPool(size, settings.agent_timeout_s, secrets.randbits(16)),
+            CallPool(
+                size,
+                settings.agent_timeout_s,
+                secrets.randbits(16),
+                preemptible=settings.preemptible,
+            ),
             framework,
             settings.master,
             settings.identity,
@@ -239,7 +246,7 @@ class CallScheduler(PoolScheduler[CallPool]):
             container=settings.container,
             # An image's own user could not write to the sandbox.
             user=None if settings.container is None else settings.user,
-            revocation_cost=0,
+            revocation_cost=0 if settings.preemptible else None,
         )
 
     def _on_status(self, status: TaskStatus) -> None:
@@ -271,8 +278,10 @@ class CallScheduler(PoolScheduler[CallPool]):
 
     def _lose(self, worker: _Worker, loss: Loss, reason: str) -> None:
         self._workers.pop(worker.name).link.close()
-        report = log.warning if worker.ready and loss != Loss.PREEMPTED else log.info
-        report("worker ended", reason=reason)
+        lost_s = self._dispatcher.running_s(time.monotonic()).get(worker.name, 0)
+        is_routine = not worker.ready or (loss == Loss.PREEMPTED and lost_s < _WARN_LOST_S)
+        report = log.info if is_routine else log.warning
+        report("worker ended", reason=reason, lost_work_s=round(lost_s))
         for call in self._dispatcher.lost(worker.name, loss):
             why = f"has lost {call.losses} workers" if call.rerun else "has rerun=False"
             lost = errors.WorkerLost(f"{reason}, and the call {why}")

@@ -60,6 +60,7 @@ class Settings:
     role: str
     user: str
     max_workers: int
+    preemptible: bool
     idle_timeout_s: float
     agent_timeout_s: float
     python: str

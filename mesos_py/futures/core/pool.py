@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import itertools
 import math
+from dataclasses import replace
 from typing import Final
 
 from mesos_py.futures.core.dispatcher import Loss
@@ -12,6 +13,7 @@ from mesos_py.pools.core.executor_pool import MAX_FAILED_STARTS, ExecutorPool, E
 from mesos_py.pools.core.pool import PoolRules
 from mesos_py.resources import Resources, ranges
 from mesos_py.resources.usable import take_any, usable
+from mesos_py.scheduler.needs import Need
 from mesos_py.scheduler.outcomes import is_fault, is_maintenance
 from mesos_py.v1.types_pb2 import TASK_FINISHED, TaskStatus
 
@@ -55,11 +57,14 @@ class CallPool(ExecutorPool):
 
     PLURAL = "workers"
 
-    def __init__(self, shape: ExecutorSize, agent_timeout_s: float, seed: int) -> None:
+    def __init__(
+        self, shape: ExecutorSize, agent_timeout_s: float, seed: int, *, preemptible: bool = True
+    ) -> None:
         super().__init__("futures-worker", shape, _RULES)
         self.connected = False
         self._agent_timeout_s = agent_timeout_s
         self._seed = seed
+        self._preemptible = preemptible
         self._starved_since_s: float | None = None
         self._warn_at_s = 0.0
         self._obstacle_since_s = math.inf
@@ -100,6 +105,9 @@ class CallPool(ExecutorPool):
         if self._suitable is not None and not self._suitable:
             return f"no usable agent is large enough for a worker with {self.shape.resources}"
         return self._last_failure if self._failed_starts >= MAX_FAILED_STARTS else ""
+
+    def needs(self, now_s: float) -> list[Need]:
+        return [replace(each, preemptible=self._preemptible) for each in super().needs(now_s)]
 
     def waiting(self, now_s: float) -> str:
         if self._lacked_port and not self._pool:

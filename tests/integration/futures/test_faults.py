@@ -70,7 +70,8 @@ def test_calls_run_once_while_the_leader_is_replaced(tmp_path, gate, kind):
         assert [running.result(LIMIT_S)] == gate.pids()
 
 
-def test_preempted_calls_run_again_unless_rerun_is_off(tmp_path, gate):
+def test_preempted_calls_run_again_unless_rerun_is_off(tmp_path, gate, monkeypatch, caplog):
+    monkeypatch.setattr("mesos_py.futures.scheduler._WARN_LOST_S", 0)
     quick = dict.fromkeys(
         ("revocation_patience", "revocation_interval", "revocation_grace"), "200ms"
     )
@@ -83,6 +84,19 @@ def test_preempted_calls_run_again_unless_rerun_is_off(tmp_path, gate):
             once.result(LIMIT_S)
         gate.open()
         assert again.result(LIMIT_S) not in pids
+    assert any(r.levelname == "WARNING" and "worker ended" in r.message for r in caplog.records)
+
+
+@pytest.mark.parametrize(
+    ("arguments", "is_cheap"),
+    [({}, True), ({"preemptible": False}, False), ({"rerun": False}, False)],
+)
+def test_only_preemptible_workers_declare_a_revocation_cost(mesos, arguments, is_cheap):
+    until(lambda: not mesos.operator.tasks().tasks)
+    with executor(mesos, **arguments) as pool:
+        pool.submit(abs, 1).result(LIMIT_S)
+        (task,) = mesos.operator.tasks().tasks
+        assert task.HasField("revocation_cost") == is_cheap
 
 
 def test_worker_that_crashes_in_its_initializer_is_replaced(mesos, tmp_path):

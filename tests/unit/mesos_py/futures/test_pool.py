@@ -6,8 +6,8 @@ from mesos_py.futures.core.pool import CallPool, failover_timeout_s
 from mesos_py.futures.settings import CallOptions
 
 
-def starved_pool(workers=1):
-    pool = CallPool(CallOptions().size, agent_timeout_s=60, seed=7)
+def starved_pool(workers=1, **arguments):
+    pool = CallPool(CallOptions().size, agent_timeout_s=60, seed=7, **arguments)
     pool.subscribed()
     pool.request_slots(workers)
     pool.observe(True, 0)
@@ -33,6 +33,11 @@ def test_wait_reason_names_missing_ports():
 def test_backlog_is_declared_as_a_preemptible_need():
     (need,) = starved_pool(3).needs(0)
     assert (need.count, need.preemptible) == (3, True)
+
+
+def test_need_of_protected_workers_is_not_preemptible():
+    (need,) = starved_pool(preemptible=False).needs(0)
+    assert not need.preemptible
 
 
 def test_warning_is_due_after_ten_seconds_and_then_every_minute():

@@ -25,6 +25,7 @@ from mesos_py.futures.wire import CHUNK_BYTES
         ("max_workers", 0),
         ("gpus", 0.5),
         ("rerun", "no"),
+        ("preemptible", "no"),
         ("initargs", (1,)),
         ("mounts", ["/a:/b"]),
         ("upload_exclude", ["*.log"]),
