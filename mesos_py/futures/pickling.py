@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import io
+import os
 import pickle
 import sys
 import traceback
@@ -15,6 +17,9 @@ from typing import IO, Any, ClassVar
 import cloudpickle
 
 from mesos_py.futures.wire import CHUNK_BYTES
+
+# The script's `lru_cache` functions that this process has sent or received, by a random key.
+_cached_functions: dict[bytes, Any] = {}
 
 
 class ChunkWriter:
@@ -72,9 +77,37 @@ def _reduce_code(code: CodeType) -> tuple[Any, ...]:
     )
 
 
-class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
+def _reduce_cached_function(cached: Any) -> str | tuple[Any, ...]:
+    """Pickle the script's `lru_cache` functions by value, because a worker cannot import them."""
+    if cached.__module__ != "__main__":
+        return str(cached.__qualname__)
+    key = vars(cached).setdefault("_mesos_py_key", os.urandom(16))
+    _cached_functions[key] = cached
+    return _load_cached_function, (key, cached.__wrapped__, cached.cache_parameters())
+
+
+def _load_cached_function(key: bytes, function: Any, parameters: dict[str, Any]) -> Any:
+    """Reuse the function's earlier copy, so that its cache lasts from call to call."""
+    cached = _cached_functions.setdefault(key, functools.lru_cache(**parameters)(function))
+    cached._mesos_py_key = key
+    return cached
+
+
+def _reduce_cached_property(cached: functools.cached_property[Any]) -> tuple[Any, ...]:
+    """Leave out the lock that the property has in Python 3.11."""
+    return functools.cached_property, (cached.func,), {"attrname": cached.attrname}
+
+
+class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
+    """A cloudpickle pickler that also handles file names and the caches of `functools`."""
+
     dispatch_table: ClassVar[Any] = ChainMap(
-        {CodeType: _reduce_code}, cloudpickle.Pickler.dispatch_table
+        {
+            CodeType: _reduce_code,
+            functools._lru_cache_wrapper: _reduce_cached_function,
+            functools.cached_property: _reduce_cached_property,
+        },
+        cloudpickle.Pickler.dispatch_table,
     )
 
 
@@ -82,7 +115,7 @@ def dump(value: object) -> list[bytes]:
     """Pickle a value for a worker."""
     chunks: list[bytes] = []
     writer = ChunkWriter(chunks.append)
-    pickler = _Pickler(writer)
+    pickler = Pickler(writer)
     # By default, each pickle has its own globals, and calls would not see the initializer's.
     pickler.globals_ref[id(main_globals())] = _MainGlobals()
     pickler.dump(value)

@@ -17,8 +17,6 @@ from pathlib import Path
 from types import FunctionType
 from typing import Any, Final
 
-import cloudpickle
-
 from mesos_py.futures import pickling
 from mesos_py.futures.wire import HEADER, MODULES_DIRECTORY, Frame, Kind
 
@@ -108,7 +106,7 @@ class _Runner:
             lambda data: send(Frame(kind, call_id, 0, True, data).encode())
         )
         try:
-            cloudpickle.dump(value, writer)
+            pickling.Pickler(writer).dump(value)
         except Exception as error:
             error.add_note("The call returned a result that cannot be pickled.")
             raise

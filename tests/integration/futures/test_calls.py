@@ -145,6 +145,35 @@ def test_local_modules_reach_workers_and_the_client_opens_no_port(mesos, tmp_pat
     assert output == b"7 19\ndynamic\n[]\n"
 
 
+CACHES = """
+import functools
+from mesos_py.futures import ClusterExecutor
+
+@functools.cache
+def fib(n):
+    return n if n < 2 else fib(n - 1) + fib(n - 2)
+
+class Model:
+    @functools.cached_property
+    def size(self):
+        return fib(10)
+
+with ClusterExecutor(1) as pool:
+    print(pool.submit(fib, 50).result(), pool.submit(lambda: fib.cache_info().currsize).result())
+    print(pool.submit(lambda: Model().size).result(), pool.submit(Model).result().size)
+"""
+
+
+def test_cached_functions_of_the_script_keep_their_cache_in_a_worker(mesos, tmp_path):
+    output = subprocess.check_output(
+        [sys.executable, "-c", CACHES],
+        cwd=tmp_path,
+        env=environment(mesos.address),
+        timeout=LIMIT_S,
+    )
+    assert output == b"12586269025 51\n55 55\n"
+
+
 def test_map_shows_progress_forwards_prints_and_can_read_its_input_lazily(mesos, capsys):
     with executor(mesos) as pool:
         endless = pool.map(abs, itertools.count(), buffersize=2)
