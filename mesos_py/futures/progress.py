@@ -42,11 +42,6 @@ class MapProgress:
             self._complete = True
             self._display.update(self._task, total=self._total)
             if self._ended == self._total:
-                self.close()
-
-    def close(self) -> None:
-        with self._lock:
-            if self._display.live.is_started:
                 self._display.stop()
 
     def _count(self, future: Future[Any], items: int) -> None:
@@ -57,4 +52,4 @@ class MapProgress:
                 failed = f" ({self._failed} failed)" if self._failed else ""
                 self._display.update(self._task, advance=items, description=self._label + failed)
             if self._complete and self._ended == self._total:
-                self.close()
+                self._display.stop()

@@ -1,8 +1,7 @@
 """The messages between the client, a worker's supervisor and its runner.
 
 A message is a series of frames of at most `CHUNK_BYTES`, so that no process needs a second,
-contiguous copy of a large value. Workers do not use gRPC, whose import would slow every start and
-whose threads would make it unsafe for a call to fork.
+contiguous copy of a large value.
 """
 
 from __future__ import annotations
