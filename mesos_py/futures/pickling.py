@@ -9,6 +9,7 @@ import os
 import pickle
 import sys
 import traceback
+import weakref
 from collections import ChainMap
 from collections.abc import Callable, Iterator
 from types import CodeType
@@ -18,7 +19,8 @@ import cloudpickle
 
 from mesos_py.futures.wire import CHUNK_BYTES
 
-# The script's `lru_cache` functions that this process has sent or received, by a random key.
+# A random key identifies each of the script's `lru_cache` functions across processes.
+_cache_keys: weakref.WeakKeyDictionary[Any, bytes] = weakref.WeakKeyDictionary()
 _cached_functions: dict[bytes, Any] = {}
 
 
@@ -81,15 +83,14 @@ def _reduce_cached_function(cached: Any) -> str | tuple[Any, ...]:
     """Pickle the script's `lru_cache` functions by value, because a worker cannot import them."""
     if cached.__module__ != "__main__":
         return str(cached.__qualname__)
-    key = vars(cached).setdefault("_mesos_py_key", os.urandom(16))
-    _cached_functions[key] = cached
+    key = _cache_keys.setdefault(cached, os.urandom(16))
     return _load_cached_function, (key, cached.__wrapped__, cached.cache_parameters())
 
 
 def _load_cached_function(key: bytes, function: Any, parameters: dict[str, Any]) -> Any:
     """Reuse the function's earlier copy, so that its cache lasts from call to call."""
     cached = _cached_functions.setdefault(key, functools.lru_cache(**parameters)(function))
-    cached._mesos_py_key = key
+    _cache_keys[cached] = key
     return cached
 
 
