@@ -322,6 +322,7 @@ class CallScheduler(PoolScheduler[CallPool]):
         if self._stopping:
             return None
         self.blocked = self._pool.blocked
+        self._pool.note_presence(time.time())
         self._update_failover_timeout(now_s)
         if self._pool.take_warning(now_s):
             details = f"mesos-py explain {self._driver.framework_id}"
@@ -410,7 +411,8 @@ class CallScheduler(PoolScheduler[CallPool]):
     # --- Core thread: stopping -------------------------------------------------------------------
 
     def _on_error(self, message: str) -> None:
-        if not self._pool.connected and message.endswith("Framework has been removed"):
+        # The master sends the same message after a teardown, which must be final.
+        if message.endswith("has been removed") and self._pool.may_have_expired(time.time()):
             self.expired = True
             message += " while the client was suspended or cut off; submit the call again"
         self._stop(message)

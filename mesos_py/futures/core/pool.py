@@ -25,6 +25,8 @@ _WARN_EVERY_S: Final = 60.0
 FAILOVER_S: Final = 600.0
 _LONG_FAILOVER_S: Final = 86400.0
 LONG_CALL_S: Final = 300.0
+# After a suspension, the client may take this long to learn that its framework is gone.
+_RECONNECT_S: Final = 120.0
 # Longer than a launch on free resources takes.
 _BLOCKED_AFTER_S: Final = 0.5
 _RULES: Final = PoolRules(
@@ -61,7 +63,7 @@ class CallPool(ExecutorPool):
         self, shape: ExecutorSize, agent_timeout_s: float, seed: int, *, preemptible: bool = True
     ) -> None:
         super().__init__("futures-worker", shape, _RULES)
-        self.connected = False
+        self._connected = False
         self._agent_timeout_s = agent_timeout_s
         self._seed = seed
         self._preemptible = preemptible
@@ -70,13 +72,26 @@ class CallPool(ExecutorPool):
         self._obstacle_since_s = math.inf
         self._overdue = False
         self._lacked_port = False
+        self._contact_wall_s, self._absent_wall_s = math.inf, -math.inf
 
     def subscribed(self) -> None:
-        self.connected = True
+        self._connected = True
 
     def disconnected(self) -> None:
-        self.connected = False
+        self._connected = False
         super().disconnected()
+
+    def note_presence(self, wall_s: float) -> None:
+        """Record that the client runs. Unlike monotonic time, `wall_s` counts a machine's sleep."""
+        if wall_s >= self._contact_wall_s + FAILOVER_S:
+            self._absent_wall_s = wall_s
+        if self._connected:
+            self._contact_wall_s = wall_s
+
+    def may_have_expired(self, wall_s: float) -> bool:
+        """Return whether the client was just absent for a whole failover timeout."""
+        self.note_presence(wall_s)
+        return wall_s < self._absent_wall_s + _RECONNECT_S
 
     def observe(self, starved: bool, now_s: float) -> None:
         """Record whether calls wait without any worker."""
@@ -100,7 +115,7 @@ class CallPool(ExecutorPool):
 
     def obstacle(self) -> str:
         """Return why even an idle cluster would not run a worker, or "" if it might."""
-        if not self.connected:
+        if not self._connected:
             return "no master is reachable"
         if self._suitable is not None and not self._suitable:
             return f"no usable agent is large enough for a worker with {self.shape.resources}"

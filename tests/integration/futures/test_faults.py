@@ -92,10 +92,10 @@ def test_preempted_calls_run_again_unless_rerun_is_off(tmp_path, gate, monkeypat
     [({}, True), ({"preemptible": False}, False), ({"rerun": False}, False)],
 )
 def test_only_preemptible_workers_declare_a_revocation_cost(mesos, arguments, is_cheap):
-    until(lambda: not mesos.operator.tasks().tasks)
+    until(lambda: not mesos.used())
     with executor(mesos, **arguments) as pool:
         pool.submit(abs, 1).result(LIMIT_S)
-        (task,) = mesos.operator.tasks().tasks
+        (task,) = mesos.operator.tasks()
         assert task.HasField("revocation_cost") == is_cheap
 
 
@@ -138,8 +138,10 @@ def test_failover_timeout_is_a_day_only_while_a_long_call_runs(mesos, gate, monk
 def test_executor_accepts_calls_again_after_its_failover_timeout(mesos, monkeypatch):
     monkeypatch.setattr("mesos_py.futures.core.pool.FAILOVER_S", 0.01)
     with Proxy(mesos.address) as proxy, executor(mesos, name="away", master=proxy.address) as pool:
+        pool.submit(abs, 0).result(LIMIT_S)
         proxy.cut()
         until(lambda: framework(mesos, "away") is None)
+        until(lambda: not mesos.used())
         waiting = pool.submit(abs, -1)
         proxy.restore()
         with pytest.raises(BrokenClusterExecutor, match="suspended or cut off"):

@@ -86,3 +86,13 @@ def test_silent_call_keeps_its_worker_for_a_week_and_raises_the_failover_timeout
         assert dispatcher.retire(10, at_s) == dispatcher.unexplained(at_s) == []
         assert not pool.schedule(at_s).kills
         assert failover_timeout_s(dispatcher.running_s(at_s)[name]) == 86400
+
+
+def test_removal_counts_as_an_expiry_only_just_after_a_long_absence():
+    pool = starved_pool()
+    assert [at_s for at_s in (0, 500, 2000, 2001, 2500) if pool.may_have_expired(at_s)] == [
+        2000,
+        2001,
+    ]
+    pool.disconnected()
+    assert [at_s for at_s in (2600, 3000, 3200) if pool.may_have_expired(at_s)] == [3200]
