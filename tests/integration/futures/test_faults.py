@@ -92,10 +92,11 @@ def test_preempted_calls_run_again_unless_rerun_is_off(tmp_path, gate, monkeypat
     [({}, True), ({"preemptible": False}, False), ({"rerun": False}, False)],
 )
 def test_only_preemptible_workers_declare_a_revocation_cost(mesos, arguments, is_cheap):
-    until(lambda: not mesos.used())
-    with executor(mesos, **arguments) as pool:
+    name = "-".join(["cost", *arguments])
+    with executor(mesos, name=name, **arguments) as pool:
         pool.submit(abs, 1).result(LIMIT_S)
-        (task,) = mesos.operator.tasks()
+        own = framework(mesos, name).id
+        (task,) = [each for each in mesos.operator.tasks() if each.framework_id == own]
         assert task.HasField("revocation_cost") == is_cheap
 
 
