@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import io
+import os
 import pickle
 import sys
 import traceback
+import weakref
 from collections import ChainMap
 from collections.abc import Callable, Iterator
 from types import CodeType
@@ -15,6 +18,10 @@ from typing import IO, Any, ClassVar
 import cloudpickle
 
 from mesos_py.futures.wire import CHUNK_BYTES
+
+# A random key identifies each of the script's `lru_cache` functions across processes.
+_cache_keys: weakref.WeakKeyDictionary[Any, bytes] = weakref.WeakKeyDictionary()
+_cached_functions: dict[bytes, Any] = {}
 
 
 class ChunkWriter:
@@ -72,9 +79,36 @@ def _reduce_code(code: CodeType) -> tuple[Any, ...]:
     )
 
 
-class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
+def _reduce_cached_function(cached: Any) -> str | tuple[Any, ...]:
+    """Pickle the script's `lru_cache` functions by value, because a worker cannot import them."""
+    if cached.__module__ != "__main__":
+        return str(cached.__qualname__)
+    key = _cache_keys.setdefault(cached, os.urandom(16))
+    return _load_cached_function, (key, cached.__wrapped__, cached.cache_parameters())
+
+
+def _load_cached_function(key: bytes, function: Any, parameters: dict[str, Any]) -> Any:
+    """Reuse the function's earlier copy, so that its cache lasts from call to call."""
+    cached = _cached_functions.setdefault(key, functools.lru_cache(**parameters)(function))
+    _cache_keys[cached] = key
+    return cached
+
+
+def _reduce_cached_property(cached: functools.cached_property[Any]) -> tuple[Any, ...]:
+    """Leave out the lock that the property has in Python 3.11."""
+    return functools.cached_property, (cached.func,), {"attrname": cached.attrname}
+
+
+class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
+    """A cloudpickle pickler that also handles file names and the caches of `functools`."""
+
     dispatch_table: ClassVar[Any] = ChainMap(
-        {CodeType: _reduce_code}, cloudpickle.Pickler.dispatch_table
+        {
+            CodeType: _reduce_code,
+            functools._lru_cache_wrapper: _reduce_cached_function,
+            functools.cached_property: _reduce_cached_property,
+        },
+        cloudpickle.Pickler.dispatch_table,
     )
 
 
@@ -82,7 +116,7 @@ def dump(value: object) -> list[bytes]:
     """Pickle a value for a worker."""
     chunks: list[bytes] = []
     writer = ChunkWriter(chunks.append)
-    pickler = _Pickler(writer)
+    pickler = Pickler(writer)
     # By default, each pickle has its own globals, and calls would not see the initializer's.
     pickler.globals_ref[id(main_globals())] = _MainGlobals()
     pickler.dump(value)
