@@ -31,6 +31,7 @@ CORES = (
     "frameworks/mapreduce/core/",
     "frameworks/mpi/core/",
     "frameworks/rdd/core/",
+    "frameworks/slurm/core/",
     "frameworks/spark/core/",
     "frameworks/torque/core/",
     "frameworks/webfarm/core/",
