@@ -53,6 +53,7 @@ nav:
       - frameworks/spark.md
       - frameworks/dask.md
       - frameworks/futures.md
+      - frameworks/slurm.md
       - frameworks/mpi.md
       - frameworks/torque.md
       - frameworks/flow.md
