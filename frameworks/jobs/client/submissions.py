@@ -131,9 +131,10 @@ class SubmissionCalls(DefinitionCalls):
 
     def _list(self, query: dict[str, str], poll: dict[str, str]) -> Listing:
         found: list[Submission] = []
+        query = query | {"delta": "true"}
         first = page = self._call("GET", "", query | poll)
         while True:
-            for row in page["submissions"]:
+            for row in _whole_rows(page["submissions"]):
                 row["records"] = [build(Record, each) for each in row.get("records", ())]
                 if "after" in row:
                     row["after"] = [build(Dependency, each) for each in row["after"]]
@@ -260,6 +261,15 @@ def _dependency(given: Dependency | Receipt | int) -> Dependency:
     if isinstance(given, Dependency):
         return given
     return Dependency(given.number if isinstance(given, Receipt) else given)
+
+
+def _whole_rows(deltas: list[dict[str, Any]]) -> Iterator[dict[str, Any]]:
+    row: dict[str, Any] = {}
+    for delta in deltas:
+        row |= delta
+        if None in delta.values():
+            row = {key: value for key, value in row.items() if value is not None}
+        yield row.copy()
 
 
 def _number_queries(numbers: Iterable[int]) -> list[dict[str, str]]:

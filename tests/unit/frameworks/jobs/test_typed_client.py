@@ -123,3 +123,10 @@ def test_tasks_get_the_advertised_address_of_a_loopback_master():
 def test_own_submission_needs_a_token():
     with pytest.raises(InvalidValue, match="MESOS_PY_JOB_TOKEN"):
         JobClient.for_own_submission({})
+
+
+def test_listed_submission_takes_no_value_from_its_neighbour(client):
+    jobs = [{"timeout": "1h"}, {}, {}, {"cpus": 2}]
+    numbers = [client.submit({"command": "true", **each}).number for each in jobs]
+    client.cancel(numbers[0])
+    assert client.submissions().submissions == [client.submission(each) for each in numbers]

@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Iterable, Mapping
 from functools import cache, partial
+from itertools import pairwise
 from typing import Final
 
 from frameworks.jobs.core.api import access
@@ -24,7 +25,7 @@ PAGE_RECORDS: Final = 12_000
 # A submission with long details counts as several records.
 _BYTES_PER_RECORD: Final = 1024
 _EQUAL: Final = ("name", "job", "owner", "user", "role")
-_KEYS: Final = (*_EQUAL, "number", "active", "since", "until", "records", "from", "after")
+_KEYS: Final = (*_EQUAL, "number", "active", "since", "until", "records", "delta", "from", "after")
 
 
 def may_view(caller: Caller, owner: str | None, user: str) -> bool:
@@ -52,7 +53,17 @@ def listing(s: State, caller: Caller, query: Mapping[str, str], scope: int | Non
     revision = f"{s.nonce}.{len(found)}.{max((each.stamp for each in found), default=0)}"
     start = fields.integer("from", number_of(query.get("from", "0")), 0, MAX_NUMBER)
     rows, following = _page(s, found, start, has_records=_flag(query, "records", default=True))
+    if _flag(query, "delta", default=False):
+        rows = [_delta(before, row) for before, row in pairwise([{}, *rows])]
     return {"revision": revision, "time": s.now.wall_s, "submissions": rows, "next": following}
+
+
+def _delta(before: Json, row: Json) -> Json:
+    """Return what a row changes. Neighbours in a long queue differ in little but their numbers."""
+    changed = {key: value for key, value in row.items() if before.get(key) != value}
+    if before.keys() != row.keys():
+        changed |= dict.fromkeys(before.keys() - row.keys())
+    return changed
 
 
 def _candidates(
