@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import itertools
+import math
+from dataclasses import replace
 from typing import Final
 
 from mesos_py.futures.core.dispatcher import Loss
@@ -11,12 +13,20 @@ from mesos_py.pools.core.executor_pool import MAX_FAILED_STARTS, ExecutorPool, E
 from mesos_py.pools.core.pool import PoolRules
 from mesos_py.resources import Resources, ranges
 from mesos_py.resources.usable import take_any, usable
+from mesos_py.scheduler.needs import Need
 from mesos_py.scheduler.outcomes import is_fault, is_maintenance
 from mesos_py.v1.types_pb2 import TASK_FINISHED, TaskStatus
 
 MAX_WORKERS: Final = 2000
 WARN_AFTER_S: Final = 10.0
 _WARN_EVERY_S: Final = 60.0
+# How long the master waits for a client that is suspended or cut off. A killed client's framework
+# delays drains for as long, so the long timeout applies only while much work is at stake.
+FAILOVER_S: Final = 600.0
+_LONG_FAILOVER_S: Final = 86400.0
+LONG_CALL_S: Final = 300.0
+# After a suspension, the client may take this long to learn that its framework is gone.
+_RECONNECT_S: Final = 120.0
 # Longer than a launch on free resources takes.
 _BLOCKED_AFTER_S: Final = 0.5
 _RULES: Final = PoolRules(
@@ -29,6 +39,11 @@ _RULES: Final = PoolRules(
     # Once a worker is ready, a call is a likelier cause of its end than the agent.
     settled_s=0.0,
 )
+
+
+def failover_timeout_s(oldest_call_s: float) -> float:
+    """Return the failover timeout for a framework whose oldest running call has this age."""
+    return _LONG_FAILOVER_S if oldest_call_s > LONG_CALL_S else FAILOVER_S
 
 
 def loss_of(status: TaskStatus) -> Loss:
@@ -44,16 +59,20 @@ class CallPool(ExecutorPool):
 
     PLURAL = "workers"
 
-    def __init__(self, shape: ExecutorSize, agent_timeout_s: float, seed: int) -> None:
+    def __init__(
+        self, shape: ExecutorSize, agent_timeout_s: float, seed: int, *, preemptible: bool = True
+    ) -> None:
         super().__init__("futures-worker", shape, _RULES)
         self._connected = False
         self._agent_timeout_s = agent_timeout_s
         self._seed = seed
+        self._preemptible = preemptible
         self._starved_since_s: float | None = None
         self._warn_at_s = 0.0
-        self._possible_at_s = 0.0
+        self._obstacle_since_s = math.inf
         self._overdue = False
         self._lacked_port = False
+        self._contact_wall_s, self._absent_wall_s = math.inf, -math.inf
 
     def subscribed(self) -> None:
         self._connected = True
@@ -62,16 +81,28 @@ class CallPool(ExecutorPool):
         self._connected = False
         super().disconnected()
 
+    def note_presence(self, wall_s: float) -> None:
+        """Record that the client runs. Unlike monotonic time, `wall_s` counts a machine's sleep."""
+        if wall_s >= self._contact_wall_s + FAILOVER_S:
+            self._absent_wall_s = wall_s
+        if self._connected:
+            self._contact_wall_s = wall_s
+
+    def may_have_expired(self, wall_s: float) -> bool:
+        """Return whether the client was just absent for a whole failover timeout."""
+        self.note_presence(wall_s)
+        return wall_s < self._absent_wall_s + _RECONNECT_S
+
     def observe(self, starved: bool, now_s: float) -> None:
         """Record whether calls wait without any worker."""
         if not starved or self._starved_since_s is None:
             self._starved_since_s = now_s if starved else None
-            self._warn_at_s, self._possible_at_s = now_s + WARN_AFTER_S, now_s
+            self._warn_at_s, self._obstacle_since_s = now_s + WARN_AFTER_S, math.inf
             self._overdue = False
             return
         self._overdue = now_s >= self._starved_since_s + _BLOCKED_AFTER_S
-        if not self.obstacle():
-            self._possible_at_s = now_s
+        # Start at the first sight of an obstacle, because the client may have been suspended.
+        self._obstacle_since_s = min(self._obstacle_since_s, now_s) if self.obstacle() else math.inf
 
     @property
     def blocked(self) -> bool:
@@ -90,6 +121,9 @@ class CallPool(ExecutorPool):
             return f"no usable agent is large enough for a worker with {self.shape.resources}"
         return self._last_failure if self._failed_starts >= MAX_FAILED_STARTS else ""
 
+    def needs(self, now_s: float) -> list[Need]:
+        return [replace(each, preemptible=self._preemptible) for each in super().needs(now_s)]
+
     def waiting(self, now_s: float) -> str:
         if self._lacked_port and not self._pool:
             return "each worker needs a port, and the offers have none"
@@ -104,7 +138,7 @@ class CallPool(ExecutorPool):
 
     def timed_out(self, now_s: float) -> bool:
         """Return whether the waiting calls should fail with the `obstacle`."""
-        return self._overdue and now_s > self._possible_at_s + self._agent_timeout_s
+        return self._overdue and now_s > self._obstacle_since_s + self._agent_timeout_s
 
     def _take(self, available: Resources) -> Resources | None:
         if super()._take(available) is None:

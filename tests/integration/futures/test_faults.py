@@ -14,6 +14,7 @@ from tests.kit.cluster import Cluster
 from tests.kit.futures import executor
 from tests.kit.local import environment
 from tests.kit.masters import Masters
+from tests.kit.proxy import Proxy
 from tests.kit.waiting import LIMIT_S, gone, until
 from tests.kit.zookeeper import NEEDS
 
@@ -69,7 +70,8 @@ def test_calls_run_once_while_the_leader_is_replaced(tmp_path, gate, kind):
         assert [running.result(LIMIT_S)] == gate.pids()
 
 
-def test_preempted_calls_run_again_unless_rerun_is_off(tmp_path, gate):
+def test_preempted_calls_run_again_unless_rerun_is_off(tmp_path, gate, monkeypatch, caplog):
+    monkeypatch.setattr("mesos_py.futures.scheduler._WARN_LOST_S", 0)
     quick = dict.fromkeys(
         ("revocation_patience", "revocation_interval", "revocation_grace"), "200ms"
     )
@@ -82,6 +84,20 @@ def test_preempted_calls_run_again_unless_rerun_is_off(tmp_path, gate):
             once.result(LIMIT_S)
         gate.open()
         assert again.result(LIMIT_S) not in pids
+    assert any(r.levelname == "WARNING" and "worker ended" in r.message for r in caplog.records)
+
+
+@pytest.mark.parametrize(
+    ("arguments", "is_cheap"),
+    [({}, True), ({"preemptible": False}, False), ({"rerun": False}, False)],
+)
+def test_only_preemptible_workers_declare_a_revocation_cost(mesos, arguments, is_cheap):
+    name = "-".join(["cost", *arguments])
+    with executor(mesos, name=name, **arguments) as pool:
+        pool.submit(abs, 1).result(LIMIT_S)
+        own = framework(mesos, name).id
+        (task,) = [each for each in mesos.operator.tasks() if each.framework_id == own]
+        assert task.HasField("revocation_cost") == is_cheap
 
 
 def test_worker_that_crashes_in_its_initializer_is_replaced(mesos, tmp_path):
@@ -94,14 +110,44 @@ def test_worker_that_crashes_in_its_initializer_is_replaced(mesos, tmp_path):
         assert pool.submit(abs, -1).result(LIMIT_S) == 1
 
 
+def framework(mesos, name):
+    infos = [each.framework_info for each in mesos.operator.frameworks().frameworks]
+    return next((each for each in infos if each.name == name), None)
+
+
 def test_teardown_fails_running_and_waiting_calls(mesos, gate):
     with executor(mesos, name="doomed") as pool:
         futures = [pool.submit(gate.call()) for _ in range(2)]
         gate.pids()
-        infos = [each.framework_info for each in mesos.operator.frameworks().frameworks]
-        mesos.operator.teardown(next(each.id.value for each in infos if each.name == "doomed"))
+        mesos.operator.teardown(framework(mesos, "doomed").id.value)
         assert futures[0].exception(LIMIT_S)
         assert isinstance(futures[1].exception(LIMIT_S), BrokenClusterExecutor)
+        with pytest.raises(BrokenClusterExecutor):
+            pool.submit(abs, 1)
+
+
+def test_failover_timeout_is_a_day_only_while_a_long_call_runs(mesos, gate, monkeypatch):
+    monkeypatch.setattr("mesos_py.futures.core.pool.LONG_CALL_S", 0)
+    with executor(mesos, name="long") as pool:
+        future = pool.submit(gate.call())
+        until(lambda: framework(mesos, "long").failover_timeout == 86400)
+        gate.open()
+        until(lambda: framework(mesos, "long").failover_timeout == 600)
+        assert [future.result(LIMIT_S)] == gate.pids()
+
+
+def test_executor_accepts_calls_again_after_its_failover_timeout(mesos, monkeypatch):
+    monkeypatch.setattr("mesos_py.futures.core.pool.FAILOVER_S", 0.01)
+    with Proxy(mesos.address) as proxy, executor(mesos, name="away", master=proxy.address) as pool:
+        pool.submit(abs, 0).result(LIMIT_S)
+        proxy.cut()
+        until(lambda: framework(mesos, "away") is None)
+        until(lambda: not mesos.used())
+        waiting = pool.submit(abs, -1)
+        proxy.restore()
+        with pytest.raises(BrokenClusterExecutor, match="suspended or cut off"):
+            waiting.result(LIMIT_S)
+        assert pool.submit(abs, -2).result(LIMIT_S) == 2
 
 
 CLIENT = """
