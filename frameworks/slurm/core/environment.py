@@ -28,7 +28,9 @@ _NOT_INHERITED = (
     *("SLURMD_", "CUDA_VISIBLE_DEVICES", "NVIDIA_VISIBLE_DEVICES"),
 )
 # The agent's values of these variables are only defaults.
-_DEFAULTS = ("HOME", "USER", "LOGNAME", "PATH", "TMPDIR", "HOST", "PORT", "PWD", "MESOS_PY_MASTER")
+_DEFAULTS = ("HOME", "USER", "LOGNAME", "PATH", "TMPDIR", "PWD", "MESOS_PY_MASTER")
+# Slurm does not set these variables, and servers and compilers would take them as settings.
+_HIDDEN = ("HOST", "PORT", "PORT0", "PORTS")
 
 
 def pack(variables: Variables) -> bytes:
@@ -85,8 +87,14 @@ def inheritable(own: Variables) -> Variables:
     return found
 
 
+def visible(task: Variables) -> Variables:
+    """Return the agent's variables that a script may see."""
+    return {name: value for name, value in task.items() if name not in _HIDDEN}
+
+
 def merge(task: Variables, exported: Variables) -> Variables:
     """Combine the agent's variables with the submitter's."""
+    task = visible(task)
     return task | exported | {name: v for name, v in task.items() if name not in _DEFAULTS}
 
 

@@ -50,7 +50,7 @@ def restore_variables(settings: Variables, task: Variables) -> Variables:
     if not os.path.isdir(exported.get("TMPDIR", "/")):
         del exported["TMPDIR"]
     if "login" in settings:
-        exported = _login_variables(task) | exported
+        exported = _login_variables(environment.visible(task)) | exported
     found = environment.merge(task, exported)
     if settings["commands"] not in found["PATH"].split(":"):
         found["PATH"] = f"{settings['commands']}:{found['PATH']}"

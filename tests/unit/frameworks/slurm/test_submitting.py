@@ -211,3 +211,7 @@ def test_concurrent_steps_get_different_gpus():
 def test_step_beyond_its_job_is_refused(line):
     with pytest.raises(SlurmError, match="Unable to create step for job 10"):
         Step(options_of(line), variables_of("-n2"))
+
+
+def test_host_and_port_come_only_from_the_submitter():
+    assert environment.merge({"HOST": "n1", "PORT": "1"}, {"PORT": "2"}) == {"PORT": "2"}
