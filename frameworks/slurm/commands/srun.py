@@ -5,16 +5,17 @@ from __future__ import annotations
 import os
 import sys
 
-from frameworks.slurm.core import attached, batch, environment, script, values
+from frameworks.slurm.commands.console import complain
+from frameworks.slurm.core import attached, batch, environment, script, steps
 from frameworks.slurm.core.allocation import allocate
 from frameworks.slurm.core.environment import Variables
-from frameworks.slurm.core.errors import SlurmError, invalid
+from frameworks.slurm.core.errors import SlurmError
 from frameworks.slurm.core.options import Options, Parser
 from frameworks.slurm.node import host, step
 
 PARSER = Parser(
     f"{script.SHARED} l,label u,unbuffered cpu-bind,cpu_bind= exact overlap pty "
-    "K,kill-on-bad-exit?",
+    "K,kill-on-bad-exit? q,qos= hint=",
     has_command=True,
 )
 USAGE = "[OPTIONS] COMMAND [ARGUMENTS]"
@@ -55,8 +56,6 @@ def run(options: Options, argv: list[str]) -> int:
         raise SlurmError(f"option '--{min(refused)}' is not supported {place} a job")
     if ":" in argv[1:-1] and argv[argv.index(":", 1) + 1].startswith("-"):
         raise SlurmError("heterogeneous steps (':') are not supported")
-    if ":" in options.get("cpu-bind", ""):
-        raise invalid("cpu-bind", options["cpu-bind"], "maps and masks are not supported")
-    for name in options.keys() & script.MEMORY:
-        values.megabytes(name, options[name])
+    for option in steps.ineffective(options):
+        complain("srun", f"{option} has no effect in mesos-py", "warning")
     return step.run(options, argv, own) if is_inside else _run_attached(options, argv, own)

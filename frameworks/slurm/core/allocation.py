@@ -69,9 +69,19 @@ def _size(options: Options, nodes: int, tasks: int) -> Size:
             raise invalid(name, options[name], "the job asks for no GPUs")
     cpus = here * (values.count(options, "cpus-per-task") or 1)
     cpus = max(cpus, gpus * values.count(options, "cpus-per-gpu"))
+    return Size(cpus, memory(options, cpus, gpus), gpus)
+
+
+def memory(options: Options, cpus: int, gpus: int) -> int:
+    """Return the MB that the options ask for beside these CPUs and GPUs, or 0 if none do."""
+    _refuse_several(options, MEMORY)
     units = zip(MEMORY, (1, cpus, gpus), strict=True)
-    mem = sum(values.megabytes(name, options[name]) * n for name, n in units if name in options)
-    return Size(cpus, mem, gpus)
+    return sum(values.megabytes(name, options[name]) * n for name, n in units if name in options)
+
+
+def _refuse_several(options: Options, names: tuple[str, ...]) -> None:
+    if len(given := [f"--{name}" for name in names if name in options]) > 1:
+        raise SlurmError(f"{' and '.join(given)} are mutually exclusive")
 
 
 def _node_counts(options: Options, choice: Choice) -> range:
@@ -91,9 +101,7 @@ def _node_counts(options: Options, choice: Choice) -> range:
 
 def allocate(options: Options, cluster: list[Node]) -> Allocation:
     """Choose the fewest nodes that hold a job. Raises SlurmError if the job could never start."""
-    for group in (MEMORY, ("cpus-per-task", "cpus-per-gpu")):
-        if len(given := [f"--{name}" for name in group if name in options]) > 1:
-            raise SlurmError(f"{' and '.join(given)} are mutually exclusive")
+    _refuse_several(options, ("cpus-per-task", "cpus-per-gpu"))
     choice = Choice(options, cluster)
     for nodes in (counts := _node_counts(options, choice)):
         tasks = max(task_count(options, nodes), nodes)

@@ -1,4 +1,4 @@
-"""Place the tasks of an srun call on the CPUs and GPUs of its job."""
+"""Place the tasks of an srun call on the CPUs, GPUs and memory of its job."""
 
 from __future__ import annotations
 
@@ -6,9 +6,13 @@ from typing import NamedTuple
 
 from frameworks.slurm.core import allocation, environment, ranges, values
 from frameworks.slurm.core.environment import Variables
-from frameworks.slurm.core.errors import SlurmError
+from frameworks.slurm.core.errors import SlurmError, invalid
 from frameworks.slurm.core.nodes import GPU_OPTIONS
-from frameworks.slurm.core.options import Options
+from frameworks.slurm.core.options import Options, items
+from frameworks.slurm.core.script import IGNORED
+
+_UNBOUND = {"no", "none", "q", "quiet"}
+_BINDINGS = {"v", "verbose", "rank", "rank_ldom", "core", "thread", "socket", "ldom"}
 
 
 class Task(NamedTuple):
@@ -20,14 +24,17 @@ class Task(NamedTuple):
 
 
 class Placement(NamedTuple):
-    """The tasks in rank order, and the slots that they hold, such as `0:cpu:3` on node 0."""
+    """The tasks in rank order, and the slots that they hold, such as `0:cpu:3` on node 0.
+
+    The slot `0:mem:3:500` stands for 500 MB. It names a CPU of the step in order to be unique.
+    """
 
     tasks: list[Task]
     slots: list[str]
 
 
 class Step:
-    """What one srun call asks of a job, which is given as its `SLURM_*` variables.
+    """What one srun call asks of a job, which is given as its `SLURM_*` variables and `mem`.
 
     Raises SlurmError if the step would not fit even in the idle job.
     """
@@ -53,6 +60,8 @@ class Step:
             raise self._error("More processors requested than permitted")
         if needs["gpu"] > self._sizes["gpu"]:
             raise self._error("More GPUs requested than the job has")
+        if not self._has_memory(needs, 0, set()):
+            raise self._error(f"{self._memory(needs)} MB requested, but the job has {job['mem']}")
 
     def _error(self, reason: str) -> SlurmError:
         return SlurmError(f"Unable to create step for job {self._job['SLURM_JOB_ID']}: {reason}")
@@ -78,6 +87,16 @@ class Step:
         for_gpus = gpus * values.count(self._options, "cpus-per-gpu")
         return {"cpu": max(tasks * self._cpus, for_gpus), "gpu": gpus}
 
+    def _memory(self, needs: dict[str, int]) -> int:
+        # A step without a GPU option sees all the GPUs of its node.
+        return allocation.memory(self._options, needs["cpu"], needs["gpu"] or self._sizes["gpu"])
+
+    def _has_memory(self, needs: dict[str, int], node: int, taken: set[str]) -> bool:
+        if not (wanted := self._memory(needs)):
+            return True
+        held = sum(int(slot.split(":")[3]) for slot in taken if slot.startswith(f"{node}:mem:"))
+        return held + wanted <= float(self._job["mem"])
+
     def place(self, taken: set[str]) -> Placement | None:
         """Place the step beside the slots of other steps, or return None if it has to wait."""
         placement, counts = Placement([], []), list(self._counts)
@@ -87,7 +106,10 @@ class Step:
                 kind: [n for n in range(size) if f"{node}:{kind}:{n}" not in taken][: needs[kind]]
                 for kind, size in self._sizes.items()
             }
-            if all(len(got[kind]) == needs[kind] for kind in needs):
+            has_slots = all(len(got[kind]) == needs[kind] for kind in needs)
+            if has_slots and self._has_memory(needs, node, taken):
+                if memory := self._memory(needs):
+                    placement.slots.append(f"{node}:mem:{got['cpu'][0]}:{memory}")
                 placement.slots.extend(f"{node}:{kind}:{n}" for kind in got for n in got[kind])
                 for local_id in range(counts.pop(0)):
                     placement.tasks.append(Task(node, local_id, self._share(got["gpu"], local_id)))
@@ -123,6 +145,15 @@ class Step:
             found["JOB_NAME"] = self._options["job-name"]
         own = {"SLURMD_NODENAME": self._hosts[task.node], environment.IN_STEP: str(number)}
         return environment.prefixed(found) | own
+
+
+def ineffective(options: Options) -> list[str]:
+    """Return the options of srun that have no effect. Raises SlurmError for a bad binding."""
+    bindings = set(items(options.get("cpu-bind", "").lower())) - _UNBOUND
+    if any(each.removesuffix("s") not in _BINDINGS for each in bindings):
+        raise invalid("cpu-bind", options["cpu-bind"], "tasks cannot be bound; use none")
+    names = (*IGNORED, "cpu-bind") if bindings else IGNORED
+    return [f"--{name}={options[name]}" for name in names if name in options]
 
 
 def visible_gpus(devices: str | None, positions: list[int] | None) -> Variables:

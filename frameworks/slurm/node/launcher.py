@@ -98,7 +98,8 @@ def _run(task: Variables) -> int:
     job = environment.of_job(settings, task, hosts)
     job |= {"SLURM_JOB_UID": str(os.getuid()), "SLURM_JOB_GID": str(os.getgid())}
     registry = Registry(sandbox)
-    registry.save_job(job | for_steps | {"gpus": task.get("CUDA_VISIBLE_DEVICES", "")})
+    for_steps |= {"gpus": task.get("CUDA_VISIBLE_DEVICES", ""), "mem": task["MESOS_TASK_MEM"]}
+    registry.save_job(job | for_steps)
     variables = host.restore_variables(settings, task) | job
     variables |= {environment.JOB_DIRECTORY: sandbox, "ENVIRONMENT": "BATCH", "HOSTNAME": hosts[0]}
     argv = _script_command(f"{sandbox}/{environment.SCRIPT_FILE}", settings)

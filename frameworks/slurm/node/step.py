@@ -16,7 +16,8 @@ from frameworks.slurm.node.registry import Registry
 from frameworks.slurm.node.streams import Streams
 
 _AWAITED = {*signals.FORWARDED, signals.SUSPEND_STEPS, signal.SIGCHLD}
-_POLL_S = 0.05
+# A script may start hundreds of steps at once, whose polling must not use up the job's CPUs.
+_FIRST_POLL_S, _LAST_POLL_S = 0.05, 1.0
 
 
 def run(options: Options, argv: list[str], own: Variables) -> int:
@@ -67,13 +68,15 @@ def run(options: Options, argv: list[str], own: Variables) -> int:
 
 
 def _admit(step: steps.Step, registry: Registry, overlaps: bool) -> tuple[int, list[steps.Task]]:
+    delay_s = _FIRST_POLL_S
     while True:
         with registry:
             taken = {slot for slots in registry.steps().values() for slot in slots}
             if placement := step.place(set() if overlaps else taken):
                 signal.pthread_sigmask(signal.SIG_BLOCK, _AWAITED)
                 return registry.add_step([] if overlaps else placement.slots), placement.tasks
-        time.sleep(_POLL_S)
+        time.sleep(delay_s)
+        delay_s = min(delay_s * 1.1, _LAST_POLL_S)
 
 
 def _become(task: steps.Task, argv: list[str], variables: Variables, job: Variables) -> None:

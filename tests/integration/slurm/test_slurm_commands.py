@@ -118,6 +118,14 @@ def test_preempted_job_gets_its_signal_before_sigterm(shell, cluster):
     assert shell(f"cat out; sacct -XnPo state -j {number}") == ["ready", "saved", "PREEMPTED"]
 
 
+def test_step_reports_the_options_that_it_cannot_follow(shell):
+    script = "srun --mem=200 --cpu-bind=cores true; srun --mem=201 true || echo refused"
+    warning, error, last = shell("sbatch -W --mem=200 -o out job.sh >&2; cat out", script)
+    assert warning == "srun: warning: --cpu-bind=cores has no effect in mesos-py"
+    assert error.endswith("201 MB requested, but the job has 200")
+    assert last == "refused"
+
+
 def test_array_element_requeues_only_itself(shell):
     script = """
     echo $SLURM_ARRAY_TASK_ID.$SLURM_RESTART_COUNT

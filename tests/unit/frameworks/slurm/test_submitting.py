@@ -9,7 +9,7 @@ from frameworks.slurm.core import batch, environment, file_names, ranges, script
 from frameworks.slurm.core.allocation import allocate
 from frameworks.slurm.core.errors import SlurmError
 from frameworks.slurm.core.nodes import Node, Size
-from frameworks.slurm.core.steps import Step, visible_gpus
+from frameworks.slurm.core.steps import Step, ineffective, visible_gpus
 from mesos_py.model.stopping import SIGNALS
 
 
@@ -207,11 +207,31 @@ def test_concurrent_steps_get_different_gpus():
     assert step.place({*first.slots, *second.slots}) is None
 
 
-@pytest.mark.parametrize("line", ["-n3", "-c2", "-N2", "--gpus=1", "-w n2"])
+@pytest.mark.parametrize("line", ["-n3", "-c2", "-N2", "--gpus=1", "-w n2", "--mem-per-cpu=51"])
 def test_step_beyond_its_job_is_refused(line):
     with pytest.raises(SlurmError, match="Unable to create step for job 10"):
-        Step(options_of(line), variables_of("-n2"))
+        Step(options_of(line), variables_of("-n2") | {"mem": "100"})
 
 
 def test_host_and_port_come_only_from_the_submitter():
     assert environment.merge({"HOST": "n1", "PORT": "1"}, {"PORT": "2"}) == {"PORT": "2"}
+
+
+@pytest.mark.parametrize(
+    ("line", "count"), [("--mem=400", 2), ("--mem-per-cpu=1000", 1), ("--mem=0", 4), ("", 4)]
+)
+def test_steps_start_only_while_the_job_has_memory_for_them(line, count):
+    step = Step(options_of(f"-n1 {line}"), variables_of("-n4") | {"mem": "1000"})
+    taken: set[str] = set()
+    for _ in range(count):
+        placement = step.place(taken)
+        assert placement
+        taken.update(placement.slots)
+    assert step.place(taken) is None
+
+
+def test_cpu_binding_is_reported_or_refused():
+    assert ineffective({"cpu-bind": "q,none"}) == []
+    assert ineffective({"cpu-bind": "cores", "qos": "a"}) == ["--qos=a", "--cpu-bind=cores"]
+    with pytest.raises(SlurmError, match="map_cpu:0"):
+        ineffective({"cpu-bind": "map_cpu:0"})
