@@ -20,6 +20,7 @@ COMMANDS = (
     "sacctmgr",
     "sshare",
 )
+_ISO_TIME_FORMATS = ("", "standard", "%FT%T", "%Y-%m-%dT%H:%M:%S")
 # JupyterHub keeps a notebook only if the error of squeue begins in this way.
 _UNREACHABLE = {
     "squeue": "slurm_load_jobs error:",
@@ -36,6 +37,9 @@ def _run(name: str, words: list[str]) -> int:
     elif "version" in options:
         show([f"slurm {VERSION}"])
     else:
+        style = os.environ.get("SLURM_TIME_FORMAT", "")
+        if name in ("squeue", "sacct", "scontrol") and style not in _ISO_TIME_FORMATS:
+            complain(name, f"SLURM_TIME_FORMAT={style} has no effect in mesos-py", "warning")
         return int(module.run(options, operands))
     return 0
 

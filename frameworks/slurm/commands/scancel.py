@@ -6,7 +6,7 @@ import os
 
 from frameworks.slurm.commands import cluster
 from frameworks.slurm.commands.console import complain
-from frameworks.slurm.core import job_ids, jobs, ranges, signals
+from frameworks.slurm.core import defaults, job_ids, jobs, ranges, signals
 from frameworks.slurm.core.errors import SlurmError
 from frameworks.slurm.core.options import Options, Parser
 from mesos_py.errors import Forbidden, NotFound
@@ -28,9 +28,11 @@ def _carrier(options: Options) -> int | None:
 
 def run(options: Options, operands: list[str]) -> int:
     """Act on each job that has one of the IDs and passes the filters."""
-    ids, carrier = job_ids.parse(" ".join(operands)) or None, _carrier(options)
+    ids = job_ids.parse(" ".join(operands)) or None
     if ids is None and options.keys().isdisjoint({*jobs.FILTERS, "me"}):
         raise SlurmError("No job identification provided")
+    options = defaults.apply("SCANCEL", os.environ, options)
+    carrier = _carrier(options)
     # Without access control, a bare filter would also cancel the jobs of other users.
     if ids is None and os.geteuid():
         options.setdefault("user", cluster.login())

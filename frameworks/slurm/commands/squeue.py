@@ -7,7 +7,7 @@ import time
 
 from frameworks.slurm.commands import cluster
 from frameworks.slurm.commands.console import show
-from frameworks.slurm.core import job_ids, jobs, queue
+from frameworks.slurm.core import defaults, job_ids, jobs, queue
 from frameworks.slurm.core.errors import UnknownJob
 from frameworks.slurm.core.options import Options, Parser, refuse_operands
 
@@ -22,10 +22,7 @@ USAGE = "[OPTIONS]"
 def run(options: Options, operands: list[str]) -> int:
     """Print the selected jobs."""
     refuse_operands(operands)
-    if options.keys().isdisjoint(("format", "Format", "long")):
-        for name, variable in (("format", "SQUEUE_FORMAT"), ("Format", "SQUEUE_FORMAT2")):
-            if os.environ.get(variable):
-                options[name] = os.environ[variable]
+    options = defaults.apply("SQUEUE", os.environ, options)
     ids = job_ids.parse(options["jobs"]) if "jobs" in options else None
     active = jobs.states(options.setdefault("state", ",".join(jobs.ACTIVE))) <= jobs.ACTIVE
     since = None if active or ids else time.time() - jobs.MIN_JOB_AGE_S

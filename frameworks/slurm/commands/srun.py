@@ -6,7 +6,7 @@ import os
 import sys
 
 from frameworks.slurm.commands.console import complain
-from frameworks.slurm.core import attached, batch, environment, script, steps
+from frameworks.slurm.core import attached, batch, defaults, environment, script, steps
 from frameworks.slurm.core.allocation import allocate
 from frameworks.slurm.core.environment import Variables
 from frameworks.slurm.core.errors import SlurmError
@@ -51,7 +51,10 @@ def run(options: Options, argv: list[str]) -> int:
         raise SlurmError("No command given to execute")
     own = host.own_variables()
     is_inside = environment.JOB_DIRECTORY in own
-    if refused := options.keys() & (_ONLY_OUTSIDE if is_inside else _ONLY_INSIDE):
+    misplaced = _ONLY_OUTSIDE if is_inside else _ONLY_INSIDE
+    # A profile sets these variables for every srun call, inside and outside of jobs.
+    options = {k: v for k, v in defaults.read("SLURM", own).items() if k not in misplaced} | options
+    if refused := options.keys() & misplaced:
         place = "inside" if is_inside else "outside of"
         raise SlurmError(f"option '--{min(refused)}' is not supported {place} a job")
     if ":" in argv[1:-1] and argv[argv.index(":", 1) + 1].startswith("-"):

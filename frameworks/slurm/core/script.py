@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from frameworks.slurm.core import defaults
 from frameworks.slurm.core.errors import SlurmError
 from frameworks.slurm.core.options import Options, Parser, refuse_operands
 
@@ -19,18 +20,6 @@ PARSER = Parser(
     "wckey= q,qos= mail-type= mail-user= hint= parsable wrap=",
     has_command=True,
 )
-# The options for which Slurm reads a variable SBATCH_NAME.
-_SAME_NAME = (
-    "account constraint cpus-per-gpu error exclusive export get-user-env gpus gpus-per-node "
-    "gpus-per-task gres hint job-name mem-per-cpu mem-per-gpu no-requeue open-mode output "
-    "partition qos requeue signal wait wckey"
-)
-_VARIABLES = {
-    **{f"SBATCH_{name.upper().replace('-', '_')}": name for name in _SAME_NAME.split()},
-    "SBATCH_TIMELIMIT": "time",
-    "SBATCH_MEM_PER_NODE": "mem",
-    "SBATCH_ARRAY_INX": "array",
-}
 
 
 def check(script: bytes) -> None:
@@ -91,8 +80,7 @@ def directives(script: bytes) -> Options:
 def combine(script: bytes, variables: dict[str, str], given: Options) -> Options:
     """Return a job's options. The command line overrides variables, which override the script."""
     options = directives(script)
-    inherited = {name: variables[key] for key, name in _VARIABLES.items() if variables.get(key)}
-    for layer in (inherited, given):
+    for layer in (defaults.read("SBATCH", variables), given):
         replaced = {*layer, *(MEMORY if layer.keys() & MEMORY else ())}
         options = {k: v for k, v in options.items() if k not in replaced} | layer
     return options

@@ -126,6 +126,14 @@ def test_step_reports_the_options_that_it_cannot_follow(shell):
     assert last == "refused"
 
 
+def test_variables_select_jobs_or_cause_a_warning(shell):
+    assert shell("""
+    id=$(sbatch --parsable --wrap 'until [ -e stop ]; do sleep 0.05; done')
+    SCANCEL_NAME=other scancel $id; touch stop; await 'out=$(squeue -hj $id) && [ -z "$out" ]'
+    SLURM_TIME_FORMAT=%s sacct -XnPo state -j $id 2>&1
+    """) == ["sacct: warning: SLURM_TIME_FORMAT=%s has no effect in mesos-py", "COMPLETED"]
+
+
 def test_array_element_requeues_only_itself(shell):
     script = """
     echo $SLURM_ARRAY_TASK_ID.$SLURM_RESTART_COUNT

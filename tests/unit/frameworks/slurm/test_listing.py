@@ -6,7 +6,7 @@ import pytest
 
 from frameworks.jobs.client import Listing, Record, Submission
 from frameworks.slurm.commands import sacct, sinfo, squeue
-from frameworks.slurm.core import accounting, dates, job_ids, jobs, partitions, queue
+from frameworks.slurm.core import accounting, dates, defaults, job_ids, jobs, partitions, queue
 from frameworks.slurm.core.errors import SlurmError
 from frameworks.slurm.core.nodes import Node, Size
 
@@ -127,3 +127,9 @@ def test_sinfo_groups_nodes_by_the_printed_fields(line, expected):
 def test_dates_are_relative_to_the_local_time(text, expected):
     now_s = dates.parse_date("starttime", "2030-01-15T12:00", 0)
     assert dates.date_text(dates.parse_date("starttime", text, now_s)) == f"2030-{expected}:00:00"
+
+
+def test_command_line_overrides_the_variables_of_a_query():
+    variables = {"SQUEUE_STATES": "R", "SQUEUE_USERS": "ann", "SQUEUE_FORMAT2": "name"}
+    given = {"user": "bob", "format": "%i"}
+    assert defaults.apply("SQUEUE", variables, given) == given | {"state": "R"}

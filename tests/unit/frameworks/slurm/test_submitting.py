@@ -235,3 +235,9 @@ def test_cpu_binding_is_reported_or_refused():
     assert ineffective({"cpu-bind": "cores", "qos": "a"}) == ["--qos=a", "--cpu-bind=cores"]
     with pytest.raises(SlurmError, match="map_cpu:0"):
         ineffective({"cpu-bind": "map_cpu:0"})
+
+
+def test_variable_of_an_unsupported_option_is_refused_by_name():
+    assert script.combine(b"", {"SBATCH_OPTIONS": "x"}, {}) == {}
+    with pytest.raises(SlurmError, match="SBATCH_RESERVATION=course"):
+        script.combine(b"", {"SBATCH_RESERVATION": "course"}, {})

@@ -1,0 +1,55 @@
+"""The environment variables that Slurm's commands read in place of options."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from frameworks.slurm.core.errors import SlurmError
+from frameworks.slurm.core.options import Options
+
+# By prefix, the rest of each name. The option follows a colon if its name differs.
+_SUPPORTED = {
+    "SBATCH": "account constraint cpus-per-gpu error exclusive export get-user-env gpus "
+    "gpus-per-node gpus-per-task gres hint job-name mem-per-cpu mem-per-gpu no-requeue open-mode "
+    "output partition qos requeue signal wait wckey timelimit:time mem-per-node:mem "
+    "array-inx:array",
+    "SCANCEL": "account batch full name partition state user",
+    "SINFO": "format partition sort",
+    "SLURM": "account constraint cpu-bind kill-bad-exit:kill-on-bad-exit labelio:label overlap "
+    "partition timelimit:time",
+    "SQUEUE": "account array format format2:Format names:name partition sort states:state "
+    "users:user",
+}
+# These names are listed, because scripts have variables of their own such as SBATCH_OPTIONS.
+_REFUSED = {
+    "SBATCH": "batch burst-buffer clusters container core-spec distribution gpu-bind gpu-freq "
+    "gres-flags input mem-bind network no-kill overcommit reservation spread-job threads-per-core",
+    "SCANCEL": "interactive qos wckey",
+    "SLURM": "reservation",
+    "SQUEUE": "licenses qos",
+}
+_LAYOUTS = ("format", "Format", "long", "start", "summarize", "list-reasons")
+_FLAGS = ("batch", "full", "label", "overlap")
+
+
+def _variable(prefix: str, word: str) -> str:
+    return f"{prefix}_{word.partition(':')[0].upper().replace('-', '_')}"
+
+
+def read(prefix: str, variables: Mapping[str, str]) -> Options:
+    """Return the options that variables set. Raises SlurmError for an unsupported variable."""
+    for word in _REFUSED.get(prefix, "").split():
+        if value := variables.get(name := _variable(prefix, word)):
+            raise SlurmError(f"variable {name}={value} is not supported by mesos-py; unset it")
+    found = {}
+    for word in _SUPPORTED[prefix].split():
+        option, value = word.rpartition(":")[2], variables.get(_variable(prefix, word))
+        if value and not (option in _FLAGS and value.lower() in ("0", "f", "false", "no")):
+            found[option] = value
+    return found
+
+
+def apply(prefix: str, variables: Mapping[str, str], given: Options) -> Options:
+    """Return the options of the command line, completed from variables."""
+    replaced = _LAYOUTS if given.keys() & _LAYOUTS else ()
+    return {k: v for k, v in read(prefix, variables).items() if k not in replaced} | given
