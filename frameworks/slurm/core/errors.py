@@ -1,5 +1,8 @@
 """The error that a command prints before it exits with 1."""
 
+# The launcher's note about a job whose script has outlived an OOM kill begins with these words.
+OUT_OF_MEMORY = "Out of memory"
+
 
 class SlurmError(Exception):
     """A refused request. Not a MesosPyError, so that jobs start without importing the SDK."""

@@ -7,7 +7,7 @@ from math import ceil
 
 from frameworks.jobs.client import Listing, Record, Submission
 from frameworks.slurm.core import file_names, job_ids, ranges
-from frameworks.slurm.core.errors import invalid
+from frameworks.slurm.core.errors import OUT_OF_MEMORY, invalid
 from frameworks.slurm.core.nodes import DEFAULT_PARTITION
 from frameworks.slurm.core.options import Options, items
 
@@ -81,6 +81,8 @@ class Job:
     def __init__(self, of: Submission, record: Record, tasks: list[int], now_s: float) -> None:
         self.submission, self.record, self.tasks, self.now_s = of, record, tasks, now_s
         self.state = _STATES.get(record.state) or _FAILURES.get(record.cause or "", "FAILED")
+        if self.state == "FAILED" and record.message.startswith(OUT_OF_MEMORY):
+            self.state = "OUT_OF_MEMORY"
         self.is_folded, self.step = False, ""
 
     def detail(self, name: str, missing: str = "") -> str:

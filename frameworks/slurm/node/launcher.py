@@ -7,8 +7,8 @@ import time
 
 from frameworks.slurm.core import environment, file_names, signals
 from frameworks.slurm.core.environment import Variables
-from frameworks.slurm.core.errors import SlurmError
-from frameworks.slurm.node import host
+from frameworks.slurm.core.errors import OUT_OF_MEMORY, SlurmError
+from frameworks.slurm.node import host, memory
 from frameworks.slurm.node.registry import Registry
 
 _STOPS = {signal.SIGTERM, signals.PREEMPTION}
@@ -108,11 +108,17 @@ def _run(task: Variables) -> int:
     signal.pthread_sigmask(signal.SIG_BLOCK, _AWAITED)
     if not (shell := host.fork([os.open(os.devnull, os.O_RDONLY), *files])):
         host.execute(argv, variables)
-    return _Supervisor(shell, registry, int(settings.get("signal", signals.TERMINATE_STEPS))).run()
+    code = _Supervisor(shell, registry, int(settings.get("signal", signals.TERMINATE_STEPS))).run()
+    # A script usually continues after one of its programs was killed, and may well exit with 0.
+    if kills := memory.oom_kills(task["MESOS_CONTAINER_ID"]):
+        reason = f"{OUT_OF_MEMORY}: {kills} oom-kill event(s) in a job with {for_steps['mem']} MB"
+        host.write_all(files[1], f"slurmstepd: error: {reason}\n".encode())
+        raise SlurmError(reason)
+    return code
 
 
 def _report(task: Variables, reason: str) -> None:
-    """Record why the script could not start, since the job may have no output file to say so."""
+    """Record why the job has failed, since it may have no output file to say so."""
     import site
 
     sys.stderr.write(f"{reason}\n")

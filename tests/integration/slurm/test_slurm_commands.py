@@ -11,7 +11,7 @@ from frameworks.jobs.client import JobClient
 from frameworks.slurm.commands.gang_key import new_key
 from frameworks.slurm.core.environment import KEY_FILE
 from frameworks.slurm.core.errors import SlurmError
-from frameworks.slurm.node import channel, gang, host
+from frameworks.slurm.node import channel, gang, host, memory
 from tests.kit.cluster import Cluster
 from tests.kit.waiting import LIMIT_S
 
@@ -181,6 +181,22 @@ def test_install_keeps_a_foreign_command(cluster, tmp_path):
     (tmp_path / "squeue").write_text("other")
     assert cluster.cli("slurm", "install", str(tmp_path)).code != 0
     assert [each.read_text() for each in tmp_path.iterdir()] == ["other"]
+
+
+@pytest.mark.parametrize(
+    ("line", "counter", "kills"),
+    [
+        ("0::/agent/c1/leaf", "agent/c1/memory.events", 2),
+        ("4:memory:/agent/c1", "memory/agent/c1/memory.oom_control", 2),
+        ("0::/agent", "agent/memory.events", 0),
+    ],
+)
+def test_oom_kills_count_only_in_the_cgroup_of_the_task(tmp_path, line, counter, kills):
+    files = {"proc/self/cgroup": line, f"sys/fs/cgroup/{counter}": "oom 5\noom_kill 2\n"}
+    for name, text in files.items():
+        (tmp_path / name).parent.mkdir(parents=True)
+        (tmp_path / name).write_text(text)
+    assert memory.oom_kills("c1", str(tmp_path)) == kills
 
 
 async def test_member_names_a_leader_that_it_cannot_resolve(monkeypatch):

@@ -83,6 +83,7 @@ def test_unknown_field_or_state_is_refused_by_name(command, line, named):
         (Record(0, "stopping", message="cancelled by ann"), "CG", "CANCELLED"),
         (Record(0, "failed", "timeout"), "TO", "TIMEOUT"),
         (Record(0, "failed", "memory"), "OOM", "OUT_OF_MEMORY"),
+        (Record(0, "failed", "exit", message="Out of memory: 1"), "OOM", "OUT_OF_MEMORY"),
         (Record(0, "failed", "lost"), "NF", "NODE_FAIL"),
         (Record(0, "failed", "preempted"), "PR", "PREEMPTED"),
         (Record(0, "failed", "error"), "F", "FAILED"),

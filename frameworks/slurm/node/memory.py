@@ -1,0 +1,27 @@
+"""Detect that the kernel has killed a process of this job for lack of memory."""
+
+import os
+
+from frameworks.slurm.node import host
+
+# The counter's directory and file in cgroup v2 and v1.
+_COUNTERS = (("", "memory.events"), ("/memory", "memory.oom_control"))
+
+
+def _read(path: str) -> str:
+    try:
+        return os.fsdecode(host.read(path))
+    except OSError:
+        return ""
+
+
+def oom_kills(container_id: str, root: str = "") -> int:
+    """Return the number of OOM kills in this task's cgroup, or 0 if the task has none."""
+    for line in _read(f"{root}/proc/self/cgroup").splitlines():
+        # Without isolation, the cgroup is the agent's, and also counts the kills in other tasks.
+        parent, own, _ = line.split(":", 2)[2].partition(f"/{container_id}")
+        for mount, name in _COUNTERS if own else ():
+            words = _read(f"{root}/sys/fs/cgroup{mount}{parent}{own}/{name}").split()
+            if "oom_kill" in words:
+                return int(words[words.index("oom_kill") + 1])
+    return 0
