@@ -14,7 +14,7 @@ from frameworks.slurm.core.options import Options, Parser, refuse_operands
 PARSER = Parser(
     "j,jobs+ u,user,uid+ a,allusers name+ s,state+ r,partition+ A,account,accounts+ N,nodelist+ "
     "M,clusters= L,allclusters S,starttime= E,endtime= o,format,fields+ b,brief e,helpformat "
-    "X,allocations n,noheader p,parsable P,parsable2 delimiter= array local h,help"
+    "X,allocations n,noheader p,parsable P,parsable2 delimiter= units= array local h,help"
 )
 USAGE = "[OPTIONS]"
 

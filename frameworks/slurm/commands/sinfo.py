@@ -10,7 +10,7 @@ from frameworks.slurm.core.options import Options, Parser, refuse_operands
 
 PARSER = Parser(
     "p,partition+ n,nodes+ t,states+ M,clusters= o,format= O,Format= S,sort= N,Node l,long "
-    "s,summarize h,noheader a,all e,exact local"
+    "s,summarize h,noheader a,all e,exact R,list-reasons local"
 )
 USAGE = "[OPTIONS]"
 

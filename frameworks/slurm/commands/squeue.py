@@ -14,7 +14,7 @@ from frameworks.slurm.core.options import Options, Parser, refuse_operands
 PARSER = Parser(
     "j,jobs+ u,user,users+ me n,name+ t,state,states+ p,partition,partitions+ A,account,accounts+ "
     "w,nodelist,nodes+ M,clusters= o,format= O,Format= S,sort= l,long h,noheader r,array a,all "
-    "only-job-state local"
+    "only-job-state local start"
 )
 USAGE = "[OPTIONS]"
 
@@ -23,6 +23,8 @@ def run(options: Options, operands: list[str]) -> int:
     """Print the selected jobs."""
     refuse_operands(operands)
     options = defaults.apply("SQUEUE", os.environ, options)
+    if "start" in options:
+        options.setdefault("state", "PENDING")
     ids = job_ids.parse(options["jobs"]) if "jobs" in options else None
     active = jobs.states(options.setdefault("state", ",".join(jobs.ACTIVE))) <= jobs.ACTIVE
     since = None if active or ids else time.time() - jobs.MIN_JOB_AGE_S

@@ -6,6 +6,7 @@ from frameworks.jobs.client import Listing
 from frameworks.slurm.core import jobs, tables
 from frameworks.slurm.core.dates import date_text
 from frameworks.slurm.core.environment import CLUSTER
+from frameworks.slurm.core.errors import invalid
 from frameworks.slurm.core.job_ids import JobId
 from frameworks.slurm.core.jobs import Job
 from frameworks.slurm.core.options import Options
@@ -32,6 +33,18 @@ def _only_for_jobs(column: Column) -> Column:
     return column._replace(value=lambda job: "" if job.step else column.value(job))
 
 
+def _sizes(unit: str) -> list[Column]:
+    """Return the columns that depend on `--units`."""
+    if unit not in ("", *"KMGT"):
+        raise invalid("units", unit, "must be K, M, G or T")
+    memory = Column("ReqMem", 10, lambda j: size_text(j.amount("mem") * j.submission.members, unit))
+    return [
+        Column("AllocTRES", 10, lambda j: tres(j, unit) if j.hosts else ""),
+        _only_for_jobs(memory),
+        _only_for_jobs(Column("ReqTRES", 10, lambda j: tres(j, unit))),
+    ]
+
+
 _OF_JOBS = (
     Column("User", 9, lambda j: j.submission.user),
     Column("Partition", 10, lambda j: j.partition),
@@ -39,8 +52,6 @@ _OF_JOBS = (
     Column("Reason", 22, lambda j: j.full_reason),
     Column("Timelimit", 10, lambda j: duration_text(j.submission.timeout)),
     Column("TimelimitRaw", 12, _limit_minutes),
-    Column("ReqMem", 10, lambda j: size_text(j.amount("mem") * j.submission.members)),
-    Column("ReqTRES", 10, tres),
     Column("Comment", 14, lambda j: j.detail("comment")),
     Column("SystemComment", 14, lambda j: j.record.message),
     Column("Constraints", 19, lambda j: j.detail("constraint")),
@@ -65,7 +76,7 @@ COLUMNS = (
     Column("NNodes", 8, lambda j: j.submission.members),
     Column("ReqNodes", 8, lambda j: j.submission.members),
     Column("NTasks", 8, lambda j: 1 if j.step else ""),
-    Column("AllocTRES", 10, lambda j: tres(j) if j.hosts else ""),
+    *_sizes(""),
     Column("Submit", 19, lambda j: date_text(j.submission.submit_time)),
     Column("Start", 19, lambda j: date_text(j.start_s)),
     Column("End", 19, lambda j: date_text(j.record.end_time)),
@@ -81,7 +92,8 @@ COLUMNS = (
 def lines(listing: Listing, ids: list[JobId] | None, options: Options) -> list[str]:
     """Return the output of sacct."""
     default = "JobID,State,ExitCode" if "brief" in options else _DEFAULT
-    columns = tables.columns(options.get("format") or default, COLUMNS)
+    known = {each.name: each for each in (*COLUMNS, *_sizes(options.get("units", "").upper()))}
+    columns = tables.columns(options.get("format") or default, tuple(known.values()))
     found = jobs.of_listing(listing, ids and [e for e in ids if e.step in (None, "batch")])
     for job in found:
         # Slurm's accounting has no such state, so clients would take it for an unknown one.

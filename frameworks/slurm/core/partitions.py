@@ -14,6 +14,7 @@ from frameworks.slurm.core.tables import Field
 
 _CODES = {"idle": "idle", "mixed": "mix", "allocated": "alloc", "down": "down"}
 _CODES |= {"draining": "drng", "drained": "drain"}
+_REASONS = {"down": "Not responding", "drain": "Deactivated"}
 _NO_NODE = Node("", {}, "n/a", *[Size(0, 0, 0)] * 3)
 
 
@@ -82,6 +83,7 @@ _FIELDS = (
     Field("L", "DefaultTime", "DEFAULTTIME", lambda _: "n/a"),
     Field("T", "StateLong", "STATE", lambda g: _state(g.node)),
     Field("t", "StateCompact", "STATE", lambda g: _CODES.get(_state(g.node), "n/a")),
+    Field("E", "Reason", "REASON", lambda g: _REASONS.get(g.node.state, "none")),
     Field("n", "NodeHost", "HOSTNAMES", lambda g: g.node.host),
     Field("o", "NodeAddr", "NODE_ADDR", lambda g: g.node.host),
     Field("c", "CPUs", "CPUS", lambda g: int(g.node.total.cpus)),
@@ -105,6 +107,8 @@ def by_partition(nodes: list[Node]) -> dict[str, list[Node]]:
 
 
 def _default_format(nodes: list[Node], options: Options) -> str:
+    if "list-reasons" in options:
+        return "%20E %6t %N"
     partition = f"%{max(9, *map(len, by_partition(nodes)))}P"
     if "Node" in options:
         start = f"%{max([8, *(len(node.host) for node in nodes)])}N %.6D {partition}"
@@ -116,6 +120,8 @@ def _default_format(nodes: list[Node], options: Options) -> str:
 
 
 def _matching(nodes: list[Node], options: Options) -> list[Node]:
+    if "list-reasons" in options:
+        nodes = [node for node in nodes if node.state != "up"]
     if "nodes" in options:
         hosts = set(ranges.parse_hosts(options["nodes"]))
         nodes = [node for node in nodes if node.host in hosts]
@@ -136,7 +142,7 @@ def lines(nodes: list[Node], options: Options) -> list[str]:
     for name, members in by_partition(_matching(nodes, options)).items():
         if "partition" in options and name not in items(options["partition"]):
             continue
-        if not members and "Node" not in options:
+        if not members and options.keys().isdisjoint(("Node", "list-reasons")):
             groups[name] = _Group(name, [])
         for node in members:
             key = ("Node" in options and id(node), *(f.value(_Group(name, [node])) for f in shared))

@@ -12,6 +12,7 @@ from frameworks.slurm.core.values import duration_text, size_text
 
 _DEFAULT = "%.18i %.9P %.8j %.8u %.2t %.10M %.6D %R"
 _LONG = "%.18i %.9P %.8j %.8u %.8T %.10M %.9l %.6D %R"
+_START = "%.18i %.9P %.8j %.8u %.2t %.19S %.6D %R"
 _KINDS = {"success": "afterok", "failure": "afternotok", "any": "afterany"}
 _NULL, _NEVER = "(null)", float("inf")
 
@@ -30,11 +31,11 @@ def _gres(job: Job) -> str:
     return f"gres:gpu:{job.amount('gpus')}" if job.amount("gpus") else "N/A"
 
 
-def tres(job: Job) -> str:
+def tres(job: Job, unit: str = "") -> str:
     """Return the resources of all of a job's nodes."""
     nodes = job.submission.members
     gpus = f"gres/gpu={job.amount('gpus') * nodes}," if job.amount("gpus") else ""
-    return f"cpu={job.cpus},{gpus}mem={size_text(job.amount('mem') * nodes)},node={nodes}"
+    return f"cpu={job.cpus},{gpus}mem={size_text(job.amount('mem') * nodes, unit)},node={nodes}"
 
 
 def _short(seconds: float | None) -> str:
@@ -107,7 +108,8 @@ FIELDS = (
 
 def lines(found: list[Job], options: Options) -> list[str]:
     """Return the output of squeue."""
-    layout = tables.layout(options, _LONG if "long" in options else _DEFAULT, FIELDS)
+    default = _START if "start" in options else _LONG if "long" in options else _DEFAULT
+    layout = tables.layout(options, default, FIELDS)
     rows = jobs.matching(found, options)
     if "array" not in options:
         rows = jobs.fold(rows)

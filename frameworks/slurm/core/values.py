@@ -41,8 +41,10 @@ def megabytes(option: str, text: str) -> int:
     return -(-int(match[1]) * _KB[match[2] or "M"] // 1024)
 
 
-def size_text(mb: int) -> str:
-    """Return a size in the largest unit that divides it."""
+def size_text(mb: int, unit: str = "") -> str:
+    """Return a size in a unit, by default the largest one that divides it."""
+    if unit:
+        return f"{mb * 1024 / _KB[unit]:.2f}".removesuffix(".00") + unit
     unit = next((u for u in "TG" if mb and mb * 1024 % _KB[u] == 0), "M")
     return f"{mb * 1024 // _KB[unit]}{unit}"
 

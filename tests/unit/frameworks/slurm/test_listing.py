@@ -103,6 +103,8 @@ def test_odd_submission_of_another_client_takes_one_line():
     ("line", "expected"),
     [
         ("-o %P", ["PARTITION", "all*", "gpu"]),
+        ("-hR", ["Not responding       down   b"]),
+        ("-hR -n a", []),
         ("-ho %C|%F", ["1/3/4/8|1/0/1/2"]),
         ("-hN -t mix -o %N|%R|%G", ["a|all|gpu:1", "a|gpu|gpu:1"]),
     ],
@@ -134,3 +136,15 @@ def test_command_line_overrides_the_variables_of_a_query():
     variables = {"SQUEUE_STATES": "R", "SQUEUE_USERS": "ann", "SQUEUE_FORMAT2": "name"}
     given = {"user": "bob", "format": "%i"}
     assert defaults.apply("SQUEUE", variables, given) == given | {"state": "R"}
+
+
+@pytest.mark.parametrize(("unit", "size"), [("G", "1.50G"), ("m", "1536M")])
+def test_sacct_prints_memory_in_the_chosen_unit(unit, size):
+    job = submission(1, Record(0, "pending"))
+    job.resources = {"mem": 1536}
+    assert output(sacct, f"-nP -o ReqMem --units={unit}", [job]) == [size]
+
+
+def test_squeue_start_gives_no_estimate():
+    header, row = output(squeue, "--start", [submission(1, Record(0, "pending"))])
+    assert dict(zip(header.split(), row.split(), strict=True))["START_TIME"] == "N/A"
