@@ -5,16 +5,17 @@ from __future__ import annotations
 import os
 import sys
 
-from frameworks.slurm.core import attached, batch, environment, script, values
+from frameworks.slurm.commands.console import complain
+from frameworks.slurm.core import attached, batch, defaults, environment, script, steps
 from frameworks.slurm.core.allocation import allocate
 from frameworks.slurm.core.environment import Variables
-from frameworks.slurm.core.errors import SlurmError, invalid
+from frameworks.slurm.core.errors import SlurmError
 from frameworks.slurm.core.options import Options, Parser
 from frameworks.slurm.node import host, step
 
 PARSER = Parser(
     f"{script.SHARED} l,label u,unbuffered cpu-bind,cpu_bind= exact overlap pty "
-    "K,kill-on-bad-exit?",
+    "K,kill-on-bad-exit? q,qos= hint=",
     has_command=True,
 )
 USAGE = "[OPTIONS] COMMAND [ARGUMENTS]"
@@ -50,13 +51,14 @@ def run(options: Options, argv: list[str]) -> int:
         raise SlurmError("No command given to execute")
     own = host.own_variables()
     is_inside = environment.JOB_DIRECTORY in own
-    if refused := options.keys() & (_ONLY_OUTSIDE if is_inside else _ONLY_INSIDE):
+    misplaced = _ONLY_OUTSIDE if is_inside else _ONLY_INSIDE
+    # A profile sets these variables for every srun call, inside and outside of jobs.
+    options = {k: v for k, v in defaults.read("SLURM", own).items() if k not in misplaced} | options
+    if refused := options.keys() & misplaced:
         place = "inside" if is_inside else "outside of"
         raise SlurmError(f"option '--{min(refused)}' is not supported {place} a job")
     if ":" in argv[1:-1] and argv[argv.index(":", 1) + 1].startswith("-"):
         raise SlurmError("heterogeneous steps (':') are not supported")
-    if ":" in options.get("cpu-bind", ""):
-        raise invalid("cpu-bind", options["cpu-bind"], "maps and masks are not supported")
-    for name in options.keys() & script.MEMORY:
-        values.megabytes(name, options[name])
+    for option in steps.ineffective(options):
+        complain("srun", f"{option} has no effect in mesos-py", "warning")
     return step.run(options, argv, own) if is_inside else _run_attached(options, argv, own)

@@ -11,7 +11,7 @@ from frameworks.jobs.client import JobClient
 from frameworks.slurm.commands.gang_key import new_key
 from frameworks.slurm.core.environment import KEY_FILE
 from frameworks.slurm.core.errors import SlurmError
-from frameworks.slurm.node import channel, gang, host
+from frameworks.slurm.node import channel, gang, host, memory
 from tests.kit.cluster import Cluster
 from tests.kit.waiting import LIMIT_S
 
@@ -118,6 +118,22 @@ def test_preempted_job_gets_its_signal_before_sigterm(shell, cluster):
     assert shell(f"cat out; sacct -XnPo state -j {number}") == ["ready", "saved", "PREEMPTED"]
 
 
+def test_step_reports_the_options_that_it_cannot_follow(shell):
+    script = "srun --mem=200 --cpu-bind=cores true; srun --mem=201 true || echo refused"
+    warning, error, last = shell("sbatch -W --mem=200 -o out job.sh >&2; cat out", script)
+    assert warning == "srun: warning: --cpu-bind=cores has no effect in mesos-py"
+    assert error.endswith("201 MB requested, but the job has 200")
+    assert last == "refused"
+
+
+def test_variables_select_jobs_or_cause_a_warning(shell):
+    assert shell("""
+    id=$(sbatch --parsable --wrap 'until [ -e stop ]; do sleep 0.05; done')
+    SCANCEL_NAME=other scancel $id; touch stop; await 'out=$(squeue -hj $id) && [ -z "$out" ]'
+    SLURM_TIME_FORMAT=%s sacct -XnPo state -j $id 2>&1
+    """) == ["sacct: warning: SLURM_TIME_FORMAT=%s has no effect in mesos-py", "COMPLETED"]
+
+
 def test_array_element_requeues_only_itself(shell):
     script = """
     echo $SLURM_ARRAY_TASK_ID.$SLURM_RESTART_COUNT
@@ -165,6 +181,22 @@ def test_install_keeps_a_foreign_command(cluster, tmp_path):
     (tmp_path / "squeue").write_text("other")
     assert cluster.cli("slurm", "install", str(tmp_path)).code != 0
     assert [each.read_text() for each in tmp_path.iterdir()] == ["other"]
+
+
+@pytest.mark.parametrize(
+    ("line", "counter", "kills"),
+    [
+        ("0::/agent/c1/leaf", "agent/c1/memory.events", 2),
+        ("4:memory:/agent/c1", "memory/agent/c1/memory.oom_control", 2),
+        ("0::/agent", "agent/memory.events", 0),
+    ],
+)
+def test_oom_kills_count_only_in_the_cgroup_of_the_task(tmp_path, line, counter, kills):
+    files = {"proc/self/cgroup": line, f"sys/fs/cgroup/{counter}": "oom 5\noom_kill 2\n"}
+    for name, text in files.items():
+        (tmp_path / name).parent.mkdir(parents=True)
+        (tmp_path / name).write_text(text)
+    assert memory.oom_kills("c1", str(tmp_path)) == kills
 
 
 async def test_member_names_a_leader_that_it_cannot_resolve(monkeypatch):

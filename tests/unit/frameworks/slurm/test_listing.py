@@ -6,7 +6,7 @@ import pytest
 
 from frameworks.jobs.client import Listing, Record, Submission
 from frameworks.slurm.commands import sacct, sinfo, squeue
-from frameworks.slurm.core import accounting, dates, job_ids, jobs, partitions, queue
+from frameworks.slurm.core import accounting, dates, defaults, job_ids, jobs, partitions, queue
 from frameworks.slurm.core.errors import SlurmError
 from frameworks.slurm.core.nodes import Node, Size
 
@@ -83,6 +83,7 @@ def test_unknown_field_or_state_is_refused_by_name(command, line, named):
         (Record(0, "stopping", message="cancelled by ann"), "CG", "CANCELLED"),
         (Record(0, "failed", "timeout"), "TO", "TIMEOUT"),
         (Record(0, "failed", "memory"), "OOM", "OUT_OF_MEMORY"),
+        (Record(0, "failed", "exit", message="Out of memory: 1"), "OOM", "OUT_OF_MEMORY"),
         (Record(0, "failed", "lost"), "NF", "NODE_FAIL"),
         (Record(0, "failed", "preempted"), "PR", "PREEMPTED"),
         (Record(0, "failed", "error"), "F", "FAILED"),
@@ -102,6 +103,8 @@ def test_odd_submission_of_another_client_takes_one_line():
     ("line", "expected"),
     [
         ("-o %P", ["PARTITION", "all*", "gpu"]),
+        ("-hR", ["Not responding       down   b"]),
+        ("-hR -n a", []),
         ("-ho %C|%F", ["1/3/4/8|1/0/1/2"]),
         ("-hN -t mix -o %N|%R|%G", ["a|all|gpu:1", "a|gpu|gpu:1"]),
     ],
@@ -127,3 +130,21 @@ def test_sinfo_groups_nodes_by_the_printed_fields(line, expected):
 def test_dates_are_relative_to_the_local_time(text, expected):
     now_s = dates.parse_date("starttime", "2030-01-15T12:00", 0)
     assert dates.date_text(dates.parse_date("starttime", text, now_s)) == f"2030-{expected}:00:00"
+
+
+def test_command_line_overrides_the_variables_of_a_query():
+    variables = {"SQUEUE_STATES": "R", "SQUEUE_USERS": "ann", "SQUEUE_FORMAT2": "name"}
+    given = {"user": "bob", "format": "%i"}
+    assert defaults.apply("SQUEUE", variables, given) == given | {"state": "R"}
+
+
+@pytest.mark.parametrize(("unit", "size"), [("G", "1.50G"), ("m", "1536M")])
+def test_sacct_prints_memory_in_the_chosen_unit(unit, size):
+    job = submission(1, Record(0, "pending"))
+    job.resources = {"mem": 1536}
+    assert output(sacct, f"-nP -o ReqMem --units={unit}", [job]) == [size]
+
+
+def test_squeue_start_gives_no_estimate():
+    header, row = output(squeue, "--start", [submission(1, Record(0, "pending"))])
+    assert dict(zip(header.split(), row.split(), strict=True))["START_TIME"] == "N/A"
