@@ -27,6 +27,7 @@ BENCHES: Final = {
     "master_cpu": "bench.master_cpu",
     "history": "bench.history",
     "uploads": "bench.uploads",
+    "slurm": "bench.slurm",
     "isolation": "bench.isolation",
     "failover": "bench.failover",
     "scale": "bench.scale",

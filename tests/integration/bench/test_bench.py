@@ -30,6 +30,7 @@ APART = (
     "mpi",
     "rdd",
     "sharing",
+    "slurm",
     "spark",
     "torque",
     "webfarm",

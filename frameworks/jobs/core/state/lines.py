@@ -58,7 +58,7 @@ class Lines:
         elif position < self.width <= len(line):
             self._wake(line[self.width - 1])
 
-    def of(self, job: Job) -> Hashable:
+    def of(self, job: Job) -> Hashable | None:
         """Return a job's line, or None."""
         return self._places[job].line if job in self._places else None
 

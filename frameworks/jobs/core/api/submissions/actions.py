@@ -74,7 +74,7 @@ def _find(s: State, caller: Caller, number: str) -> Submission:
     with concealed(is_visible, unknown):
         caller.require(Action.TEARDOWN_FRAMEWORKS, found.owner)
         if (job := s.ledger.job_of(found)) is not None:
-            # An anonymous job gets an owner when somebody applies it.
+            # An anonymous job gets an owner when a principal applies it.
             access.require_control(caller, job)
     if not is_visible:
         raise unknown
