@@ -127,7 +127,8 @@ def _backlog(s: State, framework: Framework, link: Link, waiting: list[Need]) ->
         if any(job in s.dirty or job.name in committing for job in lines.front(line))
     }
     for need in waiting:
-        if not need.gang and (job := s.jobs.get(need.name)) and (line := lines.of(job)):
+        job = None if need.gang else s.jobs.get(need.name)
+        if job is not None and (line := lines.of(job)) is not None:
             framework.backlogs[line] = need
     for line, need in framework.backlogs.items():
         if count := lines.backlog(line):

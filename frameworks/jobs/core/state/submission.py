@@ -56,6 +56,8 @@ class Submission:
     timeout_s: float | None = None
     details: dict[str, str] | None = None
     request_id: str = ""
+    # Of the definition, to notice a request ID that is used for another job.
+    checksum: int = 0
     # Whether the client chose the job's name, so that `GET /jobs` always lists the job.
     is_named: bool = False
     # Triples of a number, an index or None, and an outcome. Emptied once all of them hold.

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import json
 import re
+import zlib
 from functools import partial
 from typing import Any, Final
 
@@ -39,6 +41,9 @@ def submit(scheduler: JobScheduler, caller: Caller, given: object) -> Json:
     s, body = scheduler.state, body_of(given, *_KEYS)
     fields.refuse(body, ("if_version",), "does not apply to a submission")
     if (known := s.ledger.made_by(caller.principal, body.get("request_id", ""))) is not None:
+        if known.checksum != _checksum(body):
+            reason = f"submission {known.number} has this ID, but another definition"
+            raise Conflict(f"request_id: {known.request_id!r}: {reason}")
         return {"number": known.number, "job": known.job, "warnings": []}
     name, (document, spec, warnings) = _read(s, body)
     job = proposals.job_for(s, caller, spec)
@@ -67,6 +72,10 @@ def submit(scheduler: JobScheduler, caller: Caller, given: object) -> Json:
     endings.activate(s, submission)
     changes.finish(s, caller, job, "apply", outcome)
     return {"number": submission.number, "job": job.name, "warnings": outcome.warnings}
+
+
+def _checksum(body: Json) -> int:
+    return zlib.crc32(json.dumps(body.get("job"), sort_keys=True).encode())
 
 
 def _read(s: State, body: Json) -> tuple[str, intake.Definition]:
@@ -118,6 +127,7 @@ def _record(
         timeout_s=spec.timeout_s,
         details=details or None,
         request_id=body.get("request_id", ""),
+        checksum=_checksum(body),
         is_named="job_name" in body,
         after=fields.items("after", body.get("after", []), MAX_DEPENDENCIES, dependency),
         token="" if has_token else None,

@@ -45,6 +45,9 @@ class Viewer:
         if not job.wants:
             if job.waits:
                 return job.waits[-1].cause, job.waits[-1].reason
+            if job.submission is not None and job.submission.after:
+                # The job has not had a round since the scheduler started.
+                return "dependency", ""
             return "backoff" if job.retries else "queue", ""
         self._explained += 1
         described = waits.describe(self._s, job) if self._explained <= _MAX_EXPLAINED else None

@@ -3,7 +3,7 @@
 import pytest
 
 from frameworks.jobs.core.api.submissions import queries
-from mesos_py.errors import InvalidValue, Unavailable
+from mesos_py.errors import Conflict, InvalidValue, Unavailable
 
 
 def test_numbers_increase_across_failovers_and_each_index_has_one(world):
@@ -18,7 +18,9 @@ def test_repeated_request_returns_its_number_after_the_job_is_deleted(world):
     first = world.submit(body={"request_id": "once"}, delete_after="1s")
     world.run_for(30)
     world.fail_over()
-    assert world.submit(body={"request_id": "once"}) == first
+    assert world.submit(body={"request_id": "once"}, delete_after="1s") == first
+    with pytest.raises(Conflict, match="another definition"):
+        world.submit("other", body={"request_id": "once"})
     world.principal = "ann"
     assert world.submit(body={"request_id": "once"}) != first
 
