@@ -7,6 +7,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 
 from frameworks.jobs.client.connection import Connection
+from mesos_py.errors import InvalidValue
 from mesos_py.model.job_requests import JOB_LABEL
 from mesos_py.v1 import operator_pb2 as op
 from mesos_py.v1 import types_pb2
@@ -98,7 +99,11 @@ class ClusterCalls(Connection):
     def _system_resources(self) -> defaultdict[str, list[types_pb2.Resource]]:
         """Return what the tasks of system jobs hold, by agent ID."""
         held: defaultdict[str, list[types_pb2.Resource]] = defaultdict(list)
-        jobs = self.request("GET", "/jobs")["jobs"]
+        try:
+            jobs = self.request("GET", "/jobs", {"type": "system"})["jobs"]
+        except InvalidValue:
+            # Release 0.3.0 has no filter.
+            jobs = self.request("GET", "/jobs")["jobs"]
         if names := {job["name"] for job in jobs if job["type"] == "system"}:
             reply = self._repeat(lambda: self._operator.execute(op.Call(type=op.Call.GET_TASKS)))
             for task in reply.get_tasks.tasks:

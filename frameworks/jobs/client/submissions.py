@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 import operator
+import sys
 import time
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import asdict
@@ -266,9 +267,11 @@ def _dependency(given: Dependency | Receipt | int) -> Dependency:
 def _whole_rows(deltas: list[dict[str, Any]]) -> Iterator[dict[str, Any]]:
     row: dict[str, Any] = {}
     for delta in deltas:
+        count = len(row)
         row |= delta
-        if None in delta.values():
-            row = {key: value for key, value in row.items() if value is not None}
+        if len(row) > count or None in delta.values():
+            # Python matches interned keyword arguments much faster.
+            row = {sys.intern(key): value for key, value in row.items() if value is not None}
         yield row.copy()
 
 

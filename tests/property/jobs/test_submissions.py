@@ -6,6 +6,7 @@ from collections import Counter
 
 import pytest
 
+from frameworks.jobs.client.submissions import _whole_rows
 from frameworks.jobs.core.state import state
 from frameworks.jobs.core.submissions.conditions import OUTCOMES
 from frameworks.jobs.core.submissions.progress import ENDED
@@ -60,7 +61,13 @@ class Scenario:
     def crash(self):
         self.world.shell.crash_at = self.world.shell.effects + self.random.randrange(6)
 
+    def check_deltas(self):
+        whole = self.world._peek("/submissions")["submissions"]
+        deltas = self.world._peek("/submissions", delta="true")["submissions"]
+        assert list(_whole_rows(deltas)) == whole
+
     def check(self):
+        self.check_deltas()
         for number in self.counts:
             for index, found in enumerate(self.world.column(number, "state")):
                 tasks = [each for each in self.world.tasks_of(number) if each.index == index]

@@ -23,6 +23,7 @@ from frameworks.jobs.core.api.views import Json
 from frameworks.jobs.core.placement import adoption
 from frameworks.jobs.core.scheduler import JobScheduler
 from frameworks.jobs.core.spec import intake
+from frameworks.jobs.core.spec.job import BATCH, SERVICE, SYSTEM
 from frameworks.jobs.core.state import store
 from frameworks.jobs.core.state.records import Job
 from frameworks.jobs.core.state.state import State
@@ -73,9 +74,9 @@ def handle(
     own = own if own is not None and access.is_own(caller, own) else None
     if is_job and method == "GET" and action in ("", "history", "export"):
         return _read(s, caller, own or access.find(s, caller, name), action, query)
-    query_of(query)
     if (method, path) == ("GET", "/jobs"):
-        return _list(s, caller)
+        return _of_type(s, caller, query_of(query, "type")["type"]) if query else _list(s, caller)
+    query_of(query)
     if (method, path) == ("POST", "/jobs"):
         given = body_of(body, "job", "secrets", "defaults", "dry_run", "files_user")
         return _apply(scheduler, caller, given)
@@ -113,6 +114,15 @@ def _list(s: State, caller: Caller) -> Json:
         "storage": {"bytes": s.stored_bytes(), "limit": store.MAX_BYTES},
         **({"warning": s.rewind.hold} if s.rewind.hold else {}),
     }
+
+
+def _of_type(s: State, caller: Caller, kind: str) -> Json:
+    fields.choice("type", kind, SERVICE, SYSTEM, BATCH)
+    named = sorted((j.name, j) for j in s.jobs.values() if j.type == kind and _is_listed(j))
+    jobs = (
+        j for _, j in named if access.may_view(caller, j.current.user) or access.is_own(caller, j)
+    )
+    return {"jobs": [views.summary(s, job) for job in jobs]}
 
 
 def _is_listed(job: Job) -> bool:

@@ -82,10 +82,6 @@ class Ledger:
         found = self.all[self._numbers[position - 1]] if position else None
         return found if found is not None and number < found.number + found.count else None
 
-    def size_of(self, submission: Submission) -> int:
-        """Return the stored size of a submission without its results."""
-        return self._journal.size_of(_key(submission.number))
-
     def made_by(self, owner: str | None, request_id: str) -> Submission | None:
         """Return the submission that an earlier request made."""
         return self._requests.get((owner, request_id))
@@ -132,6 +128,7 @@ class Ledger:
     def recharge(self, submission: Submission) -> None:
         """Move a submission to the budget that its state calls for. An end must be sealed."""
         number, job = submission.number, self.job_of(submission)
+        submission.size = self._journal.size_of(_key(number)) or len(store.encode(submission))
         self.active.discard(number)
         self.history.discard(number)
         if submission.end_s is not None:

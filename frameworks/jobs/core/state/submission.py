@@ -75,6 +75,8 @@ class Submission:
     state: str = ""
     message: str = ""
     results: dict[int, Result] = field(default_factory=dict, init=False)
+    # Roughly the bytes of its own record.
+    size: int = field(default=0, init=False)
     # The ledger's count of changes when it last changed.
     stamp: int = field(default=0, init=False)
 

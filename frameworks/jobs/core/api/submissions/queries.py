@@ -5,12 +5,11 @@ from __future__ import annotations
 import math
 from collections.abc import Iterable, Mapping
 from functools import cache, partial
-from itertools import pairwise
 from typing import Final
 
 from frameworks.jobs.core.api import access
 from frameworks.jobs.core.api.inputs import number_of, query_of
-from frameworks.jobs.core.api.submissions.views import Viewer
+from frameworks.jobs.core.api.submissions.views import DeltaViewer, Viewer
 from frameworks.jobs.core.api.views import Json
 from frameworks.jobs.core.state.state import State
 from frameworks.jobs.core.state.submission import Submission
@@ -52,18 +51,9 @@ def listing(s: State, caller: Caller, query: Mapping[str, str], scope: int | Non
     found = [each for each in _matching(candidates, query) if is_visible(each.owner, each.user)]
     revision = f"{s.nonce}.{len(found)}.{max((each.stamp for each in found), default=0)}"
     start = fields.integer("from", number_of(query.get("from", "0")), 0, MAX_NUMBER)
-    rows, following = _page(s, found, start, has_records=_flag(query, "records", default=True))
-    if _flag(query, "delta", default=False):
-        rows = [_delta(before, row) for before, row in pairwise([{}, *rows])]
+    viewer = DeltaViewer(s) if _flag(query, "delta", default=False) else Viewer(s)
+    rows, following = _page(viewer, found, start, has_records=_flag(query, "records", default=True))
     return {"revision": revision, "time": s.now.wall_s, "submissions": rows, "next": following}
-
-
-def _delta(before: Json, row: Json) -> Json:
-    """Return what a row changes. Neighbours in a long queue differ in little but their numbers."""
-    changed = {key: value for key, value in row.items() if before.get(key) != value}
-    if before.keys() != row.keys():
-        changed |= dict.fromkeys(before.keys() - row.keys())
-    return changed
 
 
 def _candidates(
@@ -114,19 +104,20 @@ def _time(query: Mapping[str, str], key: str) -> float:
 
 
 def _page(
-    s: State, found: list[Submission], start: int, *, has_records: bool
+    viewer: Viewer, found: list[Submission], start: int, *, has_records: bool
 ) -> tuple[list[Json], int | None]:
     """Return the rows from the index with the number `start` on, and where the next page starts."""
-    viewer, room = Viewer(s), PAGE_RECORDS
+    room = PAGE_RECORDS
     rows: list[Json] = []
     for each in found:
-        if (first := max(0, start - each.number)) >= each.count:
+        first = start - each.number if start > each.number else 0
+        if first >= each.count:
             continue
         if room <= 0:
             return rows, each.number
-        indices = range(first, each.count)[:room] if has_records else None
+        indices = range(first, min(each.count, first + room)) if has_records else None
         rows.append(viewer.submission(each, indices))
         if indices is not None and indices.stop < each.count:
             return rows, each.number + indices.stop
-        room -= each.count - first + s.ledger.size_of(each) // _BYTES_PER_RECORD
+        room -= each.count - first + each.size // _BYTES_PER_RECORD
     return rows, None

@@ -63,8 +63,8 @@ def submit(scheduler: JobScheduler, caller: Caller, given: object) -> Json:
     access.require_framework(s, version)
     access.require_queue_space(s, submission, version)
     if fields.boolean("dry_run", body.get("dry_run", False)):
-        count, reason = dry_run.unplaced(s, job, version)
-        plan = {"unplaced": count, "unplaced_reason": reason, "user": version.user}
+        count, obstacle = dry_run.unplaced(s, job, version)
+        plan = {"unplaced": count, "unplaced_reason": obstacle, "user": version.user}
         return plan | {"warnings": warnings + dry_run.unknown_attributes(s, version)}
     s.files.hold(job, version)
     outcome = proposals.install(s, caller, proposals.Proposal(job, version, warnings, 0))
@@ -75,7 +75,11 @@ def submit(scheduler: JobScheduler, caller: Caller, given: object) -> Json:
 
 
 def _checksum(body: Json) -> int:
-    return zlib.crc32(json.dumps(body.get("job"), sort_keys=True).encode())
+    job = fields.table("job", body.get("job"))
+    if isinstance(env := job.get("env"), dict):
+        # The client adds the masters' addresses, which a failover changes.
+        job = job | {"env": {k: v for k, v in env.items() if not k.startswith("MESOS_PY_JOB_")}}
+    return zlib.crc32(json.dumps(job, sort_keys=True).encode())
 
 
 def _read(s: State, body: Json) -> tuple[str, intake.Definition]:

@@ -2,18 +2,20 @@
 
 from __future__ import annotations
 
+from operator import attrgetter
 from typing import Final
 
 from frameworks.jobs.core.api import waits
 from frameworks.jobs.core.api.views import Json
 from frameworks.jobs.core.state.records import Attempt, Job, task_prefix_of
 from frameworks.jobs.core.state.state import State
-from frameworks.jobs.core.state.submission import Submission
+from frameworks.jobs.core.state.submission import RUN, Submission
 from frameworks.jobs.core.submissions.progress import Progress
 from mesos_py.base.local_hosts import agent_name
 
 # An explanation looks at every agent.
 _MAX_EXPLAINED: Final = 20
+_LINE_FIELDS: Final = attrgetter("owner", "role", "user", "members", "resources", "timeout_s")
 
 
 def _present(view: Json) -> Json:
@@ -52,6 +54,40 @@ class Viewer:
         self._explained += 1
         described = waits.describe(self._s, job) if self._explained <= _MAX_EXPLAINED else None
         return "resources", described[0]["reason"] if described else "waits for resources"
+
+
+class DeltaViewer(Viewer):
+    """The builder of a reply in which each row has only what differs from the row before."""
+
+    def __init__(self, s: State) -> None:
+        super().__init__(s)
+        self._before: Json = {}
+        self._line: object = None
+
+    def submission(self, submission: Submission, indices: range | None) -> Json:
+        """Return the changed keys of a submission's row, with None for the keys that it lacks."""
+        before, line = self._before, self._line_of(submission)
+        if line is not None and line == self._line:
+            # Most of a long listing waits in line, and building whole rows would triple its cost.
+            row: Json = {"number": submission.number, "job": submission.job}
+            row["submit_time"] = submission.submit_s
+            if submission.name != before["name"] or submission.details != before.get("details"):
+                row |= {"name": submission.name, "details": submission.details}
+        else:
+            whole = dict.fromkeys(before) | super().submission(submission, indices)
+            row = {key: value for key, value in whole.items() if before.get(key) != value}
+        before |= row
+        self._line = line
+        return row
+
+    def _line_of(self, submission: Submission) -> object:
+        """Return what decides the rest of the row of an untouched, waiting job, or else None."""
+        if submission.count > 1 or submission.hosts or submission.results or submission.after:
+            return None
+        job = self._s.ledger.job_of(submission)
+        if job is None or job.attempts or job.wants or job.runs[RUN].end_s or not job.waits:
+            return None
+        return job.waits[-1][2:], _LINE_FIELDS(submission)
 
 
 def _header(submission: Submission) -> Json:

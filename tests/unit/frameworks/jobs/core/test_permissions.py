@@ -197,3 +197,13 @@ def test_submit_and_requeue_need_the_right_to_launch(world):
         submit(world)
     with pytest.raises(Forbidden):
         world.request("POST", "/submissions/1:requeue", {})
+
+
+@pytest.mark.parametrize("action", VIEW)
+def test_list_by_type_has_only_visible_jobs_of_that_type(world, action):
+    world.apply(batch(user="first"))
+    assert [each["name"] for each in world.request("GET", "/jobs", type="batch")["jobs"]] == [
+        "work"
+    ]
+    act_without(world, action)
+    assert world.request("GET", "/jobs", type="batch") == {"jobs": []}

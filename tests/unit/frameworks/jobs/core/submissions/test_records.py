@@ -2,6 +2,7 @@
 
 import pytest
 
+from frameworks.jobs.client.submissions import _whole_rows
 from frameworks.jobs.core.api.submissions import queries
 from mesos_py.errors import Conflict, InvalidValue, Unavailable
 
@@ -113,6 +114,15 @@ def test_pages_hold_each_record_once(world, monkeypatch):
         assert len(numbers) <= 4
         seen, start = seen + numbers, page["next"]
     assert seen == list(range(1, 18))
+
+
+def test_delta_listing_of_a_queue_expands_to_the_whole_listing(world):
+    for n in range(60):
+        world.submit(name=f"n{n // 3}", body={"details": {"a": "b"} if n % 5 < 2 else {}})
+    world.act(40, "cancel")
+    deltas = world.request("GET", "/submissions", delta="true")["submissions"]
+    assert list(_whole_rows(deltas)) == world.request("GET", "/submissions")["submissions"]
+    assert deltas[-1].keys() == {"number", "job", "submit_time"}
 
 
 def test_revision_changes_only_with_the_selected_submissions(world):
