@@ -180,6 +180,7 @@ nav:
       - benchmarks/published.md
       - benchmarks/tasks.md
       - benchmarks/jobs.md
+      - benchmarks/submissions.md
       - benchmarks/isolation.md
       - benchmarks/allocation.md
       - benchmarks/sharing.md

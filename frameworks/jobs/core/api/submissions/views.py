@@ -85,7 +85,7 @@ class DeltaViewer(Viewer):
         if submission.count > 1 or submission.hosts or submission.results or submission.after:
             return None
         job = self._s.ledger.job_of(submission)
-        if job is None or job.attempts or job.wants or job.runs[RUN].end_s or not job.waits:
+        if job is None or job.attempts or job.wants or not job.waits or job.runs[RUN].end_s:
             return None
         return job.waits[-1][2:], _LINE_FIELDS(submission)
 
