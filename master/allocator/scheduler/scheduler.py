@@ -178,6 +178,8 @@ class Scheduler:
             for wait in self.waits
             if wait.lapsed_until_s <= now_s
             and wait.contender.framework_id not in unadmitted
+            # A plan asks before its waits and guesses have followed the removal of a framework.
+            and self._roster.contender(*wait.contender.pair) is wait.contender
             # What was preempted for a framework outlasts a short disconnection.
             and (wait.away_s == math.inf or (wait.paid and wait.away_s > left_s))
         ]

@@ -288,3 +288,18 @@ def test_dry_run_lists_the_tasks_that_the_plan_then_reclaims(consumers, options,
     cluster.apply(plan_text(consumers, options, GROUP))
     cluster.run_for(100)
     assert len(listed) == len(first.killed) == kills
+
+
+@pytest.mark.parametrize("stated", [True, False])
+@pytest.mark.parametrize("leaves_s", [0.5, 2.5, 6.5, 11.5])
+def test_removal_of_a_waiting_framework_does_not_fail_the_next_cycle(stated, leaves_s):
+    cluster, borrower = filled()
+    before = set(cluster.core.cluster.frameworks)
+    Load(cluster, "owner", 3, stated=stated)
+    cluster.run_for(leaves_s)
+    [framework_id] = set(cluster.core.cluster.frameworks) - before
+    # The simulator takes any closed stream for a fault.
+    cluster.close = lambda link, reason: None
+    cluster.core.teardown(framework_id, cluster.now())
+    cluster.run_for(100)
+    assert (len(borrower.running), borrower.killed) == (8, [])
