@@ -9,6 +9,7 @@ from typing import Final
 from master.core.state.cluster import Cluster
 from master.core.state.records import Agent, Executor, Framework, Task
 from master.history import rows, store
+from master.history.bulk_writer import Batch, BulkWriter
 from master.history.catch_up import CatchUp, Fetch
 from mesos_py.base.clock import Clock
 from mesos_py.base.history_file import Db, HistoryFile, get_meta
@@ -35,6 +36,7 @@ class Recorder:
         self.catch_up = CatchUp(c, file, limits, fetch, clock)
         self.problem = ""
         self._limits = limits
+        self._bulk_writer = BulkWriter()
         self._pruned_s = clock.now().monotonic_s
         self._encode = rows.Encoder().task
         self._pending: list[rows.Row] = []
@@ -87,6 +89,7 @@ class Recorder:
                     await self._due.wait()
         await self._write()
         await self.catch_up.close()
+        await asyncio.to_thread(self._bulk_writer.close)
         self._written.set()
 
     async def _write(self) -> None:
@@ -115,7 +118,7 @@ class Recorder:
         self.cluster.counters["history_write_failures"] += self._failures - counted
         written.set()
 
-    def _save(self, db: Db, batch: list[rows.Row], dropped: bool) -> str:
+    def _save(self, db: Db, added: list[rows.Row], dropped: bool) -> str:
         """Store a batch and return the file's ID. Runs in the writer thread."""
         file_id = str(get_meta(db, "file_id"))
         monotonic_s, now_s = self.clock.now()
@@ -123,7 +126,11 @@ class Recorder:
             store.begin_term(db, self.cluster.epoch, now_s, damaged=bool(self._file_id))
         if dropped:
             store.add_outage(db, now_s, active=True)
-        store.add(db, batch)
-        store.prune(db, self._limits, now_s, monotonic_s - self._pruned_s)
+        batch = Batch(added, self._limits, now_s, monotonic_s - self._pruned_s)
+        # An outage must be stored in one transaction with the rows that follow it.
+        if file_id != self._file_id or dropped or self.file.is_remote:
+            batch.save(db)
+        else:
+            self._bulk_writer.save(db, self.file.path, batch)
         self._pruned_s = monotonic_s
         return file_id

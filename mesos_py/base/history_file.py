@@ -59,6 +59,7 @@ class HistoryFile:
 
     Attributes:
         failures: The number of failed writes and unusable files so far.
+        is_remote: Whether it is on a network file system, where no other process can open it.
     """
 
     def __init__(self, directory: Path, schema: Schema) -> None:
@@ -66,7 +67,7 @@ class HistoryFile:
         self.failures = 0
         self._schema = schema
         self._db: Db | None = None
-        self._is_remote = network_file_system(directory) is not None
+        self.is_remote = network_file_system(directory) is not None
         self._inode = 0
         self._corrupt = False
         self._problem = ""
@@ -132,7 +133,7 @@ class HistoryFile:
     def _uri(self, mode: str) -> str:
         # Network file systems cannot share the WAL index. The unix-excl VFS keeps it in memory and
         # locks other processes out. A read-only connection would release that lock.
-        options = "mode=rw&vfs=unix-excl" if self._is_remote else f"mode={mode}"
+        options = "mode=rw&vfs=unix-excl" if self.is_remote else f"mode={mode}"
         return f"{self.path.absolute().as_uri()}?{options}"
 
     def _connection(self) -> Db:
@@ -164,11 +165,7 @@ class HistoryFile:
         is_new = not scalar(db, "SELECT count(*) FROM sqlite_master")
         if not is_new:
             self._check(db)
-        db.executescript(
-            f"""{self._schema.pragmas};
-            PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL; PRAGMA secure_delete = OFF;
-            PRAGMA temp_store = MEMORY; PRAGMA journal_size_limit = 33554432;"""
-        )
+        _tune(db, self._schema)
         if is_new:
             db.executescript(
                 f"""BEGIN; {self._schema.sql};
@@ -199,6 +196,21 @@ class HistoryFile:
         db, self._db = self._db, None
         if db is not None:
             db.close()
+
+
+def _tune(db: Db, schema: Schema) -> None:
+    db.executescript(
+        f"""{schema.pragmas};
+        PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL; PRAGMA secure_delete = OFF;
+        PRAGMA temp_store = MEMORY; PRAGMA journal_size_limit = 33554432;"""
+    )
+
+
+def connect_beside(path: Path, schema: Schema) -> Db:
+    """Open a local file for writing that a `HistoryFile` of another process has set up."""
+    db = sqlite3.connect(f"{path.absolute().as_uri()}?mode=rw", uri=True, isolation_level=None)
+    _tune(db, schema)
+    return db
 
 
 def _is_corruption(error: Exception) -> bool:
