@@ -32,9 +32,9 @@ from master.allocator.scheduler import reasons
 from master.allocator.scheduler.passes import Pass
 from master.allocator.scheduler.policy import (
     FrameworkRole,
+    Guarantees,
     Policy,
     Ranking,
-    guarantees_by_framework,
     least_shares,
 )
 from master.allocator.scheduler.scheduler import Scheduler
@@ -105,6 +105,7 @@ class Engine(Allocator):
         self._open: dict[str, None] = {}
         self._headroom = self.headroom_class(self.options, self.roster, self._agents)
         self._filters = Filters()
+        self._guarantees = Guarantees(self.options, self.roster)
         self._failures = Failures()
         self._ranking = Ranking(self.outranks, self.by_priority, self.by_chance)
         self.scheduler = Scheduler(
@@ -187,6 +188,8 @@ class Engine(Allocator):
                 self._dirty[event.agent_id] = None
                 self._has_freed = True
             return
+        if not isinstance(event, Refusal):
+            self._guarantees.forget()
         match event:
             case Refusal():
                 self._refused(event)
@@ -416,7 +419,8 @@ class Engine(Allocator):
             self.scheduler.preempting.pop(agent_id, None)
 
     def guarantees(self, view: ClusterView) -> Mapping[str, Mapping[str, int]]:
-        return guarantees_by_framework(self._least_shares(view))
+        reach = self.scheduler.reach_index.at(self._now_s)
+        return self._guarantees.get(view, reach)
 
     def next_wake_s(self) -> float | None:
         if self._deferred:

@@ -298,7 +298,7 @@ def least_shares(
     wants = []
     for one in roster.all_contenders():
         with suppress(Exception):  # A cycle reports the record that cannot be read.
-            used = {name for name, milli in view.held(*one.pair).items() if milli}
+            used = _held_names(view, one)
             mask = reach.of_needs(one) if one.needs else reach.of_contender(one)
             if mask and (one.contending or one.needs or used):
                 used.update(name for need in one.needs for name in need.resources.scalars)
@@ -317,3 +317,33 @@ def guarantees_by_framework(shares: ShareTree) -> dict[str, dict[str, int]]:
         if key.kind == "framework":
             add(found.setdefault(key.name, {}), node.share)
     return {name: amounts for name, each in found.items() if (amounts := whole(each))}
+
+
+class Guarantees:
+    """The frameworks' least shares, kept while only tasks come and go.
+
+    The master asks for them every second, and dividing among 200 frameworks takes as long as
+    launching 100 tasks.
+    """
+
+    def __init__(self, options: AllocatorOptions, roster: Roster) -> None:
+        self._options, self._roster = options, roster
+        self._inputs: object = None
+        self._known: dict[str, dict[str, int]] = {}
+
+    def forget(self) -> None:
+        """Discard the result, because a framework or a role's policy has changed."""
+        self._inputs = None
+
+    def get(self, view: ClusterView, reach: Reach) -> Mapping[str, Mapping[str, int]]:
+        inputs: object = None
+        with suppress(Exception):  # A cycle reports the record that cannot be read.
+            inputs = reach, [_held_names(view, one) for one in self._roster.all_contenders()]
+        if inputs is None or inputs != self._inputs:
+            shares = least_shares(self._options, self._roster, view, reach)
+            self._inputs, self._known = inputs, guarantees_by_framework(shares)
+        return self._known
+
+
+def _held_names(view: ClusterView, contender: Contender) -> set[str]:
+    return {name for name, milli in view.held(*contender.pair).items() if milli}
