@@ -10,6 +10,7 @@ from typing import Any
 import click
 
 from master.app import serve
+from master.compiled import loader
 from master.flags import ENV_PREFIX, MasterFlags
 from master.mesos_flags import TABLE
 from master.security import warnings_of
@@ -22,6 +23,8 @@ from mesos_py.election.zookeeper.url import parse_url
 from mesos_py.resources.names import spelling_warnings
 from mesos_py.telemetry import logs
 
+log = logs.get("master")
+
 
 @click.command("master", cls=BootCommand, short_help="Run a master.")
 @config.click_options(MasterFlags, ENV_PREFIX)
@@ -31,6 +34,7 @@ def command(**options: Any) -> None:
 
     Exits on SIGTERM or SIGINT. Agents and schedulers keep running and reconnect to the next master.
     """
+    loader.check()
     warnings: list[str] = []
     flags, ignored = mesos_compat.from_command(
         TABLE, MasterFlags, ENV_PREFIX, options, os.environ, warnings.append
@@ -40,6 +44,10 @@ def command(**options: Any) -> None:
     logs.setup("warning", flags.log_format)
     mesos_compat.tell(ignored, warnings)
     logs.setup(flags.log_level, flags.log_format)
+    if problem := loader.activate():
+        log.info("running as pure Python", reason=problem)
+    else:
+        log.info("running compiled")
     asyncio.run(serve(flags))
 
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Generator, Iterable, Iterator
-from dataclasses import dataclass
 
 from master.allocator.filters import blocked_until
 from master.allocator.headroom import BOOKED_STAGES, NOTHING, Headroom, Part, Stage
@@ -14,7 +13,6 @@ from mesos_py.resources import Resources
 from mesos_py.resources.vector import EMPTY
 
 
-@dataclass(slots=True)
 class Outcome:
     """The result of one allocation step on an agent.
 
@@ -22,11 +20,19 @@ class Outcome:
     is the exception raised while reading the agent's free resources, if any.
     """
 
-    agent: AgentRow
-    free: Resources
-    winner: Contender | None = None
-    part: Part = NOTHING
-    failed: Exception | None = None
+    def __init__(
+        self,
+        agent: AgentRow,
+        free: Resources,
+        winner: Contender | None = None,
+        part: Part = NOTHING,
+        failed: Exception | None = None,
+    ) -> None:
+        self.agent = agent
+        self.free = free
+        self.winner = winner
+        self.part = part
+        self.failed = failed
 
 
 def skip_code(
@@ -106,7 +112,7 @@ class Cycle:
         """
         unrestricted, whole = self._headroom.is_unrestricted(), NOTHING
         calendar, by_targets = self._headroom.calendar, self._headroom.follows_only_targets()
-        holds = self._headroom.holds
+        holds, has_bookings = self._headroom.holds, bool(calendar)
         for agent, contenders in agents:
             if contenders is None:
                 self._headroom.clear_constrained(agent.agent_id)
@@ -117,7 +123,7 @@ class Cycle:
             except Exception as error:
                 yield Outcome(agent, EMPTY, failed=error)
                 continue
-            is_whole = unrestricted and not (calendar and calendar.on(agent.agent_id))
+            is_whole = unrestricted and not (has_bookings and calendar.on(agent.agent_id))
             is_plain = not (free.has_reserved or holds.may_apply(agent))
             if (is_whole or by_targets) and free.scalars and is_plain:
                 if whole.resources is not free:

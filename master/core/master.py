@@ -67,6 +67,7 @@ from mesos_py.v1 import types_pb2 as pb
 # Looking up an enum value on a message class is slow.
 _REGISTER: Final = agent_pb2.Call.REGISTER
 _UPDATE: Final = agent_pb2.Call.UPDATE
+_PONG: Final = agent_pb2.Call.PONG
 # Delay before retrying a failed allocation cycle.
 _RETRY_S: Final = 1.0
 # Maximum postponement of a cycle during a backlog.
@@ -151,15 +152,15 @@ class Master:
             return
         if kind == _UPDATE:
             status_updates.on_update(c, agent, call.update, now)
+        elif kind == _PONG:
+            liveness.pong(c, agent, now)
+            liveness.record_reply(agent, call.pong)
         else:
             self._other_agent_call(agent, call, now)
 
     def _other_agent_call(self, agent: Agent, call: agent_pb2.Call, now: Now) -> None:
         c = self.cluster
         match call.type:
-            case agent_pb2.Call.PONG:
-                liveness.pong(c, agent, now)
-                liveness.record_reply(agent, call.pong)
             case agent_pb2.Call.EXECUTOR_MESSAGE:
                 executor_messages.from_executor(c, agent, call.executor_message)
             case agent_pb2.Call.EXECUTOR_EXITED:

@@ -97,16 +97,12 @@ class Encoder:
         extras, launched_s, statuses = task.extras, task.launched_wall_s, task.statuses.raw
         user = None if extras is None else extras.user
         key = id(framework.info), id(task.resources), task.role, task.state, user, not launched_s
-        profile, number, seed, resources, _ = self._shared.get(key) or self._add(
-            key, framework, task
-        )
-        details = bytearray(resources)
+        profile, number, seed, details, _ = self._shared.get(key) or self._add(key, framework, task)
         # A plain successful task needs no parsing.
         if len(statuses) > (3 if task.state == TASK_FINISHED else 2):
             statuses = tuple(map(pb.TaskStatus.SerializeToString, kept_statuses([*task.statuses])))
         for raw in statuses[-2:]:
-            details += _STATUS[len(raw)]
-            details += raw
+            details += _STATUS.of(raw)
         if extras is not None:
             details += extras.SerializeToString()
         if task.pause is not None:
@@ -117,8 +113,8 @@ class Encoder:
                 executor_id=pb.ExecutorID(value=task.executor_id)
             ).SerializeToString()
         if len(details) > MAX_RECORD_BYTES:
-            trim(message := pb.Task.FromString(bytes(details)))
-            details = bytearray(message.SerializeToString())
+            trim(message := pb.Task.FromString(details))
+            details = message.SerializeToString()
         ended_s = task.released_wall_s or now_s
         return (
             profile,
@@ -129,7 +125,7 @@ class Encoder:
             zlib.crc32(task.agent_id.encode(), seed),
             task.agent_id,
             task.name[:MAX_TEXT_CHARS],
-            details,
+            bytearray(details),
         )
 
     def _add(self, key: tuple[object, ...], framework: Framework, task: Task) -> _Shared:

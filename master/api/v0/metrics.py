@@ -54,7 +54,7 @@ def snapshot(
         "outstanding_offers": len(c.offers) if c is not None else 0,
     }
     found |= _tasks(frameworks, counters)
-    found |= {name: counters[native] for name, native in _COUNTER_NAMES.items()}
+    found |= {name: counters.get(native, 0) for name, native in _COUNTER_NAMES.items()}
     found["dropped_messages"] = sum(
         count for name, count in counters.items() if name.startswith("dropped/")
     )
@@ -106,7 +106,7 @@ def _tasks(frameworks: Iterable[Framework], counters: Counter[str]) -> dict[str,
         f"tasks_{name.lower()}": now[f"TASK_{name}"] for name in _GAUGE_STATES
     }
     for name in _COUNTER_STATES:
-        found[f"tasks_{name.lower()}"] = counters[f"task_states/TASK_{name}"]
+        found[f"tasks_{name.lower()}"] = counters.get(f"task_states/TASK_{name}", 0)
     return found
 
 

@@ -80,7 +80,7 @@ async def offers(query: Query) -> Json:
         "time",
     )
     names = ("sent", "accepted", "declined", "expired", "rescinded")
-    counts = {name: c.counters[f"offers_{name}"] for name in names}
+    counts = {name: c.counters.get(f"offers_{name}", 0) for name in names}
     return await listing.page(query, row) | {"counts": counts}
 
 
@@ -105,8 +105,10 @@ async def conflicts(query: Query) -> Json:
 
     records = [each for each in c.transactions.recent if _sees(query, each.framework_id)]
     listing = searchable(query, records, text, {"time": lambda each: each.wall_s}, "-time")
-    counts = {name: c.counters[f"commits/{name}"] for name in ("committed", "partial", "rejected")}
-    counts["with conflicts"] = c.counters["commit_conflicts"]
+    counts = {
+        name: c.counters.get(f"commits/{name}", 0) for name in ("committed", "partial", "rejected")
+    }
+    counts["with conflicts"] = c.counters.get("commit_conflicts", 0)
     return await listing.page(query, row) | {"counts": counts}
 
 
@@ -153,9 +155,9 @@ async def reclaims(query: Query) -> Json:
     listing = searchable(query, list(filter(is_visible, everything)), text, orders, "-started")
     counts = {
         "in progress": len(c.revocations.by_name),
-        "completed": c.counters["revocations/freed"],
-        "withdrawn": c.counters["revocations/called_off"],
-        "tasks killed": c.counters["tasks_preempted"],
+        "completed": c.counters.get("revocations/freed", 0),
+        "withdrawn": c.counters.get("revocations/called_off", 0),
+        "tasks killed": c.counters.get("tasks_preempted", 0),
         "CPU hours lost": round(c.revocations.lost_seconds.get("cpus", 0.0) / 3600, 1),
     }
     if c.plans.allocator is not None:

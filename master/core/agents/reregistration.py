@@ -385,12 +385,10 @@ def _new_task(agent: Agent, framework: Framework, report: Report, task_id: str, 
         resources=resources,
         executor_id=item.executor_id.value or None,
         state=item.state,
-        short=item.short,
-        revocation_cost=cost_of(item),
-        launched_s=_launched_s(item, now),
-        launched_wall_s=item.launched_time if item.HasField("launched_time") else None,
-        extras=extras_of(item, user),
     )
+    task.short, task.revocation_cost, task.extras = item.short, cost_of(item), extras_of(item, user)
+    task.launched_s = _launched_s(item, now)
+    task.launched_wall_s = item.launched_time if item.HasField("launched_time") else None
     for status in item.statuses:
         task.statuses.keep(status)
     return task

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
 from typing import Final, TypeAlias
 
 from master.core.offers import operation_status, resource_operations
@@ -34,32 +33,35 @@ Operation = pb.Offer.Operation
 Reason: TypeAlias = pb.TaskStatus.Reason.ValueType
 
 _MAX_TASK_USERS: Final = 100
+_REGISTER: Final = Action.REGISTER_FRAMEWORKS
 
 
-@dataclass(slots=True)
 class AgentCommand:
     """One message to the agent: either tasks to launch or a resource operation."""
 
-    # Whether the tasks form a task group.
-    group: bool = False
-    # Set instead of tasks for a resource operation.
-    operation: pb.Offer.Operation | None = None
-    infos: list[pb.TaskInfo] = field(default_factory=list)
-    new_executors: list[str] = field(default_factory=list)
-    # The wall time that its tasks and executors share as their launch time.
-    launched_s: float = 0.0
+    def __init__(self, group: bool = False, operation: pb.Offer.Operation | None = None) -> None:
+        # Whether the tasks form a task group.
+        self.group = group
+        # Set instead of tasks for a resource operation.
+        self.operation = operation
+        self.infos: list[pb.TaskInfo] = []
+        self.new_executors: list[str] = []
+        # The wall time that its tasks and executors share as their launch time.
+        self.launched_s = 0.0
 
 
-@dataclass(slots=True)
 class ValidTask:
     """A validated task, the executor that it starts, if any, and the resources of both."""
 
-    info: pb.TaskInfo
-    task: Task
-    executor: Executor | None
-    needed: Resources
-    # The operations of a claim. `needed` then has the disk from which they make a volume.
-    operations: tuple[pb.Offer.Operation, ...] = ()
+    def __init__(
+        self, info: pb.TaskInfo, task: Task, executor: Executor | None, needed: Resources
+    ) -> None:
+        self.info = info
+        self.task = task
+        self.executor = executor
+        self.needed = needed
+        # The operations of a claim. `needed` then has the disk from which they make a volume.
+        self.operations: tuple[pb.Offer.Operation, ...] = ()
 
     @property
     def starts_executor(self) -> bool:
@@ -179,7 +181,7 @@ class LaunchPlan:
 
     def _authorize_role(self) -> None:
         if not self._role_authorized:
-            self.framework.caller.require(Action.REGISTER_FRAMEWORKS, self.role)
+            self.framework.caller.require(_REGISTER, self.role)
             self._role_authorized = True
 
     def _roll_back(self, left: Resources, claims: int, tasks: int, executors: int) -> None:

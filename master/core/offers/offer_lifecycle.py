@@ -74,17 +74,7 @@ def make_offers(c: Cluster, grants: Iterable[alloc.Grant], now: Now) -> int:
 
 def _create_offer(c: Cluster, grant: alloc.Grant, now: Now) -> Offer:
     """Record a grant as an offer. Propagates ledger errors without changing state."""
-    offer = Offer(
-        c.ids.offer_id(),
-        grant.framework_id,
-        grant.role,
-        grant.agent_id,
-        grant.resources,
-        grant.max_task_s,
-        now.monotonic_s,
-        0.0,
-        grant.backfill,
-    )
+    offer = Offer(c.ids.offer_id(), grant, now.monotonic_s)
     c.ledger.offer(
         offer.agent_id,
         offer.offer_id,

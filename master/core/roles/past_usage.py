@@ -102,7 +102,7 @@ def _tell(c: Cluster, means: UsageMeans, now: Now) -> None:
         c.allocator.tell(PastUsage(rounded))
     except Exception as error:
         # A plug-in that was written for an earlier release may reject events that it does not know.
-        if not c.counters["dropped/allocator-rejects-past-usage"]:
+        if not c.counters.get("dropped/allocator-rejects-past-usage"):
             c.drop("allocator-rejects-past-usage", why=repr(error))
         return
     c.request_allocation(now)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections import Counter, OrderedDict, deque
+from collections import Counter, OrderedDict, defaultdict, deque
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -213,7 +213,8 @@ class Cluster:
         self.transactions = Transactions(f"{info.id}-{epoch}")
         # Pending registry writes for operator requests, by agent ID.
         self.pending_agent_changes: Counter[str] = Counter()
-        self.counters: Counter[str] = Counter()
+        # Incrementing a `Counter` takes three times as long.
+        self.counters: defaultdict[str, int] = defaultdict(int)
         # The total length of the pauses that have ended in this term.
         self.paused_seconds = 0.0
         # By role, including offers to removed frameworks.

@@ -8,7 +8,6 @@ except for the order of fields.
 from __future__ import annotations
 
 import struct
-from collections.abc import Iterable
 from functools import lru_cache
 from typing import Final
 
@@ -20,6 +19,8 @@ from mesos_py.v1 import types_pb2 as pb
 
 _MAX_CACHED_RESOURCES: Final = 1024
 _MAX_CACHED_BYTES: Final = 4096
+# The tags and lengths of shorter values are encoded in advance.
+_MAX_SHORT_BYTES: Final = 512
 
 
 def _varint(number: int) -> bytes:
@@ -31,39 +32,38 @@ def _varint(number: int) -> bytes:
     return bytes(encoded)
 
 
-class Field(dict[int, bytes]):
-    """The tag and length that precede a string, bytes or message field, indexed by its size."""
-
-    __slots__ = ("_tag",)
+class Field:
+    """The encoder of a string, bytes or message field."""
 
     def __init__(self, number: int) -> None:
         self._tag = _varint(number << 3 | 2)
+        self._heads = [self._tag + _varint(size) for size in range(_MAX_SHORT_BYTES)]
 
-    def __missing__(self, size: int) -> bytes:
-        head = self._tag + _varint(size)
-        if size < _MAX_CACHED_BYTES:
-            self[size] = head
-        return head
+    def __getitem__(self, size: int) -> bytes:
+        """Return the tag and length that precede a value of this size."""
+        return self._heads[size] if size < _MAX_SHORT_BYTES else self._tag + _varint(size)
 
     def of(self, data: bytes) -> bytes:
         """Encode the field with the value `data`."""
-        return self[len(data)] + data
+        size = len(data)
+        return (self._heads[size] if size < _MAX_SHORT_BYTES else self[size]) + data
 
 
-class IdField(dict[int, bytes]):
-    """Everything that precedes the text of an ID field, such as a `TaskID`, indexed by its size."""
-
-    __slots__ = ("_field",)
+class IdField:
+    """The encoder of a field whose type is an ID, such as `TaskID`."""
 
     def __init__(self, number: int) -> None:
-        self._field = Field(number)
+        self._field = field = Field(number)
+        self._heads = [
+            field[len(_ID_VALUE[size]) + size] + _ID_VALUE[size] for size in range(_MAX_SHORT_BYTES)
+        ]
 
-    def __missing__(self, size: int) -> bytes:
-        inner = _ID_VALUE[size]
-        head = self._field[len(inner) + size] + inner
-        if size < _MAX_CACHED_BYTES:
-            self[size] = head
-        return head
+    def of(self, text: str) -> bytes:
+        """Encode the field with the ID `text`."""
+        data = text.encode()
+        if len(data) < _MAX_SHORT_BYTES:
+            return self._heads[len(data)] + data
+        return self._field.of(_ID_VALUE.of(data))
 
 
 _AgentEvent = agent_pb2.Event
@@ -80,18 +80,8 @@ _ACK_UUID: Final = Field(_AgentEvent.Acknowledge.UUID_FIELD_NUMBER)
 
 def acknowledge(framework_id: str, task_id: str, uuid: bytes) -> bytes:
     """Encode an agent's ACKNOWLEDGE event."""
-    framework, task = framework_id.encode(), task_id.encode()
-    body = b"".join(
-        (
-            _ACK_FRAMEWORK[len(framework)],
-            framework,
-            _ACK_TASK[len(task)],
-            task,
-            _ACK_UUID[len(uuid)],
-            uuid,
-        )
-    )
-    return _ACKNOWLEDGE_TYPE + _ACKNOWLEDGE[len(body)] + body
+    body = _ACK_FRAMEWORK.of(framework_id) + _ACK_TASK.of(task_id) + _ACK_UUID.of(uuid)
+    return _ACKNOWLEDGE_TYPE + _ACKNOWLEDGE.of(body)
 
 
 _RUN_TASKS_TYPE: Final = _AgentEvent(type=_AgentEvent.RUN_TASKS).SerializeToString()
@@ -104,23 +94,21 @@ _RUN_TIME: Final = _AgentEvent.RunTasks(launched_time=1).SerializeToString()[: -
 
 def run_tasks(
     framework_info: bytes,
-    tasks: Iterable[pb.TaskInfo],
+    tasks: list[pb.TaskInfo],
     new_executors: list[str],
     group: bool,
     launched_s: float,
 ) -> bytes:
     """Encode an agent's RUN_TASKS event, given the serialized FrameworkInfo."""
-    parts = [_RUN_FRAMEWORK[len(framework_info)], framework_info]
-    for task in tasks:
-        data = task.SerializeToString()
-        parts += _RUN_TASK[len(data)], data
+    parts = [_RUN_TASK.of(task.SerializeToString()) for task in tasks]
+    parts.append(_RUN_FRAMEWORK.of(framework_info))
     if launched_s:
-        parts += _RUN_TIME, _DOUBLE.pack(launched_s)
+        parts.append(_RUN_TIME + _DOUBLE.pack(launched_s))
     if new_executors or group:
         executors = [pb.ExecutorID(value=executor_id) for executor_id in new_executors]
         parts.append(_AgentEvent.RunTasks(new_executors=executors, group=group).SerializeToString())
     body = b"".join(parts)
-    return _RUN_TASKS_TYPE + _RUN_TASKS[len(body)] + body
+    return _RUN_TASKS_TYPE + _RUN_TASKS.of(body)
 
 
 _PING_TYPE: Final = _AgentEvent(type=_AgentEvent.PING).SerializeToString()
@@ -132,7 +120,7 @@ _PING_SEQUENCE: Final = _varint(_AgentEvent.Ping.SEQUENCE_FIELD_NUMBER << 3)
 def ping(sequence: int) -> bytes:
     """Encode an agent's PING event."""
     body = _PING_SEQUENCE + _varint(sequence)
-    return _PING_TYPE + _PING[len(body)] + body
+    return _PING_TYPE + _PING.of(body)
 
 
 # --- To frameworks -------------------------------------------------------------------------------
@@ -144,9 +132,7 @@ _STATUS: Final = Field(sched.Event.Update.STATUS_FIELD_NUMBER)
 
 def update(status: bytes) -> bytes:
     """Encode a framework's UPDATE event, given the serialized TaskStatus."""
-    size = len(status)
-    head = _STATUS[size]
-    return b"".join((_UPDATE_TYPE, _UPDATE[len(head) + size], head, status))
+    return _UPDATE_TYPE + _UPDATE.of(_STATUS.of(status))
 
 
 _OFFERS_TYPE: Final = sched.Event(type=sched.Event.OFFERS).SerializeToString()
@@ -156,24 +142,16 @@ _OFFER_ID: Final = IdField(pb.Offer.ID_FIELD_NUMBER)
 _OFFER_FRAMEWORK: Final = IdField(pb.Offer.FRAMEWORK_ID_FIELD_NUMBER)
 
 
-def offers(encoded: Iterable[bytes]) -> bytes:
+def offers(encoded: list[bytes]) -> bytes:
     """Encode a framework's OFFERS event, given the serialized offers."""
-    body = b"".join([_OFFER[len(each)] + each for each in encoded])
-    return _OFFERS_TYPE + _OFFERS[len(body)] + body
+    body = b"".join([_OFFER.of(each) for each in encoded])
+    return _OFFERS_TYPE + _OFFERS.of(body)
 
 
 def offer(offer_id: str, framework_id: str, agent_fields: bytes, resource_fields: bytes) -> bytes:
     """Encode an Offer from the results of `offer_agent_fields` and `offer_resource_fields`."""
-    name, framework = offer_id.encode(), framework_id.encode()
-    return b"".join(
-        (
-            _OFFER_ID[len(name)],
-            name,
-            _OFFER_FRAMEWORK[len(framework)],
-            framework,
-            agent_fields,
-            resource_fields,
-        )
+    return (
+        _OFFER_ID.of(offer_id) + _OFFER_FRAMEWORK.of(framework_id) + agent_fields + resource_fields
     )
 
 

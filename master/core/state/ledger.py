@@ -45,14 +45,20 @@ class Holder(NamedTuple):
     short: bool = False
 
 
-class Offered(NamedTuple):
+class Offered:
     """The ledger entry of an offer. `short` marks a short-task offer; `since_s` is monotonic."""
 
-    framework_id: str
-    role: str
-    resources: Resources
-    short: bool = False
-    since_s: float = -math.inf
+    def __init__(
+        self, framework_id: str, role: str, resources: Resources, short: bool, since_s: float
+    ) -> None:
+        self.framework_id = framework_id
+        self.role = role
+        self.resources = resources
+        self.short = short
+        self.since_s = since_s
+
+    def is_charged_to(self, framework_id: str, role: str, short: bool) -> bool:
+        return self.framework_id == framework_id and self.role == role and self.short == short
 
 
 @dataclass(slots=True)
@@ -210,7 +216,7 @@ class Ledger:
         if row.offered:
             entries = [*entries, *((each, each.resources) for each in row.offered.values())]
         for owner, resources in entries:
-            pair, scalars = owner[:2], resources.plain.scalars
+            pair, scalars = _pair(owner), resources.plain.scalars
             known = found.get(pair)
             if known is not None:
                 scalars = dict(scalars)
@@ -229,10 +235,10 @@ class Ledger:
         if row is not None:
             owner = (framework_id, role)
             for offered in row.offered.values():
-                if offered[:2] == owner:
+                if _pair(offered) == owner:
                     _add(found, offered.resources)
             for holder, resources in row.allocated.items():
-                if holder[:2] == owner:
+                if _pair(holder) == owner:
                     _add(found, resources)
         return found
 
@@ -480,9 +486,9 @@ class Ledger:
             _add(cluster, row.total.plain)
             self._check_balance(agent_id, row)
             for offered in row.offered.values():
-                _add(held.setdefault(offered[:2], {}), offered.resources.plain)
+                _add(held.setdefault(_pair(offered), {}), offered.resources.plain)
             for holder, resources in row.allocated.items():
-                _add(held.setdefault(holder[:2], {}), resources.plain)
+                _add(held.setdefault(_pair(holder), {}), resources.plain)
             if row.long not in (None, long := row.sum_long()):
                 raise InternalError("long-task totals are inconsistent", kept=row.long, true=long)
         by_role: dict[str, dict[str, int]] = {}
@@ -528,9 +534,9 @@ class Ledger:
     def _hold(self, row: Row, owner: Holder | Offered, resources: Resources) -> None:
         if not resources.scalars:
             return
-        key, scalars = owner[:2], resources.plain.scalars.items()
+        key, scalars = _pair(owner), resources.plain.scalars
         for amounts in self._accounts.get(key) or self._open_accounts(key):
-            for name, milli in scalars:
+            for name, milli in scalars.items():
                 amounts[name] = amounts.get(name, 0) + milli
         if row.long is not None and not owner.short:
             _add(row.long, resources)
@@ -538,10 +544,10 @@ class Ledger:
     def _unhold(self, row: Row, owner: Holder | Offered, resources: Resources) -> None:
         if not resources.scalars:
             return
-        key, scalars = owner[:2], resources.plain.scalars.items()
+        key, scalars = _pair(owner), resources.plain.scalars
         accounts = self._accounts[key]
         for amounts in accounts:
-            for name, milli in scalars:
+            for name, milli in scalars.items():
                 if left := amounts[name] - milli:
                     amounts[name] = left
                 else:
@@ -571,13 +577,18 @@ class Ledger:
                 del self._held_under[above]
 
 
-def _same_account(one: Offered, offers: Mapping[str, Offered], holders: Iterable[Holder]) -> bool:
-    """Return whether all offers and holders count toward the same totals as `one`."""
-    owners: tuple[Offered | Holder, ...] = (*offers.values(), *holders)
-    for each in owners:
-        if each[:2] != one[:2] or each.short != one.short:
+def _pair(owner: Holder | Offered) -> tuple[str, str]:
+    return owner.framework_id, owner.role
+
+
+def _same_account(
+    one: Offered, offers: dict[str, Offered], claims: dict[Holder, Resources]
+) -> bool:
+    """Return whether all offers and claims count toward the same totals as `one`."""
+    for offered in offers.values():
+        if not one.is_charged_to(offered.framework_id, offered.role, offered.short):
             return False
-    return True
+    return all(one.is_charged_to(each.framework_id, each.role, each.short) for each in claims)
 
 
 def require_fit(

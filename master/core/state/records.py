@@ -2,6 +2,9 @@
 
 Maps are keyed by ID string. A `link` is the number of a peer's current stream; the shell assigns
 these and never reuses one.
+
+Records that are created for every task are not dataclasses, because mypyc cannot compile a
+generated constructor.
 """
 
 from __future__ import annotations
@@ -17,7 +20,7 @@ from master.core.state.ledger import Holder
 from master.core.state.offer_timeout import OfferTimeout
 from master.core.state.status_history import StatusHistory
 from master.core.state.task_pause import PauseState
-from mesos_py.allocation import Need, Tenant
+from mesos_py.allocation import Grant, Need, Tenant
 from mesos_py.base.clock import Now
 from mesos_py.constraints import Constraint, Host
 from mesos_py.model.job_requests import JOB_LABEL
@@ -49,7 +52,6 @@ class KillCause(NamedTuple):
     message: str
 
 
-@dataclass(slots=True)
 class Task:
     """A launched task, tracked until its terminal update is acknowledged.
 
@@ -57,20 +59,9 @@ class Task:
     the update last forwarded to the framework.
     """
 
-    framework_id: str
-    task_id: str
-    agent_id: str
-    name: str
-    role: str
-    resources: Resources
-    executor_id: str | None = None
-    state: TaskState.ValueType = TASK_STAGING
-    statuses: StatusHistory = field(default_factory=StatusHistory)
     update_state: TaskState.ValueType | None = None
     update_uuid: bytes = b""
     launched_wall_s: float | None = None
-    # Monotonic time; -inf if the agent did not report it.
-    launched_s: float = -math.inf
     ended_wall_s: float | None = None
     # Whether the task runs on the short-task share.
     short: bool = False
@@ -89,9 +80,32 @@ class Task:
     # None if the task has never been paused.
     pause: PauseState | None = None
     # The result of `unit`, because the scheduler reads it for every candidate.
-    _unit: UnitLabels | None = field(default=None, repr=False, compare=False)
+    _unit: UnitLabels | None = None
     # The allocator's last view of the task.
-    tenant: Tenant | None = field(default=None, repr=False, compare=False)
+    tenant: Tenant | None = None
+
+    def __init__(
+        self,
+        framework_id: str,
+        task_id: str,
+        agent_id: str,
+        name: str,
+        role: str,
+        resources: Resources,
+        executor_id: str | None = None,
+        state: TaskState.ValueType = TASK_STAGING,
+    ) -> None:
+        self.framework_id = framework_id
+        self.task_id = task_id
+        self.agent_id = agent_id
+        self.name = name
+        self.role = role
+        self.resources = resources
+        self.executor_id = executor_id
+        self.state = state
+        self.statuses = StatusHistory()
+        # Monotonic time; -inf if the agent did not report it.
+        self.launched_s = -math.inf
 
     @property
     def holder(self) -> Holder:
@@ -265,19 +279,21 @@ class StreamAttempt(NamedTuple):
 NO_ATTEMPT: Final = StreamAttempt()
 
 
-@dataclass(slots=True)
 class Offer:
-    offer_id: str
-    framework_id: str
-    role: str
-    agent_id: str
-    resources: Resources
-    # Maximum task duration, for offers of the short-task share and for backfill.
-    max_task_s: float | None = None
-    # Monotonic creation time, and the timeout (0 means none).
-    made_s: float = 0.0
-    timeout_s: float = 0.0
-    backfill: bool = False
+    """An outstanding offer of the resources of a grant."""
+
+    def __init__(self, offer_id: str, grant: Grant, made_s: float) -> None:
+        self.offer_id = offer_id
+        self.framework_id = grant.framework_id
+        self.role = grant.role
+        self.agent_id = grant.agent_id
+        self.resources = grant.resources
+        # Maximum task duration, for offers of the short-task share and for backfill.
+        self.max_task_s = grant.max_task_s
+        self.backfill = grant.backfill
+        # Monotonic creation time, and the timeout (0 means none).
+        self.made_s = made_s
+        self.timeout_s = 0.0
 
 
 @dataclass(slots=True)

@@ -8,7 +8,6 @@ reservation behind.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import replace
 
 from master.core.offers import resource_operations
 from master.core.offers.launch_plan import LaunchPlan, Operation, ValidTask
@@ -54,7 +53,7 @@ def include(c: Cluster, plan: LaunchPlan, valid: ValidTask) -> None:
     """Add a claim's operations and its task to a plan. Raises MesosPyError."""
     if valid.operations:
         _add_operations(c, plan, valid.operations)
-        valid = replace(valid, needed=valid.task.resources)
+        valid = ValidTask(valid.info, valid.task, valid.executor, valid.task.resources)
         if valid.executor is not None:
             valid.needed += valid.executor.resources
     plan.include(valid)

@@ -25,7 +25,8 @@ def test_ledger_holder_key_has_framework_role_kind_and_id():
 
 def test_reported_task_state_is_the_last_forwarded_state_else_the_latest():
     assert task(state=pb.TASK_RUNNING).reported_state == pb.TASK_RUNNING
-    waiting = task(state=pb.TASK_FINISHED, update_state=pb.TASK_STARTING)
+    waiting = task(state=pb.TASK_FINISHED)
+    waiting.update_state = pb.TASK_STARTING
     assert waiting.reported_state == pb.TASK_STARTING
 
 
