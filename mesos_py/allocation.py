@@ -33,6 +33,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final, Protocol, TypeAlias
 
+from mesos_py.cell.outlook import Outlook as Outlook  # noqa: PLC0414 (public here)
 from mesos_py.constraints import ANYWHERE, Constraint, Host, Where
 from mesos_py.model.task_units import UnitLabels
 from mesos_py.policy import RolePolicy
@@ -481,21 +482,6 @@ class Standing:
     guarantee: Mapping[str, int] = field(default_factory=dict)
     limit: Mapping[str, int] = field(default_factory=dict)
     lacking: Mapping[str, int] = field(default_factory=dict)
-
-
-@dataclass(frozen=True, slots=True)
-class Outlook:
-    """What the allocator has decided for a framework's unmet needs, by the name of the need.
-
-    A need that is in neither collection can be placed wherever there is room.
-
-    Attributes:
-        ready: The units that are booked for a need and can start now, by agent ID.
-        blocked: The needs whose other units must wait. Claims for those would be refused.
-    """
-
-    ready: Mapping[str, Mapping[str, int]] = field(default_factory=dict)
-    blocked: frozenset[str] = frozenset()
 
 
 SKIP_CODES: Final = frozenset(

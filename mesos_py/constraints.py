@@ -12,13 +12,16 @@ from dataclasses import dataclass, field
 from functools import lru_cache
 from typing import Final
 
-import re2
 
 from mesos_py.base.local_hosts import agent_name, agent_names
 from mesos_py.errors import InvalidValue
 from mesos_py.model.image_runtimes import Runtime, lacks_runtime, required_runtime
 from mesos_py.v1 import scheduler_pb2 as pb
 from mesos_py.v1 import types_pb2
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    import re2
 
 HOSTNAME: Final = "hostname"
 REGION: Final = "region"
@@ -264,6 +267,8 @@ def _parse_term(path: str, item: pb.AttributeConstraint) -> Term:
 
 def compile_pattern(path: str, text: str) -> re2._Regexp:
     """Compile an RE2 pattern of bounded size. Raises InvalidValue naming `path`."""
+    import re2
+
     if len(text) > MAX_PATTERN_CHARS:
         raise InvalidValue(
             path, text, f"a pattern must have at most {MAX_PATTERN_CHARS} characters"

@@ -7,12 +7,23 @@ from __future__ import annotations
 
 import importlib
 from collections.abc import Callable, Mapping
-from importlib.metadata import EntryPoint, entry_points
 from typing import Any
 
 from mesos_py.errors import InvalidValue
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from importlib.metadata import EntryPoint
 
 Factory = Callable[..., Any]
+
+
+def entry_points(group: str) -> list[EntryPoint]:
+    """Return the entry points in `group`, which reads a file of every installed distribution."""
+    # This import is slow, and built-ins do not need it.
+    from importlib import metadata
+
+    return list(metadata.entry_points(group=group))
 
 
 def names(group: str, builtins: Mapping[str, str]) -> list[str]:

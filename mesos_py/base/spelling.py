@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import difflib
 from collections.abc import Callable, Iterable
 from typing import Final
 
@@ -12,6 +11,8 @@ CUTOFF: Final = 0.6
 
 def closest(word: str, known: Iterable[str], cutoff: float = CUTOFF) -> str | None:
     """Return the known name that is most similar to `word`, or None if none is similar enough."""
+    import difflib
+
     matches = difflib.get_close_matches(word, list(known), n=1, cutoff=cutoff)
     return matches[0] if matches else None
 

@@ -13,7 +13,6 @@ from mesos_py.base.ids import check_id
 from mesos_py.builders.containers import fit
 from mesos_py.builders.secrets import add_secret_files, secret_variable
 from mesos_py.errors import InvalidValue
-from mesos_py.model.check_specs import health_plan
 from mesos_py.model.task_states import TaskState
 from mesos_py.model.task_units import LABELS, UnitLabels, check_priority, check_unit_labels
 from mesos_py.resources import Resources
@@ -468,6 +467,8 @@ def _with_schedule(
     grace_s: float | None,
     failures: int | None,
 ) -> HealthCheck:
+    from mesos_py.model.check_specs import health_plan
+
     for field, seconds in (
         ("delay", delay_s),
         ("interval", interval_s),

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from mesos_py.allocation import Outlook
+from mesos_py.cell.outlook import Outlook
 from mesos_py.cell.tables import read_table
 from mesos_py.resources import Resources
 from mesos_py.resources.gpu_surplus import kept_for_gpus

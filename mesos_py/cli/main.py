@@ -6,42 +6,70 @@ invoked subcommand is imported.
 
 from __future__ import annotations
 
-import gc
 import importlib.util
 import io
 import os
 import sys
+import threading
 from collections.abc import Sequence
 from importlib.machinery import PathFinder
-from importlib.metadata import EntryPoint, entry_points
 from pathlib import Path
-from typing import Any, Final, NoReturn
+from typing import TYPE_CHECKING, Any, Final, NoReturn
 
 import click
 from click.shell_completion import CompletionItem
 
 from mesos_py.base.address import PASSWORD_WARNING, has_password
 from mesos_py.base.exit_codes import MEANING, Exit, of_error
+from mesos_py.base.plugins import entry_points, resolve
 from mesos_py.base.spelling import did_you_mean
+from mesos_py.cli import process
 from mesos_py.cli.summaries import SECTIONS, SUMMARIES
 from mesos_py.errors import InvalidValue, MesosPyError
 from mesos_py.version import VERSION
+
+if TYPE_CHECKING:
+    from importlib.metadata import EntryPoint
 
 GROUP: Final = "mesos_py.cli"
 OWN_DISTRIBUTION: Final = "mesos-py"
 DEBUG_VARIABLE: Final = "MESOS_PY_DEBUG"
 
+# The commands that scripts call in loops. They are found without reading the entry points, keep
+# garbage collection paused until they open a client, and end with `process.exit_now`. A command
+# that runs a user's Python code in this process must not be listed.
+FREQUENT: Final = {
+    "agents": "mesos_py.cli.commands.cluster.agents:command",
+    "explain": "mesos_py.cli.commands.cluster.explain:command",
+    "frameworks": "mesos_py.cli.commands.cluster.frameworks:command",
+    "job": "frameworks.jobs.cli.group:command",
+    "kill": "mesos_py.cli.commands.tasks.kill:command",
+    "logs": "mesos_py.cli.commands.tasks.logs:command",
+    "offers": "mesos_py.cli.commands.cluster.offers:command",
+    "roles": "mesos_py.cli.commands.resources.roles:command",
+    "run": "mesos_py.cli.commands.tasks.run:command",
+    "signal": "mesos_py.cli.commands.tasks.signal:command",
+    "tasks": "mesos_py.cli.commands.tasks.tasks:command",
+    "teardown": "mesos_py.cli.commands.cluster.teardown:command",
+    "usage": "mesos_py.cli.commands.tasks.usage:command",
+}
+
 
 class Commands(click.Group):
     """A click group that imports subcommands lazily from entry points."""
+
+    # Whether the invoked subcommand is in FREQUENT.
+    is_frequent = False
 
     def list_commands(self, ctx: click.Context) -> list[str]:
         return sorted({entry.name for entry in entry_points(group=GROUP)})
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
-        found = [each for each in entry_points(group=GROUP) if each.name == cmd_name]
-        if not found:
-            return None
+        found = []
+        if cmd_name not in FREQUENT:
+            found = [each for each in entry_points(group=GROUP) if each.name == cmd_name]
+            if not found:
+                return None
         try:
             return _load(cmd_name, found)
         except InvalidValue as error:
@@ -52,7 +80,9 @@ class Commands(click.Group):
     ) -> tuple[str | None, click.Command | None, list[str]]:
         try:
             found = super().resolve_command(ctx, args)
-            _enable_gc()
+            self.is_frequent = found[0] in FREQUENT
+            if not self.is_frequent:
+                process.resume_gc()
             # The daemons log this warning themselves, in their log format.
             if found[0] not in ("master", "agent") and any(map(has_password, args)):
                 click.echo(f"mesos-py: warning: {PASSWORD_WARNING}", err=True)
@@ -101,27 +131,15 @@ class Commands(click.Group):
         return command.get_short_help_str(60) if command is not None else ""
 
 
-def _enable_gc() -> None:
-    """Re-enable garbage collection after the subcommand has been imported.
-
-    Freezing first excludes the imported modules from all collections, including the one at exit.
-    """
-    if not gc.isenabled():
-        gc.freeze()
-        gc.enable()
-
-
 def _load(name: str, found: list[EntryPoint]) -> click.Command:
-    from mesos_py.base import plugins
-
     # Finding an entry point's distribution reads files, so do it only on a name conflict.
-    own = {
+    own = FREQUENT | {
         each.name: each.value
         for each in found
         if len(found) == 1 or (each.dist is not None and each.dist.name == OWN_DISTRIBUTION)
     }
     import_own_package(own.get(name, "").partition(".")[0])
-    command: object = plugins.resolve(GROUP, own, name)
+    command: object = resolve(GROUP, own, name)
     if not isinstance(command, click.Command):
         raise InvalidValue(GROUP, name, "is not a click command")
     return command
@@ -173,12 +191,17 @@ def main(args: Sequence[str] | None = None) -> NoReturn:
     """Run the command line and exit the process."""
     # Silence gRPC's native logging; failures are raised as exceptions anyway.
     os.environ.setdefault("GRPC_VERBOSITY", "NONE")
-    # Collection during imports takes a tenth of a daemon's start-up time. See `_enable_gc`.
-    gc.disable()
+    process.pause_gc()
     # Names in the cluster may not be representable in the terminal's encoding.
     if isinstance(sys.stdout, io.TextIOWrapper) and sys.stdout.encoding.lower() != "utf-8":
         sys.stdout.reconfigure(errors="backslashreplace")
-    sys.exit(run(args))
+    code = run(args)
+    # Only an ordinary exit waits for other threads.
+    if group.is_frequent and sum(not each.daemon for each in threading.enumerate()) == 1:
+        process.exit_now(code)
+    # Collection is still paused after --help or --version.
+    process.resume_gc()
+    sys.exit(code)
 
 
 def run(args: Sequence[str] | None = None) -> int:

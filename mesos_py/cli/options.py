@@ -12,6 +12,7 @@ import click
 from click.core import ParameterSource
 
 from mesos_py.base import master_address
+from mesos_py.cli import process
 from mesos_py.config import textfiles
 from mesos_py.config.types import Kind, duration_s, resource_size, size_bytes
 from mesos_py.errors import InvalidValue, MasterUnreachable
@@ -140,11 +141,13 @@ def open_master(master: str | None, timeout_s: float) -> OperatorClient:
 
     ctx = click.get_current_context(silent=True)
     waits = ctx is not None and ctx.get_parameter_source("timeout_s") is ParameterSource.DEFAULT
-    return OperatorClient(
+    client = OperatorClient(
         master or None,
         timeout_s=timeout_s,
         election_timeout_s=ELECTION_TIMEOUT_S if waits else 0.0,
     )
+    process.resume_gc()
+    return client
 
 
 def with_master(function: Callable[Concatenate[OperatorClient, P], T]) -> Callable[..., T]:

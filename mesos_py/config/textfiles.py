@@ -5,7 +5,6 @@ from __future__ import annotations
 import codecs
 import json
 import os
-import tomllib
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
@@ -108,6 +107,8 @@ def parse_toml(
     field: str, text: str, *, source: str | None = None, parse_float: Callable[[str], Any] = float
 ) -> dict[str, Any]:
     """Parse TOML, with the same limit and errors as `parse_json`."""
+    import tomllib
+
     return dict(
         _parse(field, text, source, "TOML", partial(tomllib.loads, parse_float=parse_float))
     )

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import hashlib
 from typing import Final
 
 TOKEN_VARIABLE: Final = "MESOS_PY_JOB_TOKEN"
@@ -15,6 +14,8 @@ PROBE_PATH: Final = "/credential"
 
 def credential_key(token: str) -> str:
     """Return the registry key of a valid token. Its JSON record has `number` and `owner`."""
+    import hashlib
+
     return "jobs/submissions/token/" + hashlib.sha256(token.encode(errors="replace")).hexdigest()
 
 

@@ -16,7 +16,6 @@ from mesos_py.election.standalone import StandaloneDetector
 from mesos_py.election.zookeeper.url import hide_credentials, is_zookeeper
 from mesos_py.errors import InvalidValue, Refused
 from mesos_py.scheduler.session import BATCH_CALLS
-from mesos_py.security.authenticator import basic_header
 from mesos_py.security.identity import Identity
 from mesos_py.transport import rpc
 from mesos_py.transport.exchange import Conversation
@@ -195,6 +194,8 @@ def parse(master: str | Detector, identity: Identity | None = None) -> tuple[Det
     credentials, at, addresses = rest.rpartition("@")
     headers: dict[str, str] = {}
     if at:
+        from mesos_py.security.authenticator import basic_header
+
         if credentials.count(":") != 1 or credentials.startswith(":"):
             reason = "credentials must be principal:secret"
             raise InvalidValue("master", hide_credentials(text), reason)

@@ -10,6 +10,7 @@ import click
 from click.core import ParameterSource
 from click.shell_completion import CompletionItem
 
+from mesos_py.cli import process
 from mesos_py.cli.completers import WAIT_S
 from mesos_py.cli.options import naming_the_default
 
@@ -34,6 +35,7 @@ def connect(master: str | None, timeout_s: float, *, polls: bool = False) -> Ite
         contextlib.nullcontext() if polls else naming_the_default(master),
         JobClient(master or None, timeout_s=timeout_s, election_timeout_s=election_s) as client,
     ):
+        process.resume_gc()
         yield client
 
 

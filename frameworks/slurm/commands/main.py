@@ -1,6 +1,5 @@
 """The entry point of every command, whose module provides `PARSER`, `USAGE` and `run`."""
 
-import gc
 import importlib
 import os
 import signal
@@ -8,6 +7,7 @@ import sys
 
 from frameworks.slurm.commands.console import VERSION, complain, show
 from frameworks.slurm.core.errors import SlurmError, UnknownJob
+from mesos_py.cli import process
 
 COMMANDS = (
     "sbatch",
@@ -59,8 +59,8 @@ def _report(name: str, error: Exception) -> None:
 
 
 def main(name: str) -> None:
-    """Run a command and exit. Garbage collection and an orderly shutdown would only add time."""
-    gc.disable()
+    """Run a command and exit."""
+    process.pause_gc()
     signal.signal(signal.SIGINT, signal.SIG_DFL)
     # Fill closed standard streams, so that no other file gets their numbers.
     while (descriptor := os.open(os.devnull, os.O_RDWR)) <= 2:
@@ -73,4 +73,4 @@ def main(name: str) -> None:
     except Exception as error:
         _report(name, error)
         code = 1
-    os._exit(code)
+    process.exit_now(code)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import gc
 import os
 import sys
 
@@ -14,6 +13,7 @@ from frameworks.slurm.core.allocation import allocate
 from frameworks.slurm.core.errors import SlurmError
 from frameworks.slurm.core.options import Options
 from frameworks.slurm.node import host
+from mesos_py.cli import process
 
 PARSER = script.PARSER
 USAGE = "[OPTIONS] [SCRIPT [ARGUMENTS]]"
@@ -57,7 +57,7 @@ def _wait(client: JobClient, number: int) -> int:
     """Return the highest exit code. As in Slurm, a job that ends in any other way counts as 1."""
     from frameworks.slurm.core import jobs
 
-    gc.enable()
+    process.resume_gc()
     ended = jobs.of_listing(Listing([client.wait(number)], "", 0))
     if job := next((each for each in ended if each.reason == "JobLaunchFailure"), None):
         complain("sbatch", f"job {job.id}: {job.record.message}")

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-import secrets
+import os
 import shlex
 from collections.abc import Sequence
 from dataclasses import replace
@@ -69,7 +69,7 @@ def spec_of(options: dict[str, Any]) -> Spec:
     piped = options.get("pipe")
     return Spec(
         name=name,
-        ids=f"{_INVALID_ID_CHARS.sub('_', name)}-{secrets.token_hex(3)}",
+        ids=f"{_INVALID_ID_CHARS.sub('_', name)}-{os.urandom(3).hex()}",
         command=to_run,
         container=container,
         each=each,

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
+from mesos_py.cli import process
 from mesos_py.cli.env_option import HELP as VARIABLES_HELP
 from mesos_py.cli.options import (
     DURATION,
@@ -58,6 +59,8 @@ __all__ = [
 
 MAX_INSTANCES: Final = 10_000
 MAX_FAILOVER_S: Final = 365 * 86400.0
+# Repeats pyproject.toml, because reading the entry points is slow.
+_JOB_ENTRY_POINTS: Final = {"detach": "frameworks.jobs.cli.detach:submit"}
 
 
 @click.command(
@@ -325,12 +328,12 @@ def command(master: str | None, **options: Any) -> int:
     Ctrl-C stops the tasks and waits for them to exit. A second Ctrl-C skips the wait.
     """
     if options["detach"]:
-        # mesos_py must not import frameworks, so an entry point names the function that submits.
+        # mesos_py must not import frameworks, so the function that submits is loaded by name.
         from mesos_py.base import plugins
         from mesos_py.cli.main import import_own_package
 
         import_own_package("frameworks")
-        plugins.resolve("mesos_py.jobs", {}, "detach")(master, options)
+        plugins.resolve("mesos_py.jobs", _JOB_ENTRY_POINTS, "detach")(master, options)
         return 0
     from mesos_py.cli.running.gang_job import GangJob
     from mesos_py.cli.running.job import Job
@@ -356,6 +359,7 @@ def execute(master: str | None, job: Job, settings: Settings) -> int:
     async def go() -> int:
         return await Runner(job, settings, deadline).run()
 
+    process.resume_gc()
     logs.setup("error")
     files, program = settings.files, settings.program
     with (
