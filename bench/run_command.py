@@ -1,17 +1,22 @@
-"""The `mesos-py run` part of the throughput benchmark, from process start to exit."""
+"""Commands, from process start to exit.
+
+`run` is the `commands` benchmark. `measure` and `add_to` are part of the throughput benchmark.
+"""
 
 from __future__ import annotations
 
+import os
 import re
 import subprocess
 import sys
 import tempfile
 import time
+from collections.abc import Sequence
 from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Final
 
-from bench.processes import BenchFailed
+from bench.processes import BenchFailed, Processes, processes
 from bench.report import Result, Row
 from bench.stats import Spread
 
@@ -19,6 +24,15 @@ MAX_MEMORY_MB: Final = 200
 # Time counts as linear if a task of the large run takes at most this much longer.
 MAX_GROWTH: Final = 1.25
 _SAMPLE_S: Final = 0.02
+
+# The target for a command's time, relative to release 0.3.0.
+MAX_RATIO: Final = 0.5
+ROUNDS: Final = 20
+_COMMANDS: Final = ("tasks", "run true")
+_FLOOR: Final = "Python with click, grpcio and protobuf"
+_FLOOR_CODE: Final = (
+    "import gc, os; gc.disable(); import click, grpc, google.protobuf.duration_pb2; os._exit(0)"
+)
 
 
 @dataclass(frozen=True)
@@ -78,3 +92,79 @@ def add_to(result: Result, rounds: list[Round]) -> None:
         share.median >= 0.5 and growth.median <= MAX_GROWTH and memory.median < MAX_MEMORY_MB
     )
     result.details["run_command"] = [asdict(one) for one in rounds]
+
+
+def run(quick: bool, others: Sequence[Path] = ()) -> Result:
+    """Time single commands, beside the `mesos-py` programs of other installations."""
+    own = Path(sys.executable).with_name("mesos-py")
+    programs = {"this version": own} | {str(each): each for each in others}
+    rounds = 2 if quick else ROUNDS
+    with processes() as running:
+        cases = {_FLOOR: ([sys.executable, "-c", _FLOOR_CODE], "")}
+        for number, (name, program) in enumerate(programs.items()):
+            master = _start_cluster(running, program, number)
+            cases |= {f"{c}: {name}": ([str(program), *c.split()], master) for c in _COMMANDS}
+        # The first round writes the byte code and waits for the agents, so it does not count.
+        times = [
+            {title: _time_ms(*case, running.directory) for title, case in cases.items()}
+            for _ in range(1 + rounds)
+        ][1:]
+    rows = [
+        Row(title, Spread.of([each[title] for each in times]), "ms", title == _FLOOR, digits=0)
+        for title in sorted(cases, reverse=True)
+    ]
+    ratios = [
+        Row(
+            f"{command}: this version / {other}",
+            Spread.of([t[f"{command}: this version"] / t[f"{command}: {other}"] for t in times]),
+            "",
+            digits=2,
+        )
+        for other in others
+        for command in _COMMANDS
+    ]
+    pythons = {name: str(each.with_name("python").resolve()) for name, each in programs.items()}
+    is_comparable = len(set(pythons.values())) == 1
+    return Result(
+        "commands",
+        "Commands on an idle cluster with one agent, from start to exit",
+        rows + ratios,
+        aim=f"at most {MAX_RATIO} of the time of release 0.3.0",
+        reached=", ".join(f"{row.value.median:.2f}" for row in ratios)
+        or "unknown without --master",
+        met=is_comparable and bool(ratios) and all(r.value.median <= MAX_RATIO for r in ratios),
+        parameters={"rounds": rounds, "pythons": pythons},
+        notes=[] if is_comparable else ["Not comparable: the builds of Python differ."],
+    )
+
+
+def _start_cluster(running: Processes, program: Path, number: int) -> str:
+    """Start the master and one agent of an installation, and return the master's address."""
+    running.command = [str(program)]
+    _, master = running.daemon(f"master-{number}")
+    running.daemon(f"agent-{number}", "--master", master, "--resources", "cpus:2;mem:1024")
+    return master
+
+
+def _time_ms(argv: list[str], master: str, directory: Path) -> float:
+    # A checkout may lack the byte code that pip writes, so all installations use a new cache.
+    env = os.environ | {
+        "MESOS_PY_MASTER": master,
+        "PYTHONDONTWRITEBYTECODE": "",
+        "PYTHONPYCACHEPREFIX": str(directory / "bytecode"),
+        "PYTHONPATH": "",
+    }
+    start_s = time.perf_counter()
+    ended = subprocess.run(
+        argv,
+        cwd=directory,
+        env=env,
+        input="",
+        capture_output=True,
+        text=True,
+        timeout=120,
+        check=False,
+    )
+    if ended.returncode:
+        raise BenchFailed(f"{' '.join(argv)} exited with {ended.returncode}: {ended.stderr}")
+    return 1000 * (time.perf_counter() - start_s)
