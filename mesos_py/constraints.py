@@ -10,15 +10,13 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from functools import lru_cache
-from typing import Final
-
+from typing import TYPE_CHECKING, Final
 
 from mesos_py.base.local_hosts import agent_name, agent_names
 from mesos_py.errors import InvalidValue
 from mesos_py.model.image_runtimes import Runtime, lacks_runtime, required_runtime
 from mesos_py.v1 import scheduler_pb2 as pb
 from mesos_py.v1 import types_pb2
-from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     import re2

@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import math
 import time
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from functools import partial
 from types import TracebackType
 from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar, cast
@@ -63,6 +63,8 @@ T = TypeVar("T")
 DEFAULT_MASTER: Final = master_address.DEFAULT_MASTER
 # How long `read_log` retries during a master or agent outage when following a log.
 FOLLOW_PATIENCE_S: Final = 30.0
+# Keeps a request far below the size limit of a message.
+MAX_FILTER_IDS: Final = 10_000
 _FIRST_PAUSE_S: Final = 0.1
 _MAX_PAUSE_S: Final = 2.0
 # gRPC treats a deadline that overflows as expired.
@@ -145,19 +147,47 @@ class OperatorClient:
         assert self._leader is not None
         return self._leader
 
-    def agents(self) -> list[pb.Response.GetAgents.Agent]:
-        """Return the registered agents and their resources."""
-        return list(self.execute(pb.Call(type=pb.Call.GET_AGENTS)).get_agents.agents)
+    def agents(
+        self, *, agent_ids: Collection[str] = (), search: str = ""
+    ) -> list[pb.Response.GetAgents.Agent]:
+        """Return the registered agents and their resources.
+
+        The arguments shorten the reply of a large cluster. The result can still have other agents,
+        because masters before 0.4.0 ignore the arguments.
+
+        Args:
+            agent_ids: The IDs of the agents that the caller needs.
+            search: A host name, or a part of an ID.
+        """
+        call = pb.Call(type=pb.Call.GET_AGENTS)
+        if 0 < len(agent_ids) <= MAX_FILTER_IDS:
+            call.agent_filter.agent_ids.extend(agent_ids)
+        if search:
+            call.agent_filter.search = search
+        return list(self.execute(call).get_agents.agents)
 
     def frameworks(self) -> pb.Response.GetFrameworks:
         """Return the current and completed frameworks, with their outstanding offers."""
         return self.execute(pb.Call(type=pb.Call.GET_FRAMEWORKS)).get_frameworks
 
     def tasks(
-        self, framework_id: str | None = None, task_id: str | None = None
+        self,
+        framework_id: str | None = None,
+        task_id: str | None = None,
+        *,
+        search: str = "",
+        max_completed: int | None = None,
     ) -> list[types_pb2.Task]:
-        """Return active, unreachable and completed tasks in that order, filtered by any ids."""
+        """Return active, unreachable and completed tasks in that order, filtered by any ids.
+
+        `search` is a task's name or a part of its ID, and `max_completed` limits the number of
+        completed tasks. Masters before 0.4.0 ignore both.
+        """
         call = pb.Call(type=pb.Call.GET_TASKS)
+        if search:
+            call.get_tasks.search = search
+        if max_completed is not None:
+            call.get_tasks.max_completed = max_completed
         if framework_id is not None:
             call.get_tasks.framework_id.value = framework_id
         if task_id is not None:

@@ -19,5 +19,3 @@ class Outlook:
 
     ready: Mapping[str, Mapping[str, int]] = field(default_factory=dict)
     blocked: frozenset[str] = frozenset()
-
-

@@ -63,7 +63,7 @@ def task(
     framework_id = None
     if framework_text is not None:
         framework_id = framework(client, framework_text).id.value
-    candidates = client.tasks(framework_id)
+    candidates = client.tasks(framework_id, search=text)
     if prefer_live:
         try:
             live = [each for each in candidates if not is_terminal(each.state)]
@@ -79,7 +79,7 @@ def framework_tasks(client: OperatorClient, text: str | None, query: TaskQuery) 
     A name stands for every framework that has had it. Raises NotFound if nothing knows `text`.
     """
     if not text:
-        return client.tasks()
+        return client.tasks(search=query.search)
     named = {each.id.value for each in frameworks_of(client.frameworks()) if each.name == text}
     query.framework = text
     if named:
@@ -144,7 +144,7 @@ def agent_entry(
     A reinstalled host has an old and a new agent. Its name means the one that is connected, or
     with `connected=False` the one that is not.
     """
-    candidates = client.agents()
+    candidates = client.agents(search=text)
     available = [each for each in candidates if each.state != "gone"]
     preferred = [
         each

@@ -482,25 +482,76 @@ class Call(_message.Message):
 
     @_typing.final
     class GetTasks(_message.Message):
-        """Filter for GET_TASKS. An empty filter matches all tasks."""
+        """Filter for GET_TASKS. An empty filter matches all tasks.
+        Masters before 0.4.0 apply only `framework_id` and `task_id`.
+        """
 
         DESCRIPTOR: _descriptor.Descriptor
 
         FRAMEWORK_ID_FIELD_NUMBER: _builtins.int
         TASK_ID_FIELD_NUMBER: _builtins.int
+        SEARCH_FIELD_NUMBER: _builtins.int
+        AGENT_IDS_FIELD_NUMBER: _builtins.int
+        MAX_COMPLETED_FIELD_NUMBER: _builtins.int
+        search: _builtins.str
+        """A task's name, or a part of its ID."""
+        max_completed: _builtins.int
+        """The most entries to return in `completed_tasks`."""
         @_builtins.property
         def framework_id(self) -> _types_pb2.FrameworkID: ...
         @_builtins.property
         def task_id(self) -> _types_pb2.TaskID: ...
+        @_builtins.property
+        def agent_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
         def __init__(
             self,
             *,
             framework_id: _types_pb2.FrameworkID | None = ...,
             task_id: _types_pb2.TaskID | None = ...,
+            search: _builtins.str = ...,
+            agent_ids: _abc.Iterable[_builtins.str] | None = ...,
+            max_completed: _builtins.int | None = ...,
         ) -> None: ...
-        _HasFieldArgType: _TypeAlias = _typing.Literal["framework_id", b"framework_id", "task_id", b"task_id"]  # noqa: Y015
+        _HasFieldArgType: _TypeAlias = _typing.Literal["_max_completed", b"_max_completed", "framework_id", b"framework_id", "max_completed", b"max_completed", "task_id", b"task_id"]  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["framework_id", b"framework_id", "task_id", b"task_id"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["_max_completed", b"_max_completed", "agent_ids", b"agent_ids", "framework_id", b"framework_id", "max_completed", b"max_completed", "search", b"search", "task_id", b"task_id"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        _WhichOneofReturnType__max_completed: _TypeAlias = _typing.Literal["max_completed"]  # noqa: Y015
+        _WhichOneofArgType__max_completed: _TypeAlias = _typing.Literal["_max_completed", b"_max_completed"]  # noqa: Y015
+        def WhichOneof(self, oneof_group: _WhichOneofArgType__max_completed) -> _WhichOneofReturnType__max_completed | None: ...
+
+    @_typing.final
+    class AgentFilter(_message.Message):
+        """Filter for GET_AGENTS. An empty filter matches all agents. Masters before 0.4.0 ignore it."""
+
+        DESCRIPTOR: _descriptor.Descriptor
+
+        AGENT_IDS_FIELD_NUMBER: _builtins.int
+        SEARCH_FIELD_NUMBER: _builtins.int
+        SAMPLE_FIELD_NUMBER: _builtins.int
+        SAMPLE_BY_FIELD_NUMBER: _builtins.int
+        search: _builtins.str
+        """An agent's host name or alias, or a part of its ID."""
+        sample: _builtins.int
+        """The most agents to return of each kind. Agents are of one kind if they have the same scalar
+        resources and the same values of the `sample_by` attributes. A sample has every expected
+        agent, and no agent that is gone.
+        """
+        @_builtins.property
+        def agent_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+        @_builtins.property
+        def sample_by(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+        def __init__(
+            self,
+            *,
+            agent_ids: _abc.Iterable[_builtins.str] | None = ...,
+            search: _builtins.str = ...,
+            sample: _builtins.int = ...,
+            sample_by: _abc.Iterable[_builtins.str] | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_ids", b"agent_ids", "sample", b"sample", "sample_by", b"sample_by", "search", b"search"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -800,6 +851,7 @@ class Call(_message.Message):
     CREATE_ADVANCE_RESERVATION_FIELD_NUMBER: _builtins.int
     DELETE_ADVANCE_RESERVATION_FIELD_NUMBER: _builtins.int
     SIGNAL_TASK_FIELD_NUMBER: _builtins.int
+    AGENT_FILTER_FIELD_NUMBER: _builtins.int
     type: Global___Call.Type.ValueType
     @_builtins.property
     def set_logging_level(self) -> Global___Call.SetLoggingLevel: ...
@@ -867,6 +919,8 @@ class Call(_message.Message):
     def delete_advance_reservation(self) -> _calendar_pb2.Delete: ...
     @_builtins.property
     def signal_task(self) -> Global___Call.SignalTask: ...
+    @_builtins.property
+    def agent_filter(self) -> Global___Call.AgentFilter: ...
     def __init__(
         self,
         *,
@@ -904,10 +958,11 @@ class Call(_message.Message):
         create_advance_reservation: _calendar_pb2.Create | None = ...,
         delete_advance_reservation: _calendar_pb2.Delete | None = ...,
         signal_task: Global___Call.SignalTask | None = ...,
+        agent_filter: Global___Call.AgentFilter | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_type", b"_type", "apply_plan", b"apply_plan", "apply_security_policy", b"apply_security_policy", "check_plan", b"check_plan", "create_advance_reservation", b"create_advance_reservation", "create_volumes", b"create_volumes", "deactivate_agent", b"deactivate_agent", "delete_advance_reservation", b"delete_advance_reservation", "destroy_volumes", b"destroy_volumes", "drain_agent", b"drain_agent", "explain", b"explain", "get_plan", b"get_plan", "get_task_history", b"get_task_history", "get_tasks", b"get_tasks", "get_usage", b"get_usage", "get_usage_report", b"get_usage_report", "grow_volume", b"grow_volume", "kill_task", b"kill_task", "mark_agent_gone", b"mark_agent_gone", "reactivate_agent", b"reactivate_agent", "remove_quota", b"remove_quota", "reserve_resources", b"reserve_resources", "set_logging_level", b"set_logging_level", "set_quota", b"set_quota", "shrink_volume", b"shrink_volume", "signal_task", b"signal_task", "start_maintenance", b"start_maintenance", "stop_maintenance", b"stop_maintenance", "teardown", b"teardown", "type", b"type", "unreserve_resources", b"unreserve_resources", "update_maintenance_schedule", b"update_maintenance_schedule", "update_quota", b"update_quota", "update_roles", b"update_roles", "update_weights", b"update_weights"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_type", b"_type", "agent_filter", b"agent_filter", "apply_plan", b"apply_plan", "apply_security_policy", b"apply_security_policy", "check_plan", b"check_plan", "create_advance_reservation", b"create_advance_reservation", "create_volumes", b"create_volumes", "deactivate_agent", b"deactivate_agent", "delete_advance_reservation", b"delete_advance_reservation", "destroy_volumes", b"destroy_volumes", "drain_agent", b"drain_agent", "explain", b"explain", "get_plan", b"get_plan", "get_task_history", b"get_task_history", "get_tasks", b"get_tasks", "get_usage", b"get_usage", "get_usage_report", b"get_usage_report", "grow_volume", b"grow_volume", "kill_task", b"kill_task", "mark_agent_gone", b"mark_agent_gone", "reactivate_agent", b"reactivate_agent", "remove_quota", b"remove_quota", "reserve_resources", b"reserve_resources", "set_logging_level", b"set_logging_level", "set_quota", b"set_quota", "shrink_volume", b"shrink_volume", "signal_task", b"signal_task", "start_maintenance", b"start_maintenance", "stop_maintenance", b"stop_maintenance", "teardown", b"teardown", "type", b"type", "unreserve_resources", b"unreserve_resources", "update_maintenance_schedule", b"update_maintenance_schedule", "update_quota", b"update_quota", "update_roles", b"update_roles", "update_weights", b"update_weights"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_type", b"_type", "apply_plan", b"apply_plan", "apply_security_policy", b"apply_security_policy", "check_plan", b"check_plan", "create_advance_reservation", b"create_advance_reservation", "create_volumes", b"create_volumes", "deactivate_agent", b"deactivate_agent", "delete_advance_reservation", b"delete_advance_reservation", "destroy_volumes", b"destroy_volumes", "drain_agent", b"drain_agent", "explain", b"explain", "get_plan", b"get_plan", "get_task_history", b"get_task_history", "get_tasks", b"get_tasks", "get_usage", b"get_usage", "get_usage_report", b"get_usage_report", "grow_volume", b"grow_volume", "kill_task", b"kill_task", "mark_agent_gone", b"mark_agent_gone", "reactivate_agent", b"reactivate_agent", "remove_quota", b"remove_quota", "reserve_resources", b"reserve_resources", "set_logging_level", b"set_logging_level", "set_quota", b"set_quota", "shrink_volume", b"shrink_volume", "signal_task", b"signal_task", "start_maintenance", b"start_maintenance", "stop_maintenance", b"stop_maintenance", "teardown", b"teardown", "type", b"type", "unreserve_resources", b"unreserve_resources", "update_maintenance_schedule", b"update_maintenance_schedule", "update_quota", b"update_quota", "update_roles", b"update_roles", "update_weights", b"update_weights"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_type", b"_type", "agent_filter", b"agent_filter", "apply_plan", b"apply_plan", "apply_security_policy", b"apply_security_policy", "check_plan", b"check_plan", "create_advance_reservation", b"create_advance_reservation", "create_volumes", b"create_volumes", "deactivate_agent", b"deactivate_agent", "delete_advance_reservation", b"delete_advance_reservation", "destroy_volumes", b"destroy_volumes", "drain_agent", b"drain_agent", "explain", b"explain", "get_plan", b"get_plan", "get_task_history", b"get_task_history", "get_tasks", b"get_tasks", "get_usage", b"get_usage", "get_usage_report", b"get_usage_report", "grow_volume", b"grow_volume", "kill_task", b"kill_task", "mark_agent_gone", b"mark_agent_gone", "reactivate_agent", b"reactivate_agent", "remove_quota", b"remove_quota", "reserve_resources", b"reserve_resources", "set_logging_level", b"set_logging_level", "set_quota", b"set_quota", "shrink_volume", b"shrink_volume", "signal_task", b"signal_task", "start_maintenance", b"start_maintenance", "stop_maintenance", b"stop_maintenance", "teardown", b"teardown", "type", b"type", "unreserve_resources", b"unreserve_resources", "update_maintenance_schedule", b"update_maintenance_schedule", "update_quota", b"update_quota", "update_roles", b"update_roles", "update_weights", b"update_weights"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__type: _TypeAlias = _typing.Literal["type"]  # noqa: Y015
     _WhichOneofArgType__type: _TypeAlias = _typing.Literal["_type", b"_type"]  # noqa: Y015

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from frameworks.jobs.client.connection import Connection
 from mesos_py.errors import InvalidValue
 from mesos_py.model.job_requests import JOB_LABEL
+from mesos_py.operator import MAX_FILTER_IDS
 from mesos_py.v1 import operator_pb2 as op
 from mesos_py.v1 import types_pb2
 
@@ -65,11 +66,22 @@ class Role:
 class ClusterCalls(Connection):
     """The part of `JobClient` that describes where jobs can run."""
 
-    def agents(self) -> list[Agent]:
-        """Return the agents that are not gone, ordered by host."""
+    def agents(self, *, sample: int = 0, sample_by: Iterable[str] = ()) -> list[Agent]:
+        """Return the agents that are not gone, ordered by host.
+
+        With `sample`, the master may return only that many agents of each kind, which is much
+        faster on a large cluster. Agents are of one kind if they have the same `total` and the same
+        values of the attributes in `sample_by`.
+        """
+        if not 0 <= sample < 2**32:
+            raise InvalidValue("sample", sample, f"must be from 0 to {2**32 - 1}")
+        wanted = op.Call.AgentFilter(sample=sample, sample_by=sample_by) if sample else None
+        call = op.Call(type=op.Call.GET_AGENTS, agent_filter=wanted)
         with self._within(self._call_limit_s):
-            found = [each for each in self._repeat(self._operator.agents) if each.state != "gone"]
-            system = self._system_resources()
+            reply = self._repeat(lambda: self._operator.execute(call))
+            found = [each for each in reply.get_agents.agents if each.state != "gone"]
+            ids = [each.agent_info.id.value for each in found]
+            system = self._system_resources(ids if sample and len(ids) <= MAX_FILTER_IDS else [])
         agents = (_agent(each, system[each.agent_info.id.value]) for each in found)
         return sorted(agents, key=lambda each: each.host)
 
@@ -96,8 +108,8 @@ class ClusterCalls(Connection):
             )
         return list(found.values())
 
-    def _system_resources(self) -> defaultdict[str, list[types_pb2.Resource]]:
-        """Return what the tasks of system jobs hold, by agent ID."""
+    def _system_resources(self, agent_ids: list[str]) -> defaultdict[str, list[types_pb2.Resource]]:
+        """Return what the tasks of system jobs hold, by agent ID. An empty list means all."""
         held: defaultdict[str, list[types_pb2.Resource]] = defaultdict(list)
         try:
             jobs = self.request("GET", "/jobs", {"type": "system"})["jobs"]
@@ -105,7 +117,9 @@ class ClusterCalls(Connection):
             # Release 0.3.0 has no filter.
             jobs = self.request("GET", "/jobs")["jobs"]
         if names := {job["name"] for job in jobs if job["type"] == "system"}:
-            reply = self._repeat(lambda: self._operator.execute(op.Call(type=op.Call.GET_TASKS)))
+            wanted = op.Call.GetTasks(agent_ids=agent_ids, max_completed=0)
+            call = op.Call(type=op.Call.GET_TASKS, get_tasks=wanted)
+            reply = self._repeat(lambda: self._operator.execute(call))
             for task in reply.get_tasks.tasks:
                 if any(e.key == JOB_LABEL and e.value in names for e in task.labels.labels):
                     held[task.agent_id.value] += task.resources

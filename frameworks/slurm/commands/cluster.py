@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import TypeVar
 
 from frameworks.jobs.client import JobClient, Listing
+from frameworks.slurm.core.allocation import Allocation, allocate_from_sample
 from frameworks.slurm.core.environment import CLUSTER
 from frameworks.slurm.core.errors import invalid
 from frameworks.slurm.core.job_ids import JobId
@@ -133,10 +134,15 @@ def _size(amounts: Mapping[str, float]) -> Size:
     return Size(*(amounts.get(name, 0) for name in Size._fields))
 
 
-def nodes(client: JobClient) -> list[Node]:
-    """Return the agents, including those that are away and may return."""
+def allocation(client: JobClient, options: Options) -> Allocation:
+    """Choose the number and size of a job's nodes. Raises SlurmError."""
+    return allocate_from_sample(options, lambda sample: nodes(client, sample))
+
+
+def nodes(client: JobClient, sample: int = 0) -> list[Node]:
+    """Return the agents or a sample of them, including those that are away and may return."""
     found = []
-    for agent in client.agents():
+    for agent in client.agents(sample=sample, sample_by=["partition"]):
         state = "down" if agent.state != "connected" else "up" if agent.active else "drain"
         room = {name: round(n - agent.system.get(name, 0), 3) for name, n in agent.total.items()}
         sizes = map(_size, (agent.total, agent.used, room))

@@ -9,7 +9,6 @@ from frameworks.jobs.client import Dependency, JobClient, Listing
 from frameworks.slurm.commands import cluster, packing
 from frameworks.slurm.commands.console import complain, show
 from frameworks.slurm.core import batch, environment, job_ids, script
-from frameworks.slurm.core.allocation import allocate
 from frameworks.slurm.core.errors import SlurmError
 from frameworks.slurm.core.options import Options
 from frameworks.slurm.node import host
@@ -73,8 +72,7 @@ def run(given: Options, operands: list[str]) -> int:
     options = script.combine(b"" if "wrap" in given else text, own, given)
     options["job-name"] = options.get("job-name") or name
     options["chdir"] = os.path.abspath(options.get("chdir", "."))
-    with cluster.session(cluster.nodes) as (client, nodes):
-        allocation = allocate(options, nodes)
+    with cluster.session(lambda each: cluster.allocation(each, options)) as (client, allocation):
         settings = batch.settings(options, allocation)
         settings |= {f"argument{n}": each for n, each in enumerate(operands[1:])}
         files = packing.secret_files(options.get("export", "ALL"), settings, own)

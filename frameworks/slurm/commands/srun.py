@@ -30,8 +30,11 @@ def _run_attached(options: Options, argv: list[str], own: Variables) -> int:
 
     options["job-name"] = options.get("job-name") or os.path.basename(argv[0])
     options["chdir"] = os.path.abspath(options.get("chdir", "."))
-    nodes = cluster.query(cluster.nodes)
-    allocation = allocate(options, nodes)
+    if "partition" in options:
+        # `mesos-py run` needs the name of every host in the partition.
+        allocation = allocate(options, cluster.query(cluster.nodes))
+    else:
+        allocation = cluster.query(lambda client: cluster.allocation(client, options))
     words = attached.run_options(options, allocation)
     files = packing.secret_files(
         options.get("export", "ALL"), batch.settings(options, allocation), own

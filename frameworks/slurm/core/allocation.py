@@ -2,17 +2,21 @@
 
 from __future__ import annotations
 
+import contextlib
 from collections import Counter
+from collections.abc import Callable
 from typing import NamedTuple
 
 from frameworks.slurm.core import values
 from frameworks.slurm.core.errors import SlurmError, invalid
-from frameworks.slurm.core.nodes import Choice, Node, Size
+from frameworks.slurm.core.nodes import GPU_OPTIONS, Choice, Node, Size
 from frameworks.slurm.core.options import Options
 from frameworks.slurm.core.script import MEMORY
 
 _MIN_DEFAULT_MB, _MAX_DEFAULT_MB_PER_CPU = 512, 4096
 _MB_PER_CPU_WITHOUT_AGENTS = 1024
+# The number of agents of each size and partition that stand for a large cluster.
+SAMPLE = 16
 
 
 class Allocation(NamedTuple):
@@ -120,6 +124,31 @@ def allocate(options: Options, cluster: list[Node]) -> Allocation:
     raise SlurmError(
         f"Requested node configuration is not available: {counts[0]} node(s) with "
         f"{', '.join(needs)} (see sinfo -N -l)"
+    )
+
+
+def allocate_from_sample(options: Options, list_nodes: Callable[[int], list[Node]]) -> Allocation:
+    """Allocate like `allocate`, but list the whole cluster only if a sample cannot decide.
+
+    `list_nodes(n)` returns n nodes of each size and partition, and `list_nodes(0)` returns all.
+    The result's `choice.nodes` may be incomplete.
+    """
+    if not _needs_every_node(options):
+        # Only the whole cluster can prove that a job could never start.
+        with contextlib.suppress(SlurmError):
+            allocation = allocate(options, list_nodes(SAMPLE))
+            # A wider job might fit on fewer nodes, if the sample has left out large ones.
+            if allocation.nodes <= SAMPLE:
+                return allocation
+    return allocate(options, list_nodes(0))
+
+
+def _needs_every_node(options: Options) -> bool:
+    """Return whether a job selects nodes by name or feature, or takes whole nodes."""
+    return (
+        any(name in options for name in ("nodelist", "exclude", "constraint", "exclusive"))
+        or any(values.gpus(options, name)[0] for name in GPU_OPTIONS)
+        or any(not values.megabytes(name, options[name]) for name in MEMORY if name in options)
     )
 
 

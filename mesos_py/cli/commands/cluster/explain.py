@@ -98,7 +98,8 @@ def _fetch_explanations(
         raise NotFound("framework or task", subject, reason) from None
     except Conflict:
         # The tasks of a job share its name.
-        owners = {each.framework_id.value for each in client.tasks() if each.name == subject}
+        tasks = client.tasks(search=subject)
+        owners = {each.framework_id.value for each in tasks if each.name == subject}
         if len(owners) != 1:
             raise
         return client.explain(framework_id=owners.pop())

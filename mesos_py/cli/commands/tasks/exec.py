@@ -135,7 +135,7 @@ def execute(
     )
     found = find_task()
     container_id = ContainerID(value=str(uuid.uuid4()), parent=container_of(found))
-    where = address_of(client.agents(), found)
+    where = address_of(client.agents(agent_ids=[found.agent_id.value]), found)
     # The session may be long and needs only the agent.
     client.close()
     asked = Asked(container_id, result, terminal_now() if terminal else None)

@@ -105,7 +105,9 @@ def command(
         found += (each.task for each in stored.records[::-1] if launch_key(each.task) not in known)
         found.sort(key=lambda each: each.ended_time)
     else:
-        found = client.tasks(find.framework(client, framework).id.value if framework else None)
+        framework_id = find.framework(client, framework).id.value if framework else None
+        # One completed task is enough to choose the hint for an empty list.
+        found = client.tasks(framework_id, max_completed=1)
     listed = [
         rows.task_row(each)
         for each in found
@@ -139,7 +141,7 @@ def command(
 
 def _fill_hostnames(client: OperatorClient, listed: list[dict[str, Any]]) -> None:
     """Add each task's host name, or None if the master no longer knows its agent."""
-    agents = client.agents() if listed else []
+    agents = client.agents(agent_ids={row["agent_id"] for row in listed}) if listed else []
     names = {each.agent_info.id.value: each.agent_info.hostname for each in agents}
     for row in listed:
         row["hostname"] = names.get(row["agent_id"]) or None

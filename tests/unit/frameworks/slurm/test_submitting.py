@@ -6,7 +6,7 @@ import pytest
 
 from frameworks.jobs.core.spec.job import parse_job
 from frameworks.slurm.core import batch, environment, file_names, ranges, script, signals, values
-from frameworks.slurm.core.allocation import allocate
+from frameworks.slurm.core.allocation import SAMPLE, allocate, allocate_from_sample
 from frameworks.slurm.core.errors import SlurmError
 from frameworks.slurm.core.nodes import Node, Size
 from frameworks.slurm.core.steps import Step, ineffective, visible_gpus
@@ -42,6 +42,27 @@ def variables_of(line, index=0, hosts=("n1",)):
     settings = batch.settings(options_of(line), allocate(options_of(line), CLUSTER))
     task = {"MESOS_PY_SUBMISSION": "10", "MESOS_PY_INSTANCE": str(index), "USER": "ann"}
     return environment.of_job(settings, task, list(hosts))
+
+
+@pytest.mark.parametrize(
+    ("line", "listings"),
+    [
+        *((line, [SAMPLE]) for line in ("", "-c8 --mem=1G", "-p gpu --gres=gpu:2", "-N4", "-n40")),
+        *((line, [SAMPLE, 0]) for line in ("-N20 -p cpu", "-n400", "-N100")),
+        *((line, [0]) for line in ("-w n1x39", "-x n1x39", "-C ssd", "--gres=gpu:a100:1")),
+        *((line, [0]) for line in ("--exclusive", "--mem=0")),
+    ],
+)
+def test_allocation_from_a_sample_equals_that_from_the_whole_cluster(line, listings):
+    options, asked = options_of(line), []
+
+    def list_nodes(sample):
+        asked.append(sample)
+        return [e._replace(host=f"{e.host}x{n}") for e in CLUSTER for n in range(sample or 40)]
+
+    allocation = allocate_from_sample(options, list_nodes)
+    assert asked == listings
+    assert batch.job_fields(options, allocation) == job_of(line, list_nodes(0))
 
 
 def test_directives_count_until_the_first_command():

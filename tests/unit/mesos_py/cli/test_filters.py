@@ -1,0 +1,18 @@
+"""Commands ask the master only for the tasks and agents that they need."""
+
+from mesos_py.v1.operator_pb2 import Call
+from tests.unit.mesos_py.cli.fake_master import CLUSTER, agent, task
+
+
+def test_tasks_asks_for_active_tasks_and_their_agents(master, cli):
+    master.agents, master.tasks = [agent(0), agent(1)], [task("a"), task("b")]
+    assert cli("tasks").code == 0
+    tasks, agents = master.calls
+    assert tasks.get_tasks == Call.GetTasks(max_completed=1)
+    assert agents.agent_filter.agent_ids == [f"{CLUSTER}-S0"]
+
+
+def test_kill_searches_for_its_task_and_copes_with_a_master_that_returns_all(master, cli):
+    master.tasks = [task("first"), task("second")]
+    assert cli("kill", "sec").out == "killing task second\n"
+    assert master.calls[0].get_tasks.search == "sec"
