@@ -496,7 +496,7 @@ class Call(_message.Message):
         search: _builtins.str
         """A task's name, or a part of its ID."""
         max_completed: _builtins.int
-        """The most entries to return in `completed_tasks`."""
+        """The most terminal tasks to return in `completed_tasks`."""
         @_builtins.property
         def framework_id(self) -> _types_pb2.FrameworkID: ...
         @_builtins.property

@@ -9,7 +9,8 @@ import sys
 import pytest
 
 from frameworks.jobs.client import JobClient
-from tests.kit.cluster import Cluster, environment
+from tests.kit.cluster import Cluster
+from tests.kit.local import environment
 from tests.kit.waiting import LIMIT_S
 
 SLOW = {

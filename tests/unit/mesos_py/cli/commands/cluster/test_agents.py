@@ -18,7 +18,7 @@ def cluster_of(*states):
         Agent(agent_info={"id": {"value": f"S{n}"}, "hostname": "a1"}, state=state)
         for n, state in enumerate(states)
     ]
-    return Mock(agents=lambda: agents)
+    return Mock(agents=lambda search: agents)
 
 
 def test_name_of_a_reinstalled_host_means_the_new_agent_or_the_lost_one():
