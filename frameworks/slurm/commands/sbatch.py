@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import gc
 import os
 import sys
 
@@ -10,10 +9,10 @@ from frameworks.jobs.client import Dependency, JobClient, Listing
 from frameworks.slurm.commands import cluster, packing
 from frameworks.slurm.commands.console import complain, show
 from frameworks.slurm.core import batch, environment, job_ids, script
-from frameworks.slurm.core.allocation import allocate
 from frameworks.slurm.core.errors import SlurmError
 from frameworks.slurm.core.options import Options
 from frameworks.slurm.node import host
+from mesos_py.cli import process
 
 PARSER = script.PARSER
 USAGE = "[OPTIONS] [SCRIPT [ARGUMENTS]]"
@@ -57,7 +56,7 @@ def _wait(client: JobClient, number: int) -> int:
     """Return the highest exit code. As in Slurm, a job that ends in any other way counts as 1."""
     from frameworks.slurm.core import jobs
 
-    gc.enable()
+    process.resume_gc()
     ended = jobs.of_listing(Listing([client.wait(number)], "", 0))
     if job := next((each for each in ended if each.reason == "JobLaunchFailure"), None):
         complain("sbatch", f"job {job.id}: {job.record.message}")
@@ -73,8 +72,7 @@ def run(given: Options, operands: list[str]) -> int:
     options = script.combine(b"" if "wrap" in given else text, own, given)
     options["job-name"] = options.get("job-name") or name
     options["chdir"] = os.path.abspath(options.get("chdir", "."))
-    with cluster.session(cluster.nodes) as (client, nodes):
-        allocation = allocate(options, nodes)
+    with cluster.session(lambda each: cluster.allocation(each, options)) as (client, allocation):
         settings = batch.settings(options, allocation)
         settings |= {f"argument{n}": each for n, each in enumerate(operands[1:])}
         files = packing.secret_files(options.get("export", "ALL"), settings, own)
