@@ -22,6 +22,7 @@ from bench.report import Result, machine, save, show
 BENCHES: Final = {
     "launch": "bench.launch",
     "throughput": "bench.throughput",
+    "commands": "bench.run_command",
     "offer_latency": "bench.offer_latency",
     "offer_timeouts": "bench.offer_timeouts",
     "master_cpu": "bench.master_cpu",
@@ -92,7 +93,8 @@ def _warn_of_peer_load(_context: click.Context, _option: click.Parameter, path: 
     type=click.Path(
         path_type=Path, exists=True, dir_okay=False, executable=True, resolve_path=True
     ),
-    help="The mesos-py command of another installation, for comparison (scale). Repeatable.",
+    help="The mesos-py command of another installation, for comparison (scale, commands). "
+    "Repeatable.",
 )
 @click.option("--peer-load", hidden=True, expose_value=False, callback=_warn_of_peer_load)
 @click.option("--probes", type=click.IntRange(2), help="Number of 10 s probe tasks (scale).")
@@ -183,6 +185,7 @@ def main(
         run = cast("Callable[..., Result]", module.run)
         extra = {
             "failover": (peer, tls, counts, runs),
+            "commands": (masters,),
             "transactions": (front,),
             "flow": (front, dump),
             "replay": (trace,),

@@ -73,7 +73,7 @@ class OperatorApi:
         operator = require_operator(self._leader_state, request)
         if call.type == Call.SUBSCRIBE:
             return await subscribe(operator, request, accepted, self._coalescer)
-        if spec.large and not call.HasField("get_tasks"):
+        if spec.large and not (call.HasField("get_tasks") or call.HasField("agent_filter")):
             key = (operator, call.type, accepted, Visibility(caller).key)
             data = await self._coalescer.get(key, lambda: _render(operator, call, accepted, caller))
             return _with_body(data, accepted)

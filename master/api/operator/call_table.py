@@ -119,7 +119,9 @@ CALLS: Final[Mapping[int, CallSpec]] = {
         large=True,
     ),
     op.Call.GET_AGENTS: CallSpec(
-        lambda service, _, caller: service.snapshots.agents(Visibility(caller)),
+        lambda service, call, caller: service.snapshots.agents(
+            Visibility(caller), call.agent_filter
+        ),
         requires=permissions.filtered,
         mutates=False,
         large=True,
@@ -143,7 +145,10 @@ CALLS: Final[Mapping[int, CallSpec]] = {
     ),
     op.Call.GET_TASKS: CallSpec(
         lambda service, call, caller: service.snapshots.tasks(
-            call.get_tasks.framework_id.value, call.get_tasks.task_id.value, Visibility(caller)
+            call.get_tasks.framework_id.value,
+            call.get_tasks.task_id.value,
+            Visibility(caller),
+            call.get_tasks,
         ),
         requires=permissions.filtered,
         mutates=False,

@@ -12,6 +12,7 @@ from collections.abc import Callable, Coroutine, Iterable
 from typing import Any, TypeVar
 
 from master.api.operator import convert
+from master.api.operator.filters import AgentFilter, TaskFilter
 from master.api.operator.visibility import EVERYTHING, Visibility
 from master.core.state.cluster import Cluster
 from master.core.state.records import Agent, Framework, Task
@@ -37,20 +38,28 @@ class Snapshots:
         self._now_s = now_s
         self._slice_s = slice_s
 
-    def agents(self, view: Visibility = EVERYTHING) -> PendingResponse:
+    def agents(
+        self, view: Visibility = EVERYTHING, only: op.Call.AgentFilter | None = None
+    ) -> PendingResponse:
         c = self._cluster()
-        present = list(c.agents.values())
+        agent_filter = AgentFilter(op.Call.AgentFilter() if only is None else only)
+        present = agent_filter.candidates(c)
         absent = [(agent_id, "expected") for agent_id in c.expected]
         absent += [(agent_id, "gone") for agent_id in c.gone]
 
         def one(agent: Agent) -> op.Response.GetAgents.Agent | None:
-            if c.agents.get(agent.agent_id) is not agent:
+            if c.agents.get(agent.agent_id) is not agent or not agent_filter.admits(agent):
                 return None
             return convert.agent_message(c, agent)
 
+        def one_absent(entry: tuple[str, str]) -> op.Response.GetAgents.Agent | None:
+            if not agent_filter.admits_absent(c, *entry):
+                return None
+            return convert.absent_agent_message(c, *entry)
+
         async def response() -> op.Response:
             found = await self._sliced(one, present)
-            found += await self._sliced(lambda each: convert.absent_agent_message(c, *each), absent)
+            found += await self._sliced(one_absent, absent)
             if not view.everything:
                 await self._sliced(view.filter_agent, found)
             return op.Response(
@@ -93,7 +102,11 @@ class Snapshots:
         return response()
 
     def tasks(
-        self, framework_id: str = "", task_id: str = "", view: Visibility = EVERYTHING
+        self,
+        framework_id: str = "",
+        task_id: str = "",
+        view: Visibility = EVERYTHING,
+        only: op.Call.GetTasks | None = None,
     ) -> PendingResponse:
         """List tasks, optionally filtered. Raises NotFound for an unknown framework."""
         c = self._cluster()
@@ -102,13 +115,16 @@ class Snapshots:
             owners = [each for each in owners if each.framework_id == framework_id]
             if not owners:
                 raise NotFound("framework", framework_id)
+        task_filter = TaskFilter(op.Call.GetTasks() if only is None else only)
 
         def wanted(owner: Framework, tasks: Iterable[Task]) -> list[Task]:
+            tasks = task_filter.select(tasks)
             return view.tasks(owner, [t for t in tasks if not task_id or t.task_id == task_id])
 
         live = [task for each in owners for task in wanted(each, each.tasks.values())]
         away = [task for each in owners for task in wanted(each, each.unreachable_tasks.values())]
-        ended = [task for each in owners for task in wanted(each, each.completed_tasks)]
+        completed = (task for each in owners for task in wanted(each, each.completed_tasks))
+        ended = task_filter.limit(completed)
 
         async def response() -> op.Response:
             found, now_s = op.Response.GetTasks(), self._now_s()

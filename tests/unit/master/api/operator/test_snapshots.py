@@ -1,13 +1,15 @@
 """Long listings built in time slices: they do not block the loop, and list each entry once."""
 
 import asyncio
+from dataclasses import replace
 
 import pytest
 
 from master.api.operator.snapshots import Snapshots
 from master.core.agents import decommission
-from mesos_py.errors import NotFound
+from mesos_py.errors import InvalidValue, NotFound
 from mesos_py.v1 import types_pb2 as pb
+from mesos_py.v1.operator_pb2 import Call
 from tests.kit.master.core import World
 
 
@@ -100,3 +102,45 @@ async def test_abandoned_state_snapshot_leaves_no_unawaited_coroutines(world, fr
 async def test_task_snapshot_of_an_unknown_framework_raises_not_found(world):
     with pytest.raises(NotFound, match="framework"):
         snapshots(world).tasks("nobody")
+
+
+async def hosts(world, **fields):
+    answer = await snapshots(world).agents(only=Call.AgentFilter(**fields))
+    return [each.agent_info.hostname for each in answer.get_agents.agents]
+
+
+async def test_agent_filter_selects_by_id_host_name_or_alias(world):
+    first, _ = world.agent("left"), world.agent("127.50.0.2")
+    assert await hosts(world, agent_ids=[first.id, first.id, "unknown"]) == ["left"]
+    assert await hosts(world, search=first.id.rpartition("-")[2]) == ["left"]
+    assert await hosts(world, search="left") == ["left"]
+    assert await hosts(world, search="agent-2") == ["127.50.0.2"]
+
+
+async def test_agent_sample_covers_each_size_and_attribute_value(world):
+    for name in "abc":
+        world.agent(name, rack=name)
+    world.agent("small", "cpus:1;mem:32")
+    world.agent("debug", partition="debug")
+    assert await hosts(world, sample=2) == ["a", "b", "small"]
+    assert await hosts(world, sample=1, sample_by=["partition"]) == ["a", "small", "debug"]
+    with pytest.raises(InvalidValue, match="requires sample"):
+        await hosts(world, sample_by=["partition"])
+
+
+async def test_task_filter_selects_by_part_of_the_id_or_by_agent(world, framework):
+    [task] = (await snapshots(world).tasks(only=Call.GetTasks(search="2"))).get_tasks.tasks
+    assert task.task_id.value == "t2"
+    answer = await snapshots(world).tasks(only=Call.GetTasks(agent_ids=[task.agent_id.value]))
+    assert list(answer.get_tasks.tasks) == [task]
+
+
+@pytest.mark.parametrize(("limit", "count"), [(None, 4), (1, 2), (0, 1)])
+async def test_max_completed_limits_only_terminal_tasks(world, framework, limit, count):
+    owner = world.cluster.frameworks[framework.id]
+    owner.completed_tasks.extend(
+        replace(owner.tasks["t0"], task_id=f"old{number}", state=state)
+        for number, state in enumerate([pb.TASK_FINISHED] * 3 + [pb.TASK_UNREACHABLE])
+    )
+    answer = await snapshots(world).tasks(only=Call.GetTasks(max_completed=limit))
+    assert len(answer.get_tasks.completed_tasks) == count
