@@ -49,12 +49,12 @@ docs-check: setup
 	@$(BIN)/mkdocs build --strict --site-dir build/site
 
 format: setup ## format the code and apply ruff's fixes
-	@$(BIN)/ruff check --quiet --fix-only $(SOURCES) tests
-	@$(BIN)/ruff format $(SOURCES) tests
+	@$(BIN)/ruff check --quiet --fix-only $(SOURCES) setup.py tests
+	@$(BIN)/ruff format $(SOURCES) setup.py tests
 
 lint: setup proto-check ## check style, import contracts and generated code
-	@$(BIN)/ruff check --quiet $(SOURCES) tests
-	@$(BIN)/ruff format --quiet --check $(SOURCES) tests || { echo 'lint: not formatted; run: make format' >&2; exit 1; }
+	@$(BIN)/ruff check --quiet $(SOURCES) setup.py tests
+	@$(BIN)/ruff format --quiet --check $(SOURCES) setup.py tests || { echo 'lint: not formatted; run: make format' >&2; exit 1; }
 	@$(BIN)/lint-imports --no-logo
 
 types: setup ## run mypy --strict on the source
@@ -88,11 +88,12 @@ test-training: setup ## run the PyTorch and Ray examples; installs both into .ca
 test-slurm: setup-for-slurm ## test Slurm's commands with real clients and against Debian's Slurm; needs root
 	@tests/slurm/run.sh $(PYTEST_ARGS)
 
-compiled: setup ## build a wheel whose master is compiled with mypyc into dist/; needs a C compiler
-	@$(BIN)/python tools/compiled_wheel.py dist
+compiled: setup ## compile this checkout's master with mypyc; needs a C compiler
+	@$(BIN)/python -m master.compiled.build
 
-test-compiled: setup ## build that wheel and run the master's tests against it
-	@tools/test_compiled.sh $(PYTEST_ARGS)
+test-compiled: compiled ## run the master's property tests on the compiled modules
+	@MESOS_PY_COMPILED=1 HYPOTHESIS_PROFILE=ci $(BIN)/python -m pytest -q -p tests.kit.compiled \
+	    -m 'not extended' tests/property/master $(PYTEST_ARGS)
 
 test-fast: setup ## run lint, types and the quick unit and compatibility tests
 	@tools/test.sh test-fast $(PYTEST_ARGS)
@@ -117,7 +118,7 @@ bench: setup ## run the benchmarks and save plots and JSON; NAME=launch selects 
 	@$(BIN)/python -m bench $(NAME)
 
 clean: ## remove caches and build products
-	@rm -rf build dist *.egg-info .coverage .coverage.* htmlcov \
+	@rm -rf build dist master/compiled/lib *.egg-info .coverage .coverage.* htmlcov \
 	    .hypothesis .mypy_cache .pytest_cache .ruff_cache .import_linter_cache
 	@find . -path ./.venv -prune -o -path ./.cache -prune -o -path ./.git -prune -o -type d -name __pycache__ -print0 | xargs -0 -r rm -rf
 

@@ -10,8 +10,10 @@
 #
 # For `--image-providers docker`, the base image also needs runc, skopeo, umoci and tini.
 ARG BASE=python:3.11-slim
+# For a compiled master, name an image with the same Python and a C compiler, such as python:3.11.
+ARG BUILD_BASE=${BASE}
 
-FROM ${BASE} AS build
+FROM ${BUILD_BASE} AS build
 ARG EXTRAS=docker,network
 WORKDIR /src
 COPY . .

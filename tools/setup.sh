@@ -24,7 +24,7 @@ TEST_PACKAGES=(
     apache2-bin busybox-static chromium default-jre-headless docker-compose docker.io e2fsprogs haproxy
     hpcc httperf iproute2 libmpich-dev libopenmpi-dev mpich munge nftables openmpi-bin
     prometheus python3-http-parser python3-marathon runc slurm-wlm slurm-wlm-torque systemd wrk zookeeper
-    docker-registry postgresql skopeo tini umoci zstd
+    docker-registry gcc postgresql python3-dev skopeo tini umoci zstd
 )
 # What `make test-slurm` and `make test-all` also need, for Slurm's accounting.
 SLURM_PACKAGES=(mariadb-server slurmdbd)

@@ -29,6 +29,7 @@ SECTIONS: Final[dict[str, dict[str, str]]] = {
         "mpi": "Run MPI programs built with MPICH or Open MPI.",
         "rdd": "Run PySpark RDD programs or an interactive shell.",
         "spark": "Run Apache Spark applications on elastic workers.",
+        "slurm": "Use Slurm's commands on this cluster.",
         "torque": "Run a PBS batch system (qsub, qstat, qdel) on elastic nodes.",
         "webfarm": "Run an autoscaling web farm behind HAProxy.",
     },

@@ -451,9 +451,9 @@ class Resources:
 _MAX_INTERNED: Final = 4096
 _MAX_INTERNED_PARTS: Final = 16
 _serials: Final = itertools.count(1)
-_by_value: dict[tuple[object, ...], Resources] = {}
-_sums: dict[tuple[int, int], Resources] = {}
-_differences: dict[tuple[int, int], Resources] = {}
+_by_value: Final[dict[tuple[object, ...], Resources]] = {}
+_sums: Final[dict[tuple[int, int], Resources]] = {}
+_differences: Final[dict[tuple[int, int], Resources]] = {}
 
 
 def _interned(value: Resources) -> Resources:
@@ -496,7 +496,7 @@ EMPTY._serial = next(_serials)
 # Cache for `from_proto`: most tasks of a framework request identical resources.
 _CACHE_MAX_ENTRIES: Final = 1024
 _CACHE_MAX_KEY_BYTES: Final = 256
-_proto_cache: dict[tuple[bytes, ...], Resources] = {}
+_proto_cache: Final[dict[tuple[bytes, ...], Resources]] = {}
 
 
 def is_nothing(message: pb.Resource) -> bool:

@@ -26,6 +26,7 @@ MESOS_PY: Final = (sys.executable, "-m", "mesos_py.cli")
 LIMIT_S: Final = 60.0
 
 _PRELOADED: Final = (
+    "tests.kit.compiled",
     __name__,
     "mesos_py.cli.main",
     "master.cli",

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import shutil
 import subprocess
 import sys
@@ -70,16 +71,28 @@ def _pack(each: Distribution, directory: Path) -> None:
         wheel.writestr(f"{info}/RECORD", record)
 
 
-def build_wheel(directory: Path) -> Path:
-    """Build this project's wheel from a copy, because building writes beside the sources."""
+def copy_sources(directory: Path) -> Path:
+    """Copy what a build needs, because building writes beside the sources."""
     copy = directory / "sources"
     for name in SOURCES:
         ignored = shutil.ignore_patterns("__pycache__")
         shutil.copytree(ROOT / name, copy / name, ignore=ignored)
-    for name in ("pyproject.toml", "README.md", "LICENSE"):
+    for name in ("pyproject.toml", "setup.py", "README.md", "LICENSE"):
         shutil.copy(ROOT / name, copy)
+    return copy
+
+
+def pip_wheel(sources: Path, directory: Path, **variables: str) -> Path:
     pip = [sys.executable, "-m", "pip", "--disable-pip-version-check", "wheel", "--quiet"]
     options = ["--no-deps", "--no-index", "--no-build-isolation", "--wheel-dir", str(directory)]
-    subprocess.run([*pip, *options, str(copy)], check=True, stdin=subprocess.DEVNULL)
-    shutil.rmtree(copy)
+    env = {**os.environ, **variables}
+    subprocess.run([*pip, *options, str(sources)], check=True, stdin=subprocess.DEVNULL, env=env)
     return next(directory.glob("mesos_py-*.whl"))
+
+
+def build_wheel(directory: Path) -> Path:
+    """Build this project's pure wheel, which fits every interpreter."""
+    sources = copy_sources(directory)
+    wheel = pip_wheel(sources, directory, MESOS_PY_COMPILED="0")
+    shutil.rmtree(sources)
+    return wheel

@@ -165,7 +165,7 @@ def offer_agent_fields(agent_id: str, info: pb.AgentInfo) -> bytes:
 
 
 # Keyed by identity, because hashing `Resources` is slow. The entry keeps that identity in use.
-_resource_fields: dict[tuple[int, str | None, bool], tuple[Resources, bytes]] = {}
+_resource_fields: Final[dict[tuple[int, str | None, bool], tuple[Resources, bytes]]] = {}
 
 
 def offer_resource_fields(resources: Resources, role: str | None, refines: bool) -> bytes:

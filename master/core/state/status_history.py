@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from typing import Final
 
 from mesos_py.v1 import types_pb2 as pb
 
-MAX_STATUSES = 16
+MAX_STATUSES: Final = 16
 # Check results get their own entry, so that they do not overwrite the state's first status.
-_CHECK_REASONS = frozenset(
+_CHECK_REASONS: Final = frozenset(
     {
         pb.TaskStatus.REASON_TASK_CHECK_STATUS_UPDATED,
         pb.TaskStatus.REASON_TASK_HEALTH_CHECK_STATUS_UPDATED,

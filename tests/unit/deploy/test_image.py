@@ -29,7 +29,7 @@ def test_docker_build_context_contains_only_the_files_needed_to_install():
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())
     packages = project["tool"]["setuptools"]["packages"]["find"]["include"]
     expected = {name.rstrip("*") for name in packages}
-    expected |= {"LICENSE", "README.md", "constraints.txt", "proto", "pyproject.toml"}
+    expected |= {"LICENSE", "README.md", "constraints.txt", "proto", "pyproject.toml", "setup.py"}
     # Docker adds the last two by itself.
     assert {name.split("/")[0] for name in sent} == expected | {"deploy", ".dockerignore"}
     assert {"deploy/entrypoint.sh", "master/py.typed", "mesos_py/v1/types_pb2.py"} <= sent
