@@ -14,6 +14,7 @@ from tests.kit.wheels import ROOT, copy_sources, pip_wheel
 
 pytestmark = pytest.mark.needs("gcc")
 
+MASTER = ("-m", "mesos_py.cli", "master", "--ip", "127.0.0.1", "--port", "0", "--http-port", "0")
 REPORT = """
 import master.compiled.command
 from master.compiled import loader
@@ -23,9 +24,9 @@ print(type(accept).__name__, loader.activate())
 
 
 def python(site, *args, **variables):
-    env = {**os.environ, manifest.VARIABLE: "", **variables}
+    env = {**os.environ, manifest.VARIABLE: "", "PYTHONPATH": str(site), **variables}
     return subprocess.run(
-        [sys.executable, *args], cwd=site, env=env, capture_output=True, text=True, timeout=1200
+        [sys.executable, *args], cwd=site, env=env, capture_output=True, text=True, timeout=120
     )
 
 
@@ -71,13 +72,13 @@ def test_master_falls_back_to_the_source_unless_compiling_is_required(site, path
     kind, _, problem = python(site, "-c", REPORT).stdout.partition(" ")
     assert kind == "function"
     assert reason in problem
-    required = python(site, "-m", "mesos_py.cli", "master", MESOS_PY_COMPILED="1")
+    required = python(site, *MASTER, MESOS_PY_COMPILED="1")
     assert required.returncode == 2
     assert reason in required.stderr
 
 
 def test_master_rejects_an_unknown_setting():
-    ended = python(ROOT, "-m", "mesos_py.cli", "master", MESOS_PY_COMPILED="maybe")
+    ended = python(ROOT, *MASTER, MESOS_PY_COMPILED="maybe")
     assert ended.returncode == 2
     assert "MESOS_PY_COMPILED" in ended.stderr
     assert "maybe" in ended.stderr
