@@ -19,6 +19,7 @@ from bench.flow.figures.scale import FULL, QUICK
 from bench.processes import BenchFailed
 from bench.report import Result
 from frameworks.flow.solvers.race import Solver
+from master.simulator.figures.comparison import TOLERANCE
 from mesos_py.base import gc_tuning
 
 
@@ -54,8 +55,8 @@ def run(quick: bool) -> Result:
         name="flow_figures",
         title=f"flow_figures: synthetic workload on up to {scale.machines:,} simulated machines",
         rows=[*(each.row() for each in checks), criteria.baseline(details)],
-        aim=f"no result more than {criteria.TOLERANCE:.0%} worse than the published value",
-        reached=", ".join(f"{verdicts[each]} {each}" for each in ("reproduced", "better", "worse")),
+        aim=f"every published bound holds, and no comparable value is over {TOLERANCE:.0%} worse",
+        reached=", ".join(f"{verdicts[each]} {each}" for each in criteria.VERDICTS),
         met=not verdicts["worse"],
         parameters=asdict(scale),
         details=details,

@@ -23,7 +23,7 @@ class Comparison(NamedTuple):
     subject: str
     published: str
     measured: str
-    verdict: Literal["reproduced", "better", "worse", "agrees", "differs"]
+    verdict: Literal["reproduced", "better", "worse", "not comparable", "agrees", "differs"]
 
     def row(self, figure: str) -> Json:
         """Return the JSON form, whose `reproduced` key is true for a match of any kind."""
@@ -45,6 +45,11 @@ def published_value(
         return Comparison("value", *texts, "reproduced")
     better = measured > high if higher_is_better else measured < low
     return Comparison("value", *texts, "better" if better else "worse")
+
+
+def not_comparable(subject: str, published: str, measured: float) -> Comparison:
+    """Report a number that depends on inputs which differ from the paper's, without judging it."""
+    return Comparison("value", subject, published, f"{measured:.3g}", "not comparable")
 
 
 def trend(subject: str, published: str, measured: str, agrees: bool) -> Comparison:

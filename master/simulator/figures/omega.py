@@ -16,6 +16,7 @@ from master.simulator.figures.comparison import (
     Comparison,
     check,
     close,
+    not_comparable,
     published_value,
     trend,
     unchanged,
@@ -177,16 +178,17 @@ def _three_schedulers(curves: Curves) -> Iterator[Comparison]:
         measured_s = sum(_saturation_bounds(curves[label])) / 2
         yield published_value(subject, published_s, measured_s, higher_is_better=True)
     conflicts = curves["3 schedulers"][9]["conflict_fraction"]
-    yield published_value("3 schedulers: conflicts at 9 s", 0.1, conflicts)
+    yield not_comparable("3 schedulers: conflicts at 9 s", "0.1", conflicts)
 
 
 def _slow_service(curves: Curves) -> Iterator[Comparison]:
-    # Comparing the full cell too would give each published value two chances to match.
+    # The level of conflicts depends on the assumed cell size and on the paper's constraints.
     service = curves["B"][10]["schedulers"]["service"]
-    yield published_value("B: conflict fraction at 10 s", 1, service["conflict_fraction"])
+    yield not_comparable("B: conflict fraction at 10 s", "1", service["conflict_fraction"])
     extra = service["busyness"] / max(service["busyness_without_conflicts"], 1e-9) - 1
-    yield published_value("B: busyness added by conflicts at 10 s (%)", 40, 100 * extra)
-    yield published_value("B: service wait at 10 s (s)", _SLO_S, value_at(service, "wait_mean_s"))
+    yield not_comparable("B: busyness added by conflicts at 10 s (%)", "40", 100 * extra)
+    wait_s = value_at(service, "wait_mean_s")
+    yield not_comparable("B: service wait at 10 s (s)", f"over {_SLO_S:g}", wait_s)
 
 
 def peak_busyness(result: Json) -> float:

@@ -16,7 +16,7 @@ from bench.flow.figures.bandwidth import (
     make_links,
 )
 from bench.flow.figures.baselines import RULES, pick_better_of_two, pick_random
-from bench.flow.figures.criteria import Check, p99_gains
+from bench.flow.figures.criteria import Check, locality, p99_gains
 from bench.flow.figures.latency import recovery_rounds, shortest_ideal
 from bench.flow.figures.placement import RulePlacer, is_overloaded, local_share, simulate
 from bench.flow.workload import MANY_SIZES, SLOTS, Workload, cpus_of
@@ -86,6 +86,34 @@ def test_random_placement_is_overloaded_only_beyond_the_slowest_link(utilization
 )
 def test_figure_is_reproduced_only_within_25_percent(value, higher_is_better, verdict):
     assert Check("1", "", [value], "s", 100, higher_is_better).verdict == verdict
+
+
+@pytest.mark.parametrize(
+    ("value", "higher_is_better", "note"),
+    [
+        (0.087, False, "bound holds; published: under 1"),
+        (0.9, False, "bound holds; published: under 1"),
+        (1.1, False, "worse; published: under 1"),
+        (1.1, True, "bound holds; published: over 1"),
+        (0.9, True, "worse; published: over 1"),
+    ],
+)
+def test_published_bound_holds_or_fails_without_tolerance(value, higher_is_better, note):
+    assert Check("1", "", [value], "s", 1, higher_is_better, claim="bound").row().note == note
+
+
+def test_value_inside_a_published_range_is_reproduced():
+    assert Check("1", "", [14], "s", (10, 15)).row().note == "reproduced; published: 10 to 15"
+
+
+@pytest.mark.parametrize("value", [1, 100, 1000])
+def test_different_experiment_is_not_comparable_whatever_its_value(value):
+    assert Check("1", "", [value], "s", 100, claim="not comparable").verdict == "not comparable"
+
+
+def test_locality_is_reported_as_a_share_of_its_ceiling():
+    absolute, share = locality({"best": 16, "sweep": [{"threshold": 2, "local": 12}]})
+    assert (absolute.values, absolute.verdict, share.values) == ([12], "not comparable", [75])
 
 
 def test_overloaded_baseline_gets_no_response_time_ratio():

@@ -4,7 +4,7 @@ import math
 
 import pytest
 
-from master.simulator.figures.comparison import close, published_value, summarize, trend
+from master.simulator.figures.comparison import close, not_comparable, published_value, summarize, trend
 
 
 @pytest.mark.parametrize(
@@ -30,3 +30,9 @@ def test_summary_counts_values_trends_and_checks_separately():
     counts = [line.split(": ")[1] for line in summarize(rows)]
     assert counts == ["better 1", "agrees 1", "differs 1"]
     assert [row["reproduced"] for row in rows] == [False, True, False]
+
+
+def test_equal_value_that_is_not_comparable_does_not_count_as_reproduced():
+    row = not_comparable("", "4", 4).row("figure")
+    assert not row["reproduced"]
+    assert next(summarize([row])).endswith(": not comparable 1")
