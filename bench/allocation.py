@@ -14,7 +14,7 @@ import tracemalloc
 from collections.abc import Callable
 from typing import Any, Final
 
-from bench.report import Result, Row
+from bench.report import Result, Row, step
 from bench.stats import Spread, percentile
 from master.core.state.cluster_view import TenantLedger
 from master.core.state.ledger import Holder
@@ -149,6 +149,7 @@ def run(quick: bool) -> Result:
     )
 
 
+@step
 def measure(name: str, agents: int, repeats: int) -> dict[str, Any]:
     cluster = _cluster_with_frameworks(name)
     cluster.add_agents(agents)
@@ -179,6 +180,7 @@ def _cluster_with_frameworks(name: str) -> Cluster:
     return cluster
 
 
+@step
 def measure_memory(name: str, agents: int) -> float:
     """Return the allocator and ledger memory in bytes per agent with two tasks."""
     cluster = _cluster_with_frameworks(name)
@@ -201,6 +203,7 @@ def _allocated_bytes(step: Callable[[], object]) -> int:
         tracemalloc.stop()
 
 
+@step
 def measure_pending(name: str, tasks: int, repeats: int) -> dict[str, Any]:
     """Measure cycle time and memory with `tasks` waiting tasks and one two-CPU agent."""
     cluster = Cluster(name)

@@ -15,7 +15,7 @@ from rich.console import Console
 
 from bench import plot
 from bench.processes import ROOT, BenchFailed
-from bench.report import Result, machine, save, show
+from bench.report import Result, machine, save, show, tracking
 
 # Benchmark name -> module. Each module defines `run(quick)`, and may define `draw(result,
 # directory)` for additional plots.
@@ -210,16 +210,16 @@ def main(
             from bench import http
 
             args = (quick, http.Options(mesos))
-        where = machine()
+        where = machine() | {"quick": quick}
         if max(where["load_average_before"][0], 0) > 0.5 * (os.cpu_count() or 1):
             console.print("Warning: this machine is busy, which affects the results.")
-        with console.status(f"measuring {name} ..."):
-            try:
+        try:
+            with tracking(name, where, results):
                 result = run(*args)
-            except BenchFailed as error:
-                raise click.ClickException(f"{name}: {error}") from None
+        except BenchFailed as error:
+            raise click.ClickException(f"{name}: {error}") from None
         show(result, console)
-        path = save(result, {**where, "quick": quick}, results)
+        path = save(result, where, results)
         plot.draw(result, path.with_suffix(".png"))
         if hasattr(module, "draw"):
             module.draw(result, results)

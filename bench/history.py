@@ -16,7 +16,7 @@ from typing import Any, Final
 from bench import master_cpu
 from bench.master_cpu.workload import Load
 from bench.processes import BenchFailed, Processes, processes
-from bench.report import Result, Row
+from bench.report import Result, Row, step
 from bench.stats import Spread
 from master.core.state.records import Framework, Task
 from master.history import rows, store
@@ -115,6 +115,7 @@ async def fill(directory: Path, count: int) -> None:
         await file.close()
 
 
+@step
 def measure_queries(running: Processes, count: int) -> tuple[dict[str, list[float]], ...]:
     """Time indexed lookups and full scans from a client of a real master, in milliseconds."""
     process, address = running.daemon("master")
@@ -149,6 +150,7 @@ def measure_queries(running: Processes, count: int) -> tuple[dict[str, list[floa
     return lookups, scans
 
 
+@step
 def measure_cpu(running: Processes, load: Load, size: int) -> tuple[list[Any], list[Any]]:
     """Measure windows without a history, and with one that is full and so prunes as it writes."""
     windows: dict[int, list[Any]] = {0: [], size: []}

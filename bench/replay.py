@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from bench.processes import BenchFailed
-from bench.report import Result, Row
+from bench.report import Result, Row, step
 from bench.stats import Spread
 from master.simulator.replay.formats import read_trace
 from master.simulator.replay.outcome import Outcome, Start
@@ -137,6 +137,7 @@ def _lab_rows(span_s: int, rng: random.Random) -> Iterator[tuple[object, ...]]:
                 yield at_s, f"{user}-{number}", user, "task", 1, run_s, longest_s * 4 // 3
 
 
+@step
 def timed_replay(path: Path, *options: str) -> tuple[float, Any]:
     """Run `mesos-py simulate replay`, and return its CPU seconds and its last scenario."""
     argv = [sys.executable, "-m", "mesos_py.cli", "simulate", "replay", "--json", str(path)]

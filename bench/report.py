@@ -1,20 +1,32 @@
-"""Benchmark results and their table and JSON output."""
+"""Benchmark results, their table and JSON output, and the progress of a running benchmark."""
 
 from __future__ import annotations
 
+import contextlib
+import functools
+import inspect
 import json
 import os
 import platform
+import threading
 import time
-from dataclasses import asdict, dataclass, field
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import asdict, dataclass, field, fields, is_dataclass
 from importlib import metadata
 from pathlib import Path
-from typing import Any
+from typing import Any, Final, ParamSpec, TypeVar
 
+import click
 from rich.console import Console
 from rich.table import Table
 
 from bench.stats import Spread
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+HEARTBEAT_S: Final = 30.0
+_MAX_LABEL: Final = 100
 
 
 @dataclass(frozen=True)
@@ -101,3 +113,81 @@ def save(result: Result, where: dict[str, Any], directory: Path) -> Path:
     content = {"machine": where, **asdict(result)}
     path.write_text(json.dumps(content, indent=2) + "\n")
     return path
+
+
+@dataclass
+class _Progress:
+    name: str
+    began_s: float = field(default_factory=time.monotonic)
+    finished: list[dict[str, Any]] = field(default_factory=list)
+
+    def say(self, text: str) -> None:
+        # A closed terminal or pipe must not lose the measurements.
+        with contextlib.suppress(OSError):
+            click.echo(f"{self.name} [{time.monotonic() - self.began_s:.0f} s] {text}", err=True)
+
+    def beat(self, ended: threading.Event) -> None:
+        while not ended.wait(HEARTBEAT_S):
+            self.say("still running")
+
+
+_tracked: Final[list[_Progress]] = []
+
+
+@contextlib.contextmanager
+def tracking(name: str, where: dict[str, Any], directory: Path) -> Iterator[None]:
+    """Print progress, and save the finished steps as `<name>.partial.json` if the block raises."""
+    progress, ended = _Progress(name), threading.Event()
+    path = directory / f"{name}.partial.json"
+    progress.say("started")
+    threading.Thread(target=progress.beat, args=[ended], daemon=True).start()
+    _tracked.append(progress)
+    try:
+        yield
+    except BaseException as error:
+        reason = repr(error) if isinstance(error, Exception) else "interrupted"
+        content = {"name": name, "partial": True, "reason": reason, "machine": where}
+        directory.mkdir(parents=True, exist_ok=True)
+        path.write_text(json.dumps(_plain(content | {"steps": progress.finished}), indent=2) + "\n")
+        progress.say(f"incomplete; the partial result is in {path}")
+        raise
+    finally:
+        _tracked.pop()
+        ended.set()
+    path.unlink(missing_ok=True)
+
+
+def step(measure: Callable[P, T]) -> Callable[P, T]:
+    """Make a measuring function announce each call and add its result to the partial result."""
+
+    @functools.wraps(measure)
+    def run(*args: P.args, **kwargs: P.kwargs) -> T:
+        if not _tracked:
+            return measure(*args, **kwargs)
+        progress, first = _tracked[-1], len(_tracked[-1].finished)
+        settings = {
+            key: value
+            for key, value in inspect.signature(measure).bind(*args, **kwargs).arguments.items()
+            if isinstance(value, str | int | float | tuple | Path) or is_dataclass(value)
+        }
+        name = measure.__name__.lstrip("_")
+        progress.say(" ".join([name, *(f"{k}={v}" for k, v in settings.items())])[:_MAX_LABEL])
+        result = measure(*args, **kwargs)
+        # This result supersedes the results of any nested steps.
+        progress.finished[first:] = [{"step": name, "settings": settings, "result": result}]
+        return result
+
+    return run
+
+
+def _plain(value: Any) -> Any:
+    """Convert a value to JSON types, using the text of any object that has no equivalent."""
+    if is_dataclass(value) and not isinstance(value, type):
+        value = {each.name: getattr(value, each.name) for each in fields(value)}
+    elif hasattr(value, "_asdict"):
+        value = value._asdict()
+    if isinstance(value, Mapping):
+        return {str(key): _plain(each) for key, each in value.items()}
+    if isinstance(value, list | tuple):
+        return [_plain(each) for each in value]
+    return value if isinstance(value, str | int | float | None) else str(value)

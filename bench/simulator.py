@@ -10,7 +10,7 @@ import time
 from typing import Any, Final
 
 from bench.processes import BenchFailed
-from bench.report import Result, Row
+from bench.report import Result, Row, step
 from bench.stats import Spread
 from master.simulator.events import EventLoop
 from master.simulator.experiment import ARCHITECTURES, Experiment
@@ -48,6 +48,7 @@ def run(quick: bool) -> Result:
     )
 
 
+@step
 def _simulate(arch: str, days: float) -> tuple[float, float, Any]:
     """Run the command and return its seconds, peak memory in MB and result."""
     argv = [sys.executable, "-m", "mesos_py.cli", "simulate", "run", "--json", "--cell", "B"]

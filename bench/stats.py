@@ -43,3 +43,9 @@ def margin(values: Sequence[float]) -> float:
         return math.inf
     factor = _T_95[runs - 2] if runs - 2 < len(_T_95) else 1.96
     return factor * statistics.stdev(values) / math.sqrt(runs)
+
+
+def mean_text(values: Sequence[float], digits: int) -> str:
+    """Format the mean with its 95% confidence interval, which a single value does not have."""
+    mean = f"{statistics.fmean(values):.{digits}f}"
+    return f"{mean} ± {margin(values):.{digits}f}" if len(values) > 1 else f"{mean} (one sample)"

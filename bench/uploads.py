@@ -16,7 +16,7 @@ from typing import Final
 import psutil
 
 from bench.processes import BenchFailed, Processes, processes
-from bench.report import Result, Row
+from bench.report import Result, Row, step
 from bench.stats import Spread
 
 MAX_EXTRA_MB: Final = 150
@@ -49,6 +49,7 @@ def run(quick: bool) -> Result:
     )
 
 
+@step
 def measure(running: Processes, size_mb: int, agents: int) -> dict[str, float]:
     """Return the seconds of the run and its floor, and the extra MB by kind of process."""
     path, data = running.directory / "data", os.urandom(size_mb << 20)

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import statistics
 import time
 from collections.abc import Callable
 from typing import Any, Final
 
 from bench.processes import BenchFailed, Processes, processes
 from bench.report import Result, Row
-from bench.stats import Spread, margin
+from bench.stats import Spread, mean_text
 
 TARGET_PERCENT: Final = 5.0
 WORKERS: Final = 2
@@ -53,7 +52,7 @@ def compare(name: str, title: str, run: Run, rounds: int) -> Result:
         met=percent <= TARGET_PERCENT,
         parameters={"workers": WORKERS, "rounds": len(pairs)},
         details={"mesos-py": runs[True], "by hand": runs[False]},
-        notes=[f"per round: {statistics.mean(pairs):+.1f} ± {margin(pairs):.1f} % (95 % interval)"],
+        notes=[f"extra job time per round in %, with 95 % interval: {mean_text(pairs, 1)}"],
     )
 
 

@@ -9,7 +9,7 @@ from typing import Final
 from bench.engines import futures_client
 from bench.engines.compare import TIMEOUT_S, WORKERS, start_cluster
 from bench.processes import ROOT, processes
-from bench.report import Result, Row
+from bench.report import Result, Row, step
 from bench.stats import Spread
 
 RAY_VERSION: Final = "2.61.0"
@@ -72,6 +72,7 @@ def _install_ray() -> None:
         running.finish("pip", [str(pip), *install], TIMEOUT_S)
 
 
+@step
 def _measure(engine: str, calls: int) -> dict[str, float]:
     python = [sys.executable]
     if engine == "ray":

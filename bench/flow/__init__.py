@@ -11,7 +11,7 @@ from typing import Any, Final, NamedTuple
 import psutil
 
 from bench.processes import processes
-from bench.report import Result, Row
+from bench.report import Result, Row, step
 from bench.stats import Spread, percentile
 
 MIN_SPEEDUP: Final = 20
@@ -92,6 +92,7 @@ def run(quick: bool, front: str = "lean", dump: Path | None = None) -> Result:
     )
 
 
+@step
 def measure_rounds(size: Size, case: Case, dump: Path | None) -> Any:
     """Time the scheduler core at one load."""
     argv = [sys.executable, "-m", "bench.flow.rounds", f"--load={case.load}"]
@@ -101,6 +102,7 @@ def measure_rounds(size: Size, case: Case, dump: Path | None) -> Any:
         return running.run("rounds", argv + [f"--dump={dump}"] * (dump is not None), 900)
 
 
+@step
 def measure_latency(size: Size, front: str) -> Any:
     """Time jobs through `flow serve`, a real master and emulated agents."""
     with processes() as running:

@@ -19,7 +19,7 @@ from bench.http.dashboard import DashboardLoad
 from bench.http.load import RateLoad
 from bench.http.transports import TRANSPORTS
 from bench.processes import LOOPBACK, BenchFailed, Processes, processes
-from bench.report import Result, Row
+from bench.report import Result, Row, step
 from bench.stats import Spread, percentile
 from mesos_py.base.address import Address, parse_address
 
@@ -67,6 +67,7 @@ def run(quick: bool, overrides: Options | None = None) -> Result:
     return result(rates, results, polled, dashboards)
 
 
+@step
 def measure_rates(running: Processes, rates: RateLoad, mesos: str | None) -> list[Any]:
     """Return one `load.Window`, as a dict, per round, server, transport and phase."""
     argv = _start_master(running, "bench.http.load")
@@ -84,6 +85,7 @@ def measure_rates(running: Processes, rates: RateLoad, mesos: str | None) -> lis
     return results
 
 
+@step
 def measure_polled(
     running: Processes, polled: DashboardLoad, module: str = "bench.http.dashboard"
 ) -> Any:

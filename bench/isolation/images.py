@@ -19,7 +19,7 @@ from bench.isolation import docker
 from bench.jobs.common import wait
 from bench.launch import TIMEOUT_S, Launch, Launcher
 from bench.processes import BenchFailed, Processes, processes
-from bench.report import Result, Row
+from bench.report import Result, Row, step
 from bench.stats import Spread
 from mesos_py import FrameworkInfo, image_container
 from mesos_py.scheduler.aio import SchedulerClient
@@ -88,6 +88,7 @@ def run(quick: bool) -> Result:
     )
 
 
+@step
 def _alternate(
     master: str, work_dir: Path, image: str, commands: dict[str, list[str]], rounds: int
 ) -> dict[str, list[tuple[float, float]]]:

@@ -25,6 +25,7 @@ import psutil
 
 from bench.jobs.common import apply, wait
 from bench.processes import LOOPBACK, BenchFailed, Processes, processes
+from bench.report import step
 from frameworks.jobs.client import JobClient
 
 REQUIRED_TOOLS: Final = ("apache2", "httperf", "chrt", "setsid")
@@ -92,6 +93,7 @@ class Latencies:
         return 100 * (beside / alone - 1)
 
 
+@step
 def measure(
     root: str,
     runs: int,

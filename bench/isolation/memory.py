@@ -8,10 +8,11 @@ import psutil
 
 from bench.isolation.tasks import TaskRunner
 from bench.processes import processes
-from bench.report import Row
+from bench.report import Row, step
 from bench.stats import Spread
 
 
+@step
 def measure(root: str, tasks: int) -> dict[str, float]:
     """Return the proportional set size per task in bytes, by isolation mode."""
     results = {}

@@ -18,7 +18,7 @@ from typing import Final
 from bench.isolation import docker
 from bench.isolation.images import TOOLS
 from bench.processes import BenchFailed, processes
-from bench.report import Result, Row
+from bench.report import Result, Row, step
 from bench.stats import Spread
 
 MAX_S: Final = 3.0
@@ -66,6 +66,7 @@ def run(quick: bool) -> Result:
     )
 
 
+@step
 def _measure(files: int, rounds: int) -> dict[str, list[tuple[float, float]]]:
     """Return each command's seconds and added megabytes, for the first pull and each rebuild."""
     from tests.kit.agent.dockerd import PrivateDockerd

@@ -16,7 +16,7 @@ from bench.isolation import docker, network
 from bench.isolation.launches import STAGES, measure_launches
 from bench.launch import ARGV
 from bench.processes import BenchFailed, processes
-from bench.report import Row
+from bench.report import Row, step
 from bench.stats import Spread, percentile
 
 ISOLATIONS: Final = {"process": "posix", "cgroup": "cgroups"}
@@ -32,6 +32,7 @@ class StartTimes:
     notes: list[str] = field(default_factory=list)
 
 
+@step
 def measure(root: str, runs: int, launches: int) -> StartTimes:
     results = StartTimes()
     for name, isolation in ISOLATIONS.items():

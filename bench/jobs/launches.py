@@ -17,6 +17,7 @@ import click
 from bench.jobs.common import apply, status, wait
 from bench.jobs.nomad import Nomad
 from bench.processes import Processes
+from bench.report import step
 from frameworks.jobs.client import JobClient
 from frameworks.jobs.core.spec.backoff import DEFAULT_BACKOFF
 
@@ -46,6 +47,7 @@ class MesosPy:
         return int(status(self._client, name)["last_run"]["succeeded"])
 
 
+@step
 def measure(
     system: MesosPy | Nomad, pids: Path, instances: int, batch: int
 ) -> dict[str, list[float]]:

@@ -19,6 +19,7 @@ from bench.failover.workload import FailoverAgent
 from bench.jobs.common import SESSION_S, apply, leader_of, wait
 from bench.kit.http2 import allow_connections
 from bench.processes import BenchFailed, Processes, cpu_seconds
+from bench.report import step
 from frameworks.jobs.client import JobClient
 from mesos_py.election import parse_master
 from mesos_py.resources import Resources
@@ -45,6 +46,7 @@ class ServiceAgent(FailoverAgent):
         super().on_launch(framework, task, replies)
 
 
+@step
 def measure(running: Processes, jobs: int, watch_s: float) -> dict[str, list[float]]:
     """Run one agent per job, and watch the cluster for `watch_s` after the failover."""
     masters = ZooKeeperMasters(SESSION_S)

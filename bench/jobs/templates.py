@@ -19,7 +19,7 @@ from bench.jobs import offer_probe
 from bench.jobs.common import TIMEOUT_S, apply, status, wait
 from bench.jobs.marathon import MAX_OFFER_DELAY_MS
 from bench.processes import Processes, processes
-from bench.report import Result, Row
+from bench.report import Result, Row, step
 from bench.stats import Spread, percentile
 from frameworks.jobs.client import JobClient
 
@@ -151,6 +151,7 @@ def run(quick: bool) -> Result:
     return result
 
 
+@step
 def _offers_ms(
     running: Processes,
     master: str,

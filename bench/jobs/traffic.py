@@ -11,6 +11,7 @@ from typing import Any, Final
 from bench.failover.election import ZooKeeperMasters
 from bench.jobs.common import SESSION_S, apply, leader_of, status, wait
 from bench.processes import LOOPBACK, BenchFailed, Processes
+from bench.report import step
 from bench.webfarm.load import Load
 from examples.haproxy_sync import ask
 from frameworks.jobs.client import JobClient
@@ -97,6 +98,7 @@ class Site:
             raise BenchFailed(f"expected an update that is {state}: {update}")
 
 
+@step
 def measure(running: Processes, quick: bool) -> dict[str, Load]:
     """Return the requests of each phase."""
     site, per_s = Site(running, quick), 20 if quick else 200

@@ -18,7 +18,7 @@ from typing import Any, Final
 
 from bench.mapreduce.variants import PROGRAMS, command
 from bench.processes import BenchFailed, Processes
-from bench.report import Row
+from bench.report import Row, step
 from bench.stats import Spread
 from frameworks.mapreduce import api as mapreduce
 
@@ -77,6 +77,7 @@ def setting(wait_s: float) -> str:
     return f"waiting {wait_s:g} s" if wait_s else "without waiting"
 
 
+@step
 def measure(running: Processes, load: Load) -> Results:
     _, master = running.daemon("master")
     for number in range(load.hosts):

@@ -12,7 +12,7 @@ from typing import Any
 from bench.mapreduce import variants
 from bench.mapreduce.meter import metered
 from bench.mapreduce.variants import CpuBreakdown, Environment, Variant
-from bench.report import Row
+from bench.report import Row, step
 from bench.stats import Spread
 
 _MB = 2**20
@@ -83,6 +83,7 @@ def without_third_party(candidates: Workloads) -> Workloads:
     }
 
 
+@step
 def measure(environment: Environment, candidates: Workloads, runs: int) -> Results:
     results: Results = {
         name: {one.name: Runs() for one in each} for name, each in candidates.items()

@@ -10,7 +10,7 @@ from typing import Any
 
 from bench.master_cpu.workload import Load
 from bench.processes import LOOPBACK, Processes, processes
-from bench.report import Result, Row
+from bench.report import Result, Row, step
 from bench.stats import Spread
 
 PACKAGE = "bench.master_cpu"
@@ -31,6 +31,7 @@ def run(quick: bool) -> Result:
     return result(load, windows, echoes)
 
 
+@step
 def measure_master(running: Processes, load: Load, recording: Path, *flags: str) -> Any:
     """Record one window and return the master's CPU time, task count and traffic."""
     process, address = running.daemon("master", *flags)
@@ -42,6 +43,7 @@ def measure_master(running: Processes, load: Load, recording: Path, *flags: str)
     return window
 
 
+@step
 def measure_echo(running: Processes, recording: Path) -> Any:
     """Replay a recorded window and return the echo server's CPU time."""
     name = "echo"

@@ -16,7 +16,7 @@ import time
 from typing import Final
 
 from bench.allocation import TASK, Cluster
-from bench.report import Result, Row
+from bench.report import Result, Row, step
 from bench.stats import Spread
 from master.allocator.plan.allocator import PlanAllocator
 from master.plans import parser
@@ -74,6 +74,7 @@ def plan_text(fan_out: int, slots: int) -> str:
     )
 
 
+@step
 def measure(name: str, agents: int, fan_out: int, scale: float) -> dict[str, list[float]]:
     """Return the CPU seconds of each cycle, by load."""
     cluster, roles = TimedCluster(name), _leaves(fan_out)

@@ -20,7 +20,7 @@ from bench.rdd.variants import (
     rdd,
     run,
 )
-from bench.report import Row
+from bench.report import Row, step
 
 # Iteration counts at which times are reported.
 MARKS: Final = (1, 5, 10, 20, 30)
@@ -86,6 +86,7 @@ def make_variants(
     return output
 
 
+@step
 def measure(environment: Environment, candidates: Sequence[Variant], runs: int) -> Results:
     """Run all variants; raise BenchFailed if their weights differ from the baseline's."""
     results: Results = {variant.name: Runs() for variant in candidates}

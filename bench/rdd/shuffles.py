@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from bench.processes import BenchFailed
 from bench.rdd.variants import DASK, PLAIN, Environment, Runs, Variant, python, rdd, run
-from bench.report import Row
+from bench.report import Row, step
 
 PARTITION, REDUCE, SORT = "partitionBy", "reduceByKey", "sortByKey"
 # Approximate size of a record's key and value.
@@ -52,6 +52,7 @@ def make_variants(environment: Environment, load: Load) -> Workloads:
     return output
 
 
+@step
 def measure(environment: Environment, candidates: Workloads, runs: int) -> Results:
     """Run all variants; raise BenchFailed if their output differs from the baseline's."""
     results: Results = {

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from itertools import pairwise
 
 from bench.rdd.variants import DASK, MESOS_PY, PLAIN, Environment, Runs, Variant, python, rdd, run
-from bench.report import Row
+from bench.report import Row, step
 from bench.stats import Spread
 
 Results = dict[str, Runs]
@@ -38,6 +38,7 @@ def make_variants(environment: Environment, load: Load, master: str = "") -> lis
     return output
 
 
+@step
 def measure(environment: Environment, candidates: Sequence[Variant]) -> Results:
     results: Results = {variant.name: Runs() for variant in candidates}
     for variant in candidates:

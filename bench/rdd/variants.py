@@ -12,6 +12,7 @@ from typing import Any, Final
 
 from bench.mapreduce.meter import metered
 from bench.processes import LOOPBACK, ROOT, BenchFailed, Processes
+from bench.report import step
 from bench.stats import Spread
 
 MESOS_PY: Final = "ours"
@@ -130,6 +131,7 @@ def _module(python: str, program: str) -> list[str]:
     return [python, "-m", f"bench.rdd.programs.{program}"]
 
 
+@step
 def run(environment: Environment, variant: Variant, runs: Runs) -> dict[str, Any]:
     """Run a variant, add its timings to `runs` and return its JSON output."""
     out = environment.running.directory / "found.json"

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Final
 
 from bench.processes import processes
-from bench.report import Result, Row
+from bench.report import Result, Row, step
 from bench.revocation import plots
 from bench.revocation.real import LAUNCH_S, MODES, Mode, run_scenario, start
 from bench.revocation.scenario import (
@@ -65,6 +65,7 @@ def draw(result: Result, directory: Path) -> None:
     plots.draw(result, directory)
 
 
+@step
 def _measure(workload: Workload, scale: float) -> Traces:
     """Run all scenarios and modes concurrently, each on its own mostly idle cluster."""
     cases = [(scenario, mode) for scenario in ARRIVAL_S for mode in MODES]

@@ -18,7 +18,7 @@ from statistics import fmean
 from typing import Final, NamedTuple
 
 from bench.processes import ROOT, BenchFailed
-from bench.report import Result, Row
+from bench.report import Result, Row, step
 from bench.stats import Spread
 from master.simulator.replay.formats import read_trace
 from master.simulator.replay.occupancy import idle_gpu_fraction
@@ -162,6 +162,7 @@ def best_fit_queue(jobs: Sequence[TraceJob]) -> list[Start]:
     return starts
 
 
+@step
 def _sample(jobs: Sequence[TraceJob], outcome: Outcome) -> Sample:
     found = summarize(jobs, outcome, _TOTAL)
     waits_s = [start.wait_s for start in outcome.starts if _gpus(start.job) == _GPUS]

@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 from typing import Final
 
 from bench.processes import BenchFailed, processes
-from bench.report import Result, Row
+from bench.report import Result, Row, step
 from bench.scheduling.cluster import AGENTS, CPUS, Cluster
 from bench.stats import Spread
 
@@ -39,6 +39,7 @@ def run(quick: bool, runs: int | None = None) -> Result:
     )
 
 
+@step
 def _measure(lead_s: int) -> tuple[float, float, int]:
     """Return the gang's time to start on an idle cluster, its delay, and the kills."""
     with processes() as running:

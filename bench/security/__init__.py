@@ -11,7 +11,7 @@ from typing import Final
 from bench.kit.security import Target, secure_flags, secure_master
 from bench.launch import AGENT, TIMEOUT_S, Launcher
 from bench.processes import Processes, processes
-from bench.report import Result, Row
+from bench.report import Result, Row, step
 from bench.security.load import Load, measure
 from bench.stats import Spread, percentile
 from mesos_py.scheduler.aio import SchedulerClient
@@ -59,12 +59,14 @@ def _start_masters(running: Processes, front: str) -> tuple[Target, Target]:
     return Target(address, plain.pid), secure_master(running, ["*"], "--front", front)
 
 
+@step
 def _cpu_per_task(front: str, load: Load) -> list[list[float]]:
     with processes() as running:
         windows = asyncio.run(measure(_start_masters(running, front), load))
     return [[each.cpu_s / each.tasks * 1e6 for each in found] for found in windows]
 
 
+@step
 def _latency(front: str, runs: int, launches: int) -> list[list[float]]:
     with processes() as running:
         targets = _start_masters(running, front)

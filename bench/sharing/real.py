@@ -16,6 +16,7 @@ from typing import Any, Final
 import psutil
 
 from bench.processes import LOOPBACK, READY_TIMEOUT_S, BenchFailed, Processes, processes
+from bench.report import step
 from bench.sharing import drivers
 from bench.sharing.summary import Run
 from bench.sharing.workload import (
@@ -68,6 +69,7 @@ def require_programs() -> None:
         raise BenchFailed("needs root, to run Torque nodes")
 
 
+@step
 def measure(
     experiments: Sequence[Sequence[Workload]], scale: Scale, *, shared: bool
 ) -> tuple[list[Run], list[float]]:

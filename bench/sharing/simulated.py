@@ -9,6 +9,7 @@ from multiprocessing import get_context
 from typing import Final
 
 from bench.processes import BenchFailed
+from bench.report import step
 from bench.sharing.models import ExecutorModel, GangModel, Model, TaskModel
 from bench.sharing.summary import Comparison, Run
 from bench.sharing.workload import (
@@ -46,6 +47,7 @@ def compare(workloads: Sequence[Workload], nodes: int) -> Comparison:
     )
 
 
+@step
 def compare_all(experiments: Sequence[Sequence[Workload]], nodes: int) -> list[Comparison]:
     """Run `compare` for several experiments in parallel."""
     if len(experiments) == 1:

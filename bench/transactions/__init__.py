@@ -9,7 +9,7 @@ from statistics import fmean
 from typing import Any, Final
 
 from bench.processes import processes
-from bench.report import Result, Row
+from bench.report import Result, Row, step
 from bench.stats import Spread
 from bench.transactions.workload import Load
 
@@ -88,6 +88,7 @@ def _compare(load: Load, workload: str, runs: int, front: str) -> _Comparison:
     return found
 
 
+@step
 def measure(load: Load, mode: str, front: str) -> Any:
     """Run the load generator in one mode against a new master."""
     with processes() as running:

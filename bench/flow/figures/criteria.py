@@ -94,7 +94,9 @@ def locality(found: dict[str, Any]) -> Iterator[Check]:
         if published := _PUBLISHED_LOCALITY.get(each["threshold"]):
             subject, local = f"locality at a threshold of {each['threshold']}%", each["local"]
             yield Check("15", subject, [local], "%", published, True, remark, "not comparable")
-            yield Check("15", f"{subject}, share of the ceiling", [100 * local / found["best"]], "%")
+            yield Check(
+                "15", f"{subject}, share of the ceiling", [100 * local / found["best"]], "%"
+            )
 
 
 def _solver(details: dict[str, Any]) -> Iterator[Check]:

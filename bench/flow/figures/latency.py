@@ -13,6 +13,7 @@ from typing import Any, Final
 from bench.flow.driver import Driver, Timing
 from bench.flow.figures.scale import Scale
 from bench.flow.workload import SLOTS, Workload
+from bench.report import step
 from bench.stats import percentile
 from frameworks.flow.core.jobs import JobSpec
 from frameworks.flow.core.network import Solve
@@ -128,6 +129,7 @@ def recovery_rounds(rounds: Sequence[dict[str, float]]) -> int:
     return [*normal, True].index(True)
 
 
+@step
 def short_tasks(scale: Scale, solve: Solve) -> list[dict[str, Any]]:
     """Shorten the tasks in each cell until jobs take twice as long as their tasks."""
     cells = []

@@ -21,6 +21,7 @@ from bench.flow.figures.baselines import RULES, Rule
 from bench.flow.figures.latency import placement_latency, quantiles
 from bench.flow.figures.scale import Scale
 from bench.flow.workload import SLOTS, Workload, host_of
+from bench.report import step
 from frameworks.flow.core.jobs import Input, JobSpec
 from frameworks.flow.core.network import Solve
 from frameworks.flow.core.policies.base import Policy
@@ -55,6 +56,7 @@ def local_share(placed: Iterable[tuple[Sequence[Input], str]]) -> float:
     return 100 * local / total
 
 
+@step
 def locality(scale: Scale, solve: Solve) -> dict[str, Any]:
     """Measure the data locality of Quincy at each threshold, and that of the baselines."""
     machines, sweep = scale.locality_machines, []
@@ -210,6 +212,7 @@ def is_overloaded(links: Sequence[Link], seconds: float) -> bool:
     return task_s / seconds > SLOTS / 2
 
 
+@step
 def network(scale: Scale, solve: Solve) -> list[dict[str, Any]]:
     """Return the response time percentiles of each scheduler on the same arrivals."""
     policies = {"network-aware": NetworkAware(), "spread": Spread()}

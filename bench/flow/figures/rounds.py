@@ -9,6 +9,7 @@ from bench.flow.figures import latency
 from bench.flow.figures.scale import Scale
 from bench.flow.workload import SLOTS, Workload
 from bench.processes import BenchFailed
+from bench.report import step
 from frameworks.flow.core.network import Solve
 from frameworks.flow.core.policies.quincy import Quincy
 from frameworks.flow.core.policies.spread import Spread
@@ -19,6 +20,7 @@ CHURN: Final = 0.08
 JOB_RUNS: Final = 3
 
 
+@step
 def large_cell(scale: Scale, solve: Solve) -> dict[str, Any]:
     """Raise the load of one cell step by step. The latency figures share it to save time."""
     driver = Driver(Quincy(), Workload(scale.machines), solve)
@@ -37,6 +39,7 @@ def large_cell(scale: Scale, solve: Solve) -> dict[str, Any]:
     return result
 
 
+@step
 def small_cells(scale: Scale, solve: Solve) -> list[dict[str, Any]]:
     """Measure smaller cells at 50% load."""
     cells = []
@@ -47,6 +50,7 @@ def small_cells(scale: Scale, solve: Solve) -> list[dict[str, Any]]:
     return cells
 
 
+@step
 def large_jobs(scale: Scale, solve: Solve) -> list[dict[str, Any]]:
     """Time the round that spreads one job over an empty cell."""
     driver = Driver(Spread(), Workload(scale.machines), solve)

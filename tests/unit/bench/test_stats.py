@@ -2,7 +2,7 @@
 
 import pytest
 
-from bench.stats import Spread, margin, percentile
+from bench.stats import Spread, margin, mean_text, percentile
 
 
 def test_sample_spread_has_the_median_minimum_and_maximum():
@@ -27,3 +27,8 @@ def test_margin_is_half_the_95_percent_confidence_interval():
     # t for four degrees of freedom (2.78), times 1.581, divided by the square root of five.
     assert margin([1.0, 2.0, 3.0, 4.0, 5.0]) == pytest.approx(1.966, abs=0.005)
     assert margin([2.0]) == float("inf")
+
+
+def test_mean_is_shown_with_an_interval_only_for_several_values():
+    assert mean_text([1.0, 2.0, 3.0, 4.0, 5.0], 1) == "3.0 ± 2.0"
+    assert mean_text([2.0], 2) == "2.00 (one sample)"
