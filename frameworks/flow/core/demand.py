@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator
+from typing import Final
 
 import numpy as np
 
@@ -17,6 +18,29 @@ from frameworks.flow.core.tasks import STALE, STOPPING, WAITING, TaskTable
 from mesos_py.cell.demand import Running, total_needs
 from mesos_py.resources import Resources
 from mesos_py.scheduler.needs import Need
+
+DECLARE_S: Final = 1.0
+MAX_ENDED: Final = 100
+
+
+class Pace:
+    """The decision of when to declare the needs again.
+
+    Needs are totals, so the master takes a task that has ended for one that waits, and searches for
+    room for it until the next declaration. Many exits therefore bring that declaration forward.
+    """
+
+    def __init__(self) -> None:
+        self._due_s = 0.0
+        self._ended = 0
+
+    def take_turn(self, now_s: float, ended: int) -> bool:
+        """Count newly ended tasks, and return whether to declare the needs now."""
+        self._ended += ended
+        if now_s < self._due_s and self._ended < MAX_ENDED:
+            return False
+        self._due_s, self._ended = now_s + DECLARE_S, 0
+        return True
 
 
 def needs_of(planner: Planner, now_s: float) -> list[Need]:
@@ -35,8 +59,10 @@ def open_nodes(planner: Planner, row: int, now_s: float) -> Bools:
 
 def _running(planner: Planner) -> Counter[Running]:
     tasks, agents = planner.tasks, planner.machines.agents
-    rows = np.flatnonzero((tasks.state > WAITING) & (tasks.state < STOPPING) & (tasks.machine > 0))
-    node = tasks.machine[rows] * (tasks.max_saving[rows] == MAX_COST)
+    # A task that already has a target, as in a migration, needs no room from the master.
+    machine = np.where(tasks.state == WAITING, tasks.target, tasks.machine)
+    rows = np.flatnonzero((tasks.state >= WAITING) & (tasks.state < STOPPING) & (machine > 0))
+    node = machine[rows] * (tasks.max_saving[rows] == MAX_COST)
     keys, counts = np.unique((ints(tasks.shape[rows]) << 32) + node, return_counts=True)
     sizes = {shape: _size(tasks, shape) for shape in set((keys >> 32).tolist())}
     running: Counter[Running] = Counter()
@@ -50,7 +76,9 @@ def _waiting(planner: Planner, now_s: float) -> Iterator[Need]:
     tasks, machines, hold = planner.tasks, planner.machines, planner.holds.current
     # A task that the master has just refused keeps its need, or it would lose its place in line.
     ready = (tasks.state == WAITING) & (tasks.not_before_s <= now_s + REJECTED_S)
-    groups = _groups(tasks, np.flatnonzero(ready & (tasks.arc_count != STALE)))
+    groups = _groups(
+        tasks, np.flatnonzero(ready & (tasks.target == 0) & (tasks.arc_count != STALE))
+    )
     if hold is not None:
         groups.sort(key=lambda group: tasks.shape[group[0]] != tasks.shape[hold.row])
     groups.sort(key=lambda group: -tasks.priority[group[0]])

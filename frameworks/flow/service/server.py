@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
+from frameworks.flow.core.demand import Pace
 from frameworks.flow.core.planner import Planner
 from frameworks.flow.core.policies.base import Policy
 from frameworks.flow.service.api import listening
@@ -22,6 +23,7 @@ from mesos_py.base import gc_tuning
 from mesos_py.base.atomic_files import DirectoryLock
 from mesos_py.base.signals import on_ending_signals
 from mesos_py.errors import Conflict, InvalidValue, Refused
+from mesos_py.model.task_states import TERMINAL
 from mesos_py.scheduler import SchedulerClient
 from mesos_py.scheduler.outcomes import is_framework_removed
 from mesos_py.telemetry import logs
@@ -95,7 +97,7 @@ class _Server:
         self._wake = asyncio.Event()
         self._stopping = asyncio.Event()
         self._subscribed = False
-        self._needs_at_s = 0.0
+        self._pace = Pace()
 
     async def run(self) -> None:
         settings = self._settings
@@ -187,7 +189,8 @@ class _Server:
             self._wake.clear()
             events, self._events = self._events, []
             kills = await self._call(self._engine.apply, events)
-            client.acknowledge(each.update.status for each in events if each.type == Event.UPDATE)
+            statuses = [each.update.status for each in events if each.type == Event.UPDATE]
+            client.acknowledge(statuses)
             _kill(client, kills)
             if any(each.type == Event.SUBSCRIBED for each in events):
                 client.reconcile_tasks(await self._call(self._engine.launched), until_answered=True)
@@ -196,14 +199,9 @@ class _Server:
                 _kill(client, kills)
                 for transaction in transactions:
                     client.commit(transaction)
-            if client.connected:
-                await self._declare_needs(client)
-
-    async def _declare_needs(self, client: SchedulerClient) -> None:
-        now_s = time.monotonic()
-        if now_s >= self._needs_at_s:
-            self._needs_at_s = now_s + TICK_S
-            client.request_resources(await self._call(self._engine.needs))
+            ended = sum(each.state in TERMINAL for each in statuses)
+            if client.connected and self._pace.take_turn(time.monotonic(), ended):
+                client.request_resources(await self._call(self._engine.needs))
 
 
 def _kill(client: SchedulerClient, tasks: list[tuple[str, str]]) -> None:

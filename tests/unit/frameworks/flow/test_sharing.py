@@ -6,7 +6,7 @@ import pytest
 
 from bench.flow.driver import Driver
 from bench.flow.workload import Workload
-from frameworks.flow.core.demand import needs_of
+from frameworks.flow.core.demand import DECLARE_S, MAX_ENDED, Pace, needs_of
 from frameworks.flow.core.holds import PATIENCE_S
 from frameworks.flow.core.jobs import parse_job
 from frameworks.flow.core.planner import REFRESH_S, Planner
@@ -347,3 +347,22 @@ def test_killed_tasks_do_not_count_as_failed():
     cell.settle()
     state = cell.state(job)
     assert (state["state"], state["failed"], state["killed"]) == ("killed", 1, 99)
+
+
+@pytest.mark.parametrize(("fields", "agent_id"), [({}, ""), ({"hosts": ["a"]}, "a")])
+def test_task_that_has_a_target_is_declared_with_the_running_tasks(fields, agent_id):
+    cell = Cell(Quincy(), a="cpus:2")
+    cell.submit("job", instances=3, **fields)
+    cell.queue.planner.update(cell.view(), cell.now_s)
+    cell.queue.planner.plan(cell.now_s, cell.solve)
+    found = [(each.name, each.count, each.agent_id) for each in needs(cell)]
+    assert found == [("running", 2, agent_id), ("job", 1, "")]
+
+
+def test_needs_are_declared_periodically_and_at_once_after_many_exits():
+    pace = Pace()
+    assert pace.take_turn(0, 0)
+    assert not pace.take_turn(0, MAX_ENDED - 1)
+    assert pace.take_turn(0, 1)
+    assert not pace.take_turn(DECLARE_S / 2, 1)
+    assert pace.take_turn(DECLARE_S, 0)
