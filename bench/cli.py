@@ -62,6 +62,7 @@ BENCHES: Final = {
     "http": "bench.http",
     "security": "bench.security",
     "flow": "bench.flow",
+    "flow_latency": "bench.flow.versions",
     "flow_figures": "bench.flow.figures",
 }
 
@@ -92,7 +93,8 @@ def _warn_of_peer_load(_context: click.Context, _option: click.Parameter, path: 
     type=click.Path(
         path_type=Path, exists=True, dir_okay=False, executable=True, resolve_path=True
     ),
-    help="The mesos-py command of another installation, for comparison (scale). Repeatable.",
+    help="The mesos-py command of another installation, for comparison (scale, flow_latency). "
+    "Repeatable.",
 )
 @click.option("--peer-load", hidden=True, expose_value=False, callback=_warn_of_peer_load)
 @click.option("--probes", type=click.IntRange(2), help="Number of 10 s probe tasks (scale).")
@@ -101,7 +103,7 @@ def _warn_of_peer_load(_context: click.Context, _option: click.Parameter, path: 
     "--front",
     type=click.Choice(["lean", "grpc"]),
     default="lean",
-    help="Value of the master's --front flag (scale, transactions, flow).",
+    help="Value of the master's --front flag (scale, transactions, flow, flow_latency).",
 )
 @click.option(
     "--tls", is_flag=True, help="Give each agent its own mutual TLS connection (scale, failover)."
@@ -185,6 +187,7 @@ def main(
             "failover": (peer, tls, counts, runs),
             "transactions": (front,),
             "flow": (front, dump),
+            "flow_latency": (front, masters),
             "replay": (trace,),
             "replay_queue": (trace,),
             "pausing": (age, runs),

@@ -20,6 +20,7 @@ from bench.report import Result, Row, step
 from bench.stats import Spread
 
 MAX_EXTRA_MB: Final = 150
+MAX_RATIO: Final = 1.5
 _SAMPLE_S: Final = 0.05
 
 
@@ -37,13 +38,15 @@ def run(quick: bool) -> Result:
         *(Row(f"extra memory: {name}", each, "MB", digits=0) for name, each in found.items()),
     ]
     worst = max(max(samples[name]) for name in found)
+    ratio = rows[0].value.median / rows[1].value.median
     return Result(
         "uploads",
         f"An upload of {size_mb} MB to {agents} agents",
         rows,
-        aim=f"under {MAX_EXTRA_MB} MB of extra memory in any process",
-        reached=f"at most {worst:.0f} MB",
-        met=worst < MAX_EXTRA_MB,
+        aim=f"at most {MAX_RATIO:g} times the local copies, and "
+        f"under {MAX_EXTRA_MB} MB of extra memory in any process",
+        reached=f"{ratio:.2f} times, and at most {worst:.0f} MB",
+        met=ratio <= MAX_RATIO and worst < MAX_EXTRA_MB,
         parameters={"size_mb": size_mb, "agents": agents, "runs": runs},
         notes=["The client and the fetchers are new processes, so all of their memory counts."],
     )

@@ -63,11 +63,8 @@ def run(quick: bool, front: str = "lean", dump: Path | None = None) -> Result:
     }
     latency = measure_latency(size, front)
     rows = [row for name, found in loads.items() for row in _rows(name, found)]
-    p90_s = percentile(latency["latency_s"], 90)
-    note = f"p90 {p90_s * 1000:.0f}; {size.rate} tasks/s; serve uses {latency['memory_mb']:.0f} MB"
-    rows.append(
-        Row("submit to launch", _milliseconds(latency["latency_s"]), "ms", note=note, digits=0)
-    )
+    rows.append(latency_row("submit to launch", size, latency))
+    tail_s = percentile(latency["latency_s"], 99)
     headline = loads[str(HEADLINE)]
     speedup, median_s = _speedup(headline, "solve_s"), median(headline["round_s"])
     p99_s = max(percentile(each["round_s"], 99) for each in loads.values())
@@ -78,15 +75,15 @@ def run(quick: bool, front: str = "lean", dump: Path | None = None) -> Result:
         rows=rows,
         aim=f"solver {MIN_SPEEDUP}x OR-Tools and median round under {MAX_MEDIAN_S} s "
         f"({HEADLINE}), p99 under "
-        f"{MAX_P99_S:g} s, under {MAX_MEMORY_MB} MB, p90 latency under {MAX_LATENCY_S:g} s",
+        f"{MAX_P99_S:g} s, under {MAX_MEMORY_MB} MB, p99 latency under {MAX_LATENCY_S:g} s",
         reached=f"solver {speedup:.1f}x (whole round {_speedup(headline, 'round_s'):.1f}x), "
         f"median {median_s:.3f} s, p99 {p99_s:.2f} s, "
-        f"{memory_mb:.0f} MB, p90 latency {p90_s:.2f} s",
+        f"{memory_mb:.0f} MB, p99 latency {tail_s:.2f} s",
         met=speedup >= MIN_SPEEDUP
         and median_s < MAX_MEDIAN_S
         and p99_s < MAX_P99_S
         and memory_mb < MAX_MEMORY_MB
-        and p90_s < MAX_LATENCY_S,
+        and tail_s < MAX_LATENCY_S,
         parameters={**asdict(size), "front": front},
         details={"loads": loads, "latency": latency},
     )
@@ -103,21 +100,31 @@ def measure_rounds(size: Size, case: Case, dump: Path | None) -> Any:
 
 
 @step
-def measure_latency(size: Size, front: str) -> Any:
-    """Time jobs through `flow serve`, a real master and emulated agents."""
+def measure_latency(size: Size, front: str, program: Path | None = None) -> Any:
+    """Time jobs through `flow serve`, a real master and emulated agents.
+
+    `program` is the `mesos-py` command of another installation.
+    """
     with processes() as running:
+        if program is not None:
+            running.command = [str(program)]
         _, master = running.daemon("master", "--front", front)
         state = running.directory / "queue"
         where = [f"--master={master}", f"--state-dir={state}"]
-        serve = running.start(
-            "serve", [sys.executable, "-m", "mesos_py.cli", "flow", "serve", *where]
-        )
+        serve = running.start("serve", [*running.command, "flow", "serve", *where])
         argv = [sys.executable, "-m", "bench.flow.latency", *where, f"--machines={size.machines}"]
         found = running.run(
             "latency", [*argv, f"--rate={size.rate}", f"--seconds={size.seconds}"], 900
         )
         family = [process := psutil.Process(serve.pid), *process.children()]
         return {**found, "memory_mb": sum(each.memory_info().rss for each in family) / 2**20}
+
+
+def latency_row(what: str, size: Size, found: Any) -> Row:
+    """Build the row for a result of `measure_latency`."""
+    tails = "; ".join(f"p{p} {1000 * percentile(found['latency_s'], p):.0f}" for p in (90, 99))
+    note = f"{tails}; {size.rate} tasks/s; serve uses {found['memory_mb']:.0f} MB"
+    return Row(what, _milliseconds(found["latency_s"]), "ms", note=note, digits=0)
 
 
 def _speedup(found: Any, ours: str) -> float:
