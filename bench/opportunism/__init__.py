@@ -10,7 +10,7 @@ from typing import Final
 
 from bench.opportunism.simulation import BASELINE, Outcome, simulate
 from bench.opportunism.workload import CELLS, generate
-from bench.report import Result, Row, step
+from bench.report import Result, Row
 from bench.stats import Spread, percentile
 from master.simulator.figures.comparison import TOLERANCE
 
@@ -50,7 +50,6 @@ def run(quick: bool) -> Result:
     )
 
 
-@step
 def measures(outcome: Outcome, baseline: Outcome) -> dict[str, float]:
     """Compare each job with the same job in the baseline run."""
     speedups = [old / new for old, new in zip(baseline.job_s, outcome.job_s, strict=True)]

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from bench.opportunism.workload import Cell, Job
+from bench.report import step
 from frameworks.mapreduce.core.allocation.opportunism import Capacity, Remaining, plan_slots
 from frameworks.mapreduce.core.state.job_options import SlotOptions
 from master.simulator.events import EventLoop
@@ -91,6 +92,7 @@ class _Pool:
         self._schedule()
 
 
+@step
 def simulate(cell: Cell, jobs: Sequence[Job], others: Sequence[Job], policy: str) -> Outcome:
     """Run all jobs to completion. The policy applies to `jobs`, and not to `others`."""
     pool = _Pool(cell, policy)

@@ -117,6 +117,7 @@ def _rows(hours: int, rng: random.Random, *, has_limits: bool) -> Iterator[tuple
             yield *job, *size, run_s, limit_s if has_limits else ""
 
 
+@step
 def _play(path: Path, jobs: Sequence[TraceJob], source: Path) -> Outcome:
     script = Path(__file__).with_name("play.py")
     argv = [sys.executable, "-P", str(script), str(path), str(AGENTS), AGENT]
@@ -162,7 +163,6 @@ def best_fit_queue(jobs: Sequence[TraceJob]) -> list[Start]:
     return starts
 
 
-@step
 def _sample(jobs: Sequence[TraceJob], outcome: Outcome) -> Sample:
     found = summarize(jobs, outcome, _TOTAL)
     waits_s = [start.wait_s for start in outcome.starts if _gpus(start.job) == _GPUS]

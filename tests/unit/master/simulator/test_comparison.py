@@ -4,7 +4,13 @@ import math
 
 import pytest
 
-from master.simulator.figures.comparison import close, not_comparable, published_value, summarize, trend
+from master.simulator.figures.comparison import (
+    close,
+    not_comparable,
+    published_value,
+    summarize,
+    trend,
+)
 
 
 @pytest.mark.parametrize(
