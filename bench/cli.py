@@ -15,7 +15,7 @@ from rich.console import Console
 
 from bench import plot
 from bench.processes import ROOT, BenchFailed
-from bench.report import Result, machine, save, show
+from bench.report import Result, machine, save, show, tracking
 
 # Benchmark name -> module. Each module defines `run(quick)`, and may define `draw(result,
 # directory)` for additional plots.
@@ -63,6 +63,7 @@ BENCHES: Final = {
     "http": "bench.http",
     "security": "bench.security",
     "flow": "bench.flow",
+    "flow_latency": "bench.flow.versions",
     "flow_figures": "bench.flow.figures",
 }
 
@@ -93,8 +94,8 @@ def _warn_of_peer_load(_context: click.Context, _option: click.Parameter, path: 
     type=click.Path(
         path_type=Path, exists=True, dir_okay=False, executable=True, resolve_path=True
     ),
-    help="The mesos-py command of another installation, for comparison (scale, commands). "
-    "Repeatable.",
+    help="The mesos-py command of another installation, for comparison (scale, commands, "
+    "failover, flow_latency). Repeatable.",
 )
 @click.option("--peer-load", hidden=True, expose_value=False, callback=_warn_of_peer_load)
 @click.option("--probes", type=click.IntRange(2), help="Number of 10 s probe tasks (scale).")
@@ -103,7 +104,7 @@ def _warn_of_peer_load(_context: click.Context, _option: click.Parameter, path: 
     "--front",
     type=click.Choice(["lean", "grpc"]),
     default="lean",
-    help="Value of the master's --front flag (scale, transactions, flow).",
+    help="Value of the master's --front flag (scale, transactions, flow, flow_latency).",
 )
 @click.option(
     "--tls", is_flag=True, help="Give each agent its own mutual TLS connection (scale, failover)."
@@ -188,6 +189,7 @@ def main(
             "commands": (masters,),
             "transactions": (front,),
             "flow": (front, dump),
+            "flow_latency": (front, masters),
             "replay": (trace,),
             "replay_queue": (trace,),
             "pausing": (age, runs),
@@ -213,16 +215,16 @@ def main(
             from bench import http
 
             args = (quick, http.Options(mesos))
-        where = machine()
+        where = machine() | {"quick": quick}
         if max(where["load_average_before"][0], 0) > 0.5 * (os.cpu_count() or 1):
             console.print("Warning: this machine is busy, which affects the results.")
-        with console.status(f"measuring {name} ..."):
-            try:
+        try:
+            with tracking(name, where, results):
                 result = run(*args)
-            except BenchFailed as error:
-                raise click.ClickException(f"{name}: {error}") from None
+        except BenchFailed as error:
+            raise click.ClickException(f"{name}: {error}") from None
         show(result, console)
-        path = save(result, {**where, "quick": quick}, results)
+        path = save(result, where, results)
         plot.draw(result, path.with_suffix(".png"))
         if hasattr(module, "draw"):
             module.draw(result, results)

@@ -18,7 +18,7 @@ from statistics import fmean
 from typing import Final, NamedTuple
 
 from bench.processes import ROOT, BenchFailed
-from bench.report import Result, Row
+from bench.report import Result, Row, step
 from bench.stats import Spread
 from master.simulator.replay.formats import read_trace
 from master.simulator.replay.occupancy import idle_gpu_fraction
@@ -117,6 +117,7 @@ def _rows(hours: int, rng: random.Random, *, has_limits: bool) -> Iterator[tuple
             yield *job, *size, run_s, limit_s if has_limits else ""
 
 
+@step
 def _play(path: Path, jobs: Sequence[TraceJob], source: Path) -> Outcome:
     script = Path(__file__).with_name("play.py")
     argv = [sys.executable, "-P", str(script), str(path), str(AGENTS), AGENT]

@@ -1,13 +1,14 @@
 """Long listings built in time slices: they do not block the loop, and list each entry once."""
 
 import asyncio
-from dataclasses import replace
 
 import pytest
 
 from master.api.operator.snapshots import Snapshots
 from master.core.agents import decommission
+from master.core.state.records import Task
 from mesos_py.errors import InvalidValue, NotFound
+from mesos_py.resources.vector import EMPTY
 from mesos_py.v1 import types_pb2 as pb
 from mesos_py.v1.operator_pb2 import Call
 from tests.kit.master.core import World
@@ -139,7 +140,7 @@ async def test_task_filter_selects_by_part_of_the_id_or_by_agent(world, framewor
 async def test_max_completed_limits_only_terminal_tasks(world, framework, limit, count):
     owner = world.cluster.frameworks[framework.id]
     owner.completed_tasks.extend(
-        replace(owner.tasks["t0"], task_id=f"old{number}", state=state)
+        Task(framework.id, f"old{number}", "a", "n", "*", EMPTY, state=state)
         for number, state in enumerate([pb.TASK_FINISHED] * 3 + [pb.TASK_UNREACHABLE])
     )
     answer = await snapshots(world).tasks(only=Call.GetTasks(max_completed=limit))
