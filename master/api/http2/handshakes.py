@@ -1,21 +1,42 @@
-"""Pace TLS handshakes, because thousands at once would block the event loop for a minute."""
+"""Schedule TLS handshakes, because thousands at once would block the event loop for a minute.
+
+An idle server runs each handshake step immediately, on the event loop. A busy server sends the
+steps to a worker thread, which can use another core because `ssl` releases the GIL.
+"""
 
 from __future__ import annotations
 
 import asyncio
 from collections import deque
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from typing import Final, Protocol
 
 from master.api.runtime.fair_queue import FairQueue
 
 # A backlog is reported each time that it has lasted this long.
 BACKLOG_S: Final = 1.0
+# Steps that the worker thread takes and returns at a time.
+BATCH: Final = 16
+# Steps that have left the queues and are not finished. The limit keeps the thread busy during
+# a long loop iteration, and bounds the number of steps that a connected peer waits behind.
+MAX_RUNNING: Final = 128
 
 
 class Handshake(Protocol):
-    def advance(self) -> None:
-        """Process the client's buffered handshake messages. Must not raise."""
+    """A handshake that advances in steps. None of its methods may raise."""
+
+    def begin_step(self) -> bool:
+        """Prepare the client's buffered messages, or return False if the client has left."""
+        ...
+
+    def run_step(self) -> None:
+        """Do the cryptography. This is the only method that may run in the worker thread."""
+        ...
+
+    def finish_step(self) -> None:
+        """Send the reply, and establish or reject the connection if the handshake has ended."""
         ...
 
     def abort(self) -> None: ...
@@ -24,8 +45,8 @@ class Handshake(Protocol):
 class Handshakes:
     """The unfinished handshakes of a server.
 
-    Together they take one place in `fair_queue`, so connected peers never wait behind them all.
-    `rejected` receives the peer's address and the reason for a failed handshake.
+    Their work on the event loop goes through `fair_queue`, so handshakes slow down when the master
+    falls behind. `rejected` receives the peer's address and the reason for a failed handshake.
     """
 
     def __init__(
@@ -41,17 +62,23 @@ class Handshakes:
         self._loop = asyncio.get_running_loop()
         self._finishing: deque[Handshake] = deque()
         self._new: dict[Handshake, None] = {}
-        # When to report the backlog next, or None while nothing is queued.
+        # One thread limits a flood of handshakes to one core. The thread starts on first use.
+        self._worker = ThreadPoolExecutor(1, "tls-handshakes")
+        self._running = 0
+        self._dispatch_due = False
+        # When to report the backlog next, or None while nothing is queued or running.
         self._report_s: float | None = None
 
     def schedule(self, handshake: Handshake, *, started: bool) -> None:
-        """Advance a handshake now, or queue it if the server is busy."""
+        """Run a handshake's next step now, or queue the step if the server is busy."""
         if self._report_s is None:
             if self._fair_queue.can_run_now():
-                handshake.advance()
+                if handshake.begin_step():
+                    handshake.run_step()
+                    handshake.finish_step()
                 return
             self._report_s = self._loop.time() + BACKLOG_S
-            self._fair_queue.queue(self._run_next)
+        self._dispatch_soon()
         if started:
             self._finishing.append(handshake)
         else:
@@ -63,20 +90,49 @@ class Handshakes:
             timeout.cancel()
 
     def abort_all(self) -> None:
+        """Disconnect the clients and end the worker thread, when the server stops."""
         for handshake in list(self.timeouts):
             handshake.abort()
+        self._worker.shutdown(wait=False)
 
-    def _run_next(self) -> None:
-        """Advance handshakes for the rest of this iteration's budget."""
-        while self._finishing or self._new:
-            # The newest client starts first. The oldest is about to give up, which wastes the work.
-            (self._finishing.popleft() if self._finishing else self._new.popitem()[0]).advance()
-            if self._fair_queue.budget_spent():
-                break
-        if not (self._finishing or self._new):
+    def _dispatch_soon(self) -> None:
+        if not self._dispatch_due:
+            self._dispatch_due = True
+            self._loop.call_soon(self._dispatch)
+
+    def _dispatch(self) -> None:
+        """Send queued steps to the worker thread, and report a lasting backlog."""
+        self._dispatch_due = False
+        while self._running + BATCH <= MAX_RUNNING and (batch := self._next_batch()):
+            self._running += len(batch)
+            done = self._loop.run_in_executor(self._worker, _run_steps, batch)
+            done.add_done_callback(self._batch_done)
+        if not self._running:
             self._report_s = None
-            return
-        self._fair_queue.queue(self._run_next)
-        if self._report_s is not None and self._loop.time() >= self._report_s:
+        elif self._report_s is not None and self._loop.time() >= self._report_s:
             self._report_s = self._loop.time() + BACKLOG_S
             self._on_backlog()
+
+    def _next_batch(self) -> list[Handshake]:
+        batch: list[Handshake] = []
+        while len(batch) < BATCH and (self._finishing or self._new):
+            # The newest client starts first. The oldest is about to give up, which wastes the work.
+            handshake = self._finishing.popleft() if self._finishing else self._new.popitem()[0]
+            if handshake.begin_step():
+                batch.append(handshake)
+        return batch
+
+    def _batch_done(self, done: asyncio.Future[list[Handshake]]) -> None:
+        for handshake in done.result():
+            self._fair_queue.queue(partial(self._finish, handshake), short=True)
+
+    def _finish(self, handshake: Handshake) -> None:
+        self._running -= 1
+        handshake.finish_step()
+        self._dispatch_soon()
+
+
+def _run_steps(batch: list[Handshake]) -> list[Handshake]:
+    for handshake in batch:
+        handshake.run_step()
+    return batch

@@ -28,6 +28,7 @@ class TlsLayer(asyncio.Protocol, asyncio.Transport):
     """The protocol of a TCP connection, and the transport of `inner` after the handshake."""
 
     __slots__ = (
+        "_early",
         "_established",
         "_handshakes",
         "_incoming",
@@ -35,6 +36,7 @@ class TlsLayer(asyncio.Protocol, asyncio.Transport):
         "_outgoing",
         "_queued",
         "_replied",
+        "_step_error",
         "_tcp",
         "_tls",
     )
@@ -46,8 +48,12 @@ class TlsLayer(asyncio.Protocol, asyncio.Transport):
         self._tls = context.wrap_bio(self._incoming, self._outgoing, server_side=True)
         self._inner = inner
         self._handshakes = handshakes
-        # Whether a handshake step is queued, and whether the ServerHello was sent.
+        # Whether a handshake step is queued or running, and whether the ServerHello was sent.
         self._established = self._queued = self._replied = False
+        # Input for the next handshake step. A running step may be in another thread, so nothing
+        # else may touch `_tls` or its buffers until the step has finished.
+        self._early = bytearray()
+        self._step_error: Exception | None = None
         self._tcp: asyncio.Transport
 
     # --- Protocol of the TCP connection ----------------------------------------------------------
@@ -65,7 +71,7 @@ class TlsLayer(asyncio.Protocol, asyncio.Transport):
     def data_received(self, data: bytes) -> None:
         incoming = self._incoming
         if not self._established:
-            incoming.write(data)
+            self._early += data
             self._schedule_handshake()
             return
         if len(data) > _CHUNK_BYTES:
@@ -130,46 +136,69 @@ class TlsLayer(asyncio.Protocol, asyncio.Transport):
             self._tcp.abort()
 
     def _schedule_handshake(self) -> None:
-        if self._queued:
-            self._tcp.pause_reading()
-        else:
+        if not self._queued:
             self._queued = True
             self._handshakes.schedule(self, started=self._replied)
+        elif len(self._early) > _RECORD_BYTES:
+            # Pausing any sooner would hide that a waiting client has disconnected.
+            self._tcp.pause_reading()
 
-    def advance(self) -> None:
-        self._queued = False
+    def begin_step(self) -> bool:
         if self._tcp.is_closing():
-            return
-        if not self._tcp.is_reading():
-            self._tcp.resume_reading()
+            return False
+        self._incoming.write(self._early)
+        self._early.clear()
+        return True
+
+    def run_step(self) -> None:
         try:
-            self._handshake()
+            self._tls.do_handshake()
+        except Exception as error:
+            self._step_error = error
+
+    def finish_step(self) -> None:
+        error, self._step_error = self._step_error, None
+        self._queued = False
+        try:
+            if isinstance(error, ssl.SSLError) and not isinstance(error, ssl.SSLWantReadError):
+                self._reject(error)
+            elif not self._tcp.is_closing():
+                if not self._tcp.is_reading():
+                    self._tcp.resume_reading()
+                if error is None:
+                    self._establish()
+                elif isinstance(error, ssl.SSLWantReadError):
+                    self._reply()
+                else:
+                    raise error
         except Exception:
             log.exception("connection failed", peer=peer_of(self._tcp))
             self._tcp.abort()
 
-    def _handshake(self) -> None:
-        try:
-            self._tls.do_handshake()
-        except ssl.SSLWantReadError:
-            if self._outgoing.pending and not self._replied:
-                # Time in the queue does not count against the client.
-                self._replied = True
-                self._handshakes.remove(self)
-                self._start_timeout()
-            self._flush()
-            return
-        except ssl.SSLError as error:
-            self._handshakes.rejected(peer_of(self._tcp), tls_errors.explain_client(str(error)))
-            # The alert tells the client why.
-            self._flush()
-            self._tcp.close()
-            return
+    def _reply(self) -> None:
+        if self._outgoing.pending and not self._replied:
+            # Time in the queue does not count against the client.
+            self._replied = True
+            self._handshakes.remove(self)
+            self._start_timeout()
+        self._flush()
+        if self._early:
+            self._schedule_handshake()
+
+    def _reject(self, error: ssl.SSLError) -> None:
+        self._handshakes.rejected(peer_of(self._tcp), tls_errors.explain_client(str(error)))
+        # The alert tells the client why.
+        self._flush()
+        self._tcp.close()
+
+    def _establish(self) -> None:
         self._handshakes.remove(self)
         self._flush()
         self._established = True
         self._inner.connection_made(self)
-        self._read_all(b"")
+        early = bytes(self._early)
+        self._early.clear()
+        self._read_all(early)
 
     def _flush(self) -> None:
         if self._outgoing.pending and not self._tcp.is_closing():

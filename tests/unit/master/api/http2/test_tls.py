@@ -3,6 +3,7 @@
 import asyncio
 import random
 import ssl
+from unittest.mock import Mock
 
 import pytest
 
@@ -15,11 +16,12 @@ from tests.kit.local import LIMIT_S
 class Wire(asyncio.Transport):
     def __init__(self):
         self.sent = ssl.MemoryBIO()
-        self.ended = asyncio.Event()
+        self.ended, self.written = asyncio.Event(), asyncio.Event()
         self.reading = True
 
     def write(self, data):
         self.sent.write(data)
+        self.written.set()
 
     def close(self):
         self.ended.set()
@@ -63,6 +65,7 @@ class Session(asyncio.Protocol):
         self.client = context(ssl.PROTOCOL_TLS_CLIENT, certificate and "admin").wrap_bio(
             self.wire.sent, self.outgoing, server_hostname="127.0.0.1"
         )
+        self.has_data = asyncio.Event()
         self.fair_queue = FairQueue(60)
         self.handshakes = tls.Handshakes(self.fair_queue, lambda *why: self.rejections.append(why))
         self.layer = tls.TlsLayer(context(ssl.PROTOCOL_TLS_SERVER, "master"), self, self.handshakes)
@@ -73,6 +76,7 @@ class Session(asyncio.Protocol):
 
     def data_received(self, data):
         self.received += data
+        self.has_data.set()
 
     def deliver(self):
         self.layer.data_received(self.outgoing.read())
@@ -169,15 +173,70 @@ async def test_tls_handshake_waits_for_a_busy_master_without_timing_out(director
         session.client.do_handshake()
     session.layer.data_received(session.outgoing.read(10))
     session.deliver()
-    assert (session.wire.sent.pending, session.wire.reading) == (0, False)
+    assert (session.wire.sent.pending, session.wire.reading) == (0, True)
     session.handshakes.timeouts[session.layer].cancel()
     session.layer._timed_out()
-    await asyncio.sleep(0)
+    async with asyncio.timeout(LIMIT_S):
+        await session.wire.written.wait()
     session.client.do_handshake()
     session.client.write(b"request")
     session.deliver()
+    async with asyncio.timeout(LIMIT_S):
+        await session.has_data.wait()
     assert (session.received, session.wire.reading) == (b"request", True)
     assert not session.wire.closed
+
+
+def begin_last_step(session, size=-1):
+    """Deliver the client's last handshake message, and begin the step without running it."""
+    session.handshakes.schedule = Mock()
+    session.layer.data_received(session.outgoing.read(size))
+    del session.handshakes.schedule
+    assert session.layer.begin_step()
+
+
+@pytest.mark.parametrize("first_bytes", [10, -1])
+async def test_input_during_a_handshake_step_is_limited_and_delivered_later(directory, first_bytes):
+    session, request = Session(directory).handshake(), random.Random(1).randbytes(20_000)
+    begin_last_step(session, first_bytes)
+    session.client.write(request)
+    session.deliver()
+    assert not session.wire.reading
+    session.layer.run_step()
+    session.layer.finish_step()
+    assert (session.received, session.wire.reading) == (request, True)
+
+
+@pytest.mark.parametrize(("certificate", "rejections"), [(True, 0), (False, 1)])
+async def test_client_that_leaves_during_a_handshake_step_is_not_connected(
+    directory, certificate, rejections
+):
+    session = Session(directory, certificate=certificate).handshake()
+    begin_last_step(session)
+    session.wire.close()
+    session.layer.connection_lost(None)
+    session.layer.run_step()
+    session.layer.finish_step()
+    assert (session.transport, session.handshakes.timeouts) == (None, {})
+    assert len(session.rejections) == rejections
+
+
+async def test_busy_master_rejects_a_client_without_a_certificate(directory):
+    session = Session(directory, certificate=False).handshake()
+    session.fair_queue.queue(lambda: None)
+    session.client.write(b"request")
+    session.deliver()
+    async with asyncio.timeout(LIMIT_S):
+        await session.wire.ended.wait()
+    assert (session.transport, session.received, len(session.rejections)) == (None, b"", 1)
+
+
+async def test_shutdown_drops_queued_tls_handshake_steps(directory):
+    session = Session(directory).handshake()
+    session.fair_queue.queue(lambda: None)
+    session.deliver()
+    session.handshakes.abort_all()
+    assert not session.layer.begin_step()
 
 
 async def test_shutdown_aborts_unfinished_tls_handshakes(directory):
