@@ -25,6 +25,7 @@ from mesos_py.security.tls import certificates
 # Bounds the signature checks that one client can cause.
 MAX_CHAIN: Final = 10
 _CACHED_PEERS: Final = 4096
+_CACHED_AUTHORITIES: Final = 256
 
 
 class _ReadChain(bytes):
@@ -73,10 +74,11 @@ class TrustStore:
                 # Continue upwards, because a trusted intermediate can be revoked as well.
                 found = path
                 paths.clear()
-                if certificates.is_issued_by(path[-1], path[-1]):
+                if _is_authority_issued_by(path[-1], path[-1]):
                     break
                 unused = [each for each in unused if each in self.authorities]
-            issuers = [each for each in unused if certificates.is_issued_by(path[-1], each)]
+            is_issued_by = _is_authority_issued_by if len(path) > 1 else certificates.is_issued_by
+            issuers = [each for each in unused if is_issued_by(path[-1], each)]
             unused = [each for each in unused if each not in issuers]
             paths.extend([*path, each] for each in issuers)
         return found
@@ -91,16 +93,24 @@ class TrustStore:
                 if len(chain) > MAX_CHAIN:
                     raise Unauthenticated(f"the client sent more than {MAX_CHAIN} certificates")
                 path = self.path(chain) or chain[:1]
-                entries = tuple(
-                    PathEntry(each.issuer.rfc4514_string(), each.serial_number, _key_of(each))
-                    for each in path
-                )
+                entries = (_entry_of(path[0]), *map(_entry_of_authority, path[1:]))
                 principal = certificates.principal_of(chain[0])
                 serial = certificates.membership_of(chain[0]) or entries[0].serial
                 _require_within_issuer_rights(principal, path)
         except (ValueError, x509.InvalidVersion, x509.DuplicateExtension) as error:
             raise Unauthenticated(f"the client certificate cannot be parsed: {error}") from None
         return PeerCertificate(principal, serial, expiry_s(path), entries)
+
+
+def _entry_of(certificate: x509.Certificate) -> PathEntry:
+    issuer = certificate.issuer.rfc4514_string()
+    return PathEntry(issuer, certificate.serial_number, _key_of(certificate))
+
+
+# Thousands of clients share a few authorities. These results depend only on the certificates'
+# content, so a change of trust or a revocation does not outdate them.
+_entry_of_authority: Final = functools.lru_cache(_CACHED_AUTHORITIES)(_entry_of)
+_is_authority_issued_by: Final = functools.lru_cache(_CACHED_AUTHORITIES)(certificates.is_issued_by)
 
 
 def _require_within_issuer_rights(principal: str, path: Sequence[x509.Certificate]) -> None:
