@@ -11,6 +11,7 @@ import signal
 import subprocess
 import sys
 import tempfile
+import textwrap
 import time
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
@@ -54,6 +55,24 @@ def tree_cpu_seconds(pid: int) -> float:
 def exit_with_parent() -> None:
     """Request SIGTERM when the parent dies; use as `preexec_fn` in a single-threaded parent."""
     _libc.prctl(_PR_SET_PDEATHSIG, signal.SIGTERM, 0, 0, 0)
+
+
+def _status(process: subprocess.Popen[bytes]) -> str:
+    """Describe how a process ended, or the resources that it is using."""
+    if (code := process.poll()) is not None:
+        if code >= 0:
+            return f"exited with {code}"
+        hint = ", possibly for lack of memory" if -code == signal.SIGKILL else ""
+        return f"was ended by signal {-code} ({signal.strsignal(-code)}){hint}"
+    try:
+        live = psutil.Process(process.pid)
+        return (
+            f"is running: {cpu_seconds([process.pid]):.0f} s of CPU, "
+            f"{live.memory_info().rss // 2**20} MB, "
+            f"{live.num_fds()} of {live.rlimit(psutil.RLIMIT_NOFILE)[0]} open files"
+        )
+    except psutil.Error:
+        return "is running"
 
 
 class Processes:
@@ -113,8 +132,12 @@ class Processes:
         """Wait for the process to create `path` and return the file's content."""
         until = time.monotonic() + timeout_s
         while not path.exists():
-            if process.poll() is not None or time.monotonic() > until:
-                raise BenchFailed(f"{name} did not become ready:\n{self.log_tail(name)}")
+            if process.poll() is not None:
+                raise BenchFailed(f"{name} did not become ready:\n{self.describe()}")
+            if time.monotonic() > until:
+                raise BenchFailed(
+                    f"{name} did not become ready within {timeout_s:g} s:\n{self.describe()}"
+                )
             time.sleep(POLL_S)
         return path.read_text().strip()
 
@@ -138,11 +161,25 @@ class Processes:
             process.wait(timeout_s)
         except subprocess.TimeoutExpired:
             raise BenchFailed(
-                f"{name} timed out after {timeout_s:g} s:\n{self.log_tail(name)}"
+                f"{name} timed out after {timeout_s:g} s:\n{self.describe()}"
             ) from None
         if process.returncode:
-            raise BenchFailed(f"{name} exited with {process.returncode}:\n{self.log_tail(name)}")
+            raise BenchFailed(f"{name} {_status(process)}:\n{self.log_tail(name)}")
         self._running.remove((name, process))
+
+    def exited(self) -> list[str]:
+        """Return the names of the processes that have ended without being stopped or killed."""
+        return [name for name, process in self._running if process.poll() is not None]
+
+    def describe(self) -> str:
+        """Describe every process and the host, because one process often fails due to another."""
+        lines = []
+        for name, process in reversed(self._running):
+            lines.append(f"{name} {_status(process)}")
+            lines.append(textwrap.indent(self.log_tail(name) or "(empty log)", "    "))
+        free_mb, load = psutil.virtual_memory().available // 2**20, psutil.getloadavg()[0]
+        lines.append(f"host: {free_mb} MB available, load {load:.1f} on {os.cpu_count()} cores")
+        return "\n".join(lines)
 
     def log_tail(self, name: str) -> str:
         lines = (self.directory / f"{name}.log").read_text(errors="replace").splitlines()

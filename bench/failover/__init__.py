@@ -35,30 +35,54 @@ def run(
     tls: bool = False,
     sizes: Sequence[int] = (),
     runs: int | None = None,
+    *,
+    masters: Sequence[Path] = (),
+    only_cold: bool = False,
 ) -> Result:
     """Run the benchmark, and also against Apache Mesos if `program` is given.
 
-    See `apache_mesos.MesosCluster` for the interface of `program`.
+    See `apache_mesos.MesosCluster` for the interface of `program`. `masters` are the `mesos-py`
+    commands of other installations to compare. `only_cold` skips the baseline server and the rounds
+    in which peers have connected ahead.
     """
     if tls and program is not None:
         raise BenchFailed("--peer cannot be combined with --tls")
+    if only_cold and program is not None:
+        raise BenchFailed("--peer cannot be combined with --only cold")
     sizes = sizes or (TLS_SIZES if tls else SIZES)
     loads = [QUICK] if quick else [Load(agents=size) for size in sizes]
     loads = [replace(load, tls=tls, rounds=runs or load.rounds) for load in loads]
-    measured = [(load, *_measure_with_baseline(load)) for load in loads]
-    rows = [row for each in measured for row in _rows(*each)]
-    details = {str(x.agents): {"rounds": y, "floors": z} for x, y, z in measured}
+    if only_cold:
+        loads = [replace(load, rounds=0, cold_rounds=runs or 1) for load in loads]
+    measured: list[Measurement] = []
+    rows: list[Row] = []
+    details: dict[str, Any] = {}
+    for load in loads:
+        name = f"{load.agents} agents"
+        rounds, baselines = _measure(name, _masters(), load), []
+        if not only_cold:
+            baselines = _measure(f"{name}, bare server", BaselinePair(), replace(load, rounds=1))
+        measured.append((load, rounds, baselines))
+        rows += _rows(name, load, rounds, baselines)
+        details[str(load.agents)] = {"rounds": rounds, "floors": baselines}
+        for command in masters:
+            label = f"{name}, {command}"
+            theirs = _measure(label, _masters(), load, command)
+            rows += [*_rows(label, load, theirs, []), _cold_ratio(load, theirs, rounds)]
+            details[label] = {"rounds": theirs}
     if program is not None:
         rows += _compare_with_mesos(program, replace(MESOS_LOAD, rounds=loads[0].rounds), details)
     return _result(measured, rows, details)
 
 
-def _measure_with_baseline(load: Load) -> tuple[Rounds, Rounds]:
+def _measure(label: str, servers: Servers, load: Load, command: Path | None = None) -> Rounds:
     with processes() as running:
-        rounds = measure(running, _masters(), load)
-    with processes() as running:
-        baselines = measure(running, BaselinePair(), replace(load, rounds=1))
-    return rounds, baselines
+        if command is not None:
+            running.command = [str(command)]
+        try:
+            return measure(running, servers, load)
+        except BenchFailed as error:
+            raise BenchFailed(f"{label}: {error}") from None
 
 
 def _masters() -> Servers:
@@ -81,8 +105,10 @@ def _compare_with_mesos(program: Path, load: Load, details: dict[str, Any]) -> l
 
 def _result(measured: list[Measurement], rows: list[Row], details: dict[str, Any]) -> Result:
     load = measured[-1][0]
-    medians_s = {x.agents: median(z["flowing_s"] for z in y[: x.rounds]) for x, y, _ in measured}
-    targets_s = {size: TARGETS_S.get((load.tls, size), PUBLISHED_S) for size in medians_s}
+    medians_s = {x.agents: _median_s(y[: x.rounds] or y) for x, y, _ in measured}
+    # The time limits apply only to peers that have connected ahead.
+    sizes = list(medians_s) if load.rounds else []
+    targets_s = {size: TARGETS_S.get((load.tls, size), PUBLISHED_S) for size in sizes}
     lost = sum(each["lost_agents"] for _, rounds, _ in measured for each in rounds)
     how = (
         f"ZooKeeper election, {election.SESSION_S:g} s session timeout"
@@ -90,12 +116,12 @@ def _result(measured: list[Measurement], rows: list[Row], details: dict[str, Any
         else "no election, because ZooKeeper is not installed"
     )
     return Result(
-        name="failover_tls" if load.tls else "failover",
+        name="failover" + ("_tls" if load.tls else "") + ("" if load.rounds else "_cold"),
         title=f"failover: leader killed, {load.frameworks} frameworks; {how}",
         rows=rows,
-        aim=f"{_times(targets_s)}; no agent unreachable",
+        aim=f"{_times(targets_s)}; no agent unreachable" if sizes else "no agent unreachable",
         reached=f"{_times(medians_s)}; {lost} unreachable",
-        met=not lost and all(medians_s[size] < targets_s[size] for size in medians_s),
+        met=not lost and all(medians_s[size] < targets_s[size] for size in sizes),
         parameters={"loads": [asdict(load) for load, _, _ in measured]},
         notes=[
             f"{each.agents} agents: error during the run: {results['complaints'][0]}"
@@ -107,6 +133,15 @@ def _result(measured: list[Measurement], rows: list[Row], details: dict[str, Any
     )
 
 
+def _median_s(rounds: Rounds) -> float:
+    return float(median(each["flowing_s"] for each in rounds))
+
+
+def _cold_ratio(load: Load, theirs: Rounds, ours: Rounds) -> Row:
+    ratio = _median_s(theirs[load.rounds :]) / _median_s(ours[load.rounds :])
+    return _row("  time until offers resume, relative to this version", [ratio], "x")
+
+
 def _times(by_size: dict[int, float]) -> str:
     return ", ".join(f"{seconds:.2f} s with {size} agents" for size, seconds in by_size.items())
 
@@ -116,8 +151,8 @@ def _row(what: str, values: list[float], unit: str = "s", floor: bool = False) -
     return Row(what, Spread.of(values), unit, floor, note, 2)
 
 
-def _rows(load: Load, rounds: Rounds, baselines: Rounds) -> list[Row]:
-    peers, name = load.agents + load.frameworks, f"{load.agents} agents"
+def _rows(name: str, load: Load, rounds: Rounds, baselines: Rounds) -> list[Row]:
+    peers = load.agents + load.frameworks
     return [
         *_round_rows(name, peers, rounds[: load.rounds], baselines[:1]),
         *_round_rows(f"{name}, not connected ahead", peers, rounds[load.rounds :], baselines[1:]),
@@ -125,23 +160,27 @@ def _rows(load: Load, rounds: Rounds, baselines: Rounds) -> list[Row]:
 
 
 def _round_rows(name: str, peers: int, rounds: Rounds, baselines: Rounds) -> list[Row]:
+    if not rounds:
+        return []
+
+    def baseline(what: str, values: list[float], unit: str) -> list[Row]:
+        return [_row(what, values, unit, floor=True)] if values else []
+
     return [
         _row(f"{name}: time until offers resume", [x["flowing_s"] for x in rounds]),
         _row("  leader detection", [x["named_s"] for x in rounds]),
         _row("  re-registration", [_reregistration_s(x) for x in rounds]),
-        _row(
+        *baseline(
             "  re-registration, bare grpc.aio server",
             [_reregistration_s(x) for x in baselines],
-            floor=True,
+            "s",
         ),
         _row("  wait for the next offer", [x["flowing_s"] - x["back_s"] for x in rounds]),
         _row("  agents marked unreachable", [x["lost_agents"] for x in rounds], "agents"),
         _row("  running tasks on them", [x["lost_tasks"] for x in rounds], "tasks"),
         _row("  memory of the standby", [x["standby_bytes"] / 2**20 for x in rounds], "MB"),
         _row("  CPU per peer, new leader", [_cpu_ms(x, peers) for x in rounds], "ms"),
-        _row(
-            "  CPU per peer, bare server", [_cpu_ms(x, peers) for x in baselines], "ms", floor=True
-        ),
+        *baseline("  CPU per peer, bare server", [_cpu_ms(x, peers) for x in baselines], "ms"),
     ]
 
 

@@ -51,6 +51,7 @@ class FailoverWorld(World):
     killed: Address | None = None
     attempts: int = 0
     refused: int = 0
+    connected_ahead: int = 0
 
     def start_round(self) -> None:
         """Reset the measurements before the leader is killed."""
@@ -59,7 +60,7 @@ class FailoverWorld(World):
             group.all_connected_s = None
         self.offers_s.clear()
         self.lost_agents.clear()
-        self.attempts = self.refused = self.lost_tasks = 0
+        self.attempts = self.refused = self.connected_ahead = self.lost_tasks = 0
         self.errors.clear()
 
     @property
@@ -127,10 +128,21 @@ class Link:
 
     async def connect_ahead(self, address: Address) -> None:
         """Open an idle connection to the next leader, as `MasterChannels` does."""
-        connection = self._idle[address] = Connection(str(address), dedicated=True)
-        await self._connect(address, connection)
-        while not connection.is_up:  # noqa: ASYNC110 (not measured)
-            await asyncio.sleep(0.02)
+        while True:
+            connection = self._idle[address] = Connection(str(address), dedicated=True)
+            try:
+                transport = await self._connect(address, connection)
+            except OSError:
+                pass
+            else:
+                while not (connection.is_up or transport.is_closing()):  # noqa: ASYNC110
+                    await asyncio.sleep(0.02)
+            if connection.is_up:
+                self._world.connected_ahead += 1
+                return
+            # On a slow host, the standby drops a handshake that takes too long.
+            self._world.refused += 1
+            await asyncio.sleep(rpc.LINK_TIMEOUTS.backoff_first_s)
 
     async def _serve(self, address: Address) -> None:
         self._world.attempts += 1
@@ -151,7 +163,7 @@ class Link:
         await closed
         timer.cancel()
 
-    async def _connect(self, address: Address, connection: Connection) -> None:
+    async def _connect(self, address: Address, connection: Connection) -> asyncio.Transport:
         # On loopback, a refusal is immediate. Writes wait if the listen queue is full.
         client = socket.socket(socket.AF_INET, socket.SOCK_STREAM, socket.IPPROTO_TCP)
         client.setblocking(False)
@@ -164,6 +176,7 @@ class Link:
         transport, _ = await loop.create_connection(lambda: protocol, sock=client)
         if transport.is_closing():
             raise ConnectionResetError
+        return transport
 
     def _on_timeout(self, connection: Connection) -> None:
         if not self.registered:

@@ -3,6 +3,7 @@
 The processes synchronize through files. In round N, the parent writes `ready-N` once all servers
 run, shard S writes `steady-N.S`, the parent writes the time of the kill to `killed-N`, and the
 shards write `round-N.S`, with the totals in that of shard 0. Times are from the monotonic clock.
+Each shard also keeps `progress.S` up to date, from which the parent detects a stalled run.
 """
 
 from __future__ import annotations
@@ -29,12 +30,12 @@ from bench.failover.workload import (
 )
 from bench.kit.http2 import allow_connections
 from bench.kit.tls import peer_context
-from bench.processes import BenchFailed
 from mesos_py.base.atomic_files import write_atomically
 from mesos_py.election import parse_master
 from mesos_py.election.zookeeper.url import is_zookeeper
 
 POLL_S = 0.02
+REPORT_S = 1.0
 
 
 @click.command()
@@ -65,6 +66,10 @@ class LoadGenerator:
             parse_master(master) if is_zookeeper(master) else FileDetector(Path(master))
         )
         self._leader_detected_s = 0.0
+        # What the shard is waiting for, and a count that grows as the shard gets closer to it.
+        self._phase = "the first registration"
+        self._count: Callable[[], int] = self._registered
+        self._links: list[Link] = []
         self._world = FailoverWorld(
             self._detector,
             PeerGroup(len(self._numbers)),
@@ -83,23 +88,20 @@ class LoadGenerator:
             _preload_tasks(agents, schedulers, load.slots)
         if load.tls:
             self._load_certificates(agents, schedulers)
-        links = [each.link for each in schedulers if not self._shard]
+        links = self._links
+        links += [each.link for each in schedulers if not self._shard]
         links += [each.link for each in agents]
-        tasks = [asyncio.create_task(follow_leader(self._detector, links, self._on_leader))]
-        try:
+        # An error in any task ends the shard. Otherwise the shard runs until the parent stops it.
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(self._report_progress())
+            tasks.create_task(follow_leader(self._detector, links, self._on_leader))
             for number, link in enumerate(links):
-                tasks.append(asyncio.create_task(link.run()))
+                tasks.create_task(link.run())
                 earlier = links[max(0, number - load.come_together)]
-                await self._wait_for("a registration", partial(getattr, earlier, "registered"))
+                await self._wait_for("registrations", partial(getattr, earlier, "registered"))
             for number in range(load.rounds + load.cold_rounds):
                 self._write(f"steady-{number}", await self._prepare(number, links))
                 self._write(f"round-{number}", await self._round(number))
-            # Other shards may still be measuring.
-            await asyncio.gather(*tasks)
-        finally:
-            for task in tasks:
-                task.cancel()
-            await asyncio.gather(*tasks, return_exceptions=True)
 
     def _load_certificates(
         self, agents: list[FailoverAgent], schedulers: list[FailoverFramework]
@@ -121,8 +123,14 @@ class LoadGenerator:
             for link in waiting:
                 await link.connect_ahead(successor)
 
+        self._phase = f"connections to the standby {successor}"
+        self._count = lambda: self._world.connected_ahead
         await asyncio.gather(*(connect() for _ in range(self._load.come_together)))
-        await self._wait_for("steady state", self._is_steady)
+        await self._wait_for(
+            f"all peers and {self._load.busy:.0%} busy slots",
+            self._is_steady,
+            lambda: self._registered() + self._world.running,
+        )
         return {"leader": str(await self._detector.leader()), "successor": str(successor)}
 
     def _is_steady(self) -> bool:
@@ -167,21 +175,33 @@ class LoadGenerator:
     def _on_leader(self) -> None:
         self._leader_detected_s = time.monotonic()
 
-    async def _wait_for(self, what: str, condition: Callable[[], object]) -> None:
-        timeout_s = self._load.timeout_s
-        deadline_s = time.monotonic() + timeout_s
-        while not condition():
-            if time.monotonic() > deadline_s:
-                raise BenchFailed(
-                    f"timed out after {timeout_s:g} s waiting for {what}; {self._summary()}"
-                )
+    async def _wait_for(
+        self, phase: str, condition: Callable[[], object], count: Callable[[], int] | None = None
+    ) -> None:
+        """Wait for `condition`. Progress is measured by `count`, or else by registrations."""
+        self._phase, self._count = phase, count or self._registered
+        while not condition():  # noqa: ASYNC110 (some conditions are files)
             await asyncio.sleep(POLL_S)
+
+    def _registered(self) -> int:
+        """Count the peers that are registered with a leader other than the killed one."""
+        killed = self._world.killed
+        return sum(link.registered and link.address != killed for link in self._links)
+
+    async def _report_progress(self) -> None:
+        while True:
+            report = {"phase": self._phase, "count": self._count(), "summary": self._summary()}
+            # A slow disk must not delay the peers.
+            await asyncio.to_thread(self._write, "progress", report)
+            await asyncio.sleep(REPORT_S)
 
     def _summary(self) -> str:
         world = self._world
         return (
             f"agents {world.agents.connected} of {world.agents.total}, frameworks "
             f"{world.frameworks.connected} of {world.frameworks.total}, {world.running} tasks, "
+            f"{world.connected_ahead} connected ahead, {world.attempts} registration attempts, "
+            f"{world.refused} connections refused or dropped, "
             f"{len(world.lost_agents)} agents and {world.lost_tasks} tasks reported lost, "
             f"errors {world.errors[:3]}"
         )

@@ -14,6 +14,7 @@ from typing import Any, Final
 
 import psutil
 
+from bench.failover.shards import Shards
 from bench.failover.workload import Load
 from bench.kit.http2 import allow_connections
 from bench.kit.security import issue_peers, secure_flags
@@ -135,21 +136,13 @@ def measure(running: Processes, servers: Servers, load: Load) -> list[dict[str, 
     argv = [sys.executable, "-m", f"{PACKAGE}.load", "--master", servers.start(running)]
     argv += ["--load", json.dumps(asdict(load)), "--directory", str(running.directory)]
     argv += ["--bare"] if servers.bare else []
-    shards = [running.start("load", [*argv, "--shard", str(n)]) for n in range(load.shards)]
-
-    def wait_for(name: str) -> Any:
-        texts = [
-            running.wait_for(
-                running.directory / f"{name}.{n}", process, "load", load.timeout_s + 30
-            )
-            for n, process in enumerate(shards)
-        ]
-        return json.loads(texts[0])
-
+    shards = Shards(running, argv, load.shards, load.stall_s)
     rounds = []
     for number in range(load.rounds + load.cold_rounds):
+        if number:
+            servers.restore()
         (running.directory / f"ready-{number}").touch()
-        before = wait_for(f"steady-{number}")
+        before = shards.wait_for(f"steady-{number}")
         time.sleep(load.rest_s)
         standby = psutil.Process(servers.pid_of(before["successor"]))
         results = {
@@ -158,7 +151,6 @@ def measure(running: Processes, servers: Servers, load: Load) -> list[dict[str, 
         }
         killed = {"killed_s": servers.kill(before["leader"])}
         write_atomically(running.directory / f"killed-{number}", json.dumps(killed))
-        seen = wait_for(f"round-{number}")
+        seen = shards.wait_for(f"round-{number}")
         rounds.append({**results, **seen, "server_cpu_s": servers.leader_cpu_s(seen["leader"])})
-        servers.restore()
     return rounds

@@ -54,8 +54,8 @@ class Load:
     rest_s: float = 2.0
     # Fraction of slots that must be in use before a kill.
     busy: float = 0.9
-    # For each phase of a round.
-    timeout_s: float = 300.0
+    # The run fails after this long without progress. A peer may wait 75 s before it retries.
+    stall_s: float = 180.0
 
     @property
     def shards(self) -> int:
