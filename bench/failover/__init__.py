@@ -35,7 +35,6 @@ def run(
     tls: bool = False,
     sizes: Sequence[int] = (),
     runs: int | None = None,
-    *,
     masters: Sequence[Path] = (),
     only_cold: bool = False,
 ) -> Result:
