@@ -15,6 +15,8 @@ def draw(result: Result, path: Path) -> None:
     from matplotlib import pyplot as plt
 
     units = list(dict.fromkeys(row.unit for row in result.rows if row.floor))
+    # A partial run may have no baseline.
+    units = units or [result.rows[0].unit]
     groups = [[row for row in result.rows if row.unit == unit] for unit in units]
     sizes = [len(group) for group in groups]
     figure, panels = plt.subplots(
