@@ -14,6 +14,7 @@ import ssl
 import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from typing import Final
 
 from bench.kit.http2 import Connection
 from bench.kit.peers import Agent, Framework, World
@@ -22,6 +23,10 @@ from mesos_py.base.address import Address
 from mesos_py.election import Backoff, Detector, Patience, rest
 from mesos_py.election.base import ELECTION_TIMEOUT_S
 from mesos_py.transport import rpc
+
+# Connections that one process opens at a time; opening does not wait for the master. Without a
+# limit, this process falls so far behind that peers time out although the master has answered.
+OPENING: Final = 32
 
 
 @dataclass
@@ -52,6 +57,7 @@ class FailoverWorld(World):
     attempts: int = 0
     refused: int = 0
     connected_ahead: int = 0
+    opening: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(OPENING))
 
     def start_round(self) -> None:
         """Reset the measurements before the leader is killed."""
@@ -147,19 +153,19 @@ class Link:
     async def _serve(self, address: Address) -> None:
         self._world.attempts += 1
         peer, loop = self._peer, asyncio.get_running_loop()
-        deadline_s = loop.time() + self._timeout.now_s
         closed = self._closed = loop.create_future()
         connection = self._idle.pop(address, None)
         if connection is None or not connection.is_up:
             connection = Connection(str(address), dedicated=True)
             try:
-                await self._connect(address, connection)
+                async with self._world.opening:
+                    await self._connect(address, connection)
             except OSError:
                 self._world.refused += 1
                 return
         peer.attach(connection)
         peer.send(peer.first_message(instance=peer.name, attempt=next(self._attempts)))
-        timer = loop.call_at(deadline_s, self._on_timeout, connection)
+        timer = loop.call_later(self._timeout.now_s, self._on_timeout, connection)
         await closed
         timer.cancel()
 

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from bench import failover, plot, scale
+from bench import failover, scale
 from bench.cli import BENCHES
 from tests.kit import zookeeper
 from tests.kit.local import LIMIT_S
@@ -60,13 +60,12 @@ def test_secure_failover_benchmark_loses_no_agent_with_or_without_idle_connectio
 
 
 @pytest.mark.extended
-def test_cold_failover_round_is_compared_with_another_installation(tmp_path):
+def test_cold_failover_round_is_compared_with_another_installation():
     other = Path(sys.executable).with_name("mesos-py")
     result = failover.run(quick=True, tls=True, masters=[other], only_cold=True)
     counts = {label: len(each["rounds"]) for label, each in result.details.items()}
     assert counts == {"20": 1, f"20 agents, {other}": 1}
     assert result.rows[-1].unit == "x"
-    plot.draw(result, tmp_path / "chart.png")
 
 
 @pytest.mark.parametrize("name", [name for name in BENCHES if name not in APART])
