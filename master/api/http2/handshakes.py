@@ -10,7 +10,6 @@ import asyncio
 from collections import deque
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from functools import partial
 from typing import Final, Protocol
 
 from master.api.runtime.fair_queue import FairQueue
@@ -19,9 +18,12 @@ from master.api.runtime.fair_queue import FairQueue
 BACKLOG_S: Final = 1.0
 # Steps that the worker thread takes and returns at a time.
 BATCH: Final = 16
-# Steps that have left the queues and are not finished. The limit keeps the thread busy during
-# a long loop iteration, and bounds the number of steps that a connected peer waits behind.
+# Steps that have left the queues and are not finished: enough to keep the thread busy during a long
+# loop iteration, but few enough that their clients are still waiting afterwards.
 MAX_RUNNING: Final = 128
+# Time per loop iteration for finishing steps. It is separate from the fair queue's budget, because
+# the traffic of connected agents would otherwise crowd out the agents that are still waiting.
+FINISH_S: Final = 0.01
 
 
 class Handshake(Protocol):
@@ -45,8 +47,8 @@ class Handshake(Protocol):
 class Handshakes:
     """The unfinished handshakes of a server.
 
-    Their work on the event loop goes through `fair_queue`, so handshakes slow down when the master
-    falls behind. `rejected` receives the peer's address and the reason for a failed handshake.
+    `fair_queue` tells whether the server is busy. `rejected` receives the peer's address and the
+    reason for a failed handshake.
     """
 
     def __init__(
@@ -65,6 +67,7 @@ class Handshakes:
         # One thread limits a flood of handshakes to one core. The thread starts on first use.
         self._worker = ThreadPoolExecutor(1, "tls-handshakes")
         self._running = 0
+        self._returned: deque[Handshake] = deque()
         self._dispatch_due = False
         # When to report the backlog next, or None while nothing is queued or running.
         self._report_s: float | None = None
@@ -101,8 +104,9 @@ class Handshakes:
             self._loop.call_soon(self._dispatch)
 
     def _dispatch(self) -> None:
-        """Send queued steps to the worker thread, and report a lasting backlog."""
+        """Finish the worker thread's steps, send it more, and report a lasting backlog."""
         self._dispatch_due = False
+        self._finish_steps()
         while self._running + BATCH <= MAX_RUNNING and (batch := self._next_batch()):
             self._running += len(batch)
             done = self._loop.run_in_executor(self._worker, _run_steps, batch)
@@ -123,13 +127,17 @@ class Handshakes:
         return batch
 
     def _batch_done(self, done: asyncio.Future[list[Handshake]]) -> None:
-        for handshake in done.result():
-            self._fair_queue.queue(partial(self._finish, handshake), short=True)
-
-    def _finish(self, handshake: Handshake) -> None:
-        self._running -= 1
-        handshake.finish_step()
+        self._returned.extend(done.result())
         self._dispatch_soon()
+
+    def _finish_steps(self) -> None:
+        until_s = self._loop.time() + FINISH_S
+        while self._returned:
+            self._running -= 1
+            self._returned.popleft().finish_step()
+            if self._returned and self._loop.time() >= until_s:
+                self._dispatch_soon()
+                return
 
 
 def _run_steps(batch: list[Handshake]) -> list[Handshake]:

@@ -42,6 +42,7 @@ class BusyServer:
 @pytest.fixture
 async def server(monkeypatch):
     monkeypatch.setattr(handshakes, "BACKLOG_S", 3600)
+    monkeypatch.setattr(handshakes, "FINISH_S", 0)
     busy = BusyServer()
     yield busy
     busy.handshakes.abort_all()
