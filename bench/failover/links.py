@@ -14,6 +14,7 @@ import ssl
 import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from typing import Final
 
 from bench.kit.http2 import Connection
 from bench.kit.peers import Agent, Framework, World
@@ -22,6 +23,10 @@ from mesos_py.base.address import Address
 from mesos_py.election import Backoff, Detector, Patience, rest
 from mesos_py.election.base import ELECTION_TIMEOUT_S
 from mesos_py.transport import rpc
+
+# Connections that one process opens at a time; opening does not wait for the master. Without a
+# limit, this process falls so far behind that peers time out although the master has answered.
+OPENING: Final = 32
 
 
 @dataclass
@@ -51,6 +56,8 @@ class FailoverWorld(World):
     killed: Address | None = None
     attempts: int = 0
     refused: int = 0
+    connected_ahead: int = 0
+    opening: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(OPENING))
 
     def start_round(self) -> None:
         """Reset the measurements before the leader is killed."""
@@ -59,7 +66,7 @@ class FailoverWorld(World):
             group.all_connected_s = None
         self.offers_s.clear()
         self.lost_agents.clear()
-        self.attempts = self.refused = self.lost_tasks = 0
+        self.attempts = self.refused = self.connected_ahead = self.lost_tasks = 0
         self.errors.clear()
 
     @property
@@ -127,31 +134,42 @@ class Link:
 
     async def connect_ahead(self, address: Address) -> None:
         """Open an idle connection to the next leader, as `MasterChannels` does."""
-        connection = self._idle[address] = Connection(str(address), dedicated=True)
-        await self._connect(address, connection)
-        while not connection.is_up:  # noqa: ASYNC110 (not measured)
-            await asyncio.sleep(0.02)
+        while True:
+            connection = self._idle[address] = Connection(str(address), dedicated=True)
+            try:
+                transport = await self._connect(address, connection)
+            except OSError:
+                pass
+            else:
+                while not (connection.is_up or transport.is_closing()):  # noqa: ASYNC110
+                    await asyncio.sleep(0.02)
+            if connection.is_up:
+                self._world.connected_ahead += 1
+                return
+            # On a slow host, the standby drops a handshake that takes too long.
+            self._world.refused += 1
+            await asyncio.sleep(rpc.LINK_TIMEOUTS.backoff_first_s)
 
     async def _serve(self, address: Address) -> None:
         self._world.attempts += 1
         peer, loop = self._peer, asyncio.get_running_loop()
-        deadline_s = loop.time() + self._timeout.now_s
         closed = self._closed = loop.create_future()
         connection = self._idle.pop(address, None)
         if connection is None or not connection.is_up:
             connection = Connection(str(address), dedicated=True)
             try:
-                await self._connect(address, connection)
+                async with self._world.opening:
+                    await self._connect(address, connection)
             except OSError:
                 self._world.refused += 1
                 return
         peer.attach(connection)
         peer.send(peer.first_message(instance=peer.name, attempt=next(self._attempts)))
-        timer = loop.call_at(deadline_s, self._on_timeout, connection)
+        timer = loop.call_later(self._timeout.now_s, self._on_timeout, connection)
         await closed
         timer.cancel()
 
-    async def _connect(self, address: Address, connection: Connection) -> None:
+    async def _connect(self, address: Address, connection: Connection) -> asyncio.Transport:
         # On loopback, a refusal is immediate. Writes wait if the listen queue is full.
         client = socket.socket(socket.AF_INET, socket.SOCK_STREAM, socket.IPPROTO_TCP)
         client.setblocking(False)
@@ -164,6 +182,7 @@ class Link:
         transport, _ = await loop.create_connection(lambda: protocol, sock=client)
         if transport.is_closing():
             raise ConnectionResetError
+        return transport
 
     def _on_timeout(self, connection: Connection) -> None:
         if not self.registered:

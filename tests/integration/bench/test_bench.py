@@ -59,6 +59,15 @@ def test_secure_failover_benchmark_loses_no_agent_with_or_without_idle_connectio
     assert [each["lost_agents"] for each in rounds] == [0, 0]
 
 
+@pytest.mark.extended
+def test_cold_failover_round_is_compared_with_another_installation():
+    other = Path(sys.executable).with_name("mesos-py")
+    result = failover.run(quick=True, tls=True, masters=[other], only_cold=True)
+    counts = {label: len(each["rounds"]) for label, each in result.details.items()}
+    assert counts == {"20": 1, f"20 agents, {other}": 1}
+    assert result.rows[-1].unit == "x"
+
+
 @pytest.mark.parametrize("name", [name for name in BENCHES if name not in APART])
 @pytest.mark.extended
 def test_each_core_benchmark_runs_and_saves_its_result(tmp_path, name):
