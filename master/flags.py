@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Final
 
 from master.allocation_flags import AllocationFlags, first_offer_timeout_s
+from master.api.frontend.flags import FrontEndFlags
 from master.backup.flags import BackupFlags
 from master.core.state.cluster import Options
 from master.security import MasterSecurityFlags, realms_of
@@ -24,7 +25,9 @@ ENV_PREFIX: Final = "MESOS_PY_MASTER_"
 
 
 @dataclass(frozen=True)
-class MasterFlags(BackupFlags, UploadFlags, TransactionFlags, AllocationFlags, MasterSecurityFlags):
+class MasterFlags(
+    FrontEndFlags, BackupFlags, UploadFlags, TransactionFlags, AllocationFlags, MasterSecurityFlags
+):
     """The configuration of a master."""
 
     ip: str = flag(
